@@ -27,6 +27,8 @@
 # Measure
 #   make bench             Throughput of one node, compared with Redis with `appendfsync always`.
 #   make bench-cluster     The same with three nodes.
+#   make bench-figures     Compare with Redis, RedisRaft and etcd, and update docs/figures.md and the README's chart.
+#   make bench-release     CPU time per lock cycle, compared with a release.
 #   make bench-far         Three nodes with high-latency links, in network namespaces. Needs root.
 #   make bench-layouts     Latency across sites and regions, for each choice of leader. Needs root.
 #   make bench-failover    Downtime when the leader is killed, is paused or transfers leadership.
@@ -43,7 +45,7 @@
 # Every target creates .venv if it is missing, and updates it when pyproject.toml changes. Targets that need the
 # compiled build recompile first, if a source has changed and a C compiler is available.
 
-.PHONY: run console compile test test-all test-tools test-rare test-checkers test-update drills check format fuzz sim safety compat recipes conformance redis-suites packages test-packages bench bench-cluster bench-far bench-layouts bench-failover bench-stability bench-waiting bench-extras bench-history bench-client bench-complexity bench-memory scale
+.PHONY: run console compile test test-all test-tools test-rare test-checkers test-update drills check format fuzz sim safety compat recipes conformance redis-suites packages test-packages bench bench-cluster bench-figures bench-release bench-far bench-layouts bench-failover bench-stability bench-waiting bench-extras bench-history bench-client bench-complexity bench-memory scale
 .DEFAULT_GOAL := run
 
 BIN := .venv/bin
@@ -168,6 +170,15 @@ bench-cluster: $(COMPILED)
 	@scripts/fetch-redis
 	@scripts/fetch-gcc
 	$(BIN)/python -m bench.compare --nodes 3 $(ARGS)
+
+bench-figures: $(COMPILED)
+	@scripts/fetch-redis
+	@scripts/fetch-gcc
+	$(BIN)/python -m bench.figures $(ARGS)
+
+bench-release: $(COMPILED)
+	@scripts/fetch-gcc
+	$(BIN)/python -m bench.release $(ARGS)
 
 bench-far: $(COMPILED)
 	@scripts/fetch-gcc

@@ -5,12 +5,13 @@ from __future__ import annotations
 import signal
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import Any, NamedTuple, Self
+from typing import Any, Generic, NamedTuple, Self, TypeVar
 
 from bench.client import Client
-from bench.servers import BenchError, Resplock, Server, free_port
+from bench.servers import CHECKOUT, BenchError, Build, Resplock, Server, free_port
 
 STATUS_TIMEOUT_S = 2.0
 CONVERGENCE_DEADLINE_S = 60.0
@@ -29,23 +30,33 @@ class Status(NamedTuple):
     last_applied: int
 
 
-class Node(Resplock):
-    """A server process that is a member of a `Cluster`."""
+class Member(Server):
+    """A server process that is a member of a Raft cluster of any kind."""
 
-    def __init__(self, parent: Path, node_id: str) -> None:
-        super().__init__(parent)
+    id: str
+
+    def status(self) -> Status | None:
+        """Return the member's Raft status, or None if it does not reply."""
+        raise NotImplementedError
+
+
+MemberT = TypeVar("MemberT", bound=Member)
+
+
+class Node(Resplock, Member):
+    """A resplock server that is a member of a `Cluster`."""
+
+    def __init__(self, parent: Path, node_id: str, build: Build = CHECKOUT) -> None:
+        super().__init__(parent, build)
         self.id = node_id
         self.name = f"resplock {node_id}"
         self.port = free_port()
         self.peer_port = free_port()
-        self.options: list[str] = []
-        """Additional flags for `resplock serve`."""
 
     def command(self) -> list[str]:
-        return [*super().command(), "--node-id", self.id, *self.options]
+        return [*super().command(), "--node-id", self.id]
 
     def status(self) -> Status | None:
-        """Return the node's RAFT.STATUS, or None if the node does not reply."""
         try:
             with Client(self.connect(STATUS_TIMEOUT_S)) as client:
                 return status_of(client.call_map("RAFT.STATUS"))
@@ -53,26 +64,13 @@ class Node(Resplock):
             return None
 
 
-class Cluster:
+class RaftCluster(Generic[MemberT]):
     """A context manager that starts the nodes, waits for a leader, and stops the nodes on exit."""
 
-    mode = label = "resplock"
-
-    def __init__(
-        self,
-        parent: Path,
-        nodes: int,
-        *options: str,
-        kind: Callable[[Path, str], Node] = Node,
-    ) -> None:
-        """`options` are additional `resplock serve` flags for every node; `kind` is the node factory."""
-        self.name = f"resplock, {nodes} nodes"
-        self.nodes = [kind(parent, f"n{number + 1}") for number in range(nodes)]
-        members = ",".join(
-            f"{node.id}={node.host}:{node.port}@{node.peer_port}" for node in self.nodes
-        )
-        for node in self.nodes:
-            node.options = ["--cluster", members, *options]
+    def __init__(self, label: str, nodes: list[MemberT]) -> None:
+        self.label = label
+        self.name = f"{label}, {len(nodes)} nodes"
+        self.nodes = nodes
 
     def __enter__(self) -> Self:
         try:
@@ -81,6 +79,7 @@ class Cluster:
                 node.spawn()
             for node in self.nodes:
                 node.wait_until_ready()
+            self._bootstrap()
             self.wait_until_healthy()
         except BaseException:
             self.__exit__(None, None, None)
@@ -107,11 +106,11 @@ class Cluster:
         leader = self.leader()
         return [leader, *(node for node in self.nodes if node is not leader)]
 
-    def leader(self) -> Node:
+    def leader(self) -> MemberT:
         """Wait until all nodes agree on a leader, and return it."""
         return self._wait(agreed_leader, "the nodes do not agree on a leader")
 
-    def wait_until_healthy(self) -> Node:
+    def wait_until_healthy(self) -> MemberT:
         """Wait until every node has applied the leader's whole log, and return the leader.
 
         No client may write in the meantime.
@@ -122,19 +121,48 @@ class Cluster:
         """Return the term of each node that replies, by node ID."""
         return {status.id: status.term for status in self._statuses() if status is not None}
 
+    def _bootstrap(self) -> None:
+        """Form the cluster, if the running nodes do not form it by themselves."""
+
     def _statuses(self) -> list[Status | None]:
         return [node.status() for node in self.nodes]
 
-    def _wait(self, leader_in: Callable[[list[Status | None]], str | None], why: str) -> Node:
+    def _wait(self, leader_in: Callable[[list[Status | None]], str | None], why: str) -> MemberT:
         deadline = time.monotonic() + CONVERGENCE_DEADLINE_S
         while True:
             statuses = self._statuses()
             leader_id = leader_in(statuses)
             if leader_id is not None:
-                return next(node for node in self.nodes if node.id == leader_id)
+                return self.nodes[[status and status.id for status in statuses].index(leader_id)]
             if time.monotonic() > deadline:
                 raise BenchError(f"{why} after {CONVERGENCE_DEADLINE_S:.0f} s: {statuses}")
             time.sleep(POLL_S)
+
+
+class Cluster(RaftCluster[Node]):
+    """A resplock cluster."""
+
+    def __init__(
+        self,
+        parent: Path,
+        nodes: int,
+        *options: str,
+        kind: Callable[[Path, str], Node] = Node,
+    ) -> None:
+        """`options` are additional `resplock serve` flags for every node; `kind` is the node factory."""
+        super().__init__("resplock", [kind(parent, f"n{number + 1}") for number in range(nodes)])
+        members = ",".join(
+            f"{node.id}={node.host}:{node.port}@{node.peer_port}" for node in self.nodes
+        )
+        for node in self.nodes:
+            node.options = ["--cluster", members, *options]
+
+
+def resplock_of(parent: Path, nodes: int, build: Build = CHECKOUT) -> Resplock | Cluster:
+    """Return a single server or a cluster with default settings, not yet started."""
+    if nodes == 1:
+        return Resplock(parent, build)
+    return Cluster(parent, nodes, kind=partial(Node, build=build))
 
 
 def status_of(reply: dict[str, Any]) -> Status:

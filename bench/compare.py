@@ -14,19 +14,21 @@ import argparse
 import json
 import subprocess
 import sys
-from collections.abc import Sequence
+import time
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
-from bench.cluster import Cluster
+from bench.cluster import RaftCluster, resplock_of
+from bench.etcd import Etcdbench
 from bench.lockbench import REDIS_PY, REDISSON, Lockbench, parse_points, parse_result
 from bench.peer import ExternalServer, parse_peer
-from bench.report import BOUNDS, Point, Report, Run
+from bench.report import BOUNDS, POINTS, Point, Report, Run
 from bench.servers import (
     BenchError,
     Redis,
-    Resplock,
     Server,
     data_parent,
     report_header,
@@ -34,25 +36,35 @@ from bench.servers import (
 )
 from bench.terminal import progress, report_failures
 
-Measured: TypeAlias = Server | Cluster | ExternalServer
+Measured: TypeAlias = Server | RaftCluster[Any] | ExternalServer
+SETTLE_S = 1.1
+"""How long resplock may keep working after a run: it writes the lock history once per second."""
 
 
 def measure(
-    lockbench: Lockbench, server: Measured, point: Point, options: argparse.Namespace
+    generator: Lockbench | Etcdbench,
+    options: argparse.Namespace,
+    server: Measured,
+    point: Point,
+    settle_s: float = 0.0,
 ) -> Run:
-    """Run lockbench once against a single server or a cluster's leader."""
+    """Run the load generator once against a single server or a cluster's leader.
+
+    settle_s: how long after the run the server's CPU time still counts, to include deferred work.
+    """
     processes: Sequence[Server | ExternalServer] = server.processes()
     cpu_s = [-process.cpu_s() for process in processes]
     done = subprocess.run(
-        lockbench.command(processes[0], point, options.seconds, options.warmup, options.scripts),
+        generator.command(processes[0], point, options.seconds, options.warmup, options.scripts),
         capture_output=True,
         text=True,
         check=False,
     )
+    time.sleep(settle_s)
     cpu_s = [before + process.cpu_s() for before, process in zip(cpu_s, processes, strict=True)]
     found = parse_result(done.stdout, done.stderr)
     if done.returncode or found["errors"] or found["refusals"] or not found["all_cycles"]:
-        raise BenchError(f"lockbench at {point} against {server.name} reported errors: {found}")
+        raise BenchError(f"the load at {point} against {server.name} reported errors: {found}")
     if server.processes()[0] is not processes[0]:
         raise BenchError(
             f"the leader of {server.name} changed at load point {point}, so the run is invalid"
@@ -68,14 +80,14 @@ def measure(
 
 
 def measure_point(
-    lockbench: Lockbench, servers: list[Measured], point: Point, options: argparse.Namespace
+    run: Callable[[Measured, Point], Run], servers: Sequence[Measured], point: Point, rounds: int
 ) -> list[Run]:
-    """Measure one load point `options.pairs` times, alternating the order of the servers."""
+    """Measure every server `rounds` times at one load point, reversing their order in each round."""
     runs = []
-    for pair in range(options.pairs):
-        for server in servers if pair % 2 == 0 else reversed(servers):
-            progress(f"{point} connections, round {pair + 1} of {options.pairs}: {server.name}")
-            runs.append(measure(lockbench, server, point, options))
+    for number in range(rounds):
+        for server in servers if number % 2 == 0 else reversed(servers):
+            progress(f"{point} connections, round {number + 1} of {rounds}: {server.label}")
+            runs.append(run(server, point))
     progress("")
     return runs
 
@@ -96,7 +108,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument(
         "--points",
         type=parse_points,
-        default=list(BOUNDS[1].minimum),
+        default=POINTS,
         metavar="LIST",
         help="a list of CONNECTIONS or CONNECTIONSxPIPELINE (default: 1,16,64,256,16x16)",
     )
@@ -140,9 +152,9 @@ def main() -> int:
     stop_on_sigterm()
     runs: list[Run] = []
     try:
-        lockbench = Lockbench()
+        run_once = partial(measure, Lockbench(), options)
         parent = data_parent()
-        ours = Resplock(parent) if options.nodes == 1 else Cluster(parent, options.nodes)
+        ours = resplock_of(parent, options.nodes)
         known: list[Measured] = [Redis(parent), *options.peers, ours]
         servers = [server for server in known if options.only in (None, server.label)]
         with ExitStack() as stack:
@@ -154,7 +166,7 @@ def main() -> int:
             )
             report = Report(None if options.scripts else BOUNDS.get(options.nodes))
             for point in options.points:
-                found = measure_point(lockbench, servers, point, options)
+                found = measure_point(run_once, servers, point, options.pairs)
                 report.add(point, found)
                 runs += found
     except BenchError as error:

@@ -24,12 +24,12 @@ import threading
 import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
-from math import comb
 from pathlib import Path
 from typing import NamedTuple
 
 import redis
 
+from bench.report import confidence_interval
 from bench.servers import (
     BenchError,
     Resplock,
@@ -169,19 +169,6 @@ def measure(server: Server, options: argparse.Namespace, extra: Extra) -> Run:
     if done.returncode or len(lines) < 2:
         raise BenchError(f"redis-benchmark failed: {done.stderr or done.stdout}")
     return Run(float(lines[-1].split('","')[1]), cpu_s * 1e6 / options.locks)
-
-
-def confidence_interval(ratios: list[float]) -> tuple[float, float]:
-    """Return the narrowest sign-test interval that contains the true median with at least 95% confidence.
-
-    Fewer than six ratios cannot reach that confidence, so their full range is returned.
-    """
-    ordered, count, outside = sorted(ratios), len(ratios), 0.0
-    for left_out in range(count // 2):
-        outside += 2 * comb(count, left_out) / 2**count
-        if outside > 0.05:
-            return ordered[max(left_out - 1, 0)], ordered[min(count - left_out, count - 1)]
-    return ordered[0], ordered[-1]
 
 
 def compare(server: Server, options: argparse.Namespace, name: str) -> str:

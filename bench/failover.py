@@ -29,11 +29,11 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from bench.client import Client, checked, encode
-from bench.cluster import Cluster, Node
-from bench.load import GRANTED, Load, longest_gap
+from bench.cluster import Cluster, Member, RaftCluster
+from bench.load import GRANTED, Load, Workload, longest_gap
 from bench.servers import BenchError, data_parent, report_header, stop_on_sigterm
 from bench.terminal import bar, percentile, progress, report_failures
 
@@ -82,11 +82,15 @@ class Rounds:
     """Runs failover rounds on a cluster under load. Each public method returns the outage in seconds."""
 
     def __init__(
-        self, cluster: Cluster, load: Load, rng: random.Random, priorities: Sequence[int] = ()
+        self,
+        cluster: RaftCluster[Any],
+        load: Workload,
+        rng: random.Random,
+        priorities: Sequence[int] = (),
     ) -> None:
         """priorities: the leader priorities of the nodes, in any order; empty for the default."""
         self.priorities = sorted(priorities, reverse=True)
-        self.cluster = cluster
+        self.cluster: RaftCluster[Member] = cluster
         self.load = load
         self.rng = rng
 
@@ -126,7 +130,7 @@ class Rounds:
             raise BenchError(f"RAFT.TRANSFER succeeded, but {leader.id} is still the leader")
         return gap_s
 
-    def _leader_under_load(self) -> Node:
+    def _leader_under_load(self) -> Member:
         """Wait until all nodes have caught up, run the load for a random time, and return the leader."""
         leader = self.cluster.wait_until_healthy()
         while self.priorities:
@@ -141,14 +145,14 @@ class Rounds:
             raise BenchError(f"no lock was granted before the fault: {self.load.outcomes}")
         return leader
 
-    def _prefer(self, leader: Node) -> None:
+    def _prefer(self, leader: Member) -> None:
         """Give the leader the highest priority, and the other nodes the remaining ones."""
         others = [node for node in self.cluster.nodes if node is not leader]
         for node, priority in zip([leader, *others], self.priorities, strict=True):
             with Client(node.connect()) as admin:
                 admin.call("CONFIG", "SET", "leader-priority", str(priority))
 
-    def _until_grant(self, leader: Node, number: signal.Signals) -> float:
+    def _until_grant(self, leader: Member, number: signal.Signals) -> float:
         """Signal the leader, and return the seconds until a client of another node is granted a lock."""
         self.load.clear_grants()
         began_s = time.perf_counter()

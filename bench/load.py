@@ -2,7 +2,7 @@
 
 All clients share one thread and one selector, so send and receive times come from the same clock.
 Each connection has one request in flight: LOCK.ACQUIRE on a unique name, then LOCK.RELEASE if it
-was granted.
+was granted. On a Redis server, the commands are SET NX PX and DEL.
 """
 
 from __future__ import annotations
@@ -11,13 +11,13 @@ import itertools
 import selectors
 import time
 from collections import Counter
-from collections.abc import Callable
-from typing import Any, NamedTuple
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple, Protocol
 
 import hiredis
 
 from bench.client import encode
-from bench.cluster import Node
+from bench.cluster import Member
 
 TTL_MS = 30_000
 RETRY_S = 0.002
@@ -30,21 +30,34 @@ UNANSWERED = "unanswered"
 class Grant(NamedTuple):
     """A successful acquire. Times are from time.perf_counter."""
 
-    node: Node
+    node: Member
     """The node that received the request."""
     sent_s: float
     granted_s: float
 
 
+class Workload(Protocol):
+    """What a failover round needs from its clients. `Load` documents the members."""
+
+    outcomes: Counter[str]
+    grants: list[Grant]
+
+    def connect(self) -> None: ...
+    def clear_grants(self) -> None: ...
+    def run(self, seconds: float) -> None: ...
+    def run_until(self, done: Callable[[], bool], seconds_max: float) -> bool: ...
+    def drain(self, seconds_max: float) -> None: ...
+
+
 class _LoadClient:
     """One client connection and the state of its current request."""
 
-    def __init__(self, node: Node, number: int) -> None:
+    def __init__(self, node: Member, number: int) -> None:
         self.node = node
         self.connection = node.connect()
         self.connection.setblocking(False)
         self.reader = hiredis.Reader()
-        self.owner = f"asker-{number}"
+        self.owner = f"client-{number}"
         self.names = itertools.count()
         self.name = ""
         self.holding = False
@@ -59,13 +72,19 @@ class _LoadClient:
         self.acquiring = not self.holding
         if self.acquiring:
             self.name = f"{self.owner}:{next(self.names)}"
-            request = encode("LOCK.ACQUIRE", self.name, self.owner, "TTL", str(TTL_MS))
-        else:
-            request = encode("LOCK.RELEASE", self.name, self.owner)
+        request = encode(*self._command())
         self.holding = False
         self.waiting = True
         self.sent_s = time.perf_counter()
         self.connection.sendall(request)  # a single small request always fits the send buffer
+
+    def _command(self) -> tuple[str, ...]:
+        name, owner, ttl = self.name, self.owner, str(TTL_MS)
+        if self.node.mode == "redis":
+            return ("SET", name, owner, "NX", "PX", ttl) if self.acquiring else ("DEL", name)
+        if self.acquiring:
+            return ("LOCK.ACQUIRE", name, owner, "TTL", ttl)
+        return ("LOCK.RELEASE", name, owner)
 
     def read_reply(self) -> Any:
         """Return the reply, or False if it is incomplete. Raises OSError if the connection is lost."""
@@ -79,7 +98,7 @@ class _LoadClient:
 class Load:
     """A context manager that connects `clients_per_node` clients to each node."""
 
-    def __init__(self, nodes: list[Node], clients_per_node: int) -> None:
+    def __init__(self, nodes: Sequence[Member], clients_per_node: int) -> None:
         self.outcomes: Counter[str] = Counter()
         """The number of acquires by outcome: a reply status, an error code, LOST or UNANSWERED."""
         self.grants: list[Grant] = []
@@ -199,6 +218,8 @@ def outcome_of(reply: Any) -> str:
     """Return the outcome of an acquire: its status, such as `granted`, or its error code."""
     if isinstance(reply, hiredis.HiredisError):
         return str(reply).split(" ", 1)[0]
+    if not isinstance(reply, list):  # the reply to SET NX
+        return GRANTED if reply == b"OK" else "held"
     status: bytes = reply[1]
     return status.decode()
 

@@ -75,7 +75,7 @@ class Lockbench:
 def parse_result(output: str, errors: str) -> dict[str, Any]:
     """Parse the JSON output of one run. Raises BenchError if there is no output."""
     if not output:
-        raise BenchError(f"lockbench failed: {errors.strip()}")
+        raise BenchError(f"the load generator failed: {errors.strip()}")
     found: dict[str, Any] = json.loads(output)
     return found
 

@@ -6,6 +6,7 @@ This module does no I/O other than printing.
 from __future__ import annotations
 
 import statistics
+from math import comb
 from typing import NamedTuple
 
 NOISE = 0.9
@@ -34,46 +35,27 @@ class Run(NamedTuple):
     """User and system CPU time per 1,000 cycles, for each process. In a cluster, the leader is first."""
 
 
-class Bounds(NamedTuple):
-    """The minimum throughput ratios to Redis for `--check`, and reference ratios of other servers."""
-
-    minimum: dict[Point, float]
-    others: dict[str, dict[Point, float]]
-    """Ratios of other servers, measured earlier with the same load on a similar machine."""
-
-
-def _per_point(*values: float) -> dict[Point, float]:
-    points = (Point(1), Point(16), Point(64), Point(256), Point(16, 16))
-    return dict(zip(points, values, strict=False))
-
-
+POINTS = [Point(1), Point(16), Point(64), Point(256), Point(16, 16)]
+"""The default load points."""
 BOUNDS = {
-    1: Bounds(_per_point(0.6, 0.75, 0.75, 0.75, 0.7), {}),
-    3: Bounds(
-        _per_point(0.40, 0.38, 0.42, 0.58, 0.45),
-        {
-            "RedisRaft": _per_point(0.56, 0.64, 0.56, 0.65, 0.09),
-            "etcd": _per_point(0.26, 0.20, 0.14, 0.15),
-            "ZooKeeper": _per_point(0.37, 0.29, 0.29, 0.28),
-        },
-    ),
+    1: dict(zip(POINTS, (0.6, 0.75, 0.75, 0.75, 0.7), strict=True)),
+    3: dict(zip(POINTS, (0.40, 0.38, 0.42, 0.58, 0.45), strict=True)),
 }
-"""The bounds for each cluster size."""
+"""The minimum throughput ratios to Redis for `--check`, by cluster size."""
 
 
 class Report:
     """Prints the table incrementally, and collects the ratios that are below their bounds."""
 
-    def __init__(self, bounds: Bounds | None) -> None:
+    def __init__(self, bounds: dict[Point, float] | None) -> None:
         """`bounds` is None if no bounds are defined for this run."""
-        self.bounds = bounds or Bounds({}, {})
+        self.bounds = bounds or {}
         self.medians: dict[Point, float] = {}
         self.missed: list[str] = []
-        header = (
+        print(
             f"{'connections':>11}  {'server':8} {'cycles/s':>9} {'acquire p50':>12} {'p99':>9}"
             f" {'CPU, ms/1000':>15}  {'ratio':>5} {'min..max':>11}"
         )
-        print(header + "".join(f"  {other}" for other in self.bounds.others))
 
     def add(self, point: Point, runs: list[Run]) -> None:
         """Print the rows of one load point."""
@@ -90,8 +72,7 @@ class Report:
         line = format_medians(point, ours) + spread(ours, theirs)
         if theirs:
             self.medians[point] = statistics.median(ratios_of(ours, theirs))
-            if point in self.bounds.minimum:
-                line += self._others([point])
+            if point in self.bounds:
                 self._check(f"at point {point}", [point], NOISE)
         print(line.rstrip(), flush=True)
         for name, peer in by_server.items():
@@ -99,33 +80,19 @@ class Report:
 
     def finish(self) -> None:
         """Print the geometric mean, if every load point with a bound was measured, and the footnotes."""
-        points = list(self.bounds.minimum)
+        points = list(self.bounds)
         if points and set(points) <= set(self.medians):
             mean = geometric_mean(self.medians, points)
             what = "geometric mean of the ratios"
-            print(f"{what:>70}  {mean:5.2f} {'':11}{self._others(points)}".rstrip())
+            print(f"{what:>70}  {mean:5.2f}")
             self._check("of all points", points, 1.0)
         if self.medians:
-            print("\nEach ratio is the median of its pairs.")
-        if self.bounds.others:
             print(
-                f"{', '.join(self.bounds.others)}: three-node ratios measured on a similar "
-                "machine, not in this run. CPU: leader/follower/follower."
+                "\nEach ratio is the median of its pairs. CPU time is listed by node, leader first."
             )
 
-    def _others(self, points: list[Point]) -> str:
-        """Format the reference columns of other servers, as the geometric mean over `points`."""
-        return "".join(
-            f"  {geometric_mean(table, points):{len(other)}.2f}"
-            if set(points) <= set(table)
-            else f"  {'':{len(other)}}"
-            for other, table in self.bounds.others.items()
-        )
-
     def _check(self, where: str, points: list[Point], noise: float) -> None:
-        ratio, least = (
-            geometric_mean(table, points) for table in (self.medians, self.bounds.minimum)
-        )
+        ratio, least = (geometric_mean(table, points) for table in (self.medians, self.bounds))
         if ratio < least * noise:
             self.missed.append(f"ratio {where}: {ratio:.2f}, at least {least * noise:.2f}")
 
@@ -133,6 +100,19 @@ class Report:
 def ratios_of(ours: list[Run], theirs: list[Run]) -> list[float]:
     """Return the throughput ratio of each pair of runs."""
     return [a.cycles_per_s / b.cycles_per_s for a, b in zip(ours, theirs, strict=True)]
+
+
+def confidence_interval(ratios: list[float]) -> tuple[float, float]:
+    """Return the narrowest sign-test interval that contains the true median with at least 95% confidence.
+
+    Fewer than six ratios cannot reach that confidence, so their full range is returned.
+    """
+    ordered, count, outside = sorted(ratios), len(ratios), 0.0
+    for left_out in range(count // 2):
+        outside += 2 * comb(count, left_out) / 2**count
+        if outside > 0.05:
+            return ordered[max(left_out - 1, 0)], ordered[min(count - left_out, count - 1)]
+    return ordered[0], ordered[-1]
 
 
 def spread(ours: list[Run], theirs: list[Run]) -> str:

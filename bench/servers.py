@@ -17,11 +17,10 @@ import sys
 import tempfile
 import time
 from collections import deque
+from collections.abc import Sequence
 from pathlib import Path
 from types import TracebackType
-from typing import Self
-
-from resplock import compiled
+from typing import NamedTuple, Self
 
 ROOT = Path(__file__).parent.parent
 PORTS = range(20_000, 22_700)
@@ -79,9 +78,12 @@ class Server:
     mode = ""
     """The lockbench mode (-m) for this kind of server."""
     host = "127.0.0.1"
+    working_directory = ROOT
 
     def __init__(self, parent: Path) -> None:
         self.parent = parent
+        self.label = self.mode
+        """The server's name in result tables."""
         self.port = 0
         self.directory = Path()
         self.process: subprocess.Popen[bytes] | None = None
@@ -121,12 +123,7 @@ class Server:
     def remove_directory(self) -> None:
         """Delete the data directory and the output file."""
         shutil.rmtree(self.directory, ignore_errors=True)
-        self._output().unlink(missing_ok=True)
-
-    @property
-    def label(self) -> str:
-        """The server's name in result tables."""
-        return self.mode
+        self.output_file.unlink(missing_ok=True)
 
     @property
     def pid(self) -> int:
@@ -142,27 +139,31 @@ class Server:
 
     def spawn(self) -> None:
         """Start the process without waiting for it to be ready."""
-        environment = {k: v for k, v in os.environ.items() if not k.startswith("RESPLOCK_")}
-        with self._output().open("ab") as log:
+        environment = {
+            name: value
+            for name, value in os.environ.items()
+            if not name.startswith(("RESPLOCK_", "ETCD_"))
+        }
+        with self.output_file.open("ab") as log:
             self.process = subprocess.Popen(
                 self.command(),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
                 env=environment,
-                cwd=ROOT,
+                cwd=self.working_directory,
             )
 
     def wait_until_ready(self) -> None:
         """Wait until the server replies to PING. Raises BenchError if it exits or times out."""
         assert self.process is not None, "the server has not been started"
-        output = self._output()
+        output = self.output_file
         deadline = time.monotonic() + self.start_deadline_s
         while time.monotonic() < deadline:
             status = self.process.poll()
             if status is not None:
                 raise BenchError(f"{self.name} exited with status {status}:\n{tail(output)}")
-            if self._replies_to_ping():
+            if self._is_ready():
                 return
             time.sleep(0.005)
         raise BenchError(
@@ -203,10 +204,12 @@ class Server:
                 return int(line.split()[1]) * 1024 / 1e6
         raise BenchError(f"/proc/{self.pid}/status has no {field}")
 
-    def _output(self) -> Path:
+    @property
+    def output_file(self) -> Path:
+        """The file that receives the server's stdout and stderr."""
         return self.directory.with_suffix(".log")
 
-    def _replies_to_ping(self) -> bool:
+    def _is_ready(self) -> bool:
         try:
             with self.connect(timeout_s=1) as connection:
                 connection.sendall(b"PING\r\n")
@@ -237,24 +240,51 @@ class Redis(Server):
         return find_program("redis-server", "run `make bench`, or scripts/fetch-redis")
 
 
+class Build(NamedTuple):
+    """A version and build of resplock. The default is this checkout, compiled if that build is current."""
+
+    root: Path = ROOT
+    """The directory that contains the `resplock` package. It takes precedence over an installed version."""
+    module: str = "resplock"
+    """The module for `python -m`."""
+
+    def is_compiled(self) -> bool:
+        """Return whether a server of this build uses the compiled (mypyc) modules."""
+        check = f"import {self.module}; from resplock import compiled; print(compiled.is_in_use())"
+        return output_of([sys.executable, "-c", check], self.root) == "True"
+
+    def version(self) -> str:
+        """Return the version and the kind of build, for the report header."""
+        output = output_of([sys.executable, "-m", self.module, "--version"], self.root)
+        return f"{output.splitlines()[0]}, {'compiled' if self.is_compiled() else 'pure Python'}"
+
+
+CHECKOUT = Build()
+PURE_PYTHON = Build(module="bench.pure_python")
+
+
 class Resplock(Server):
-    """A resplock server with default settings."""
+    """A resplock server, with default settings except for `options`."""
 
     name = "resplock"
     mode = "resplock"
-    module = "resplock"
-    """The module for `python -m`. It runs from the repository, even if another version is installed."""
+
+    def __init__(self, parent: Path, build: Build = CHECKOUT, options: Sequence[str] = ()) -> None:
+        super().__init__(parent)
+        self.build = build
+        self.working_directory = build.root
+        self.options = list(options)
+        """Additional flags for `resplock serve`."""
 
     def command(self) -> list[str]:
         return [
-            *(sys.executable, "-m", self.module),
+            *(sys.executable, "-m", self.build.module),
             *("serve", "--host", self.host, "--port", str(self.port)),
-            *("--data-dir", str(self.directory)),
+            *("--data-dir", str(self.directory), *self.options),
         ]
 
     def version(self) -> str:
-        version = output_of([sys.executable, "-m", "resplock", "--version"]).splitlines()[0]
-        return f"{version}, {'compiled' if compiled.is_current() else 'pure Python'}"
+        return self.build.version()
 
 
 def cpu_s_of(pid: int) -> float:
@@ -263,9 +293,9 @@ def cpu_s_of(pid: int) -> float:
     return (int(fields[11]) + int(fields[12])) / TICKS_PER_S
 
 
-def output_of(command: list[str]) -> str:
+def output_of(command: list[str], directory: Path = ROOT) -> str:
     """Run a command and return its standard output. Raises BenchError if it fails."""
-    done = subprocess.run(command, capture_output=True, text=True, check=False, cwd=ROOT)
+    done = subprocess.run(command, capture_output=True, text=True, check=False, cwd=directory)
     if done.returncode:
         raise BenchError(f"{' '.join(command)} failed:\n{done.stderr.strip()}")
     return done.stdout.strip()

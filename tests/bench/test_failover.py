@@ -35,6 +35,8 @@ class TestOutcome:
         [
             ([b"status", b"granted", b"version", 3], "granted"),
             ([b"status", b"held", b"owner", b"a"], "held"),
+            (b"OK", "granted"),
+            (None, "held"),
             (hiredis.ReplyError("INDOUBT its fate is unknown"), "INDOUBT"),
             (hiredis.ReplyError("CLUSTERDOWN no leader"), "CLUSTERDOWN"),
         ],

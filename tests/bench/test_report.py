@@ -29,18 +29,18 @@ class TestPoints:
 class TestReport:
     def test_three_nodes(self, capsys: pytest.CaptureFixture[str]) -> None:
         report = Report(BOUNDS[3])
-        for point in BOUNDS[3].minimum:
+        for point in BOUNDS[3]:
             report.add(point, runs(point, redis=[1000, 2000, 1000], resplock=[550, 1200, 700]))
         report.finish()
         shown = capsys.readouterr().out.splitlines()
-        assert shown[0].split()[-4:] == ["min..max", "RedisRaft", "etcd", "ZooKeeper"]
+        assert shown[0].split()[-2:] == ["ratio", "min..max"]
         assert shown[1].split() == [
             *("1", "redis", "1,000", "0.50", "ms", "1.00", "ms", "9.0/3.0/2.0")
         ]
         # The median of the ratios of pairs, not the ratio of the medians (0.70).
-        assert shown[2].split()[8:] == ["0.60", "0.55..0.70", "0.56", "0.26", "0.37"]
-        assert shown[10].split()[8:] == ["0.60", "0.55..0.70", "0.09"]
-        assert shown[11].split()[5:] == ["0.60", "0.41"]
+        assert shown[2].split()[8:] == ["0.60", "0.55..0.70"]
+        assert shown[10].split()[8:] == ["0.60", "0.55..0.70"]
+        assert shown[11].split()[5:] == ["0.60"]
         assert report.missed == []
 
     def test_a_ratio_that_is_too_low(self, capsys: pytest.CaptureFixture[str]) -> None:
@@ -55,7 +55,7 @@ class TestReport:
 
     def test_a_mean_that_is_too_low(self) -> None:
         report = Report(BOUNDS[1])
-        for point in BOUNDS[1].minimum:
+        for point in BOUNDS[1]:
             report.add(point, runs(point, redis=[1000], resplock=[700]))
         report.finish()
         assert report.missed == ["ratio of all points: 0.70, at least 0.71"]

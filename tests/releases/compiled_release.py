@@ -2,7 +2,7 @@
 
 usage: .venv/bin/python -m tests.releases.compiled_release VERSION
 
-Compiling takes one to two minutes, and the result is cached.
+Compiling takes one to two minutes, and the result is cached. The last line of output is its directory.
 """
 
 from __future__ import annotations
@@ -39,3 +39,4 @@ def compile_release(version: str) -> None:
 
 if __name__ == "__main__":
     compile_release(sys.argv[1])
+    sys.stdout.write(f"{path_of(sys.argv[1])}\n")

@@ -1,0 +1,178 @@
+"""Generate the tables in docs/figures.md and the chart in the README from docs/figures.json.
+
+usage: .venv/bin/python -m bench.publish
+
+bench.figures does this after it has measured. Only the text between the markers
+`<!-- begin generated NAME -->` and `<!-- end generated NAME -->` is replaced.
+"""
+
+from __future__ import annotations
+
+import statistics
+import sys
+import textwrap
+from collections.abc import Callable, Iterable
+from functools import partial
+from pathlib import Path
+
+from bench import chart, dataset
+from bench.dataset import FAULTS, Dataset
+from bench.report import ratios_of
+from bench.servers import ROOT, BenchError
+
+DATA = ROOT / "docs" / "figures.json"
+CHART = "docs/images/benchmarks.svg"
+LINE_LENGTH = 120
+RATIOS = (
+    (dataset.COMPILED_SINGLE, dataset.REDIS),
+    (dataset.COMPILED_CLUSTER, dataset.REDIS),
+    (dataset.COMPILED_CLUSTER, dataset.REDISRAFT),
+    (dataset.COMPILED_CLUSTER, dataset.ETCD),
+    (dataset.COMPILED_SINGLE, dataset.PURE_SINGLE),
+    (dataset.COMPILED_CLUSTER, dataset.PURE_CLUSTER),
+)
+"""The pairs of systems whose throughput is compared."""
+
+
+def table(header: list[str], rows: Iterable[list[str]], text_columns: int = 1) -> str:
+    """Format a Markdown table. The columns after the first `text_columns` are right-aligned."""
+    rule = ["---" if column < text_columns else "---:" for column in range(len(header))]
+    return "\n".join(f"| {' | '.join(row)} |" for row in (header, rule, *rows))
+
+
+def paragraph(text: str) -> str:
+    """Wrap a paragraph of Markdown."""
+    return textwrap.fill(text, LINE_LENGTH, break_on_hyphens=False)
+
+
+def setup_section(results: Dataset) -> str:
+    """Describe the machine, the runs and the systems."""
+    text = (
+        f"Measured on {results.date} with `make bench-figures`, on a machine with {results.machine}. "
+        f"Each value is the median of {results.rounds} runs of {results.seconds:g} s, after a warm-up of "
+        f"{results.warmup_s:g} s. The systems take turns. [figures.json](figures.json) has every run."
+    )
+    if results.discarded:
+        text += f" Runs that failed and were repeated: {len(results.discarded)}."
+    rows = [[system, version] for system, version in results.versions.items()]
+    rows += [[system, f"Skipped: {why.splitlines()[0]}"] for system, why in results.skipped.items()]
+    return f"{paragraph(text)}\n\n{table(['System', 'Version'], rows, 2)}"
+
+
+def throughput_cell(results: Dataset, system: str, point: str) -> str:
+    return f"{results.median(system, point, lambda run: run.cycles_per_s):,.0f}"
+
+
+def latency_cell(results: Dataset, system: str, point: str) -> str:
+    p50_ms = results.median(system, point, lambda run: run.acquire_p50_ms)
+    p99_ms = results.median(system, point, lambda run: run.acquire_p99_ms)
+    return f"{p50_ms:,.2f} / {p99_ms:,.2f}"
+
+
+def cpu_cell(results: Dataset, system: str, point: str) -> str:
+    total_ms = results.median(system, point, lambda run: sum(run.cpu_ms_per_1000))
+    leader_ms = results.median(system, point, lambda run: run.cpu_ms_per_1000[0])
+    is_cluster = len(results.runs_of(system, point)[0].cpu_ms_per_1000) > 1
+    return f"{total_ms:,.1f}" + (f" ({leader_ms:,.1f})" if is_cluster else "")
+
+
+def ratio_cell(results: Dataset, system: str, baseline: str, point: str) -> str:
+    ratios = ratios_of(results.runs_of(system, point), results.runs_of(baseline, point))
+    return f"**{statistics.median(ratios):.2f}** ({min(ratios):.2f} to {max(ratios):.2f})"
+
+
+def throughput_section(results: Dataset) -> str:
+    """Format the tables that have a column for each load point."""
+    columns = [point.replace("x", " x ") for point in results.points]
+
+    def by_system(cell: Callable[[Dataset, str, str], str]) -> str:
+        rows = (
+            [system, *map(partial(cell, results, system), results.points)]
+            for system in results.versions
+        )
+        return table(["System", *columns], rows)
+
+    ratios = (
+        [*pair, *map(partial(ratio_cell, results, *pair), results.points)]
+        for pair in RATIOS
+        if set(pair) <= set(results.versions)
+    )
+    parts = (
+        "Throughput in cycles per second, by number of connections:",
+        by_system(throughput_cell),
+        "Throughput ratios within each round, as the median and the range:",
+        table(["System", "Relative to", *columns], ratios, 2),
+        "Acquire latency in milliseconds, p50 / p99:",
+        by_system(latency_cell),
+        "CPU time of all nodes in milliseconds per 1,000 cycles, with the leader's part in parentheses:",
+        by_system(cpu_cell),
+    )
+    return "\n\n".join(parts)
+
+
+def failover_section(results: Dataset) -> str:
+    """Format the failover table."""
+    if not results.failovers:
+        return "Failover was not measured in this run."
+    rows = [
+        [system, f"{failover.election_timeout_ms:,} ms", str(len(failover.times_ms["kill"]))]
+        + [
+            f"{statistic(failover.times_ms[fault]):,.0f} ms"
+            for fault in FAULTS
+            for statistic in (statistics.median, max)
+        ]
+        for system, failover in results.failovers.items()
+    ]
+    columns = [f"{fault}, {name}" for fault in FAULTS.values() for name in ("median", "maximum")]
+    return table(["System", "Election timeout", "Rounds", *columns], rows)
+
+
+def sections(results: Dataset) -> dict[str, str]:
+    """Return the generated sections of docs/figures.md by name."""
+    return {
+        "setup": setup_section(results),
+        "throughput": throughput_section(results),
+        "failover": failover_section(results),
+    }
+
+
+def with_sections(page: Path, texts: dict[str, str]) -> str:
+    """Return a page with its generated sections replaced. Raises BenchError if a marker is missing."""
+    content = page.read_text()
+    for name, text in texts.items():
+        begin, end = (f"<!-- {word} generated {name} -->" for word in ("begin", "end"))
+        before, _, rest = content.partition(begin)
+        _, found, after = rest.partition(end)
+        if not found:
+            raise BenchError(f"{page} must contain {begin}, followed by {end}")
+        content = f"{before}{begin}\n\n{text}\n\n{end}{after}"
+    return content
+
+
+def generated_files(results: Dataset) -> dict[Path, str]:
+    """Return the content of each file that depends on the results."""
+    figures, readme = ROOT / "docs" / "figures.md", ROOT / "README.md"
+    return {
+        figures: with_sections(figures, sections(results)),
+        readme: with_sections(readme, {"chart": f"![{chart.TITLE}]({CHART})"}),
+        ROOT / CHART: chart.render(results),
+    }
+
+
+def publish(results: Dataset) -> None:
+    """Update the docs."""
+    for path, content in generated_files(results).items():
+        path.write_text(content)
+
+
+def main() -> int:
+    try:
+        publish(Dataset.load(DATA))
+    except (BenchError, OSError) as error:
+        print(f"bench.publish: {error}", file=sys.stderr)
+        return 2
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,150 @@
+"""Compare this checkout's CPU time per 1,000 lock cycles with that of a release.
+
+`make bench-release` runs this benchmark. It compiles the release first, unless that build is cached.
+
+Both versions run with default settings, under the load of bench.compare. The report shows the
+median of the per-pair ratios (checkout / release), with a confidence interval of at least 95% if
+there are six or more pairs. CPU time is the sum over all nodes. Each pair uses new processes, so
+the interval also covers the variation between processes, and the order of the versions alternates.
+"""
+
+from __future__ import annotations
+
+import argparse
+import statistics
+import subprocess
+import sys
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+
+from bench.cluster import resplock_of
+from bench.compare import SETTLE_S, measure
+from bench.lockbench import Lockbench, parse_points
+from bench.publish import table
+from bench.report import POINTS, Point, Run, confidence_interval
+from bench.servers import (
+    CHECKOUT,
+    ROOT,
+    BenchError,
+    Build,
+    data_parent,
+    report_header,
+    stop_on_sigterm,
+)
+from bench.terminal import progress
+
+Pair = tuple[Run, Run]
+"""The runs of the release and of the checkout."""
+
+
+def find_release(name: str) -> Build:
+    """Return the build in a directory, or the compiled build of a released version."""
+    if Path(name, "resplock").is_dir():
+        return Build(Path(name).resolve())
+    command = [sys.executable, "-m", "tests.releases.compiled_release", name]
+    done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
+    if done.returncode:
+        raise BenchError(f"{name} is neither a checkout nor a release that can be compiled")
+    return Build(Path(done.stdout.splitlines()[-1]))
+
+
+def measure_pairs(release: Build, options: argparse.Namespace) -> dict[Point, list[Pair]]:
+    """Measure `options.pairs` pairs at each load point."""
+    lockbench = Lockbench()
+    pairs: dict[Point, list[Pair]] = {point: [] for point in options.points}
+    for number in range(options.pairs):
+        old, new = (resplock_of(data_parent(), options.nodes, each) for each in (release, CHECKOUT))
+        order = (old, new) if number % 2 == 0 else (new, old)
+        with ExitStack() as stack:
+            for server in order:
+                stack.enter_context(server)
+            for point, found in pairs.items():
+                progress(f"pair {number + 1} of {options.pairs}, {point} connections")
+                runs = {each: measure(lockbench, options, each, point, SETTLE_S) for each in order}
+                found.append((runs[old], runs[new]))
+    progress("")
+    return pairs
+
+
+def total_cpu_ms(run: Run) -> float:
+    """Return the CPU time of all nodes per 1,000 cycles."""
+    return sum(run.cpu_ms_per_1000)
+
+
+def format_ratio(pairs: list[Pair], value: Callable[[Run], float]) -> str:
+    """Format the median ratio of a value, checkout to release, and its confidence interval."""
+    ratios = [value(new) / value(old) for old, new in pairs]
+    low, high = confidence_interval(ratios)
+    return f"**{statistics.median(ratios):.2f}** ({low:.2f} to {high:.2f})"
+
+
+def format_table(pairs: dict[Point, list[Pair]]) -> str:
+    """Format the results as a Markdown table."""
+    header = ["Connections", "Release, CPU", "Checkout, CPU", "CPU ratio", "Throughput ratio"]
+    rows = (
+        [
+            str(point),
+            *(
+                f"{statistics.median(map(total_cpu_ms, runs)):.1f}"
+                for runs in zip(*found, strict=True)
+            ),
+            format_ratio(found, total_cpu_ms),
+            format_ratio(found, lambda run: run.cycles_per_s),
+        ]
+        for point, found in pairs.items()
+    )
+    return table(header, rows, 0)
+
+
+def parse_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python -m bench.release", description=__doc__)
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    parser.add_argument(
+        "release", nargs="?", default="0.4.0", help="a version or a checkout (default: 0.4.0)"
+    )
+    parser.add_argument("--nodes", type=int, default=1, help="number of nodes (default: 1)")
+    parser.add_argument("--pairs", type=int, default=10, help="runs per version (default: 10)")
+    parser.add_argument(
+        "--seconds", type=float, default=1, help="duration of each run (default: 1)"
+    )
+    parser.add_argument(
+        "--warmup", type=float, default=0.3, help="warm-up seconds per run (default: 0.3)"
+    )
+    parser.add_argument(
+        "--points",
+        type=parse_points,
+        default=POINTS,
+        metavar="LIST",
+        help="a list of CONNECTIONS or CONNECTIONSxPIPELINE (default: 1,16,64,256,16x16)",
+    )
+    parser.set_defaults(scripts=())
+    options = parser.parse_args()
+    if options.nodes < 1 or options.pairs < 1 or options.seconds <= 0 or options.warmup < 0:
+        parser.error("--nodes, --pairs and --seconds must be positive, --warmup at least 0")
+    return options
+
+
+def main() -> int:
+    options = parse_options()
+    stop_on_sigterm()
+    try:
+        release = find_release(options.release)
+        versions = f"release: {release.version()}; checkout: {CHECKOUT.version()}"
+        if release.is_compiled() != CHECKOUT.is_compiled():
+            raise BenchError(f"only one of the versions is compiled ({versions})")
+        header = report_header(data_parent(), versions)
+        print(f"{header}; nodes: {options.nodes}; pairs: {options.pairs}", flush=True)
+        print(format_table(measure_pairs(release, options)))
+    except (BenchError, OSError) as error:
+        print(f"bench.release: {error}", file=sys.stderr)
+        return 2
+    except KeyboardInterrupt:
+        return 130
+    interval = "95% confidence interval" if options.pairs >= 6 else "range"
+    print(f"CPU is in milliseconds per 1,000 cycles. In parentheses: the {interval}.")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

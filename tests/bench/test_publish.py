@@ -1,0 +1,118 @@
+"""The generated tables and chart, and the paired comparison with a release."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+
+from bench import chart, figures, publish, release
+from bench.dataset import COMPILED_CLUSTER, ETCD, REDIS, REDISRAFT, Dataset, Failover
+from bench.report import Point, Run, confidence_interval
+from bench.servers import PURE_PYTHON, BenchError
+
+SVG = "{http://www.w3.org/2000/svg}"
+
+
+@pytest.fixture
+def results() -> Dataset:
+    return Dataset(
+        date="2026-01-02",
+        machine="2 cores & ext4",
+        rounds=3,
+        seconds=1,
+        warmup_s=0.5,
+        versions={REDIS: "redis-server 7", COMPILED_CLUSTER: "resplock 1"},
+        skipped={ETCD: "--etcd was not given"},
+        runs=[
+            *(Run(REDIS, "64", rate, 1, 2, [20]) for rate in (1000, 2000, 1000)),
+            *(Run(COMPILED_CLUSTER, "64", rate, 3, 4, [30, 10, 5]) for rate in (500, 1200, 700)),
+        ],
+        failovers={COMPILED_CLUSTER: Failover(500, {"kill": [9, 1, 2], "pause": [600, 1400, 700]})},
+    )
+
+
+def test_results_survive_saving(results: Dataset, tmp_path: Path) -> None:
+    results.save(tmp_path / "figures.json")
+    assert Dataset.load(tmp_path / "figures.json") == results
+
+
+@pytest.mark.parametrize(
+    "row",
+    [
+        "| etcd, 3 nodes | Skipped: --etcd was not given |",
+        "| resplock, 3 nodes | 700 |",
+        # The median of the ratios, not the ratio of the medians (0.70).
+        "| resplock, 3 nodes | Redis, 1 node | **0.60** (0.50 to 0.70) |",
+        "| resplock, 3 nodes | 3.00 / 4.00 |",
+        "| Redis, 1 node | 20.0 |",
+        "| resplock, 3 nodes | 45.0 (30.0) |",
+        "| resplock, 3 nodes | 500 ms | 3 | 2 ms | 9 ms | 700 ms | 1,400 ms |",
+    ],
+)
+def test_tables(results: Dataset, row: str) -> None:
+    assert row in "\n".join(publish.sections(results).values()).splitlines()
+
+
+def test_chart_bars_are_proportional_within_a_panel(results: Dataset) -> None:
+    svg = ElementTree.fromstring(chart.render(results))
+    _, *bars = (int(bar.attrib["width"]) / chart.BAR_WIDTH_MAX for bar in svg.iter(f"{SVG}rect"))
+    assert bars == pytest.approx([1, 0.7, 0.5, 1, 1, 1], abs=0.01)
+    assert {REDIS, "1,000", "700", "4.0"} <= {text.text for text in svg.iter(f"{SVG}text")}
+
+
+def test_only_text_between_the_markers_is_replaced(tmp_path: Path) -> None:
+    page = tmp_path / "page.md"
+    page.write_text("a\n<!-- begin generated x -->\nold\n<!-- end generated x -->\nb\n")
+    expected = "a\n<!-- begin generated x -->\n\nnew\n\n<!-- end generated x -->\nb\n"
+    assert publish.with_sections(page, {"x": "new"}) == expected
+    with pytest.raises(BenchError, match="must contain <!-- begin generated y -->"):
+        publish.with_sections(page, {"y": "new"})
+
+
+def test_the_docs_have_a_place_for_each_section(results: Dataset) -> None:
+    page, readme, _ = publish.generated_files(results).values()
+    assert all(section in page for section in publish.sections(results).values())
+    assert f"({publish.CHART})" in readme
+
+
+@pytest.mark.skipif(not publish.DATA.exists(), reason="no results have been published")
+def test_the_docs_match_the_published_results() -> None:
+    for path, content in publish.generated_files(Dataset.load(publish.DATA)).items():
+        assert path.read_text() == content, "run `python -m bench.publish`"
+
+
+def test_missing_systems_are_skipped(results: Dataset, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(figures, "Lockbench", object)
+    monkeypatch.setattr("bench.servers.Build.is_compiled", lambda _: False)
+    monkeypatch.setattr("bench.servers.Build.version", lambda _: "resplock 1")
+    results.skipped.clear()
+    options = argparse.Namespace(etcd=None, redisraft_module=Path("x.so"), redisraft_server=None)
+    systems = figures.find_systems(options, results)
+    assert results.skipped[ETCD] == "--etcd was not given"
+    assert results.skipped[REDISRAFT] == "--redisraft-server was not given"
+    assert "make compile" in results.skipped[COMPILED_CLUSTER]
+    assert systems.keys().isdisjoint(results.skipped)
+
+
+def test_the_pure_python_build_is_never_compiled() -> None:
+    assert not PURE_PYTHON.is_compiled()
+
+
+@pytest.mark.parametrize(
+    ("count", "expected"), [(1, (1, 1)), (6, (1, 6)), (10, (2, 9)), (12, (3, 10)), (20, (6, 15))]
+)
+def test_confidence_interval_has_the_ranks_of_the_sign_test(
+    count: int, expected: tuple[int, int]
+) -> None:
+    assert confidence_interval(list(range(count, 0, -1))) == expected
+
+
+def test_release_ratio_uses_the_cpu_time_of_all_nodes() -> None:
+    old = Run("resplock", "64", 1000, 1, 2, [30, 10])
+    pairs = [(old, Run("resplock", "64", 900, 1, 2, [30, cpu_ms])) for cpu_ms in (10, 14, 18)]
+    assert release.format_table({Point(64): pairs}).splitlines()[-1] == (
+        "| 64 | 40.0 | 44.0 | **1.10** (1.00 to 1.20) | **0.90** (0.90 to 0.90) |"
+    )
