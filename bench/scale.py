@@ -22,6 +22,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
+from bench import startup_profile
 from bench.client import Client, ErrorReply, encode
 from bench.costs import measure_costs
 from bench.probe_runner import Probe
@@ -29,6 +30,7 @@ from bench.results import Measurement, run
 from bench.servers import (
     SPARE_FILES,
     BenchError,
+    Build,
     Resplock,
     Server,
     data_parent,
@@ -49,12 +51,9 @@ EXTRA_BATCH = 50
 COLLECTIONS = 5
 SAMPLES = 1000
 SNAPSHOT_DEADLINE_S = 120.0
-
-
-class ForcedGcServer(Resplock):
-    """A resplock server that runs a full garbage collection on SIGUSR1."""
-
-    module = "bench.collecting"
+REPLY_TIMEOUT_S = 60.0
+FORCED_GC = Build(module="bench.collecting")
+PROFILED = Build(module="bench.startup_profile")
 
 
 def scale_factor(options: argparse.Namespace) -> float:
@@ -155,7 +154,7 @@ def measure_memory(server: Server, options: argparse.Namespace) -> Iterator[Meas
     """Load the locks, then measure memory use and event loop stalls."""
     stalls: list[Measurement] = []
     yield Measurement("resident memory, empty", server.memory_mb(), "MB")
-    with Client(server.connect()) as client:
+    with Client(server.connect(REPLY_TIMEOUT_S * scale_factor(options))) as client:
         yield Measurement(
             "acquires per second while loading, one connection", load(client, options.locks), ""
         )
@@ -165,6 +164,9 @@ def measure_memory(server: Server, options: argparse.Namespace) -> Iterator[Meas
             "MB",
             MEMORY_MB_MAX * scale_factor(options),
         )
+        # RAFT.SNAPSHOT joins a running snapshot, which may be from the middle of the load. Let it finish, or
+        # the next one would not be timed in full, and the restart would replay more entries than reported.
+        take_snapshot(client)
         with probed(server, stalls, "when idle", None):
             time.sleep(1)
         with light_traffic(server), probed(server, stalls, "under light traffic", None):
@@ -194,13 +196,15 @@ def measure_memory(server: Server, options: argparse.Namespace) -> Iterator[Meas
     yield Measurement("peak resident memory", server.memory_mb("VmHWM"), "MB")
 
 
-def measure_restart(server: Server, options: argparse.Namespace) -> Iterator[Measurement]:
+def measure_restart(server: Resplock, options: argparse.Namespace) -> Iterator[Measurement]:
     """Kill and restart the server, measure the startup time, and verify a sample of the locks."""
     step = max(1, options.locks // SAMPLES)
     names = [f"lk:{number}" for number in range(0, options.locks, step)]
     with Client(server.connect()) as client:
         before = [client.call_map("LOCK.GET", name) for name in names]
     server.stop(signal.SIGKILL)
+    if options.profile:
+        server.build = PROFILED
     began = time.monotonic()
     answered_s = server.start()
     with Client(server.connect()) as client:
@@ -208,6 +212,9 @@ def measure_restart(server: Server, options: argparse.Namespace) -> Iterator[Mea
         right_s = time.monotonic() - began
         after = [client.call_map("LOCK.GET", name) for name in names]
     after[-1] = first
+    for line in server.output_file.read_text().splitlines():
+        if line.startswith(startup_profile.PREFIX):
+            print(line)
     for name, old, new in zip(names, before, after, strict=True):
         if (old["owner"], old["version"]) != (new["owner"], new["version"]):
             raise BenchError(f"{name} changed across the restart, from {old} to {new}")
@@ -261,6 +268,7 @@ def parse_options() -> argparse.Namespace:
     )
     parser.add_argument("--connections", type=int, default=10_000, help="default: 10000")
     parser.add_argument("--only", choices=["memory", "restart", "connections", "costs"])
+    parser.add_argument("--profile", action="store_true", help="show each phase of the restart")
     parser.add_argument("--json", type=Path, metavar="FILE", help="also write the results to FILE")
     parser.add_argument(
         "--check", action="store_true", help="exit with status 1 if a result is out of bounds"
@@ -274,7 +282,8 @@ def parse_options() -> argparse.Namespace:
 def measure(options: argparse.Namespace) -> Iterator[Measurement]:
     parent = data_parent()
     if options.only not in ("connections", "costs"):
-        with ForcedGcServer(parent) as server:
+        # The default memory limit depends on the machine, and could reject some of the locks.
+        with Resplock(parent, FORCED_GC, ["--maxmemory", "0"]) as server:
             print(report_header(parent, server.version()))
             server.start_deadline_s *= scale_factor(options)
             # The restart measurement needs the locks that `measure_memory` loads.
