@@ -23,7 +23,7 @@ from typing import Any
 
 import redis
 
-from bench.extras import confidence_interval
+from bench.report import confidence_interval
 from bench.servers import BenchError, Resplock, data_parent, report_header, stop_on_sigterm
 from bench.terminal import progress
 from resplock.server.history import ranking

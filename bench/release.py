@@ -59,6 +59,8 @@ def measure_pairs(release: Build, options: argparse.Namespace) -> dict[Point, li
         with ExitStack() as stack:
             for server in order:
                 stack.enter_context(server)
+            for server in order:  # discarded: the first run includes work that a new node does once
+                measure(lockbench, options, server, options.points[0], SETTLE_S)
             for point, found in pairs.items():
                 progress(f"pair {number + 1} of {options.pairs}, {point} connections")
                 runs = {each: measure(lockbench, options, each, point, SETTLE_S) for each in order}
