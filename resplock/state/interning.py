@@ -5,10 +5,11 @@ Pure. It affects only memory use: without it, a million locks with a thousand ow
 
 from __future__ import annotations
 
-from typing import Any, final
+from typing import Any, Final, final
 
 DEFAULT_CAPACITY = 4096
 """The default maximum number of interned values."""
+_OWNER_BYTES_MAX: Final = 256
 
 
 @final
@@ -22,6 +23,10 @@ class Interner:
 
     def __len__(self) -> int:
         return len(self._values)
+
+    def intern_owner(self, owner: bytes) -> Any:
+        """Intern an owner, unless it is a long string value, which the table would keep after its key."""
+        return self.intern(owner) if len(owner) <= _OWNER_BYTES_MAX else owner
 
     def intern(self, value: Any) -> Any:
         """Intern a value: return the canonical object that equals it."""

@@ -279,7 +279,7 @@ def intern_lock(lock: Any, interner: Interner) -> Lock:
 
 def _intern_hold(hold: Any, interner: Interner) -> Any:
     return Hold(
-        interner.intern(hold.owner),
+        interner.intern_owner(hold.owner),
         hold.version,
         hold.deadline_ms,
         interner.intern(hold.ttl_ms),

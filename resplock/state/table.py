@@ -406,7 +406,7 @@ class LockTable(Store):
         """Grant a free lock as a plain lock, with a new fencing token."""
         interner = self.interner
         name = operation.name
-        owner, ttl_ms = interner.intern(operation.owner), interner.intern(operation.ttl_ms)
+        owner, ttl_ms = interner.intern_owner(operation.owner), interner.intern(operation.ttl_ms)
         version = self.next_version(index)
         deadline_ms = interner.intern(self.deadline_after(ttl_ms))
         now: Any = self.now  # Any keeps the compiled build from reallocating the integers

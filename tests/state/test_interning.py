@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import sys
+
 import pytest
 
-from resplock.operations import Acquire
+from resplock.operations import Acquire, Del, SetString
 from resplock.state.interning import DEFAULT_CAPACITY, Interner
 from resplock.state.records import Hold
 from resplock.state.snapshots import TableSnapshot, restore
@@ -32,6 +34,13 @@ def test_locks_of_one_owner(is_restored: bool) -> None:
     second, third = (hold_of(table, name) for name in NAMES[1:])
     assert second.owner is third.owner
     assert second.ttl_ms is third.ttl_ms
+
+
+def test_a_deleted_large_value_is_not_retained() -> None:
+    table, value = LockTable(), bytes(10_000)
+    references = sys.getrefcount(value)
+    table.apply(1, 1000, [SetString(NAMES[0], value), Del(NAMES[0])])
+    assert sys.getrefcount(value) == references
 
 
 def test_only_the_last_values_are_kept() -> None:
