@@ -57,6 +57,11 @@ FLOODS: dict[str, Callable[[int], tuple[object, ...]]] = {
 """The nth command of each flood."""
 
 
+def _corrupt_item(items: list[bytes]) -> None:
+    if items == [b"item"]:
+        items[0] = b"ITEM"
+
+
 def call(node: ClusterNode, *words: object, db: int = 0) -> Any:
     """Send an idempotent command, and retry it while the node is starting or has no leader."""
 
@@ -155,7 +160,9 @@ class CappedCluster:
         resynced = "resynced the state from the leader's snapshot"
         count = node.log().count(resynced)
         shutil.rmtree(node.data_dir / "differences", ignore_errors=True)  # ends the resync cooldown
-        change_lists(node, lambda items: items.append(b"wrong"))
+        # States that were copied from a snapshot count toward a majority only after a check.
+        call(self.nodes.leader(DEADLINE_S), "RAFT.COMPARE")
+        change_lists(node, _corrupt_item)
         self.nodes.wait_until_healthy(DEADLINE_S)
         call(self.nodes.leader(DEADLINE_S), "RAFT.COMPARE")
         eventually(lambda: node.log().count(resynced) > count, resynced, deadline_s=DEADLINE_S)
