@@ -12,7 +12,10 @@ import random
 import sys
 import tempfile
 import threading
+import time
+from contextlib import suppress
 from pathlib import Path
+from urllib.parse import quote
 
 import redis
 from playwright.sync_api import Browser
@@ -23,6 +26,7 @@ from tests.e2e.console import console
 
 IMAGES = Path(__file__).parents[1] / "docs" / "images"
 DESKTOP = {"width": 1100, "height": 720}
+TALL = {"width": 1100, "height": 768}
 PHONE = {"width": 390, "height": 720}
 QUEUES = {
     "invoices/nightly": ("billing", 9),
@@ -32,8 +36,10 @@ QUEUES = {
 }
 """The contended locks, each with the owner prefix and the number of its clients."""
 HOLD_S_MAX = 1.5
-BUSY_S = 40
-"""How long the clients run before the screenshots, so that the charts have data."""
+SETTLE_MS = 1000
+INCIDENT = "imports/catalog"
+BUSY_S = 20
+"""How long the clients run before the incident, so that the history covers the timeline's whole minute."""
 
 
 def acquire_order_locks(port: int, rng: random.Random) -> None:
@@ -54,19 +60,50 @@ def work(port: int, name: str, owner: str, ended: threading.Event, rng: random.R
         client.execute_command("LOCK.RELEASE", name, owner)
 
 
+def play_incident(port: int) -> None:
+    """Give one lock a history with a release, an expiry, a timed-out wait and a break. Takes 42 s."""
+    clients = {
+        name: redis.Redis(port=port, client_name=name)
+        for name in ("importer-1", "importer-2", "importer-3", "indexer", "on-call")
+    }
+    queue = ("TTL", 600_000, "WAIT", 600_000)
+    started = time.monotonic()
+    for at_s, name, command, *options in (
+        (0, "importer-1", "LOCK.ACQUIRE"),
+        (3, "importer-2", "LOCK.ENQUEUE", "TTL", 11_000, "WAIT", 600_000),
+        (8, "importer-1", "LOCK.RELEASE"),
+        (9, "importer-2", "LOCK.RENEW", "TTL", 11_000),
+        (10, "importer-3", "LOCK.ENQUEUE", *queue),
+        (13, "indexer", "LOCK.ENQUEUE", "TTL", 600_000, "WAIT", 15_000),
+        (22, "importer-2", "LOCK.RENEW", "TTL", 11_000),
+        (24, "importer-1", "LOCK.ENQUEUE", *queue),
+        (37, "on-call", "LOCK.BREAK", "REASON", "import is stuck on a bad file"),
+        (42, "indexer", "LOCK.ENQUEUE", *queue),
+    ):
+        time.sleep(max(started + at_s - time.monotonic(), 0))
+        owner = () if command == "LOCK.BREAK" else (name,)
+        with suppress(redis.ResponseError):  # the second renewal is too late
+            clients[name].execute_command(command, INCIDENT, *owner, *options)
+
+
 def take_screenshots(browser: Browser, address: str) -> None:
-    """Save the light, dark and phone screenshots."""
+    """Save one screenshot for each view."""
     for name, view, color_scheme, size in (
+        ("console-timeline", f"#/lock/{quote(INCIDENT, safe='')}?last=60000", "light", TALL),
+        ("console-contention", "#/contention", "light", DESKTOP),
         ("console-light", "#/locks", "light", DESKTOP),
         ("console-dark", "#/cluster", "dark", DESKTOP),
-        ("console-phone", "#/lock/invoices%2Fnightly", "light", PHONE),
+        ("console-phone", "#/lock/invoices%2Fnightly?last=60000", "light", PHONE),
     ):
         page = browser.new_page(viewport=size, color_scheme=color_scheme)
         page.goto(f"{address}{view}")
         page.locator("#health.good").wait_for()
-        page.locator(".queues li, .nodes tbody tr, .events li").first.wait_for()
-        page.wait_for_load_state("networkidle")
+        page.locator(".queues li, .nodes tbody tr, .records li, .ranking a").first.wait_for()
+        if name == "console-timeline":
+            page.get_by_role("button", name="importer-3: broken").click()
+        page.wait_for_timeout(SETTLE_MS)
         page.screenshot(path=IMAGES / f"{name}.png")
+        page.close()
 
 
 def main() -> None:
@@ -89,6 +126,7 @@ def main() -> None:
                 for client in clients:
                     client.start()
                 ended.wait(BUSY_S)
+                play_incident(port)
                 take_screenshots(browser, address)
                 ended.set()
                 for client in clients:

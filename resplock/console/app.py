@@ -6,8 +6,12 @@
     POST /api/logout
     GET  /api/overview    nodes, counters, the longest queues, and samples after the time `after`
     GET  /api/locks       a page of locks: name, owner, metadata, contested, cursor, count
-    GET  /api/lock        one lock with its queue and its events: id
+    GET  /api/lock        one lock with its queue, and with its events unless `brief` is set: id, brief
+    GET  /api/timeline    the holds and waits of one lock: id, and a time range
+    GET  /api/contention  the locks with the most waiting time: name, and a time range
     POST /api/break       {"id": "orders%2F42", "version": 7, "reason": ""}
+
+A time range is `from` and `to` in Unix milliseconds, or `last`, a number of milliseconds that end now.
 
 A request without a session gets only a 401 error. Logging out and breaking a lock also need the session's
 CSRF token; see `sessions.Session`. A reverse proxy may add any path prefix.
@@ -32,7 +36,7 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 
 from resplock import __version__
-from resplock.console import locks
+from resplock.console import history, locks
 from resplock.console.client import AuthFailed, Credentials, Rejected, Unreachable
 from resplock.console.key_ids import decode_key
 from resplock.console.sessions import Session, SessionStore
@@ -83,6 +87,8 @@ def make_app(store: SessionStore, port: int, *, requires_login: bool = False) ->
         Route("/api/overview", console.overview),
         Route("/api/locks", console.locks),
         Route("/api/lock", console.lock),
+        Route("/api/timeline", console.timeline),
+        Route("/api/contention", console.contention),
         Route("/api/break", console.break_lock, methods=["POST"]),
         Mount("/static", StaticFiles(directory=_STATIC)),
     ]
@@ -232,12 +238,27 @@ class Console:
 
     async def lock(self, request: Request) -> Response:
         """Return one lock (None if it is free) and its events."""
-        user = (await self._require_session(request)).user
+        client = (await self._require_session(request)).user.client
         key = decode_key(request.query_params.get("id", ""))
-        lock = await locks.get_lock(user.client, key)
-        return json_response(
-            {"name": readable(key), "lock": lock, "history": user.observer.events.for_lock(key)}
-        )
+        reply = {"name": readable(key), "lock": await locks.get_lock(client, key)}
+        if request.query_params.get("brief"):
+            return json_response(reply)
+        events = await history.event_log(client, key, time.monotonic)
+        return json_response({**reply, "history": events})
+
+    async def timeline(self, request: Request) -> Response:
+        """Return the holds and waits of one lock in a time range."""
+        client = (await self._require_session(request)).user.client
+        key, period = decode_key(request.query_params.get("id", "")), _time_range(request)
+        timeline = await history.timeline(client, key, period, time.monotonic)
+        return _history_response(timeline, period, name=readable(key))
+
+    async def contention(self, request: Request) -> Response:
+        """Return the locks with the most waiting time in a time range."""
+        client = (await self._require_session(request)).user.client
+        name, period = request.query_params.get("name", ""), _time_range(request)
+        ranking = await history.ranking(client, name, period, time.monotonic)
+        return _history_response(ranking, period)
 
     async def break_lock(self, request: Request) -> Response:
         """Break a lock as the logged-in user."""
@@ -245,6 +266,27 @@ class Console:
         form = await read_body(request, BreakForm)
         await locks.break_lock(client, decode_key(form.id), form.version, form.reason)
         return json_response({})
+
+
+def _time_range(request: Request) -> history.TimeRange:
+    """Return the time range of a request; by default, all of the history. Raises HTTPException."""
+    from_ms, to_ms, last_ms = (int_param(request, name) for name in ("from", "to", "last"))
+    if last_ms and (from_ms or to_ms):
+        raise HTTPException(400, "last cannot be combined with from or to")
+    if to_ms and from_ms > to_ms:
+        raise HTTPException(400, f"from ({from_ms}) must not be later than to ({to_ms})")
+    return history.TimeRange(max(_now_ms() - last_ms, 0) if last_ms else from_ms, to_ms or None)
+
+
+def _history_response(answer: msgspec.Struct, period: history.TimeRange, **more: str) -> Response:
+    """Return an answer with its time range and the present time, because the browser's clock may differ."""
+    now_ms = _now_ms()
+    times = {"from_ms": period.from_ms, "to_ms": period.to_ms or now_ms, "now_ms": now_ms}
+    return json_response({**more, **times, **msgspec.structs.asdict(answer)})
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000
 
 
 def _session_json(session: Session) -> dict[str, str]:

@@ -7,7 +7,7 @@ separate client with its own connections; see the package's invariant.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Collection
+from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
@@ -22,22 +22,21 @@ from redis.exceptions import (
     RedisError,
 )
 
+from resplock import limits
 from resplock.client.retries import ErrorKind, classify
-from resplock.console.history import CHANNELS
 from resplock.console.nodes import Node, Nodes
 
 Argument: TypeAlias = str | bytes | int
-LockMessage: TypeAlias = tuple[bytes, bytes]
-"""The channel and the payload of a lock event."""
 
 CONNECTIONS_MAX = 8
-"""The maximum number of connections per user and node. Further commands wait for a free one."""
+"""The maximum number of connections per user, node and reply timeout. Further commands wait."""
 _REPLY_TIMEOUT_S = 2.0
+_HISTORY_COMMANDS = ("LOCK.HISTORY", "LOCK.WAITS")
+_HISTORY_TIMEOUT_S = limits.HISTORY_ANSWER_MS / 1000 + _REPLY_TIMEOUT_S
+"""The reply timeout of history queries, for which a node first waits for its peers."""
 _RETRY_TIMEOUT_S = 4.0
 """How long a command is retried across nodes. A new leader is elected within a second."""
 _RETRY_DELAY_S = 0.1
-_IDLE_PING_S = 2.0
-"""How long a subscription may be silent before the node is checked with PING."""
 
 
 class Credentials(NamedTuple):
@@ -81,13 +80,6 @@ class Client(Protocol):
     async def execute_on(self, node: Node, *args: Argument) -> Any:
         """Execute a command on one specific node. Raises the same errors as `execute`."""
 
-    def events(self, keys: Collection[bytes] | None) -> AsyncGenerator[LockMessage | None]:
-        """Subscribe to the events of the locks in `keys`, or of all locks if it is None.
-
-        Yield each event, and None while there are none. The generator ends when the connection is lost.
-        Raises the same errors as `execute`.
-        """
-
     async def close(self) -> None:
         """Close all connections."""
 
@@ -99,8 +91,7 @@ class ClusterClient:
         """credentials: None for a cluster without a password."""
         self._nodes = nodes
         self._credentials = credentials
-        self._clients: dict[Node, Any] = {}
-        self._subscription_count = 0
+        self._clients: dict[tuple[Node, float], Any] = {}
 
     async def verify(self) -> None:
         """Authenticate on a new connection. Raises AuthFailed or Unreachable."""
@@ -121,7 +112,7 @@ class ClusterClient:
             async with aclosing(self._candidate_nodes()) as nodes:
                 async for node in nodes:
                     try:
-                        reply = await self._redis_for(node).execute_command(*args)
+                        reply = await self._redis_for(node, args[0]).execute_command(*args)
                     except (RedisError, OSError) as error:
                         was_retried |= self._is_in_doubt(error, was_retried)
                         reason = f"{node.host}:{node.port}: {_describe_error(error)}"
@@ -169,39 +160,10 @@ class ClusterClient:
     async def execute_on(self, node: Node, *args: Argument) -> Any:
         """Return the reply of one node. Raises Unreachable, AuthFailed or Rejected."""
         try:
-            return await self._redis_for(node).execute_command(*args)
+            return await self._redis_for(node, args[0]).execute_command(*args)
         except (RedisError, OSError) as error:
             _classify_or_raise(error)
             raise Unreachable(_describe_error(error)) from error
-
-    async def events(self, keys: Collection[bytes] | None) -> AsyncGenerator[LockMessage | None]:
-        """Yield events from one node; see `Client`. Successive calls rotate through the nodes, starting with
-        the least preferred, so that the leader is used last.
-        """
-        nodes = self._nodes.in_order()
-        self._subscription_count += 1
-        node = nodes[-self._subscription_count % len(nodes)]
-        async with self._redis_for(node).pubsub() as subscription:
-            try:
-                if keys is None:
-                    await subscription.psubscribe(CHANNELS + b"*")
-                else:
-                    await subscription.subscribe(*(CHANNELS + key for key in keys))
-                while True:
-                    message = await subscription.get_message(timeout=_IDLE_PING_S)
-                    if message is None:
-                        await self._check_alive(node)
-                    is_event = message is not None and message["type"] in ("message", "pmessage")
-                    yield (message["channel"], message["data"]) if is_event else None
-            except (RedisError, OSError) as error:
-                _classify_or_raise(error)
-
-    async def _check_alive(self, node: Node) -> None:
-        """Raise Unreachable or AuthFailed unless the node replies to PING."""
-        try:
-            await self.execute_on(node, "PING")
-        except Rejected:
-            pass  # an error reply also shows that the node is alive
 
     async def close(self) -> None:
         """Close all connections."""
@@ -209,8 +171,9 @@ class ClusterClient:
         for client in clients.values():
             await client.aclose()
 
-    def _redis_for(self, node: Node) -> Any:
-        client = self._clients.get(node)
+    def _redis_for(self, node: Node, command: Argument) -> Any:
+        timeout_s = _HISTORY_TIMEOUT_S if command in _HISTORY_COMMANDS else _REPLY_TIMEOUT_S
+        client = self._clients.get((node, timeout_s))
         if client is None:
             credentials = self._credentials or Credentials("", "")
             arguments = {
@@ -218,14 +181,14 @@ class ClusterClient:
                 "username": credentials.user or None,
                 "password": credentials.password or None,
                 "protocol": 3,
-                "socket_timeout": _REPLY_TIMEOUT_S,
+                "socket_timeout": timeout_s,
                 "socket_connect_timeout": _REPLY_TIMEOUT_S,
                 "retry": Retry(NoBackoff(), 0),
                 "max_connections": CONNECTIONS_MAX,
                 "timeout": _REPLY_TIMEOUT_S,
             }
             pool = redis.asyncio.BlockingConnectionPool(**arguments)
-            client = self._clients[node] = redis.asyncio.Redis.from_pool(pool)
+            client = self._clients[node, timeout_s] = redis.asyncio.Redis.from_pool(pool)
         return client
 
 

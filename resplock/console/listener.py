@@ -42,11 +42,10 @@ def serve(
     requires_login: see `make_app`.
     """
     nodes = Nodes(seeds)
-    database = next(iter(seeds.values())).get("db", 0)
 
     def make_user(credentials: Credentials | None) -> UserContext:
         client = ClusterClient(nodes, credentials)
-        return UserContext(credentials, client, Observer(client, nodes, database))
+        return UserContext(credentials, client, Observer(client, nodes))
 
     app = make_app(
         SessionStore(make_user), listener.getsockname()[1], requires_login=requires_login

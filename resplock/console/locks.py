@@ -96,9 +96,9 @@ class Query(msgspec.Struct):
         """Return the filter arguments for LOCK.LIST. Raises ValueError for malformed metadata."""
         args: list[Argument] = []
         if self.name:
-            args += ["MATCH", _to_glob(self.name)]
+            args += ["MATCH", to_glob(self.name)]
         if self.owner:
-            args += ["OWNER", _to_glob(self.owner)]
+            args += ["OWNER", to_glob(self.owner)]
         if self.is_contested:
             args.append("CONTESTED")
         if pairs := _parse_metadata(self.metadata):
@@ -229,7 +229,7 @@ def _parse_waiter(reply: Reply) -> Waiter:
     )
 
 
-def _to_glob(text: str) -> str:
+def to_glob(text: str) -> str:
     """Convert a search text to a glob: unchanged if it has a wildcard, otherwise a substring match.
 
     An escape sequence may stand for an unprintable character or for itself, so it becomes a wildcard.

@@ -1,9 +1,9 @@
 """Polls the cluster in the background, to keep one user's view of it up to date.
 
-Three tasks run from the user's login until their last session ends. One samples the nodes and counters, one
-receives lock events, and one searches for the longest queues while a page is open. A task that cannot reach
-any node keeps retrying, and so does one that hits an internal error, which it logs and shows on the page.
-All three stop only when the cluster rejects the credentials.
+Two tasks run from the user's login until their last session ends. One samples the nodes and counters, and the
+other searches for the longest queues while a page is open. A task that cannot reach any node keeps retrying,
+and so does one that hits an internal error, which it logs and shows on the page. Both stop only when the
+cluster rejects the credentials.
 """
 
 from __future__ import annotations
@@ -25,7 +25,6 @@ from resplock.cluster_status import (
     StatusUnavailable,
 )
 from resplock.console.client import AuthFailed, Client, Rejected, Unreachable
-from resplock.console.lock_events import LockEvents
 from resplock.console.locks import PAUSE_FACTOR, Lock, most_contended
 from resplock.console.nodes import Node, Nodes
 from resplock.console.samples import Sample, Samples
@@ -39,8 +38,6 @@ _PAGE_OPEN_S = 10.0
 _RECONNECT_S = 0.5
 ERROR_RETRY_S = 5.0
 """The delay before a task runs again after an internal error."""
-_EVENTS_PER_S = ("acquisitions_per_s", "releases_per_s")
-"""The LOCK.STATS fields whose sum estimates the event rate."""
 
 _logger = logging.getLogger(__name__)
 
@@ -72,12 +69,11 @@ class Overview(msgspec.Struct):
 class Observer:
     """Watches a cluster on behalf of one user."""
 
-    def __init__(self, client: Client, nodes: Nodes, database: int) -> None:
+    def __init__(self, client: Client, nodes: Nodes) -> None:
         self._client = client
         self._nodes = nodes
         self.overview = Overview()
         self.samples = Samples()
-        self.events = LockEvents(client, database)
         self._denials: dict[str, str] = {}
         """The denied commands and their errors. They are retried only occasionally, because the cluster logs
         every denial.
@@ -91,8 +87,8 @@ class Observer:
         self._page_open.set()
 
     async def run(self) -> None:
-        """Run the three tasks until the cluster rejects the credentials."""
-        steps = (self._sample, self.events.listen, self._find_contended)
+        """Run both tasks until the cluster rejects the credentials."""
+        steps = (self._sample, self._find_contended)
         tasks = [asyncio.create_task(self._repeat(step)) for step in steps]
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -142,7 +138,6 @@ class Observer:
         entry = await self._execute_if_permitted("RAFT.STATUS")
         has_leader = entry is None or await self._poll_nodes(_decode(entry), view, sample)
         view.stats = await self._stats() if has_leader else {}
-        self.events.set_event_rate(sum(view.stats.get(name, 0) for name in _EVENTS_PER_S))
         sample.waiters = view.stats.get("waiters")
         view.refusals = self._denials
         self.samples.add(sample, view.stats)

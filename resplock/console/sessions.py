@@ -77,7 +77,7 @@ class SessionStore:
         return session
 
     def observe_anonymous(self) -> None:
-        """Start observing without credentials before the first visit, so that the history starts now."""
+        """Start observing without credentials before the first visit, so that the charts start now."""
         self.observe(self._users.get(None) or self._make_user(None))
 
     def observe(self, user: UserContext) -> None:

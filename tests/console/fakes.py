@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Collection
+from collections.abc import Callable, Sequence
 from typing import Any
 
-from resplock.console.client import Argument, AuthFailed, Credentials, LockMessage, Unreachable
+from resplock.console.client import Argument, AuthFailed, Credentials, Unreachable
 from resplock.console.nodes import Node
 from tests.e2e.waiting import DEADLINE_S
 
@@ -53,6 +53,36 @@ def lock(key: bytes, owner: bytes | None = b"worker-a", **more: Any) -> dict[byt
     }
 
 
+def record(**fields: Any) -> dict[bytes, Any]:
+    """Return a map as it appears in a reply."""
+    return {name.encode(): value for name, value in fields.items()}
+
+
+def hold(version: int, **more: Any) -> dict[bytes, Any]:
+    """Return a record of LOCK.HISTORY. By default, it was held for 100 ms from second number `version`."""
+    times = record(acquired_at=version * 1000, ended_at=version * 1000 + 100, held_ms=100)
+    names = record(key=b"a", owner=b"worker-a", end=b"released")
+    return names | times | record(version=version, end_version=version) | record(**more)
+
+
+def wait(started_at: int, **more: Any) -> dict[bytes, Any]:
+    """Return a record of LOCK.WAITS LIST. By default, it was granted after one second."""
+    times = record(started_at=started_at, ended_at=started_at + 1000, waited_ms=1000)
+    return record(key=b"a", owner=b"worker-b", outcome=b"granted") | times | record(**more)
+
+
+def gap(reason: bytes, from_ms: int, to_ms: int, **more: Any) -> dict[bytes, Any]:
+    """Return a gap in the history."""
+    details = record(reason=reason, count=None, threshold_ms=None, pattern=None)
+    return {b"from": from_ms, b"to": to_ms} | details | record(**more)
+
+
+def history_page(statuses: Sequence[str] = ("ok",), **more: Any) -> dict[bytes, Any]:
+    """Return a reply to LOCK.HISTORY or LOCK.WAITS from nodes with these statuses."""
+    nodes = [record(id=b"n%d" % n, status=each.encode()) for n, each in enumerate(statuses, 1)]
+    return record(holds=[], waits=[], locks=[], cursor=0, nodes=nodes, gaps=[]) | record(**more)
+
+
 async def eventually(look: Callable[[], object]) -> None:
     """Let other tasks run until the function returns a true value."""
     async with asyncio.timeout(DEADLINE_S):
@@ -76,11 +106,9 @@ class FakeCluster:
             "LOCK.LIST": (b"0", [lock(b"orders/42")]),
             "LOCK.GET": lock(b"orders/42"),
             "LOCK.BREAK": 1,
+            "LOCK.HISTORY": history_page(),
+            "LOCK.WAITS": history_page(),
         }
-        self.events: asyncio.Queue[LockMessage | None] = asyncio.Queue()
-        self.refusal: Exception | None = None
-        """An error to raise to subscribers instead of sending events."""
-        self.subscriptions: list[Collection[bytes] | None] = []
 
     def client(self, credentials: Credentials | None) -> FakeClient:
         return FakeClient(self, credentials)
@@ -122,15 +150,6 @@ class FakeClient:
 
     async def execute_on(self, node: Node, *args: Argument) -> Any:
         return await self.execute(*args)
-
-    async def events(self, keys: Collection[bytes] | None) -> AsyncGenerator[LockMessage | None]:
-        await self.verify()
-        if self.cluster.refusal is not None:
-            raise self.cluster.refusal
-        self.cluster.subscriptions.append(keys)
-        yield None
-        while True:
-            yield await self.cluster.events.get()
 
     async def close(self) -> None:
         self.is_closed = True

@@ -18,7 +18,7 @@ from tests.console.fakes import HERE, FakeCluster
 
 PASSWORDS = {"": "default's", "ann": "secret", "bob": "other"}
 BREAK = {"id": "orders%2F42", "version": 7, "reason": "the host is gone"}
-VIEWS = ("/api/overview", "/api/locks", "/api/lock?id=a")
+VIEWS = ("/api/overview", "/api/locks", "/api/lock?id=a", "/api/timeline?id=a", "/api/contention")
 
 
 class Browser:
@@ -57,7 +57,7 @@ async def console(cluster: FakeCluster, *, requires_login: bool = False) -> Asyn
 
     def make_user(credentials: Credentials | None) -> UserContext:
         client = cluster.client(credentials)
-        return UserContext(credentials, client, Observer(client, nodes, 0))
+        return UserContext(credentials, client, Observer(client, nodes))
 
     app = make_app(SessionStore(make_user), 7400, requires_login=requires_login)
     async with AsyncExitStack() as stack:
@@ -114,6 +114,10 @@ class TestLogin:
             cluster.calls.clear()
             assert (await browser.get("/api/lock?id=a")).is_success
             assert (user, ("LOCK.GET", b"a", "WAITERS")) in cluster.calls
+            for path in VIEWS:
+                assert (await browser.get(path)).is_success
+            history = ("LOCK.HISTORY", "LOCK.WAITS")
+            assert {name for name, args in cluster.calls if args[0] in history} == {user}
 
     async def test_the_cookie_is_kept_from_scripts_and_other_sites(
         self, open_browser: Open
@@ -273,7 +277,16 @@ class TestRequests:
         assert response.status_code == status
         assert response.json()["error"]
 
-    @pytest.mark.parametrize("path", ["/api/overview?after=x", "/api/locks?metadata=host"])
+    @pytest.mark.parametrize(
+        "path",
+        [
+            "/api/overview?after=x",
+            "/api/locks?metadata=host",
+            "/api/timeline?id=a&from=2&to=1",
+            "/api/contention?last=-1",
+            "/api/contention?last=1&to=5",
+        ],
+    )
     async def test_a_query_that_cannot_be_read_is_refused(
         self, open_browser: Open, path: str
     ) -> None:

@@ -11,8 +11,6 @@ from resplock.console.observer import Observer
 from tests.console.fakes import HERE, STATUS, FakeCluster, eventually, lock
 from tests.e2e.waiting import DEADLINE_S
 
-EVENT = b"event=acquired db=0 owner=me version=7 reason="
-
 
 @pytest.fixture
 def cluster() -> FakeCluster:
@@ -21,7 +19,7 @@ def cluster() -> FakeCluster:
 
 @pytest.fixture
 async def observer(cluster: FakeCluster) -> AsyncIterator[Observer]:
-    made = Observer(cluster.client(Credentials("ann", "secret")), Nodes({HERE: {}}), database=0)
+    made = Observer(cluster.client(Credentials("ann", "secret")), Nodes({HERE: {}}))
     task = asyncio.create_task(made.run())
     yield made
     task.cancel()
@@ -34,14 +32,6 @@ async def test_the_nodes_are_seen_with_their_numbers(observer: Observer) -> None
     assert (node.status.role, node.status.version, node.clients) == ("leader", "0.3.0", 3)
     assert observer.overview.headline == "1 node, 1 up; n1 leads term 4"
     assert observer.samples.after(0)[0].commands == {"n1": 12}
-
-
-async def test_events_are_remembered(observer: Observer, cluster: FakeCluster) -> None:
-    cluster.events.put_nowait((b"__lock__:a", EVENT))
-    await eventually(lambda: observer.events.for_lock(b"a").events)
-    heard = observer.events.for_lock(b"a")
-    assert heard.events[0].owner == "me"
-    assert heard.since_ms > 0
 
 
 async def test_queues_are_looked_for_while_a_page_is_open(
@@ -79,7 +69,7 @@ async def test_the_nodes_are_seen_without_a_majority(
 
 async def test_a_lost_cluster_is_a_problem_until_it_is_back(cluster: FakeCluster) -> None:
     cluster.is_up = False
-    observer = Observer(cluster.client(Credentials("ann", "secret")), Nodes({HERE: {}}), database=0)
+    observer = Observer(cluster.client(Credentials("ann", "secret")), Nodes({HERE: {}}))
     async with asyncio.TaskGroup() as tasks:
         task = tasks.create_task(observer.run())
         await eventually(lambda: observer.overview.problem == "connection refused")
@@ -97,7 +87,7 @@ async def test_an_internal_error_is_logged_and_shown_and_polling_resumes(
 ) -> None:
     monkeypatch.setattr("resplock.console.observer.ERROR_RETRY_S", 0)
     good_reply, cluster.replies[command] = cluster.replies[command], KeyError("members")
-    observer = Observer(cluster.client(Credentials("ann", "secret")), Nodes({HERE: {}}), database=0)
+    observer = Observer(cluster.client(Credentials("ann", "secret")), Nodes({HERE: {}}))
     observer.note_request()
     async with asyncio.TaskGroup() as tasks:
         task = tasks.create_task(observer.run())
@@ -111,7 +101,7 @@ async def test_an_internal_error_is_logged_and_shown_and_polling_resumes(
 
 
 async def test_it_ends_when_the_login_is_refused(cluster: FakeCluster) -> None:
-    observer = Observer(cluster.client(Credentials("ann", "old")), Nodes({HERE: {}}), database=0)
+    observer = Observer(cluster.client(Credentials("ann", "old")), Nodes({HERE: {}}))
     await asyncio.wait_for(observer.run(), DEADLINE_S)
 
 

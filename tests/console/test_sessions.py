@@ -26,7 +26,7 @@ async def store(clients: list[FakeClient]) -> AsyncIterator[SessionStore]:
 
     def make_user(credentials: Credentials | None) -> UserContext:
         clients.append(cluster.client(credentials))
-        return UserContext(credentials, clients[-1], Observer(clients[-1], Nodes({HERE: {}}), 0))
+        return UserContext(credentials, clients[-1], Observer(clients[-1], Nodes({HERE: {}})))
 
     made = SessionStore(make_user)
     yield made

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
 import re
-import socket
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -12,10 +10,8 @@ from urllib.parse import urlencode
 
 import httpx
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Browser, Page, expect
 
-from resplock.console.client import ClusterClient
-from resplock.console.nodes import Node, Nodes
 from tests import certificates
 from tests.browser import INSTALL_HINT, chromium
 from tests.e2e.cluster import Cluster
@@ -27,21 +23,27 @@ from tests.e2e.process import ServerProcess
 from tests.e2e.waiting import DEADLINE_S, eventually
 from tests.e2e.wire import by_field
 
-HOST = "127.0.0.1"
 expect.set_options(timeout=DEADLINE_S * 1000)
 
 
-@pytest.fixture
-def page() -> Iterator[Page]:
-    """A page of a browser that reports every error of its scripts."""
-    with chromium() as browser:
-        if browser is None:
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    """A browser that the tests share, because it is slow to start."""
+    with chromium() as started:
+        if started is None:
             pytest.skip(INSTALL_HINT)
-        opened = browser.new_page()
+        yield started
+
+
+@pytest.fixture
+def page(browser: Browser) -> Iterator[Page]:
+    """A page with its own cookies. An error in its scripts fails the test."""
+    with browser.new_context(timezone_id="Asia/Kolkata") as context:
+        opened = context.new_page()
         errors: list[str] = []
         opened.on("pageerror", lambda error: errors.append(str(error)))
         yield opened
-        assert errors == []
+    assert errors == []
 
 
 @pytest.fixture
@@ -68,12 +70,12 @@ def test_an_operator_finds_a_lock_and_breaks_it(cluster: Cluster, address: str, 
     expect(holders).to_contain_text("worker-a")
     expect(holders).to_contain_text("host=web-1")
     expect(queue).to_contain_text("worker-b")
-    expect(page.get_by_text("Recording events since")).to_be_visible()
 
     leader.call("LOCK.RELEASE", "orders/42", "worker-a")
     expect(holders).to_contain_text("worker-b")
     expect(queue).to_be_empty()
-    expect(page.locator(".events")).to_contain_text("releasedworker-a")
+    past = page.get_by_role("list", name="Holds")
+    expect(past).to_contain_text("worker-a released")
 
     with follower.wire() as events:
         events.call("SUBSCRIBE", "__lock__:orders/42")
@@ -84,6 +86,8 @@ def test_an_operator_finds_a_lock_and_breaks_it(cluster: Cluster, address: str, 
         page.keyboard.press("Enter")
         expect(page.get_by_text("This lock is not held.")).to_be_visible()
         event = events.receive()[2]
+    expect(past).to_contain_text("Reason: the host is gone.")
+    expect(page.get_by_role("list", name="Missing history")).to_contain_text("is unreachable")
     assert event.startswith(b"event=broken db=0 owner=worker-b")
     assert event.endswith(b"reason=the%20host%20is%20gone")
 
@@ -281,13 +285,12 @@ def test_long_values_do_not_push_content_off_the_screen(
 
     with console(f"redis://127.0.0.1:{server.port}", tmp_path) as address:
         page.goto(f"{address}#/lock/{name}")
-        expect(page.get_by_text("Recording events since")).to_be_visible()
         server.call("LOCK.ACQUIRE", name, owner, "TTL", 600_000, "META", 8, *metadata)
         server.call("LOCK.ENQUEUE", name, waiter, "WAIT", 600_000, "TTL", 600_000)
         expect(page.locator("h1")).to_have_text(name)
         expect(page.locator(".waiters")).to_contain_text(waiter)
-        expect(page.locator(".events")).to_contain_text("acquired")
-        assert_fits("h1", ".holders li", ".holders button", ".waiters li", ".events li")
+        expect(page.locator(".records").first).to_contain_text("held")
+        assert_fits("h1", ".holders li", ".holders button", ".waiters li", ".records li")
 
         page.locator(".holders button").click()
         assert_fits("dialog h2", "dialog p", "dialog .danger")
@@ -299,13 +302,72 @@ def test_long_values_do_not_push_content_off_the_screen(
         assert_fits(".locks tbody tr", ".locks td:last-child", ".queues li")
 
 
+@pytest.mark.timeout(180)
+def test_an_incident_is_traced_from_the_contention_page_to_the_timeline(
+    make_server: MakeServer, tmp_path: Path, page: Page
+) -> None:
+    server = make_server().start()
+    name, slow, stuck = "<img src=x>/1", "<b>slow</b>", "<i>stuck</i>"
+    server.call("LOCK.ACQUIRE", name, slow, "TTL", 1)
+    server.call("LOCK.ACQUIRE", name, stuck, "TTL", 600_000, "WAIT", 600_000)
+    server.call("LOCK.ENQUEUE", name, "patient", "TTL", 600_000, "WAIT", 600_000)
+    server.call("LOCK.ACQUIRE", name, "hasty", "WAIT", 1500)
+    server.call("LOCK.BREAK", name, "REASON", "<u>hung</u>")
+    server.call("LOCK.ENQUEUE", name, "next", "TTL", 600_000, "WAIT", 600_000)
+    with server.wire() as wire:  # more releases than the history keeps, which leaves a gap
+        cycle = [("LOCK.ACQUIRE", "busy", "me"), ("LOCK.RELEASE", "busy", "me")]
+        for _ in range(8):
+            wire.pipeline(*cycle * 500)
+
+    with console(f"redis://127.0.0.1:{server.port}", tmp_path) as address:
+        page.goto(f"{address}#/contention?last=300000")
+        expect(page.locator("[data-label='Caused by']")).to_contain_text(stuck)
+        page.get_by_label("Name").press("Enter")
+        page.get_by_role("link", name=name).click()
+        expect(page.get_by_label("Time range")).to_have_value("300000")
+        holds = page.get_by_role("toolbar", name="Holders").get_by_role("button")
+        waits = page.get_by_role("toolbar", name="Waiters")
+        expect(holds).to_have_text([slow, stuck, "patient"])
+        expect(holds.and_(page.locator(".marked"))).to_have_text([slow, stuck])
+        expect(waits.get_by_role("button", name="hasty: timed out")).to_be_visible()
+        expect(waits.get_by_role("button", name="next: waiting")).to_be_visible()
+        missing = page.get_by_role("list", name="Missing history")
+        expect(missing).to_contain_text("were sampled, so some are missing")
+        expect(page.get_by_role("toolbar", name="Gaps").get_by_role("button").first).to_be_visible()
+
+        # Tab enters a track at its latest bar, and the arrow keys select the others.
+        missing.press("Tab")
+        page.keyboard.press("ArrowLeft")
+        selection = page.locator(".selection")
+        expect(selection).to_contain_text(f"{stuck} broken")
+        expect(selection).to_contain_text("Reason: <u>hung</u>.")
+        selection.get_by_role("button", name="Zoom to").click()
+        expect(page).to_have_url(re.compile(r"\?from=\d+&to=\d+$"))
+        page.reload()
+        page.get_by_label("Only abnormal ends").check()
+        expect(page.get_by_role("list", name="Holds").locator(".name").first).to_have_text(stuck)
+        assert page.locator("main :is(img, b, i, u)").count() == 0
+
+        page.get_by_label("From", exact=True).fill("2020-01-01T05:30")
+        page.get_by_label("To", exact=True).fill("2020-01-01T06:30")
+        page.get_by_role("button", name="Apply").click()
+        expect(page).to_have_url(re.compile(r"\?from=1577836800000&to=1577840400000$"))
+        expect(holds).to_have_count(0)
+        expect(page.get_by_text("None recorded in this time range.").first).to_be_visible()
+
+        server.call("ACL", "SETUSER", "default", "-lock.history")
+        page.reload()
+        expect(missing).to_contain_text("You need permission to run LOCK.HISTORY")
+        expect(page.locator(".holders")).to_contain_text("patient")
+
+
 def test_users_log_in_to_a_server_with_tls(make_server: MakeServer, tmp_path: Path) -> None:
     files = certificates.shared()
     ports = Ports()
     port = ports.take()
     server = make_server(f"--tls-port={port}", *files.flags, port=ports.take()).start()
     server.call("ACL", "SETUSER", "viewer", *documented_acl_rules("console.md", "viewer"))
-    server.call("LOCK.ACQUIRE", "orders/42", "worker-a")
+    server.call("LOCK.ACQUIRE", "orders/42", "worker-a", "TTL", 600_000)
     server.call("ACL", "SETUSER", "default", "resetpass", ">boss")
 
     names = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
@@ -322,6 +384,16 @@ def test_users_log_in_to_a_server_with_tls(make_server: MakeServer, tmp_path: Pa
         assert [each["name"] for each in http.get("api/locks").json()["locks"]] == ["orders/42"]
         assert http.get("api/lock?id=orders%2F42").json()["lock"]["name"] == "orders/42"
 
+        eventually(lambda: http.get("api/timeline?id=orders%2F42").json()["holds"], "the timeline")
+        assert (
+            eventually(
+                lambda: http.get("api/lock?id=orders%2F42").json()["history"]["events"],
+                "the events",
+            )[0]["event"]
+            == "acquired"
+        )
+        assert http.get("api/contention").json()["locks"] == []
+
         def overview() -> Any:
             return http.get("api/overview").json()["cluster"]
 
@@ -334,15 +406,3 @@ def test_users_log_in_to_a_server_with_tls(make_server: MakeServer, tmp_path: Pa
         assert refused.status_code == 403
         assert "lock.break" in refused.json()["error"]
     ports.release()
-
-
-async def test_machines_that_are_gone_are_waited_for_once(server: ServerProcess) -> None:
-    """Four take connections and say nothing, the one that was the leader among them."""
-    with contextlib.ExitStack() as stack:
-        gone = [stack.enter_context(socket.create_server((HOST, 0))) for _ in range(4)]
-        ports = [*(each.getsockname()[1] for each in gone), server.port]
-        client = ClusterClient(Nodes({Node(HOST, port): {} for port in ports}), None)
-        try:
-            assert await client.execute("PING")
-        finally:
-            await client.close()

@@ -44,7 +44,7 @@ export function renderList(parent, items, keyOf, make) {
   const entries = new Map();
   for (const item of items) {
     const key = keyOf(item);
-    const entry = previous.get(key) ?? make(item);
+    const entry = entries.get(key) ?? previous.get(key) ?? make(item);
     previous.delete(key);
     entries.set(key, entry);
     entry[1](item);
@@ -61,6 +61,8 @@ export function renderList(parent, items, keyOf, make) {
 }
 
 const numberFormat = new Intl.NumberFormat("en");
+const timeFormat = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
+const dateFormat = new Intl.DateTimeFormat("en", { month: "short", day: "numeric" });
 
 export function formatCount(number) {
   return number === null || number === undefined ? "–" : numberFormat.format(number);
@@ -75,11 +77,27 @@ export function formatDuration(ms) {
   const seconds = Math.max(Math.ceil(ms / 1000), 0);
   if (seconds < 60) return `${seconds} s`;
   if (seconds < 3600) return `${Math.floor(seconds / 60)} min ${seconds % 60} s`;
-  return `${Math.floor(seconds / 3600)} h ${Math.floor((seconds % 3600) / 60)} min`;
+  return `${formatCount(Math.floor(seconds / 3600))} h ${Math.floor((seconds % 3600) / 60)} min`;
+}
+
+/** Like formatDuration, but with fractions of a second for short durations. */
+export function formatElapsed(ms) {
+  if (ms < 1000) return `${Math.max(ms, 0)} ms`;
+  return ms < 60_000 ? `${Math.floor(ms / 100) / 10} s` : formatDuration(ms);
 }
 
 export function formatTime(ms) {
-  return new Date(ms).toLocaleTimeString("en-GB");
+  return timeFormat.format(ms);
+}
+
+export function formatDate(ms) {
+  return dateFormat.format(ms);
+}
+
+/** Format a time, with its date unless that is today. */
+export function formatMoment(ms) {
+  const isToday = new Date(ms).toDateString() === new Date().toDateString();
+  return isToday ? formatTime(ms) : `${formatDate(ms)} ${formatTime(ms)}`;
 }
 
 // --- countdowns --------------------------------------------------------------------------------------

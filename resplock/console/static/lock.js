@@ -1,4 +1,4 @@
-// The lock details view: holders, queue, history, and the dialog that breaks a lock.
+// The lock details view: holders, queue, timeline, and the dialog that breaks a lock.
 
 import { get, poll, post, RequestError } from "./api.js";
 import {
@@ -12,18 +12,18 @@ import {
   startCountdown,
   truncated,
 } from "./dom.js";
+import { lockHistory } from "./lock_history.js";
 import { lastSearch } from "./locks.js";
 
-export function showLock(main, { argument, signal }) {
+export function showLock(main, { argument, query, signal }) {
   const id = argument;
   const name = el("h1", { class: "name scroll" });
   const state = el("p", { class: "state" });
   const holders = el("ul", { class: "holders" });
   const moreHolders = el("p", { class: "hint" });
-  const queue = el("ol", { class: "waiters" });
+  const queue = el("ol", { class: "waiters", tabindex: 0, "aria-label": "Queue" });
   const noQueue = el("p", { class: "hint" });
-  const events = el("ol", { class: "events" });
-  const since = el("p", { class: "hint" });
+  const past = lockHistory(id, query, signal, (text) => setText(name, text));
 
   main.replaceChildren(
     el("p", {}, el("a", { href: `#/locks${lastSearch}` }, "← All locks")),
@@ -32,26 +32,22 @@ export function showLock(main, { argument, signal }) {
     el(
       "div",
       { class: "columns even" },
-      el(
-        "div",
-        {},
-        el("section", { class: "card" }, el("h2", {}, "Holders"), holders, moreHolders),
-        el("section", { class: "card" }, el("h2", {}, "Queue"), queue, noQueue),
-      ),
-      el("section", { class: "card" }, el("h2", {}, "History"), events, since),
+      el("section", { class: "card" }, el("h2", {}, "Holders"), holders, moreHolders),
+      el("section", { class: "card" }, el("h2", {}, "Queue"), queue, noQueue),
     ),
+    ...past.elements,
   );
 
   const refresh = poll(async () => {
     let response;
     try {
-      response = await get("api/lock", { id }, signal);
+      response = await get("api/lock", { id, brief: 1 }, signal);
     } catch (error) {
       if (!(error instanceof RequestError)) throw error;
       setText(state, error.message);
       return 2000;
     }
-    const { lock, history } = response;
+    const { lock } = response;
     setText(name, response.name);
     setText(state, lock ? describeLock(lock) : "This lock is not held.");
     const held = lock?.holders ?? [];
@@ -62,18 +58,12 @@ export function showLock(main, { argument, signal }) {
       (holder) => holderItem(holder, response.name, () => refresh()),
     );
     const others = (lock?.holder_count ?? 0) - held.length;
-    setText(moreHolders, others > 0 ? `and ${formatCount(others)} more` : "");
+    setText(moreHolders, held.length === 0 ? "No holders." : others > 0 ? `and ${formatCount(others)} more` : "");
     const waiters = lock?.waiters ?? [];
     renderList(queue, waiters, (waiter) => waiter.owner, waiterItem);
     const more = (lock?.waiter_count ?? 0) - waiters.length;
     setText(noQueue, waiters.length === 0 ? "No waiters." : more > 0 ? `and ${formatCount(more)} more` : "");
-    renderList(
-      events,
-      history.events,
-      (event) => `${event.event} ${event.owner} ${event.version} ${event.at_ms}`,
-      eventItem,
-    );
-    setText(since, describeHistory(history));
+    past.setQueue(waiters, more);
     return 1000;
   }, signal);
 
@@ -113,12 +103,6 @@ function describeLock({ mode, limit, holder_count, waiter_count }) {
   return `${kind}, ${holder_count ? pluralize(holder_count, "holder") : "free"}, ${formatCount(waiter_count)} waiting`;
 }
 
-function describeHistory({ events, since_ms, refusal }) {
-  if (refusal) return `You do not have permission to view events: ${refusal}`;
-  if (!since_ms) return "The console is not currently subscribed to events.";
-  return `${events.length ? "" : "No events yet. "}Recording events since ${formatTime(since_ms)}.`;
-}
-
 function waiterItem(waiter) {
   const waited = el("span", { class: "number" });
   const details = [
@@ -137,29 +121,6 @@ function waiterItem(waiter) {
     waited,
   );
   return [item, ({ enqueued_at }) => setText(waited, `for ${formatDuration(Date.now() - enqueued_at)}`)];
-}
-
-function eventItem(event) {
-  const time = el("time");
-  const times = el("span");
-  const item = el(
-    "li",
-    {},
-    time,
-    el("span", { class: `tag ${event.event}` }, event.event),
-    el(
-      "div",
-      {},
-      truncated("span", event.owner, "name"),
-      times,
-      event.reason ? truncated("small", event.reason) : null,
-    ),
-  );
-  const update = ({ at_ms, count: number }) => {
-    setText(time, formatTime(at_ms));
-    setText(times, number > 1 ? ` ${formatCount(number)} times` : "");
-  };
-  return [item, update];
 }
 
 // --- break dialog ----------------------------------------------------------------------------------

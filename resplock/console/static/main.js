@@ -2,6 +2,7 @@
 
 import { AuthError, connection, ConnectionError, logIn, post, session } from "./api.js";
 import { showCluster } from "./cluster.js";
+import { showContention } from "./contention.js";
 import { el, setText } from "./dom.js";
 import { showLock } from "./lock.js";
 import { showLocks } from "./locks.js";
@@ -13,8 +14,8 @@ const health = document.getElementById("health");
 const banner = document.getElementById("banner");
 const account = document.getElementById("account");
 
-const views = { locks: showLocks, lock: showLock, cluster: showCluster };
-const titles = { locks: "Locks", lock: "Lock", cluster: "Cluster" };
+const views = { locks: showLocks, lock: showLock, contention: showContention, cluster: showCluster };
+const titles = { locks: "Locks", lock: "Lock", contention: "Contention", cluster: "Cluster" };
 let viewController = new AbortController();
 
 /** Show the view for the URL fragment, which has the form #/view/argument?query. */

@@ -1,0 +1,47 @@
+// What the views of the lock history share: polling for a time range, and declaring what an answer may lack.
+
+import { get, poll, RequestError } from "./api.js";
+import { el, formatMoment, renderList } from "./dom.js";
+
+const REFRESH_MS = 2000;
+const REFRESH_MAX_MS = 10_000;
+const PAUSE_FACTOR = 10; // the pause after a query, as a multiple of its duration, to limit the cluster's load
+
+/**
+ * Poll `path` with the query that params() returns, and call show(answer) unless the query has changed meanwhile.
+ * If the request is rejected, the answer has only a `coverage`. Returns a function that repeats the query now.
+ */
+export function pollHistory(path, params, show, signal) {
+  return poll(async () => {
+    const query = params();
+    const started = performance.now();
+    const answer = await get(path, query, signal).catch((error) => {
+      if (!(error instanceof RequestError)) throw error;
+      return { coverage: { unavailable: error.message, gaps: [], notes: [] } };
+    });
+    if (JSON.stringify(query) !== JSON.stringify(params())) return 0;
+    const pause = (performance.now() - started) * PAUSE_FACTOR;
+    show(answer);
+    if (answer.coverage.unavailable || answer.to_ms < answer.now_ms) return REFRESH_MAX_MS;
+    return Math.min(Math.max(pause, REFRESH_MS), REFRESH_MAX_MS);
+  }, signal);
+}
+
+/** Create the list of what an answer may lack. Returns its element, and show(coverage, ...moreNotes). */
+export function coverageList() {
+  const element = el("ul", { class: "coverage incomplete", "aria-label": "Missing history", tabindex: 0 });
+  const show = ({ unavailable, gaps, notes }, ...moreNotes) => {
+    const lines = [unavailable, ...notes, ...gaps.map(({ text, spans }) => describeGap(text, spans)), ...moreNotes];
+    renderList(element, lines.filter(Boolean), String, (line) => [el("li", {}, line), () => {}]);
+  };
+  return { element, show };
+}
+
+/** Return a sentence about the periods in which records are missing for one reason. */
+export function describeGap(text, spans) {
+  const start = spans[0][0] ? formatMoment(spans[0][0]) : "";
+  const end = formatMoment(Math.max(...spans.map(([, to]) => to)));
+  if (!start) return `Before ${end}, ${text}`;
+  if (start === end) return `At ${end}, ${text}`;
+  return spans.length > 1 ? `At times between ${start} and ${end}, ${text}` : `From ${start} to ${end}, ${text}`;
+}

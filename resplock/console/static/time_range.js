@@ -1,0 +1,104 @@
+// A control for choosing a time range. The range is kept in the URL, so that a view can be shared as a link.
+
+import { el } from "./dom.js";
+
+const MINUTE_MS = 60_000;
+const PRESETS = new Map([
+  [MINUTE_MS, "Last minute"],
+  [5 * MINUTE_MS, "Last 5 minutes"],
+  [15 * MINUTE_MS, "Last 15 minutes"],
+  [60 * MINUTE_MS, "Last hour"],
+  [6 * 60 * MINUTE_MS, "Last 6 hours"],
+  [24 * 60 * MINUTE_MS, "Last 24 hours"],
+  [7 * 24 * 60 * MINUTE_MS, "Last 7 days"],
+  [14 * 24 * 60 * MINUTE_MS, "Last 14 days"],
+]);
+const DEFAULT_MS = 15 * MINUTE_MS;
+const TIME_MAX = Date.UTC(9999, 0); // date inputs have four digits for the year
+
+/**
+ * Create the control. A range is either {last}, a duration that ends now, or {from, to}, in Unix milliseconds.
+ * query has the initial range. onChange() is called after each change. The returned object has:
+ *   element          the form
+ *   value()          returns the range. It is replaced on every change, never modified
+ *   set(from, to)    selects a fixed range
+ *   show(from, to)   reports the times that are on display, which custom ranges and the buttons start from
+ */
+export function timeRange(query, onChange) {
+  let range = parseRange(query);
+  let shown = range.last ? { from: Date.now() - range.last, to: Date.now() } : range;
+
+  const change = (next) => {
+    range = next;
+    if (!range.last) shown = range;
+    render();
+    onChange();
+  };
+  const set = (from, to) => {
+    const start = Math.max(Math.floor(from / 1000), 1) * 1000; // the inputs show whole seconds
+    change({ from: start, to: Math.min(Math.max(Math.ceil(to / 1000) * 1000, start + 1000), TIME_MAX) });
+  };
+  // Moves each end by a fraction of the range, and stops at the present.
+  const move = (fromStep, toStep) => {
+    const span = shown.to - shown.from;
+    const excess = Math.max(shown.to + span * toStep - Date.now(), 0);
+    set(shown.from + span * fromStep - excess, shown.to + span * toStep - excess);
+  };
+
+  const select = el(
+    "select",
+    { id: "range", onchange: () => (select.value ? change({ last: Number(select.value) }) : set(shown.from, shown.to)) },
+    ...[...PRESETS].map(([ms, label]) => el("option", { value: ms }, label)),
+    el("option", { value: "" }, "Custom"),
+  );
+  const [from, to] = ["from", "to"].map((name) =>
+    el("input", { id: `range-${name}`, type: "datetime-local", step: 1, required: true, max: toInput(TIME_MAX) }),
+  );
+  const submit = (event) => {
+    event.preventDefault();
+    if (range.last) return; // Enter was pressed in another field of the form
+    const [start, end] = [from, to].map((input) => new Date(input.value).getTime());
+    if (start < end) return set(start, end);
+    to.setCustomValidity("The end must be later than the start.");
+    to.reportValidity();
+  };
+  const field = (label, input) => el("div", {}, el("label", { for: input.id }, label), input);
+  const button = (label, ...steps) => el("button", { type: "button", onclick: () => move(...steps) }, label);
+  const custom = el("div", { class: "custom" }, field("From", from), field("To", to), el("button", {}, "Apply"));
+  const element = el(
+    "form",
+    { class: "range", onsubmit: submit, oninput: () => to.setCustomValidity("") },
+    field("Time range", select),
+    custom,
+    el(
+      "div",
+      { class: "steps" },
+      button("Earlier", -0.5, -0.5),
+      button("Later", 0.5, 0.5),
+      button("Zoom in", 0.25, -0.25),
+      button("Zoom out", -0.5, 0.5),
+    ),
+  );
+
+  function render() {
+    select.value = range.last ?? "";
+    custom.hidden = Boolean(range.last);
+    from.value = toInput(shown.from);
+    to.value = toInput(shown.to);
+    to.setCustomValidity("");
+  }
+  render();
+  return { element, value: () => range, set, show: (from, to) => (shown = { from, to }) };
+}
+
+/** Return the range in a query string, or the default if it has no valid one. */
+function parseRange(query) {
+  const [last, from, to] = ["last", "from", "to"].map((name) => Math.floor(Number(query.get(name))));
+  if (from > 0 && from < to && to <= TIME_MAX) return { from, to };
+  return { last: PRESETS.has(last) ? last : DEFAULT_MS };
+}
+
+/** Format a time for a datetime-local input, in the browser's time zone. */
+function toInput(ms) {
+  return new Date(ms - new Date(ms).getTimezoneOffset() * MINUTE_MS).toISOString().slice(0, 19);
+}
