@@ -26,7 +26,15 @@ from resplock.resp import reply_schemas
 from resplock.resp.error_texts import reword
 from resplock.resp.quoting import quote
 from resplock.resp.reply_schemas import Field, Reply, RespType
-from resplock.resp.values import Constant, ErrorValue, Push, RespSet, SimpleString, VerbatimString
+from resplock.resp.values import (
+    Constant,
+    Encoded,
+    ErrorValue,
+    Push,
+    RespSet,
+    SimpleString,
+    VerbatimString,
+)
 from resplock.script.values import format_shortest
 from resplock.types import key_of
 
@@ -130,6 +138,10 @@ def _double_3(value: float) -> bytes:
     return b",%b\r\n" % format_double(value)
 
 
+def _encoded(value: Encoded) -> bytes:
+    return value.data
+
+
 def _verbatim_2(value: VerbatimString) -> bytes:
     return _text(value.text)
 
@@ -185,6 +197,7 @@ def _value_encoders(protocol: int) -> Encoders:
         RespSet: lambda value: items(value, set_mark),
         Push: lambda value: items(value, push_mark),
         Constant: constant,
+        Encoded: _encoded,
     }
     return encoders
 

@@ -38,6 +38,12 @@ class Push(msgspec.Struct, frozen=True):
     items: tuple[Any, ...]
 
 
+class Encoded(msgspec.Struct, frozen=True):
+    """A value that is already encoded in the connection's protocol."""
+
+    data: bytes
+
+
 class Constant(msgspec.Struct, frozen=True, eq=False):
     """An immutable value whose encoding is cached, regardless of its size.
 

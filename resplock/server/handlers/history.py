@@ -15,7 +15,8 @@ import structlog
 from resplock import limits
 from resplock.errors import CommandError
 from resplock.resp.binder import LocalCall
-from resplock.resp.values import ErrorValue
+from resplock.resp.replies import encode
+from resplock.resp.values import Encoded, ErrorValue
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import REPLIES_LATER
 from resplock.server.handlers.context import Handler, ServerContext
@@ -51,7 +52,14 @@ class HistoryQueries:
         async def reply() -> None:
             value: object
             try:
-                value = merge(query, await self._ask_all(query), connection.access.hides_addresses)
+                answers = await self._ask_all(query)
+                hides_addresses, protocol = (
+                    connection.access.hides_addresses,
+                    connection.output.protocol,
+                )
+                value = await asyncio.to_thread(
+                    _encode_reply, query, answers, hides_addresses, protocol
+                )
             except Exception:
                 logger.exception("query failed: internal error (this is a bug, please report it)")
                 value = ErrorValue("ERR", "the query failed: internal error")
@@ -89,6 +97,13 @@ class HistoryQueries:
         except msgspec.DecodeError:
             return None  # the sender may run a newer release
         return await self._answer(query)
+
+
+def _encode_reply(
+    query: Query, answers: dict[str, Answer], hides_addresses: bool, protocol: int
+) -> Encoded:
+    """Merge and encode a reply. For a thread, because a page of 1,000 holds takes tens of milliseconds."""
+    return Encoded(encode(merge(query, answers, hides_addresses), protocol))
 
 
 def _query(connection: Connection, call: LocalCall) -> Query:

@@ -53,7 +53,7 @@ def rank(store: Store, query: Query) -> tuple[list[ContentionRow], int]:
     for each in ranges:
         if each.length_ms >= HOUR_MS:
             kinds |= _TRIMMED[HOUR_MS] | _TRIMMED[each.length_ms]
-    return _add_up(store, ranges, Filter(query), 2 * query.count + 10), kinds
+    return _add_up(store, ranges, Filter(query), query.count + min(query.count + 10, 100)), kinds
 
 
 def _cover(length_ms: int, start: int, end: int, stale: list[_Stale]) -> Iterator[_Range]:

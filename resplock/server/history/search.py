@@ -136,13 +136,14 @@ def find_gaps(store: Store, query: Query, kinds: int) -> list[GapRow]:
         "until": query.to_ms,
         "pattern": to_text(name if query.key is None else pattern_of(name)),
     }
-    gaps = store.select(GapRow, f"SELECT * FROM {source} LIMIT {_GAPS_MAX + 1}", parameters)
+    gaps = store.select(
+        GapRow, f"SELECT * FROM {source} ORDER BY period LIMIT {_GAPS_MAX + 1}", parameters
+    )
     if len(gaps) <= _GAPS_MAX:
         return gaps
-    span_ms = store.value(
-        f"SELECT max(from_ms) - min(nullif(from_ms, 0)) FROM {source}", parameters
-    )
-    period_ms = 1 << ((span_ms or 0) * 4 // _GAPS_MAX).bit_length()
+    first = min((each.from_ms for each in gaps if each.from_ms), default=0)
+    last = store.value(f"SELECT from_ms FROM {source} ORDER BY period DESC LIMIT 1", parameters)
+    period_ms = 1 << (max(last - first, 0) * 4 // _GAPS_MAX).bit_length()
     totals = """min(from_ms) AS from_ms, max(ended_at) AS ended_at, min(since_ms) AS since_ms,
         sum(count) AS count, max(threshold_ms) AS threshold_ms"""
     # Each pattern gets one gap, and the patterns with the fewest dropped records share one.

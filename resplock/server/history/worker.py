@@ -337,8 +337,9 @@ def answer_query(store: Store, query: Query) -> Answer:
         return _rank(store, query)
     tables = _SEARCHED[query.kind]
     answer = Answer(gaps=search.find_gaps(store, query, sum(table.kinds for table in tables)))
-    for table in tables:
-        deadline = monotonic() + limits.HISTORY_SCAN_MS / 1000 / len(tables)
+    started = monotonic()
+    for number, table in enumerate(tables, 1):
+        deadline = started + limits.HISTORY_SCAN_MS / 1000 * number / len(tables)
         with _time_limit(store):
             rows, floor = search.find_page(store, table, query, deadline)
         (answer.waits if table is ENDED_WAITS else answer.holds).extend(rows)

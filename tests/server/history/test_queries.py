@@ -155,6 +155,23 @@ def test_only_the_overlap_of_gaps_is_missing() -> None:
     assert gaps_of(sampled, Gap("retention", LOST, 0, 99)) == []
 
 
+def test_many_gaps_are_merged_into_few_that_cover_them(tmp_path: Path) -> None:
+    times = range(EPOCH, EPOCH + DAY_MS, 2 * MINUTE_MS)
+    gaps = [Gap("sampled", RELEASED, at, at + 9, at, 1, at % 7 + 1) for at in times]
+    gaps += [Gap("limit", LOST, at, at, at, 1, 0, b"\0%d" % (at % 101)) for at in times]
+    with closing(Store(tmp_path, "uuid", 1 << 30)) as store:
+        store.declare(*gaps)
+        found = answer_query(store, Query("holds")).gaps
+    assert (len(found) <= 64, sum(each.count for each in found)) == (True, len(gaps))
+    for gap in map(gap_row, gaps):
+        assert any(
+            each.from_ms <= gap.from_ms <= gap.ended_at <= each.ended_at
+            for each in found
+            if each.reason == gap.reason and each.threshold_ms >= gap.threshold_ms
+            if each.pattern in ("", gap.pattern)
+        )
+
+
 async def test_rollups_do_not_change_a_ranking(replica: Replica) -> None:
     rng = random.Random(1)
     waited: list[tuple[int, bytes, bytes, int]] = []
