@@ -44,8 +44,12 @@ def environment(settings: Mapping[str, str] | None = None) -> dict[str, str]:
 
 
 def with_file_size_limit(file_bytes_max: int) -> tuple[str, ...]:
-    """Return a command prefix that limits file sizes, to simulate a full disk."""
-    return with_resource_limit("RLIMIT_FSIZE", file_bytes_max)
+    """Return a command prefix that limits file sizes, to simulate a full disk.
+
+    It disables bytecode caching, because Python would leave truncated files that break all later imports.
+    """
+    limit = with_resource_limit("RLIMIT_FSIZE", file_bytes_max)
+    return (*limit, "/usr/bin/env", "PYTHONDONTWRITEBYTECODE=1")
 
 
 def with_resource_limit(name: str, maximum: int) -> tuple[str, ...]:
