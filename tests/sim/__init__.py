@@ -38,6 +38,7 @@ Workloads, some with their own checks:
     acl_users        clients of ACL users whose permissions keep changing (I15, I16, I25)
     upgrade_clients  clients that use new commands during a rolling upgrade
     long_lists       a list that grows past the scaled-down size limits (I27)
+    memory_limits    a flood against the memory limit, and changing limits (I40 to I45)
     poison_commands  commands that raise an internal error (I21)
 
 Checkers:

@@ -63,6 +63,7 @@ class FaultInjector:
             "transfer": self.transfer,
             "crash-loop": simulation.priorities.crash_preferred_leader,
             "pin": simulation.priorities.transfer_as_operator,
+            "maxmemory": simulation.memory.change_limit,
             "update": self.upgrade,
             "corrupt": self.corrupt_state,
         }

@@ -53,6 +53,7 @@ from resplock.operations import (
     TimedOut,
     WrongType,
 )
+from resplock.state.memory import OUT_OF_MEMORY
 from resplock.types import LockName
 from tests.sim import strings
 from tests.sim.acquire_options import names_of, options_of
@@ -81,7 +82,8 @@ class Call:
     @property
     def is_rejected(self) -> bool:
         """Whether the node rejected the call, so that it certainly had no effect."""
-        return isinstance(self.result, Moved | NoLeader | Busy | Loading | CommandError)
+        is_refused = isinstance(self.result, Moved | NoLeader | Busy | Loading | CommandError)
+        return is_refused or self.result == OUT_OF_MEMORY
 
     @property
     def is_rejected_try(self) -> bool:

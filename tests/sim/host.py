@@ -199,6 +199,7 @@ class Process:
             election_timeout_ms,
             knobs.redirects,
             leader_priority=simulation.priorities.priority_of(host.id, host.release),
+            memory_limit=simulation.memory.limit_of(host.id, host.release),
             newest_level=host.release,
             upgrade_after_ms=_UPGRADE_AFTER_MS,
             consistency_check_interval_ms=knobs.compare_every_ms,

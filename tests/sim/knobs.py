@@ -102,6 +102,8 @@ class Knobs:
     """The probability that a server starts without leases. If nonzero, election timeouts also vary."""
     leader_priorities: tuple[int, ...] = (1,)
     """The priorities of n1, n2 and so on, repeated as needed."""
+    memory_limits: tuple[int, ...] = ()
+    """The `maxmemory` of n1, n2 and so on, repeated as needed. A negative size is a default limit."""
     redirects: bool = False
     snapshot_entries: int = 200
     stream_breaks: float = 0.0
@@ -284,6 +286,11 @@ def draw_all(world: World) -> Knobs:
         knobs = replace(knobs, has_skip_snapshots=world.rng("has-skip-snapshots").random() < 0.5)
     knobs = draw_disk_images(world.rng("has images"), knobs)
     knobs = draw_leader_priorities(world.rng("leader priorities"), knobs)
+    return draw_memory_limits(world.rng("memory limits"), draw_collection_workloads(world, knobs))
+
+
+def draw_collection_workloads(world: World, knobs: Knobs) -> Knobs:
+    """Sometimes add a long list, or else producers, consumers, ACL users and lock libraries."""
     rng = world.rng("workers")
     if knobs.is_old or rng.random() < 0.7:
         return draw_long_list(world.rng("long list"), knobs)
@@ -336,6 +343,31 @@ def draw_leader_priorities(rng: random.Random, knobs: Knobs) -> Knobs:
     priorities = rng.choice(((2, 1, 0), (0, 1, 1), (0, 0, 1), (1, 3, 3, 2, 0), (5, 1, 1, 1, 1)))
     faults = rng.choice(({}, {"crash-loop": 500 * MS}, {"pin": 5 * S}))
     return replace(knobs, leader_priorities=priorities, faults=knobs.faults | faults)
+
+
+def draw_memory_limits(rng: random.Random, knobs: Knobs, share: float = 0.2) -> Knobs:
+    """Sometimes add a flood, and servers with different memory limits that also change.
+
+    The checker replays the log on an intact state machine, and the flood needs collections of full size.
+    """
+    if rng.random() >= share or knobs.oldest_level < levels.RELEASE_0_4:
+        return knobs
+    if knobs.has_failures or knobs.has_long_list or "corrupt" in knobs.faults:
+        return knobs
+    sizes = (
+        (150_000,),
+        (-150_000, -250_000),
+        (300_000, 0, 150_000),
+        (-200_000, 150_000, 0, 250_000),
+    )
+    return replace(
+        knobs,
+        memory_limits=rng.choice(sizes),
+        faults=knobs.faults | rng.choice(({}, {"maxmemory": 3 * S})),
+        snapshot_entries=min(knobs.snapshot_entries, 200),
+        snapshot_chunk_bytes=max(knobs.snapshot_chunk_bytes, 4_000),
+        snapshot_window_bytes=max(knobs.snapshot_window_bytes, 12_000),
+    )
 
 
 def draw_stale_disk(rng: random.Random, knobs: Knobs) -> Knobs:

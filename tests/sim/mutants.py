@@ -70,6 +70,7 @@ from tests.sim import (  # noqa: F401 - importing these modules registers their 
     mutants_leases,
     mutants_lock_table,
     mutants_long_lists,
+    mutants_memory_limits,
     mutants_replies,
     mutants_resync,
     mutants_skips,

@@ -205,6 +205,7 @@ class Network:
         if session is None:
             return
         sender.simulation.priorities.check_message(session.peer_of(sender), message)
+        sender.simulation.memory.check_message(session.peer_of(sender), message)
         data = node_messages.encode(message)
         self.world.trace.update(data)
         if self.uses_codec:

@@ -108,7 +108,7 @@ class SafetyChecker:
         # The state machine, as seen on the first replica to apply each entry.
         knobs = simulation.knobs
         others = (knobs.pioneers, knobs.has_failures, knobs.workers, knobs.members, knobs.libraries)
-        has_others = any(others) or knobs.has_long_list
+        has_others = any(others) or knobs.has_long_list or bool(knobs.memory_limits)
         self.locks = ModelChecker(simulation.history.keys, has_others=has_others)
         self._attribution = attribution.AttributionChecker(
             self._caller_of, is_always_known=knobs.oldest_level >= levels.RELEASE_0_4
@@ -392,6 +392,10 @@ class SafetyChecker:
     def watch(self, process: Process, table: LockTable, meta: SnapshotMeta) -> None:
         """Check a state machine that was loaded from `meta`, and observe every entry that it applies."""
         self._check_restored(process, table, meta)
+        if self._simulation.knobs.memory_limits:
+            self._simulation.memory.check_replica(
+                f"the snapshot of {process.id}", table, meta.index
+            )
         if self._long_list is not None:
             self._long_list.check_restored(process.id, table, meta.index)
         for caller in self._simulation.poison_clients:
@@ -442,6 +446,8 @@ class SafetyChecker:
             raise Violation(
                 f"I10: {process.id} got {results} for entry {first}, others got {self._results[first]}"
             )
+        if self._simulation.knobs.memory_limits:
+            self._simulation.memory.check_replica(process.id, table, last)
         if self._stamps[last] != table.last_version:
             raise Violation(
                 f"I10: {process.id} is at fencing token {table.last_version} after {last}"
@@ -474,6 +480,13 @@ class SafetyChecker:
         first, stamp_ms = entry.first, entry.stamp_ms
         self.applied_first = first
         appended = self._append_time(process, first)
+        if self._simulation.knobs.memory_limits:
+            memory = self._simulation.memory
+            memory.check_entry(process, entry, table)
+            entry, self.locks.model.reply_lead = (
+                memory.without_rejections(entry),
+                memory.reply_lead_ms,
+            )
         self._simulation.rules.check_entry(entry, appended, table)
         entry = self._without_elements(entry, table)
         self._attribution.check(entry, table)

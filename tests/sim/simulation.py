@@ -23,7 +23,14 @@ from resplock.raft import snapshot_transfer
 from resplock.raft.entries import Configuration, Member
 from resplock.types import LockName, NodeId
 from tests.sim import acl_users as users
-from tests.sim import canary, libraries, poison_commands, queue_workers, upgrade_clients
+from tests.sim import (
+    canary,
+    libraries,
+    memory_limits,
+    poison_commands,
+    queue_workers,
+    upgrade_clients,
+)
 from tests.sim import knobs as knobs_module
 from tests.sim.acquire_options import options_of, wait_us
 from tests.sim.clients import Client, Connection, Resource, first_keys
@@ -97,6 +104,7 @@ class Simulation:
         self.safety = SafetyChecker(self)
         self.transfers = Transfers(self)
         self.priorities = LeaderPriorities(self)
+        self.memory = memory_limits.MemoryLimitScenario(self)
         self._incarnations = 0
         self.rate_max = (1000 + self.knobs.drift_permille) / 1000
         ids = [NodeId(f"n{number + 1}") for number in range(self.knobs.servers)]
@@ -121,6 +129,7 @@ class Simulation:
             upgrade_clients.UpgradeClient(self, number) for number in range(self.knobs.pioneers)
         ]
         self.list_clients = [LongListClient(self)] if self.knobs.has_long_list else []
+        self.flood_clients = [memory_limits.FloodClient(self)] if self.knobs.memory_limits else []
         self.world.note("sim", f"seed {seed}: {self.knobs}")
 
     # --- hosts ------------------------------------------------------------------------------------
@@ -196,6 +205,7 @@ class Simulation:
             *self.library_clients,
             *self.upgrade_clients,
             *self.list_clients,
+            *self.flood_clients,
         )
         yield from self.poison_clients
 
@@ -205,6 +215,10 @@ class Simulation:
         self._converge()
         if self.priorities.await_preferred_leader():
             self._converge()
+        if self.flood_clients:
+            self.memory.await_recovery()
+            self._converge()
+            self.memory.check_final_state()
         self._check_all()
 
     def _heal(self) -> None:
@@ -349,6 +363,7 @@ class Simulation:
             for name, lock in table.locks
             if name not in others
             and name != LONG_LIST
+            and not memory_limits.is_filler_key(name)
             and not is_library_key(name)
             and not poison_commands.is_poison_key(name)
         }
@@ -395,6 +410,7 @@ def _override_limits(knobs: Knobs, world: World) -> Iterator[None]:
         (limits, "HOLDS_INDEXED_MIN", world.rng("hold index").choice((2, 2, 3, 32))),
         (limits, "HOLDS_PER_BLOCK", world.rng("hold blocks").choice((1, 2))),
         *((limits, name, value) for name, value in LIMITS.items()),
+        *((limits, name, value) for name, value in memory_limits.LIMITS.items()),
         (limits, "RESYNC_COOLDOWN_MS", 0),
         (limits, "CONSISTENCY_CHECK_LEAD_MS", 200),
         (snapshot_transfer, "SNAPSHOT_CHUNK_BYTES_MAX", knobs.snapshot_chunk_bytes),

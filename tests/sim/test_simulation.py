@@ -20,6 +20,7 @@ from tests.sim.knobs import FAULTS, Knobs, draw, draw_all
 from tests.sim.library_scripts import NAMES, is_success
 from tests.sim.mutants_leader_priority import CRASH_LOOP
 from tests.sim.mutants_long_lists import LONG_LISTS
+from tests.sim.mutants_memory_limits import MEMORY
 from tests.sim.mutants_stale_disks import IMAGES
 from tests.sim.mutation import ACL_USERS, LIBRARIES, PAUSES, QUEUES, STRINGS, WORKERS
 from tests.sim.simulation import Report, Simulation, simulate
@@ -133,6 +134,16 @@ def test_leadership_returns_to_a_preferred_node_that_crashes_in_a_loop() -> None
     report = Simulation(1, knobs=replace(draw(World(1).rng("knobs")), **CRASH_LOOP)).run()
     assert report.violation == ""
     assert report.coverage["handovers"] >= 3
+
+
+def test_a_flood_reaches_the_memory_limit_through_failovers_and_limit_changes() -> None:
+    report = Simulation(1, knobs=replace(draw(World(1).rng("knobs")), **MEMORY)).run()
+    assert report.violation == ""
+    for kind in ("Acquire", "Eval", "Exec", "ZAdd"):
+        assert report.coverage[f"OOM: {kind}"] > 10
+    assert report.coverage["reserve used"] > 10
+    assert report.coverage["memory limit changed"] > 1
+    assert report.terms > 1
 
 
 def test_keys_get_other_names_among_all_that() -> None:

@@ -174,6 +174,8 @@ class Model:
     limits: dict[LockName, int] = field(default_factory=dict)
     """The highest LIMIT since somebody has held the lock. They differ if the holds have numbers."""
     remembered: dict[tuple[bytes, bytes], Remembered] = field(default_factory=dict)
+    reply_lead: int = 0
+    """How early `remembered` expires near the memory limit. Set it before the entry is applied."""
     last_version: int = 0
     expired: int = 0
     ends_left: int = 0
@@ -211,7 +213,10 @@ class Model:
         while self.ends_left > 0 and self.end_next():
             pass
         for key, answer in list(self.remembered.items()):
-            if self.ends_left > 0 and answer.at + limits.REPLY_CACHE_TTL_MS <= stamp:
+            if (
+                self.ends_left > 0
+                and answer.at + limits.REPLY_CACHE_TTL_MS <= stamp + self.reply_lead
+            ):
                 del self.remembered[key]
                 self.ends_left -= 1
         for end in self.others.waits:
