@@ -39,7 +39,7 @@ HOLD_S_MAX = 1.5
 SETTLE_MS = 1000
 INCIDENT = "imports/catalog"
 BUSY_S = 20
-"""How long the clients run before the incident, so that the history covers the timeline's whole minute."""
+"""How long the clients run before the incident, so that the charts have data."""
 
 
 def acquire_order_locks(port: int, rng: random.Random) -> None:
@@ -113,7 +113,9 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as directory, chromium() as browser:
         if browser is None:
             sys.exit(INSTALL_HINT)
-        cluster = Cluster(Path(directory))
+        cluster = Cluster(Path(directory), 3, "--maxmemory=256mb")
+        for node, priority in zip(cluster, (100, 50, 10), strict=True):
+            node.options += (f"--leader-priority={priority}",)
         try:
             port = cluster.start().leader().port
             acquire_order_locks(port, rng)
