@@ -11,6 +11,7 @@
 #   make test-rare         Run the tests that repeat others or seldom fail.
 #   make test-checkers     Test the checkers: every simulator mutant, and a cross-check with porcupine.
 #   make test-update       Upgrade compiled 0.3.0 nodes as docs/upgrading.md describes.
+#   make test-history      Compare the lock history with the journals of real clients, while nodes fail.
 #   make sim               Run 200 simulator seeds, starting at a random seed.
 #   make safety            Check real nodes under faults for ten minutes, with Redis as a control.
 #   make fuzz              Run the property tests with many more examples.
@@ -45,7 +46,7 @@
 # Every target creates .venv if it is missing, and updates it when pyproject.toml changes. Targets that need the
 # compiled build recompile first, if a source has changed and a C compiler is available.
 
-.PHONY: run console compile test test-all test-tools test-rare test-checkers test-update drills check format fuzz sim safety compat recipes conformance redis-suites packages test-packages bench bench-cluster bench-figures bench-release bench-far bench-layouts bench-failover bench-stability bench-waiting bench-extras bench-history bench-client bench-complexity bench-memory scale
+.PHONY: run console compile test test-all test-tools test-rare test-checkers test-update test-history drills check format fuzz sim safety compat recipes conformance redis-suites packages test-packages bench bench-cluster bench-figures bench-release bench-far bench-layouts bench-failover bench-stability bench-waiting bench-extras bench-history bench-client bench-complexity bench-memory scale
 .DEFAULT_GOAL := run
 
 BIN := .venv/bin
@@ -112,6 +113,9 @@ test-update: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis
 	$(BIN)/python -m tests.releases.compiled_release 0.3.0
 	$(BIN)/python -m pytest -n 0 tests/e2e/update_from_030.py $(ARGS)
+
+test-history: $(DEV_READY) $(COMPILED)
+	$(BIN)/python -m pytest -n 0 -rP tests/history/full_campaign.py $(ARGS)
 
 drills: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis

@@ -1,0 +1,10 @@
+"""Compare the lock history with what real clients did, while nodes fail. See tests/README.md.
+
+journal.py     what the clients did and saw, as time intervals and possible outcomes
+clients.py     the client libraries; adapters/ has those that are not in Python
+workload.py    the clients' activities: lock churn, staged waits, and a flood
+questions.py   random LOCK.HISTORY and LOCK.WAITS queries
+checker.py     compares the answers with the journal
+campaign.py    the sequence of activities, faults and questions
+mutants.py     incorrect servers that the checker must detect
+"""

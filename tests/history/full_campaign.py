@@ -1,0 +1,63 @@
+"""The campaign with all client libraries, and its controls. `make test-history` runs this file."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+
+import pytest
+
+from tests.e2e.conftest import MakeCluster
+from tests.history.campaign import SERVER_OPTIONS, SHORT, Campaign, Plan
+from tests.history.checker import Violation
+from tests.history.clients import Ioredis, RedisPy, Redisson, Resplock
+from tests.history.mutants import MUTANTS
+
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(1200)]  # the first run fetches libraries
+
+SEED = int(os.environ.get("RESPLOCK_HISTORY_SEED", "1"))
+FULL = Plan(
+    (RedisPy, Resplock, Ioredis, Redisson),
+    cycles=18,
+    questions=100,
+    wait_s=2.0,
+    releases=5_000,
+    expiries=12_000,
+    is_precise=True,
+)
+CONTROLS: dict[str, tuple[Callable[[Campaign], None], str]] = {
+    "duplicated_records": (Campaign.churn, "duplicate: "),
+    "order_by_wall_clock": (Campaign.fail_over_with_clock_skew, "order: not in log order"),
+    "silently_dropped_records": (Campaign.churn, "omission: a hold is missing"),
+    "undeclared_sampling": (Campaign.flood, "omission: no gap declares"),
+    "ranking_before_permissions": (Campaign.stage_waits, "ranking: app/.* is missing"),
+    "understated_waiting": (Campaign.stage_waits, "ranking: (wrong total|.* caused at least)"),
+}
+"""For each mutant, the stage that must detect it, and the violation."""
+
+
+def test_the_history_matches_the_journals(make_cluster: MakeCluster) -> None:
+    with Campaign(make_cluster(3, *SERVER_OPTIONS), FULL, SEED) as campaign:
+        campaign.pin_locks()
+        campaign.churn()
+        campaign.stage_waits()
+        campaign.fail_over_with_clock_skew()
+        campaign.restore_from_snapshot()
+        campaign.kill_leader()
+        campaign.stage_waits()  # Every node has restarted since the first waits, and the totals must add up.
+        campaign.flood()
+        campaign.kill_leader()
+    print(campaign.report())  # noqa: T201 - pytest shows it
+    campaign.assert_coverage("omissions declared: snapshot")
+    assert campaign.seen["random questions"] >= 1000
+
+
+@pytest.mark.parametrize("mutant", MUTANTS)
+def test_a_mutant_is_detected(make_cluster: MakeCluster, mutant: str) -> None:
+    stage, violation = CONTROLS[mutant]
+    with Campaign(make_cluster(3, *SERVER_OPTIONS), SHORT, SEED, mutant) as campaign:
+        campaign.pin_locks()
+        if stage is not Campaign.churn:
+            campaign.churn()  # The mutant passes this stage, so it is not simply broken.
+        with pytest.raises(Violation, match=f"^{violation}"):
+            stage(campaign)

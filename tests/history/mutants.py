@@ -1,0 +1,121 @@
+"""Incorrect servers that the checker must detect, and a server whose wall clock is behind.
+
+`launcher` returns a command prefix for `ServerProcess`, which patches the pure-Python build and then runs the
+server.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from resplock.cli import main
+from resplock.server.handlers import history as handlers
+from resplock.server.history import ranking, rows
+from resplock.state.journal.journal import Journal
+from resplock.state.journal.sampling import GapLog
+from resplock.state.journal.waits import WaitTracker
+from tests.history.journal import SKEW_MS
+
+_ROOT = Path(__file__).parents[2]
+MUTANTS: dict[str, Callable[[], None]] = {}
+
+
+def mutant(patch: Callable[[], None]) -> Callable[[], None]:
+    MUTANTS[patch.__name__] = patch
+    return patch
+
+
+@mutant
+def duplicated_records() -> None:
+    """The merge does not recognize that several nodes have recorded the same hold."""
+    rows.HoldRow.identity = property(id)
+
+
+@mutant
+def order_by_wall_clock() -> None:
+    """The merge sorts holds by their start time, instead of by their fencing token."""
+    merge = handlers.merge
+
+    def merge_by_time(*arguments, **options):
+        reply = merge(*arguments, **options)
+        reply.get("holds", []).sort(key=lambda hold: -hold["acquired_at"])
+        return reply
+
+    handlers.merge = merge_by_time
+
+
+@mutant
+def silently_dropped_records() -> None:
+    """All nodes lose about one hold in ten, and declare no gap."""
+    take = Journal.take
+
+    def take_most(journal):
+        holds, waits = take(journal)
+        return [each for each in holds if each.hold.version % 10], waits
+
+    Journal.take = take_most
+
+
+@mutant
+def undeclared_sampling() -> None:
+    """The records that sampling drops are not declared as gaps."""
+    GapLog.collect = lambda *_: None
+
+
+@mutant
+def ranking_before_permissions() -> None:
+    """A node selects the most contended locks, and only then removes those that the caller may not read."""
+    rank = ranking.rank
+
+    def rank_then_filter(store, query):
+        locks, kinds = rank(store, replace(query, readable=None))
+        if query.readable is None:
+            return locks, kinds
+        patterns = [each.decode() for each in query.readable]
+        top = sorted(locks, key=lambda each: -each.waited_ms)[: query.count]
+        return [each for each in top if any(fnmatchcase(each.key, p) for p in patterns)], kinds
+
+    ranking.rank = rank_then_filter
+
+
+@mutant
+def understated_waiting() -> None:
+    """The rankings miss 10% of the waiting time."""
+    take = WaitTracker.take_contentions
+
+    def take_less(*arguments):
+        contentions = take(*arguments)
+        for each in contentions:
+            each.waited_ms = each.waited_ms * 9 // 10
+            each.caused_ms = {label: ms * 9 // 10 for label, ms in each.caused_ms.items()}
+        return contentions
+
+    WaitTracker.take_contentions = take_less
+
+
+def launcher(name: str, *, is_clock_behind: bool = False) -> tuple[str, ...]:
+    """Return the command prefix for a mutant, or for the correct server if `name` is empty."""
+    if not name and not is_clock_behind:
+        return ()
+    code = (
+        f"import sys; sys.path.insert(0, {str(_ROOT)!r}); "
+        f"from tests.history.mutants import serve; serve({name!r}, {is_clock_behind})"
+    )
+    return (sys.executable, "-c", code)
+
+
+def serve(name: str, is_clock_behind: bool) -> None:
+    """Run the `python -m resplock` command line that follows the prefix."""
+    if name:
+        MUTANTS[name]()
+    if is_clock_behind:
+        time_ns = time.time_ns
+        time.time_ns = lambda: time_ns() - SKEW_MS * 1_000_000
+    sys.argv = ["resplock", *sys.argv[4:]]
+    main()
