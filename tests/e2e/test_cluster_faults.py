@@ -15,7 +15,8 @@ import signal
 
 import pytest
 
-from tests.e2e.cluster import ELECTION_TIMEOUT_MS, Cluster, ClusterNode
+from resplock.raft.config import TAIL_BYTES_MAX
+from tests.e2e.cluster import ELECTION_TIMEOUT_MS, Cluster, ClusterNode, Status
 from tests.e2e.cluster_load import ClusterLoad, Trial
 from tests.e2e.conftest import MakeCluster
 from tests.e2e.corruption import CORRUPTIONS, write_ahead_log
@@ -212,19 +213,29 @@ def _is_voter(node: ClusterNode) -> bool:
 
 
 def test_a_follower_that_was_down_for_long_gets_a_snapshot(make_cluster: MakeCluster) -> None:
-    """The log that it lacks is no longer kept."""
+    """The entries that the follower lacks are neither on the leader's disk nor in its memory."""
     cluster = make_cluster(3, "--snapshot-entries=200").start()
     trial = Trial(cluster, random.Random(SEED))
     node = cluster.followers()[0]
+
+    def leader_status() -> Status:
+        return eventually(lambda: cluster.leader().status())
+
     with trial.load() as load:
         load.run_until_replies(WARM_UP)
         node.kill9()
-        known = cluster.leader().status()["last_applied"]
-        eventually(lambda: cluster.leader().status()["snapshot_index"] > known, "newer snapshots")
+        filler = bytes(64 * 1024)
+        for _ in range(TAIL_BYTES_MAX // len(filler) + 1):
+            cluster.leader().call_when_available("SET", "filler", filler)
+        cluster.leader().call_when_available("DEL", "filler")
+        # The leader keeps the log for an active follower, and back to its previous snapshot.
+        eventually(lambda: not all(peer[b"is_active"] for peer in leader_status()["peers"]))
+        for _ in range(2):
+            index = leader_status()["last_applied"]
+            eventually(lambda index=index: leader_status()["snapshot_index"] > index, "a snapshot")
         node.start()
         load.run_until_replies(WARM_UP)
-    assert node.status()["snapshot_index"] > known
-    node.wait_for_log("snapshot")
+        node.wait_for_log("snapshot received")
 
 
 def test_a_follower_is_killed_while_it_gets_a_snapshot(make_cluster: MakeCluster) -> None:
