@@ -103,6 +103,9 @@ def test_pollers_take_bounded_memory():
     assert len(journal.waits.pollers[NAME]) == POLLERS_MAX
     journal.waits.take_contentions(0)
     assert [(gap.reason, gap.count) for gap in journal.gaps.take()] == [("pollers", 7)]
+    journal.waits.settle(table, 0)
+    journal.rejected(table, NAME, b"a real poller", None)
+    assert b"a real poller" in journal.waits.pollers[NAME]
 
 
 def test_names_have_the_same_hash_exactly_if_they_have_the_same_pattern():
@@ -120,3 +123,15 @@ def test_redissons_rejections_are_counted_from_level_15(level, refusals, source)
     attempts = [ops.Eval(source, (NAME,), (b"9000", holder)) for holder in (b"a", b"a", b"b")]
     table.apply(1, 1000, attempts)
     assert table.totals.refusals == refusals
+
+
+def test_an_entry_that_fails_leaves_no_record():
+    table, rebuilt = LockTable(), LockTable()
+    journal = Journal(table)
+    for each in (table, rebuilt):
+        each.apply(1, 1000, [ops.Acquire(NAME, b"a", 500)])
+    with pytest.raises(KeyError):
+        table.apply(2, 1000, [ops.Release(NAME, b"a"), object()])
+    assert journal.take() == ([], [])
+    journal.move_to(rebuilt)
+    assert (journal.take(), journal.gaps.take()) == (([], []), [])

@@ -70,10 +70,7 @@ class Recorder:
 
     def poll(self) -> None:
         """Follow leadership changes, and flush the journal once per second."""
-        journal, is_leader = self.journal, self._node.core.is_leader
-        if journal.is_leader and not is_leader:
-            journal.waits.forget_pollers()
-        journal.is_leader = is_leader
+        self.journal.set_leader(self._node.core.is_leader)
         if now_ms() >= self._next_flush_ms:
             self._next_flush_ms = now_ms() + _FLUSH_INTERVAL_MS
             self.flush()
@@ -96,7 +93,7 @@ class Recorder:
 
     def stop(self) -> None:
         """Write the remaining records, and close the file."""
-        self.journal.waits.forget_pollers()
+        self.journal.set_leader(False)
         self.flush()
         self._worker.stop()
 

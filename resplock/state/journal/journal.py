@@ -104,6 +104,15 @@ class Journal:
         except Exception as error:
             self.error = error
 
+    def set_leader(self, is_leader: bool) -> None:
+        """Start or stop tracking the clients that poll."""
+        try:
+            if self.is_leader and not is_leader:
+                self.waits.forget_pollers()
+        except Exception as error:
+            self.error = error
+        self.is_leader = is_leader
+
     def take(self) -> tuple[list[EndedHold], list[EndedWait]]:
         """Return and clear the new and changed records of the fully applied entries."""
         holds, waits = self._ended + list(self._late.values()), self.waits.ended

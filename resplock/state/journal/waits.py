@@ -26,6 +26,8 @@ RECORDED_WAIT_MS: Final = 1_000
 LONG_WAIT_MS: Final = 10_000
 """A wait of this length is reported in the server log."""
 POLLERS_MAX: Final = 10_000
+_EVICTIONS_MAX: Final = 2_000
+"""The number of single attempts that one `settle` evicts from a full table. It bounds the cost of a flood."""
 LOCKS_PER_MINUTE: Final = 32
 _POLL_TTL_MS_MAX: Final = 30_000
 _POLL_SLACK_MS: Final = 5_000
@@ -181,14 +183,17 @@ class WaitTracker:
     def _add_poller(self, store: Store, name: LockName, token: bytes, lock: Lock) -> None:
         if len(token) > CLEAR_BYTES_MAX or (lock.holds and lock.holds[0].owner == token):
             return  # Not a token: a cached value, or a constant that all clients use.
-        unix_ms = store.now.unix_ms
+        unix_ms = store.clock_ms + store.unix_offset_ms
         if self._poller_count >= POLLERS_MAX:
             self._untracked_pollers.add(unix_ms, unix_ms)
             return
         is_opaque = self._owners.is_opaque(token, Mode.EXCLUSIVE) and lock.mode is not Mode.HASH
         poller = _Poller(lock, is_opaque, store.clock_ms, unix_ms)
         poller.sender = store.sender
-        self.pollers.setdefault(name, {})[token] = poller
+        pollers = self.pollers.get(name)
+        if pollers is None:
+            pollers = self.pollers[name] = {}
+        pollers[token] = poller
         self._poller_count += 1
 
     def _charge_poller(self, name: LockName, poller: _Poller) -> None:
@@ -309,21 +314,28 @@ class WaitTracker:
                 queue.reported = front.index
                 holder = self._first_holder(store.locks.get(name) or FREE_LOCK)
                 self.long_waits.append((name, waited_ms, holder))
-        is_full = self._poller_count >= POLLERS_MAX
-        for name, pollers in list(self.pollers.items()):
-            for token, poller in list(pollers.items()):
+        self._settle_pollers(store, clock_ms)
+
+    def _settle_pollers(self, store: Store, clock_ms: int) -> None:
+        # Single attempts, as in deduplication, must not keep real pollers out.
+        evictions = _EVICTIONS_MAX if self._poller_count >= POLLERS_MAX else 0
+        ended: list[tuple[LockName, bytes, _Poller]] = []
+        for name, pollers in self.pollers.items():
+            for token, poller in pollers.items():
                 waited_ms = poller.last_ms - poller.first_ms
                 if poller.has_given_up(clock_ms):
-                    self._end_polling(store, name, token, poller, "abandoned")
+                    ended.append((name, token, poller))
                 elif waited_ms:
                     self._charge_poller(name, poller)
                     if waited_ms >= LONG_WAIT_MS and not poller.is_reported:
                         poller.is_reported = True
                         self.long_waits.append((name, waited_ms, self._first_holder(poller.lock)))
-                elif is_full:
-                    # Single attempts, as in deduplication, must not keep real pollers out.
+                elif evictions:
+                    evictions -= 1
                     self._untracked_pollers.add(poller.started_at, poller.started_at)
-                    self._end_polling(store, name, token, poller, "abandoned")
+                    ended.append((name, token, poller))
+        for name, token, poller in ended:
+            self._end_polling(store, name, token, poller, "abandoned")
 
     def take_contentions(self, unix_ms: int) -> list[Contention]:
         """Return copies of the changed totals of each minute's most contended locks, and declare the rest."""
