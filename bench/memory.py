@@ -69,6 +69,9 @@ def measure_in_subprocess(kind: str, data_bytes: int = _DATA_BYTES) -> tuple[int
 
 
 def main() -> None:
+    if sys.argv[1:] in (["-h"], ["--help"]):
+        print(__doc__)
+        return
     if len(sys.argv) > 1:
         print(*measure(sys.argv[1], int(sys.argv[2])))
         return

@@ -23,8 +23,7 @@ def share_one_arena() -> None:
     Worker threads load snapshots. With an arena for each thread, each arena can grow to the size of the
     state, and memory that is free in one is of no use to the others.
     """
-    if sys.platform == "linux" and hasattr(libc := ctypes.CDLL(None), "mallopt"):  # musl has none
-        libc.mallopt(_M_ARENA_MAX, 1)
+    _call_glibc("mallopt", _M_ARENA_MAX, 1)
 
 
 def collect_and_freeze() -> None:
@@ -35,3 +34,10 @@ def collect_and_freeze() -> None:
     gc.unfreeze()
     gc.collect()
     gc.freeze()
+    _call_glibc("malloc_trim", 0)  # returns free pages, also from the middle of the heap
+
+
+def _call_glibc(name: str, *arguments: int) -> None:
+    """Call a function of the C library, unless this library lacks it, as musl does."""
+    if sys.platform == "linux" and (function := getattr(ctypes.CDLL(None), name, None)):
+        function(*arguments)
