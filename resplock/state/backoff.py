@@ -6,6 +6,8 @@ upper bound, so the mean hold time is a better predictor of when a lock becomes 
 
 from __future__ import annotations
 
+from typing import Final
+
 from resplock import limits
 from resplock.operations import BackoffAdvice
 from resplock.state.records import Lock, Totals
@@ -14,7 +16,7 @@ from resplock.types import LockName
 FREE_LOCK_ADVICE = BackoffAdvice(retry_after_ms=0)
 """The advice for a free lock."""
 
-_WEIGHT_SHIFT = 3
+_WEIGHT_SHIFT: Final = 3
 """The weight of a new sample in the moving average is 1/2^3."""
 _INITIAL_MEAN_US = 50_000
 """The mean hold time to assume before the first release."""

@@ -362,32 +362,34 @@ class Store:
         The lock is either plain (`Lock.extra` is None) or a collection key, which is not indexed by owner.
         """
         slot[name] = lock
-        if lock.next_deadline_ms:
-            self.timers.add(name, lock.next_deadline_ms)
+        if deadline_ms := lock.next_deadline_ms:
+            self.timers.add(name, deadline_ms)
         else:
             self.persistent_by_db[name[0]] += 1
         hold = lock.holds[0]
-        if lock.extra is None:
-            self.owners.add(hold.owner, name)
-        if lock.extra is None and not hold.metadata:  # `lock_bytes`, inlined for the hot path
-            self.memory.used_bytes += _PLAIN_OVERHEAD + len(name) + len(hold.owner)
+        owner, is_plain = hold.owner, lock.extra is None
+        if is_plain:
+            self.owners.add(owner, name)
+        if is_plain and not hold.metadata:  # `lock_bytes`, inlined for the hot path
+            self.memory.used_bytes += _PLAIN_OVERHEAD + len(name) + len(owner)
         else:
             self.memory.used_bytes += lock_bytes(name, lock)
         self.locks_by_db[name[0]] += 1
         if self.journal is not None:
-            self.journal.hold_granted(name, lock.holds[0].owner)
+            self.journal.hold_granted(name, owner)
 
     def remove_plain(self, slot: Slot, name: LockName, lock: Lock) -> None:
         """Remove a lock that `add_plain` could have added."""
-        if lock.next_deadline_ms:
-            self.timers.remove(name, lock.next_deadline_ms)
+        if deadline_ms := lock.next_deadline_ms:
+            self.timers.remove(name, deadline_ms)
         else:
             self.persistent_by_db[name[0]] -= 1
         hold = lock.holds[0]
-        if lock.extra is None:
-            self.owners.remove(hold.owner, name)
-        if lock.extra is None and not hold.metadata:
-            self.memory.used_bytes -= _PLAIN_OVERHEAD + len(name) + len(hold.owner)
+        owner, is_plain = hold.owner, lock.extra is None
+        if is_plain:
+            self.owners.remove(owner, name)
+        if is_plain and not hold.metadata:
+            self.memory.used_bytes -= _PLAIN_OVERHEAD + len(name) + len(owner)
         else:
             self.memory.used_bytes -= lock_bytes(name, lock)
         del slot[name]

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -458,7 +458,7 @@ class LockTable(Store):
         self.remove_plain(slot, name, lock)
         self.totals.releases += 1
         if self.journal is not None:
-            self.journal.hold_ended(name, hold, Mode.EXCLUSIVE, "released", b"")
+            self.journal.hold_ended(name, hold, _EXCLUSIVE, "released", b"")
         if self.collects_events or self.watched:
             self.add_event("released", name, hold.owner, hold.version)
         return _RELEASED
@@ -792,7 +792,8 @@ LARGE_REPLY_HANDLERS: dict[type, Callable[[Store, Any, int], ops.Answer]] = {
 _REPLY_BUDGET_EXHAUSTED = ops.Busy(
     f"more than {limits.ANSWER_BYTES_PER_ENTRY} bytes of values are asked for at once"
 )
-_RELEASED = ops.Released()
+_EXCLUSIVE: Final = Mode.EXCLUSIVE  # cached: the enum lookup is slow on the hot path
+_RELEASED: Final = ops.Released()
 _DONE = ops.Done()
 NOT_FINAL = (ops.Blocked, ops.Queued, ops.Busy, ops.QueueFull)
 """The answers to an acquire that are not cached for its REQUEST ID."""
