@@ -39,6 +39,8 @@ if TYPE_CHECKING:
 
 RECORDS_MAX: Final = 30_000
 """The number of ended holds that can wait for the recorder."""
+RECORDS_BYTES_MAX: Final = 20 << 20
+"""The memory that they can keep alive, by `record_bytes`."""
 ELEMENTS_MAX: Final = 64
 """The number of elements that get a record when a whole collection ends."""
 _OWNER_BYTES_MAX: Final = 4096
@@ -74,6 +76,7 @@ class Journal:
         self._store = store
         self._stored_index = stored_index
         self._ended: list[EndedHold] = []
+        self._ended_bytes = 0
         self._late: dict[tuple[LockName, int], EndedHold] = {}
         self._sampler = DurationSampler(RELEASED)
         self._limiter = PatternLimiter()
@@ -122,6 +125,7 @@ class Journal:
             self.waits.ended = [each for each in waits if each.index >= first]
             holds = [each for each in holds if each.index < first]
             waits = [each for each in waits if each.index < first]
+        self._ended_bytes = sum(record_bytes(each) for each in self._ended)
         self.gaps.collect(self._sampler.drops)
         self.gaps.collect(self._overflow)
         self.gaps.collect(self._omitted_elements)
@@ -269,6 +273,7 @@ class Journal:
         )
         if not is_stored:
             self._ended.append(record)
+            self._ended_bytes += record_bytes(record)
         if is_lost:
             self._remember_lost(record)
 
@@ -301,7 +306,7 @@ class Journal:
                 return False
         elif not self._sampler.admits(held_ms, clock_ms, started_at, ended_at):
             return False
-        if len(self._ended) >= RECORDS_MAX:
+        if len(self._ended) >= RECORDS_MAX or self._ended_bytes >= RECORDS_BYTES_MAX:
             self._overflow.add(started_at, ended_at)
             return False
         return True

@@ -12,6 +12,7 @@ from structlog.testing import capture_logs
 
 from resplock import limits
 from resplock.server.history.store import DAY_MS, Store
+from resplock.state.journal.journal import RECORDS_BYTES_MAX
 from resplock.state.journal.sampling import DurationSampler
 from tests.server.history.replica import EPOCH, MakeReplica, Replica, cycles, pick
 
@@ -47,6 +48,18 @@ async def test_a_hung_disk_blocks_nothing(
     assert all(
         is_declared(reply, at) for at in set(range(EPOCH + 1000, EPOCH + 20_001, 1000)) - stored
     )
+
+
+async def test_the_journal_bounds_the_memory_of_large_values(replica: Replica) -> None:
+    value, count = b"v" * 4096, 6000
+    replica.run(*([b"SET", b"cache/%d" % n, value] for n in range(count)))
+    replica.run(*(f"DEL cache/{n}" for n in range(count)), by="other", after_ms=1000)
+    reply = await replica.ask()
+    kept = count - replica.recorder.lost_records["dropped"]
+    assert RECORDS_BYTES_MAX // 2 < kept * len(value) <= RECORDS_BYTES_MAX
+    assert is_declared(reply, EPOCH + 1000)
+    replica.run(*cycles(1), after_ms=1000)
+    assert await replica.holds("end", key=b"k0") == [(b"released",)]
 
 
 async def test_a_full_disk_is_counted_and_declared(
