@@ -164,7 +164,7 @@ def history(target: Target, limit: int, as_json: bool, **options: Any) -> None:
             click.echo(f"resplock: {error}", err=True)
             sys.exit(1)
     report = inquiry.report
-    report.hints += _hints(report, target)
+    report.hints += _hints(report)
     output = Output(report, connection.target, now_ms)
     _print(json.dumps(output.json(), indent=2) if as_json else "\n".join(output.lines(title)))
     sys.exit(1 if report.nodes and "ok" not in report.nodes.values() else 0)
@@ -258,16 +258,16 @@ def _time(
         raise click.BadParameter(error.message, param_hint=f"'--{name}'") from error
 
 
-def _hints(report: Report, target: Target) -> list[str]:
+def _hints(report: Report) -> list[str]:
     """Return the likely reasons why an answer is empty, other than that nothing happened."""
     if report.holds or report.overlaps or report.locks or report.waits or report.open:
         return []
-    where, user = report.where, target.arguments.get("username") or "default"
+    where = report.where
     hints = []
     if where.key is not None and b"*" in where.key:
         hints.append("KEY is an exact name; use --match for a pattern.")
-    if user != "default" or "ssl_certfile" in target.arguments:
-        hints.append("The answer covers only the keys that this user may read.")
+    # Any user can be restricted, including `default`, and replies do not say whether it is.
+    hints.append("The answer covers only the keys that this user may read.")
     if where.owner is not None:
         hints.append("--owner matches the lock's owner, not the name of its client or user.")
     return hints

@@ -23,6 +23,7 @@ from resplock.client.history import Filter, Hold
 DAY_MS = 1_772_323_200_000  # 2026-03-01T00:00Z
 HOSTILE = b"a\x1b]0;x\x07\n\xff\xe2\x80\xae\xc2\x9b\x7f\\ b"
 HOSTILE_SHOWN = r'"a\x1b]0;x\x07\n\xff\xe2\x80\xae\xc2\x9b\x7f\\ b"'
+ONLY_READABLE = "Note: The answer covers only the keys that this user may read."
 
 
 def at(clock: str) -> int:
@@ -180,7 +181,7 @@ def test_empty_pages_are_followed_and_a_limit_is_declared(server: Server) -> Non
 
 
 def test_an_empty_answer_says_what_may_be_missing(server: Server) -> None:
-    assert server.lines("a", page("holds")) == ["None found."]
+    assert server.lines("a", page("holds")) == ["None found.", ONLY_READABLE]
     gaps = [
         gap("start", 0, at("09:00:00")),
         gap("sampled", at("14:00:00"), at("14:05:00"), threshold_ms=64, count=12_000),
@@ -199,12 +200,13 @@ def test_an_empty_answer_says_what_may_be_missing(server: Server) -> None:
         ),
         "Note: At 14:06:00, too many locks like dedupe/* ended abnormally, so some are missing.",
         "Note: From 14:07:00 to 14:08:00, records may be missing (new-reason).",
+        ONLY_READABLE,
     ]
 
 
 def test_many_gaps_are_summarized_in_text_and_listed_in_json(server: Server) -> None:
     gaps = [gap("dropped", at(f"0{n}:00:00"), at(f"0{n}:10:00"), count=5) for n in range(1, 6)]
-    _, note = server.lines("a", page("holds", gaps=gaps))
+    _, note, _ = server.lines("a", page("holds", gaps=gaps))
     assert note.startswith("Note: From 01:00:00 to 05:10:00, records were dropped")
     assert "(about 25). This covers 5 gaps" in note
     report = json.loads(server.run("a --json", page("holds", gaps=gaps)).stdout)
@@ -235,7 +237,7 @@ def test_a_clock_step_is_not_an_overlap_and_does_not_hide_one(server: Server) ->
     step = [gap("clock", at("14:03:50"), at("14:03:56"))]
     lines = server.lines("orders/42 --overlaps", page("holds", IMPORTER, gaps=step))
     assert lines[0].startswith("There is no evidence of an overlap")
-    assert "leaves no evidence" in lines[-1]
+    assert "leaves no evidence" in lines[-2]
     stepped = hold("exporter", 4720, "14:03:52", "14:03:53", "released")
     replies = page("holds", LATE, gaps=step), page("holds", stepped)
     assert "token 4720 was granted" in server.lines("orders/42 --overlaps", *replies)[0]
@@ -290,7 +292,7 @@ def test_what_can_be_broken(server: Server) -> None:
 
 @pytest.mark.parametrize("line", ["--open orders/42", "orders/42 --open", "--open 5m orders/42"])
 def test_open_takes_a_key_in_any_position(server: Server, line: str) -> None:
-    assert server.lines(line, None) == ["None found."]
+    assert server.lines(line, None) == ["None found.", ONLY_READABLE]
     assert server.commands == ["LOCK.GET orders/42"]
 
 
