@@ -604,7 +604,7 @@ HISTORY_QUERIES_MAX: Final = 8
 """Concurrent LOCK.HISTORY and LOCK.WAITS commands per node. Further ones get BUSY."""
 HISTORY_SCAN_MS = 300
 """How long a node searches its history for one page."""
-HISTORY_STATEMENT_MS = 1_000
+HISTORY_STATEMENT_MS = 600
 """A search or ranking that is still running after this time is interrupted."""
 HISTORY_ANSWER_MS = 3_000
 """How long a history query waits for a node's file, including the time in its queue."""
