@@ -96,6 +96,17 @@ MEMBER_ACQUIRE = """
     redis.call('zremrangebyscore', KEYS[1], '-inf', 0) redis.call('zadd', KEYS[1], 9000, ARGV[1])
     return redis.call('pexpire', KEYS[1], 9000)
 """
+MEMBERS_ACQUIRE = """
+    redis.call('zremrangebyscore', KEYS[1], '-inf', 0)
+    redis.call('zadd', KEYS[1], ARGV[2], ARGV[1] .. '_0', ARGV[2], ARGV[1] .. '_1')
+    return redis.call('pexpire', KEYS[1], 9000)
+"""
+MEMBERS_RELEASE = "return redis.call('zrem', KEYS[1], ARGV[1] .. '_0', ARGV[1] .. '_1')"
+FUNNEL_ACQUIRE = """
+    for index, value in pairs(redis.call('mget', unpack(KEYS))) do
+        if not value then return redis.call('set', KEYS[index], ARGV[1], 'EX', 9) end
+    end
+"""
 READER_ACQUIRE = "redis.call('sadd', KEYS[1], ARGV[1]) return redis.call('pexpire', KEYS[1], 9000)"
 
 HASH_ACQUIRE = run(native_hashes.ACQUIRE_SCRIPT, "KEY", "9000 me")
@@ -119,6 +130,7 @@ LIBRARIES = {
     ),
     "Redlock ports, pottery, ShedLock, rueidislock": string_lock(SET_NX, PEXPIRE, DELETE),
     "Laravel": string_lock(SET_NX, run(strings.LARAVEL_REFRESH, "KEY", "me 9"), DELETE),
+    "Laravel funnel": Library([run(FUNNEL_ACQUIRE, "KEY KEY2", "me")], [], [DELETE]),
     "RedLock.net": string_lock(SET_NX, run(strings.REDLOCK_NET_EXTEND, "KEY", "me 9000"), DELETE),
     "StackExchange.Redis": string_lock(SET_NX, ("PEXPIRE", "KEY", 9000), [("DEL", "KEY")]),
     "redsync": string_lock(
@@ -204,6 +216,11 @@ LIBRARIES = {
         [run(MEMBER_ACQUIRE, "KEY", "me")],
         [run(MEMBER_ACQUIRE, "KEY", "me")],
         [("ZREM", "KEY", "me")],
+    ),
+    "MultiSemaphore of redis-semaphore": Library(
+        [run(MEMBERS_ACQUIRE, "KEY", "me 1")],
+        [run(MEMBERS_ACQUIRE, "KEY", "me 1700000000000")],
+        [run(MEMBERS_RELEASE, "KEY", "me")],
     ),
     "DistributedLock read lock": Library(
         [run(READER_ACQUIRE, "KEY", "me")], [("PEXPIRE", "KEY", 9000)], [("SREM", "KEY", "me")]
@@ -298,3 +315,14 @@ def test_a_semaphore_counter_can_gain_a_digit(server: Server) -> None:
     server.fill()
     release = run("return redis.call('incrby', KEYS[1], 1000)", "KEY", "")
     assert server.call(release) == ops.ScriptReply(b":1009\r\n")
+
+
+def test_portalocker_needs_memory_only_for_its_fencing_counter(server: Server) -> None:
+    """The holder of a lock is the subscriber of a channel, which others probe with PUBLISH."""
+    server.succeed(("SET", "KEY", 1))
+    server.fill()
+    server.succeed(("PUBLISH", "channel", "ping"))
+    assert server.call(("INCR", "KEY")) == ops.Number(2)
+    assert server.call(("INCR", "KEY"), key="new") == OUT_OF_MEMORY
+    server.succeed(("INCRBY", "KEY", 7))
+    assert server.call(("INCR", "KEY")) == OUT_OF_MEMORY, "the counter gains a digit"
