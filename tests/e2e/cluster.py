@@ -263,7 +263,7 @@ class Cluster:
 
         def is_newest() -> bool:
             found = self.statuses().values()
-            return all(each["feature_level"] == each["newest_level"] for each in found)
+            return {each["feature_level"] == each["newest_level"] for each in found} == {True}
 
         eventually(is_newest, "the newest feature level")
 

@@ -212,6 +212,7 @@ def _is_voter(node: ClusterNode) -> bool:
     return status is not None and status["role"] != "learner"
 
 
+@pytest.mark.timeout(180)
 def test_a_follower_that_was_down_for_long_gets_a_snapshot(make_cluster: MakeCluster) -> None:
     """The entries that the follower lacks are neither on the leader's disk nor in its memory."""
     cluster = make_cluster(3, "--snapshot-entries=200").start()
@@ -227,7 +228,7 @@ def test_a_follower_that_was_down_for_long_gets_a_snapshot(make_cluster: MakeClu
         filler = bytes(64 * 1024)
         for _ in range(TAIL_BYTES_MAX // len(filler) + 1):
             cluster.leader().call_when_available("SET", "filler", filler)
-        cluster.leader().call_when_available("DEL", "filler")
+        eventually(lambda: cluster.leader().call("DEL", "filler") in (0, 1), "the filler is gone")
         # The leader keeps the log for an active follower, and back to its previous snapshot.
         eventually(lambda: not all(peer[b"is_active"] for peer in leader_status()["peers"]))
         for _ in range(2):

@@ -14,10 +14,22 @@ from tests.e2e.process import COMMAND, ServerProcess, run
 from tests.e2e.waiting import eventually
 from tests.e2e.wire import ErrorReply, by_field
 
+
+def delete(directory: Path) -> None:
+    """Delete a directory in which a running node may create files meanwhile, such as its history."""
+
+    def is_deleted() -> bool:
+        shutil.rmtree(directory, ignore_errors=True)
+        return not directory.exists()
+
+    assert directory.is_dir()
+    eventually(is_deleted)
+
+
 HARMS: dict[str, Callable[[Path], object]] = {
-    "deleted": shutil.rmtree,
+    "deleted": delete,
     "moved": lambda path: path.rename(path.with_name("moved")),
-    "its log deleted": lambda path: shutil.rmtree(path / "log" / "rocksdb"),
+    "its log deleted": lambda path: delete(path / "log" / "rocksdb"),
 }
 
 
@@ -78,7 +90,7 @@ def test_a_script_deletes_all_of_them(make_cluster: MakeCluster, make_server: Ma
     leader.call("LOCK.ACQUIRE", "a", "me", "TTL", 0)
     leader.call("RAFT.SNAPSHOT")  # its file is deleted, too
     for node in cluster:
-        shutil.rmtree(node.data_dir)
+        delete(node.data_dir)
     for node in cluster:
         eventually(lambda node=node: state(node) == "deleted", f"{node.id} notices")
     fresh = make_server()
@@ -94,7 +106,7 @@ def test_the_only_node_grants_nothing_more(make_server: MakeServer, tmp_path: Pa
     """Its next start would not know of it."""
     server = make_server().start()
     server.call("SET", "before", "x" * 1000)
-    shutil.rmtree(server.data_dir)
+    delete(server.data_dir)
     eventually(lambda: state(server) == "deleted", "it notices")
     assert isinstance(server.call("SET", "after", "y"), ErrorReply)
     assert b"x" * 1000 in backed_up(server, tmp_path / "backup").read_bytes()

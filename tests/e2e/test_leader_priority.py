@@ -69,7 +69,9 @@ def hand_over_under_load(cluster: Cluster, priorities: tuple[int, int, int]) -> 
         load.run_until_replies(100)
     finally:
         load.end()
-    if leader.log().count(HANDOVER) == handovers:
+    try:  # the log line can come after the handover
+        eventually(lambda: leader.log().count(HANDOVER) > handovers)
+    except AssertionError:
         return f"{leader.id} logged no handover"
     return ", ".join(sorted(set(load.codes) - LOCK_REPLIES))
 

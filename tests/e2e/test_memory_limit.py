@@ -181,6 +181,7 @@ def test_reloading_and_restarting_with_a_smaller_limit(make_server: MakeServer) 
     eventually(lambda: memory(server)["maxmemory_effective"] == 0)
 
 
+@pytest.mark.timeout(180)  # 0.4.0 starts without cached bytecode
 def test_an_upgraded_server_only_warns_until_the_level_rises(
     make_server: MakeServer, tmp_path: Path
 ) -> None:

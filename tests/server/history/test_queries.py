@@ -209,7 +209,8 @@ async def test_rollups_do_not_change_a_ranking(replica: Replica) -> None:
 
 # --- bounded work --------------------------------------------------------------------------------
 
-NOW_MS = unix_ms()
+NOW_MS = EPOCH + 12 * HOUR_MS
+"""A fixed time of day, because the rows in each zone and rollup depend on it."""
 OLD_MS = NOW_MS - 13 * DAY_MS
 
 
@@ -277,6 +278,7 @@ def test_a_ranking_that_takes_too_long_covers_the_last_hour(
 
     monkeypatch.setattr(ranking, "rank", rank_forever)
     monkeypatch.setattr(limits, "HISTORY_STATEMENT_MS", 10)
+    started_ms = unix_ms()
     [gap] = answer_query(large_store, Query("ranking")).gaps
     assert (gap.reason, gap.from_ms) == ("timeout", 0)
-    assert NOW_MS - HOUR_MS - MINUTE_MS <= gap.ended_at <= unix_ms() - HOUR_MS
+    assert started_ms - HOUR_MS - MINUTE_MS <= gap.ended_at <= unix_ms() - HOUR_MS
