@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import suppress
 
 import pytest
 
@@ -32,6 +33,24 @@ async def test_the_nodes_are_seen_with_their_numbers(observer: Observer) -> None
     assert (node.status.role, node.status.version, node.clients) == ("leader", "0.3.0", 3)
     assert observer.overview.headline == "1 node, 1 up; n1 leads term 4"
     assert observer.samples.after(0)[0].commands == {"n1": 12}
+
+
+async def test_it_stops_although_the_client_loses_a_cancellation(
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client, is_verifying = cluster.client(Credentials("ann", "secret")), asyncio.Event()
+
+    async def verify() -> None:
+        is_verifying.set()
+        with suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+
+    monkeypatch.setattr(client, "verify", verify)
+    task = asyncio.create_task(Observer(client, Nodes({HERE: {}})).run())
+    await is_verifying.wait()
+    task.cancel()
+    await asyncio.wait([task], timeout=DEADLINE_S)
+    assert task.cancelled()
 
 
 async def test_queues_are_looked_for_while_a_page_is_open(
