@@ -346,7 +346,7 @@ class Command:
 
     @cached_property
     def all_errors(self) -> tuple[str, ...]:
-        """All error codes that the command can return, except NOPERM, which depends on the ACL rules."""
+        """All error codes that the command can return, except NOPERM and OOM, which depend on settings."""
         access = () if Flag.NO_AUTH in self.flags else ("NOAUTH",)
         codes = ("ERR", *self.errors, *ERRORS_BY_ROUTE[self.route], *access)
         return tuple(dict.fromkeys(codes))

@@ -49,6 +49,7 @@ class TestHelp:
             "cluster Run a cluster of nodes on this machine.",
             "compare Check whether the nodes of a cluster have diverged.",
             "console Serve a web console for a cluster's locks and nodes.",
+            "history Show who held a lock, and why each hold ended.",
             "restart Restart a node while client writes are paused.",
             "restore Create a new cluster from a backup or one node's data.",
             "run Run a command while holding a lock.",

@@ -88,9 +88,9 @@ def test_flags(command: Command) -> None:
     assert command.route is Route.LOCAL or not {Flag.LOADING, Flag.STALE} & set(command.flags)
 
 
-def test_every_error_is_declared_by_a_command_except_those_of_access_control() -> None:
+def test_every_error_is_declared_by_a_command_except_those_that_depend_on_settings() -> None:
     given = {code for command in CALLABLE for code in command.all_errors}
-    assert given | {"DENIED", "NOPERM"} == set(ERROR_CODES)
+    assert given | {"DENIED", "NOPERM", "OOM"} == set(ERROR_CODES)
 
 
 def test_what_is_built_has_every_field_from_an_argument_or_its_default() -> None:

@@ -197,7 +197,8 @@ def test_reading_along_changes_nothing() -> None:
 
 def test_every_kind_of_fault_strikes_somewhere() -> None:
     drawn = {kind for seed in range(200) for kind in draw_all(World(seed)).faults}
-    assert drawn == {*FAULTS, "sever", "update", "old-copy", "images", "corrupt"}
+    of_scenarios = "sever update old-copy images corrupt crash-loop pin maxmemory"
+    assert drawn == {*FAULTS, *of_scenarios.split()}
 
 
 def test_pauses_make_a_resource_without_fencing_lose_updates() -> None:
