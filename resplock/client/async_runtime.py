@@ -217,7 +217,7 @@ async def execute(connector: AsyncConnector, command: Send) -> Any:
         connector.failed(error)
         raise Unsent(error) from error
     try:
-        await connection.send_packed_command(encode_command(connection, command.args))
+        await _send(connection, command)
         reply = await _read_reply(connection, command)
         has_reply = True
         connector.last_reply_at = clock()
@@ -229,6 +229,18 @@ async def execute(connector: AsyncConnector, command: Send) -> Any:
         if not has_reply:
             await connection.disconnect(nowait=True)
         await source.put_back(connection)
+
+
+async def _send(connection: Any, command: Send) -> None:
+    """Send a command, and restore a cancellation that redis-py's `asyncio.wait_for` has lost.
+
+    Python 3.12 fixed `wait_for`, and only Python 3.11 and newer count a task's cancellations.
+    """
+    count_cancellations = getattr(asyncio.current_task(), "cancelling", lambda: 0)
+    before = count_cancellations()
+    await connection.send_packed_command(encode_command(connection, command.args))
+    if count_cancellations() > before:
+        raise asyncio.CancelledError
 
 
 async def _read_reply(connection: Any, command: Send) -> Any:

@@ -162,6 +162,22 @@ async def test_a_task_that_is_cancelled_gives_its_place_up(
     await program.close()
 
 
+async def test_no_cancellation_is_lost_while_the_command_is_sent(
+    server: ServerProcess, name: str
+) -> None:
+    program = Program("asyncio")
+    r = program.client(server.port, socket_timeout=DEADLINE_S)
+    for iterations in range(5):
+        await r.ping()
+        acquiring = asyncio.create_task(resplock.AsyncLock(r, f"{name}/{iterations}").acquire())
+        for _ in range(iterations):
+            await asyncio.sleep(0)
+        was_running = acquiring.cancel()
+        await asyncio.wait([acquiring])
+        assert acquiring.cancelled() == was_running, iterations
+    await program.close()
+
+
 def test_a_server_that_restarts_keeps_the_place(make_server: MakeServer, name: str) -> None:
     server = make_server().start()
     with redis.Redis(port=server.port) as r:
