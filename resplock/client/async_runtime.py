@@ -209,7 +209,7 @@ class AsyncRuntime:
 
 async def execute(connector: AsyncConnector, command: Send) -> Any:
     """Send a command once and return its reply. See `Send` for the exceptions."""
-    has_reply = False
+    has_reply, cancellations = False, _cancellation_count()
     try:
         source = WaitingConnector(connector) if command.waits else connector
         connection = await _connect(connector, source, command.timeout_s)
@@ -217,7 +217,10 @@ async def execute(connector: AsyncConnector, command: Send) -> Any:
         connector.failed(error)
         raise Unsent(error) from error
     try:
-        await _send(connection, command)
+        await connection.send_packed_command(encode_command(connection, command.args))
+        if _cancellation_count() > cancellations:
+            # redis-py sends with asyncio.wait_for, which can lose a cancellation before Python 3.12.
+            raise asyncio.CancelledError
         reply = await _read_reply(connection, command)
         has_reply = True
         connector.last_reply_at = clock()
@@ -231,16 +234,10 @@ async def execute(connector: AsyncConnector, command: Send) -> Any:
         await source.put_back(connection)
 
 
-async def _send(connection: Any, command: Send) -> None:
-    """Send a command, and restore a cancellation that redis-py's `asyncio.wait_for` has lost.
-
-    Python 3.12 fixed `wait_for`, and only Python 3.11 and newer count a task's cancellations.
-    """
-    count_cancellations = getattr(asyncio.current_task(), "cancelling", lambda: 0)
-    before = count_cancellations()
-    await connection.send_packed_command(encode_command(connection, command.args))
-    if count_cancellations() > before:
-        raise asyncio.CancelledError
+def _cancellation_count() -> int:
+    """Return how often the current task has been canceled; always 0 before Python 3.11."""
+    cancelling = getattr(asyncio.current_task(), "cancelling", None)
+    return 0 if cancelling is None else int(cancelling())
 
 
 async def _read_reply(connection: Any, command: Send) -> Any:

@@ -167,7 +167,7 @@ async def test_no_cancellation_is_lost_while_the_command_is_sent(
 ) -> None:
     program = Program("asyncio")
     r = program.client(server.port, socket_timeout=DEADLINE_S)
-    for iterations in range(5):
+    for iterations in range(15):
         await r.ping()
         acquiring = asyncio.create_task(resplock.AsyncLock(r, f"{name}/{iterations}").acquire())
         for _ in range(iterations):
