@@ -419,6 +419,14 @@ def _delete(state: State, step: Step) -> State | None:
     return found._replace(holds=()) if found and step.reply[0] == "deleted" else found
 
 
+def _delex(state: State, step: Step) -> State | None:
+    """Delete the key if it has the owner as its value. That is a release, which may be repeated."""
+    found, mine = _delete(state, step), _hold_of(state, step.owner)
+    if found is None or found.holds or mine is None or not mine.kind.closes:
+        return found
+    return found._replace(released=(*found.released, (mine.owner, mine.version)))
+
+
 TRANSITIONS: dict[str, Callable[[State, Step], State | None]] = {
     "acquire": _acquire,
     "release": _release,
@@ -434,6 +442,7 @@ TRANSITIONS: dict[str, Callable[[State, Step], State | None]] = {
     "set xx": _set_xx,
     "set anew": _set_from_key,
     "delete": _delete,
+    "delex": _delex,
     "touch": _read,
     "look": _read,
 }
@@ -451,7 +460,7 @@ The possible replies, where v is a fencing token:
     expire, promote       no reply, but the step certainly happened
     set, set nx, set xx   set | not set
     set anew              set
-    delete                deleted [value] | nothing (with an owner, deletes only that value)
+    delete, delex         deleted [value] | nothing (with an owner, deletes only that value)
     touch, look           there [value] | nothing
 
 All string steps except "set nx" can also reply "wrong type".

@@ -257,7 +257,7 @@ class StringWorkload:
                         continue
                     self._values[name] = step["owner"]
                     self._unversioned.append(name)
-                case "delete", _:
+                case "delete" | "delex", _:
                     self._values.pop(name, None)
                 case "touch", ("nothing",):
                     self._values.pop(name, None)
@@ -305,7 +305,7 @@ def steps_of(command: Any, result: Any) -> Iterator[tuple[LockName, dict[str, An
         case Del(name) | GetDel(name):
             yield name, _step("delete", b"", _reply(result, "deleted", "nothing"))
         case DelEx(name, value):
-            yield name, _step("delete", value, _reply(result, "deleted", "nothing"))
+            yield name, _step("delex", value, _reply(result, "deleted", "nothing"))
         case Expire(name) if result is not None and not command.conditions:
             yield name, _step("touch", b"", _reply(result, "there", "nothing"))
         case GetString(name) if result is not None:

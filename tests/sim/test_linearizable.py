@@ -230,6 +230,21 @@ def test_it_rejects_what_no_lock_does(steps: list[Step]) -> None:
     assert is_linearizable(steps) is False
 
 
+@pytest.mark.parametrize(
+    ("kind", "closes", "is_valid"),
+    [("delex", True, True), ("delex", False, False), ("delete", True, False)],
+)
+def test_a_release_may_repeat_only_a_delex_within_the_minimum_hold_time(
+    kind: str, closes: bool, is_valid: bool
+) -> None:
+    steps = [
+        acquire(A, 0, 1, "granted", 1, hold=Kind(closes=closes)),
+        Step(kind, 2, 3, A, reply=("deleted",)),
+        release(A, 4, 5, "released", version=1),
+    ]
+    assert is_linearizable(steps) is is_valid
+
+
 def test_the_order_of_a_connection_is_kept() -> None:
     """A pipeline's commands overlap in time, and take effect in their order all the same."""
     first = Step("release", 0, 9, A, reply=("notheld",), call=1)
