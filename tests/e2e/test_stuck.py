@@ -9,8 +9,9 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from threading import Thread
+from typing import Any
 
-from tests.e2e.cluster import Cluster
+from tests.e2e.cluster import Cluster, ClusterNode
 from tests.e2e.conftest import MakeCluster, MakeServer
 from tests.e2e.process import COMMAND, ServerProcess, run
 from tests.e2e.waiting import DEADLINE_S, eventually
@@ -60,26 +61,35 @@ def are_equal(cluster: Cluster) -> bool:
     return (ended.status, ended.errors) == (0, "")
 
 
+def append_around_poison(node: ClusterNode) -> list[Any] | None:
+    """Pipeline a poison command between two others. Return the replies, or None if leadership moved.
+
+    A stuck leader transfers leadership unless the others report the same error within two ticks.
+    """
+    replies = [node.call("SET", "a", node.id)]
+    if replies == ["OK"]:
+        with node.wire() as wire:
+            replies = wire.pipeline(("APPEND", "a", "+"), ("APPEND", "poison", "x"), ("GET", "a"))
+    codes = {reply.code for reply in replies if isinstance(reply, ErrorReply)}
+    return None if codes & {"INDOUBT", "CLUSTERDOWN"} else replies
+
+
 def test_a_command_that_no_node_can_apply(make_cluster: MakeCluster) -> None:
     cluster = make_cluster(3, through=dict.fromkeys(("n1", "n2", "n3"), THROUGH)).start()
     cluster.wait_for_newest_level()
     with with_tracebacks(*cluster):
         for node in cluster:
-            assert node.call("SET", "a", node.id) == "OK"
-            with node.wire() as wire:
-                answers = wire.pipeline(
-                    ("APPEND", "a", "+"), ("APPEND", "poison", "x"), ("GET", "a")
-                )
+            answers = eventually(lambda node=node: append_around_poison(node), "definite replies")
             assert [answers[0], str(answers[1]), answers[2]] == [
                 3,
                 SKIPPED,
                 f"{node.id}+".encode(),
             ]
-        assert node.call("EXISTS", "poison") == 0
+        assert node.call_when_available("EXISTS", "poison") == 0
         for node in cluster:
             node.kill9()
         cluster.start()
-        assert node.call("GET", "a") == b"n3+"
+        assert node.call_when_available("GET", "a") == b"n3+"
         assert node.call("EXISTS", "poison") == 0
         assert are_equal(cluster)
 
@@ -87,7 +97,7 @@ def test_a_command_that_no_node_can_apply(make_cluster: MakeCluster) -> None:
 def test_one_node_cannot_apply_it(make_cluster: MakeCluster) -> None:
     cluster = make_cluster(3, through={"n1": THROUGH}).start()
     cluster.wait_for_newest_level()
-    cluster["n2"].call("RAFT.TRANSFER", "n1")
+    cluster.move_leadership("n1")
     with with_tracebacks(cluster["n1"]):
         assert cluster["n2"].call("APPEND", "poison", "x") in (1, "INDOUBT")
         assert cluster["n2"].call("GET", "poison") == b"x"
@@ -188,7 +198,7 @@ def test_a_skipped_command_does_not_survive_in_a_snapshot(make_cluster: MakeClus
         assert "it has applied the skipped command" in n3.log()
         for _ in range(2):
             cluster.wait_until_healthy()
-            assert n1.call("RAFT.TRANSFER", "n3") == "OK"
-            assert n3.call("GET", "poison") == b"first"
+            cluster.move_leadership("n3")
+            assert n3.call_when_available("GET", "poison") == b"first"
             assert are_equal(cluster)
             n3.restart()
