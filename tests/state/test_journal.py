@@ -65,7 +65,7 @@ def test_every_dropped_release_is_declared():
     assert (gap.reason, gap.count, gap.threshold_ms) == ("sampled", 50, 1)
 
 
-@pytest.mark.parametrize("is_broken", [False, True])
+@pytest.mark.parametrize("is_broken", [False, True], ids=["intact", "broken_when_patched"])
 @pytest.mark.parametrize("seed", range(10))
 def test_the_journal_changes_no_result_even_if_it_fails(seed, is_broken, monkeypatch):
     sequence = steps(seed) + hash_steps(seed)
