@@ -33,6 +33,7 @@ from resplock.state.journal.records import LOST, MINUTE_MS, RANKING, RELEASED, W
 CONNECTIONS = 16
 PIPELINE_DEPTH = 16
 SPAN_MS = 14 * DAY_MS - HOUR_MS
+_BATCHES_PER_TURN = 16 * CONNECTIONS
 _END_OF_BATCH = b"end-of-batch"
 _HOLD_BYTES = 185
 _CONTENTION_BYTES = 520
@@ -71,13 +72,13 @@ def _pipeline(lines: list[str]) -> bytes:
     return b"".join(map(_encode, [*lines, f"ECHO {_END_OF_BATCH.decode()}"]))
 
 
-def batches_of(workload: str, commands: int, first: int = 0) -> list[bytes]:
+def batches_of(
+    workload: str, commands: int, first: int = 0, depth: int = PIPELINE_DEPTH
+) -> list[bytes]:
     """Return pipelines of about this many commands in total."""
     make = WORKLOADS[workload]
     lines = [line for n in range(first, first + commands // len(make(0))) for line in make(n)]
-    return [
-        _pipeline(lines[at : at + PIPELINE_DEPTH]) for at in range(0, len(lines), PIPELINE_DEPTH)
-    ]
+    return [_pipeline(lines[at : at + depth]) for at in range(0, len(lines), depth)]
 
 
 def send(port: int, batches: list[bytes]) -> None:
@@ -107,13 +108,18 @@ def measure_cpu(parent: Path, options: argparse.Namespace) -> None:
             # The first pair is not counted: it uses up the bursts that the history keeps in full.
             for pair in range(options.pairs + 1):
                 progress(f"{workload}, pair {pair} of {options.pairs}")
-                batches = batches_of(workload, options.commands, pair * options.commands)
-                for server in (off, on) if pair % 2 else (on, off):
-                    before_s = server.cpu_s()
-                    send(server.port, batches)
-                    time.sleep(1.2)  # until the locks have expired and the records are written
-                    if pair:
-                        costs[server].append((server.cpu_s() - before_s) * 1e6 / options.commands)
+                batches = batches_of(
+                    workload, options.commands, pair * options.commands, options.depth
+                )
+                before_s = {server: server.cpu_s() for server in costs}
+                # Short turns expose both servers to the same variations in the machine's speed.
+                for at in range(0, len(batches), _BATCHES_PER_TURN):
+                    for server in (off, on) if pair % 2 else (on, off):
+                        send(server.port, batches[at : at + _BATCHES_PER_TURN])
+                time.sleep(1.2)  # until the locks have expired and the records are written
+                for server in costs if pair else ():
+                    spent_s = server.cpu_s() - before_s[server]
+                    costs[server].append(spent_s * 1e6 / options.commands)
         progress("")
         ratios = [two / one for one, two in zip(costs[off], costs[on], strict=True)]
         low, high = confidence_interval(ratios)
@@ -291,6 +297,9 @@ def main() -> int:
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--only", choices=("cpu", "queries"))
     parser.add_argument("--commands", type=int, default=300_000, help="per run (default: 300,000)")
+    parser.add_argument(
+        "--depth", type=int, default=PIPELINE_DEPTH, help="commands per pipeline (default: 16)"
+    )
     parser.add_argument("--pairs", type=int, default=8, help="pairs of runs (default: 8)")
     parser.add_argument("--megabytes", type=int, default=1024, help="store size (default: 1024)")
     options = parser.parse_args()
