@@ -73,3 +73,29 @@ def test_hashes_and_sets_are_those_of_redis(seed: int, real_redis: RealRedis) ->
         assert str(comparable(words, mine)) == str(comparable(words, theirs)), "\n".join(log[-12:])
         if rng.random() < 0.05:
             ours.table.check()
+
+
+@pytest.mark.parametrize("increment", ["HINCRBY", "HINCRBYFLOAT"])
+def test_an_empty_value_is_not_a_number(increment: str, real_redis: RealRedis) -> None:
+    ours = Ours()
+    ours.table.raise_level(levels.RELEASE_0_5)
+    real_redis.ask("FLUSHALL")
+    for words in (
+        ["HSET", "k", "empty", ""],
+        [increment, "k", "empty", "5"],
+        ["HGET", "k", "empty"],
+        [increment, "k", "missing", "5"],
+        [increment, "k", "", "5"],
+        [increment, "k", "", "5"],
+        [increment, "k", "", ""],
+    ):
+        assert str(ours.ask(words)) == str(real_redis.ask(*words)), words
+
+
+@pytest.mark.parametrize("increment", ["HINCRBY", "HINCRBYFLOAT"])
+@pytest.mark.parametrize("level", [levels.RELEASE_0_3, levels.RELEASE_0_4])
+def test_an_empty_value_counts_as_zero_at_earlier_levels(increment: str, level: int) -> None:
+    ours = Ours()
+    ours.table.raise_level(level)
+    ours.ask(["HSET", "k", "empty", ""])
+    assert int(ours.ask([increment, "k", "empty", "5"])) == 5

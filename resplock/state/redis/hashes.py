@@ -9,6 +9,7 @@ from collections.abc import Callable
 from decimal import DecimalException
 from typing import Any, Final
 
+from resplock import levels
 from resplock import operations as ops
 from resplock.errors import CommandError
 from resplock.limits import INTEGER_MAX
@@ -47,7 +48,7 @@ def hincrby(store: Store, operation: ops.HIncrBy, index: int) -> ops.Answer:
     if isinstance(collection, ops.WrongType):
         return collection
     try:
-        total = parse_int64(_field_value(collection, operation.field) or b"0") + operation.by
+        total = parse_int64(_value_to_increment(store, collection, operation.field)) + operation.by
     except CommandError:
         return _NOT_AN_INTEGER
     if not -INTEGER_MAX - 1 <= total <= INTEGER_MAX:
@@ -64,7 +65,7 @@ def _hincrbyfloat(store: Store, operation: ops.HIncrByFloat, index: int) -> ops.
     try:
         by, before = (
             parse_decimal(operation.by),
-            parse_decimal(_field_value(collection, operation.field) or b"0"),
+            parse_decimal(_value_to_increment(store, collection, operation.field)),
         )
         value = format_decimal(DECIMAL_CONTEXT.add(before, by))
     except CommandError:
@@ -73,6 +74,14 @@ def _hincrbyfloat(store: Store, operation: ops.HIncrByFloat, index: int) -> ops.
         return ops.Rejected(NOT_FINITE_ERROR)
     rejection = _set_field(store, operation.name, collection, operation.field, value, index)
     return rejection or ops.Bulk(value)
+
+
+def _value_to_increment(store: Store, collection: Collection, field: bytes) -> bytes:
+    """Return a field's value, or 0 if it is missing. Below level RELEASE_0_5, an empty value is also 0."""
+    value = _field_value(collection, field)
+    if value is None or (not value and store.feature_level < levels.RELEASE_0_5):
+        return b"0"
+    return value
 
 
 def _set_field(
