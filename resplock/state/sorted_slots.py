@@ -64,24 +64,30 @@ def _iterate_from(run: list[LockName], start: int) -> Iterator[LockName]:
 
 
 class ListSorts:
-    """The sortings that LOCK.LIST uses, by the ID that is embedded in its cursors."""
+    """The sortings that LOCK.LIST uses, by the ID that is embedded in its cursors.
+
+    IDs restart after an election or a snapshot install, so an old cursor can name another listing's sorting.
+    That sorting is newer, and therefore safe to use if it is of the same slot.
+    """
 
     __slots__ = ("_last_id", "_sorts")
 
     def __init__(self) -> None:
-        self._sorts: OrderedDict[int, IncrementalSort] = OrderedDict()
+        self._sorts: OrderedDict[int, tuple[int, IncrementalSort]] = OrderedDict()
         self._last_id = 0
 
-    def get(self, sort_id: int) -> IncrementalSort | None:
-        """Return a sorting, or None if the ID is unknown because it is stale or came from another node."""
-        return self._sorts.get(sort_id)
+    def get(self, sort_id: int, slot: int) -> IncrementalSort | None:
+        """Return the sorting with this ID, or None if the ID is unknown or belongs to another slot."""
+        sorted_slot, sort = self._sorts.get(sort_id, (-1, None))
+        return sort if sorted_slot == slot else None
 
-    def add(self, names: list[LockName]) -> tuple[int, IncrementalSort]:
-        """Start a sorting, and return (ID, sorting)."""
+    def add(self, slot: int, names: list[LockName]) -> tuple[int, IncrementalSort]:
+        """Start a sorting for this slot, and return (ID, sorting)."""
         if len(self._sorts) >= _SORTS_MAX:
             self._sorts.popitem(last=False)
         self._last_id += 1
-        sort = self._sorts[self._last_id] = IncrementalSort(names)
+        sort = IncrementalSort(names)
+        self._sorts[self._last_id] = slot, sort
         return self._last_id, sort
 
     def drop(self, sort_id: int) -> None:

@@ -83,12 +83,12 @@ def list_locks(table: Store, query: ListLocks, now_ms: int) -> LockPage:
 
 def _locks_after(table: Store, cursor: _Cursor) -> Iterator[tuple[LockName, Lock]] | None:
     """Return the slot's locks after the cursor, in order; None if the slot is still being sorted."""
-    sorting = table.list_sorts.get(cursor.sort_id)
+    sorting = table.list_sorts.get(cursor.sort_id, cursor.slot)
     if sorting is None:
         cursor.sort_id = 0
         if table.locks.count(cursor.slot) <= LARGE_SLOT_THRESHOLD:
             return (each for each in table.locks.sorted_slot(cursor.slot) if each[0] > cursor.after)
-        cursor.sort_id, sorting = table.list_sorts.add(table.locks.names(cursor.slot))
+        cursor.sort_id, sorting = table.list_sorts.add(cursor.slot, table.locks.names(cursor.slot))
     if not sorting.sort_next_run():
         return None
     return (
