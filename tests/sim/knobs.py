@@ -171,6 +171,9 @@ class Knobs:
     libraries: int = 0
     """The number of clients that lock with hashes and sorted sets (see `libraries`)."""
 
+    has_library_rivals: bool = False
+    """Whether those clients compete for one lock from both sides of a leader isolation. Never drawn."""
+
     is_old: bool = False
     """Whether all servers start with a release that supports only the first feature level."""
 

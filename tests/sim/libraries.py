@@ -3,6 +3,10 @@
 Each client holds one lock at a time. It may reenter, renew and release the lock, or let it expire. Under an
 exclusive lock, it gets the fencing token with LOCK.GET and writes to a resource. It retries an unanswered
 release with the same latch key.
+
+`FollowerHolder` and `LeaderPoller` set up a stale rejection: the holder releases a lock under the new leader,
+while the poller still tries to acquire it on the isolated one. Ordinary clients rarely get there. Replies are
+sent in order, so the first write on the isolated leader delays all later rejections until it steps down.
 """
 
 from __future__ import annotations
@@ -49,6 +53,7 @@ from tests.sim.library_scripts import (
 from tests.sim.world import MS, Violation, exponential_delay
 
 if TYPE_CHECKING:
+    from tests.sim.host import Process
     from tests.sim.simulation import Simulation
 
 _TTLS_MS = (150, 400, 1_500, 5_000)
@@ -149,13 +154,19 @@ class LibraryClient:
 
     def _connected(self) -> Connection | None:
         """Return a connection to a running process, occasionally switching to another."""
-        processes = self._simulation.processes()
+        processes = [each for each in self._simulation.processes() if self._may_use(each)]
         connection = self._connection
-        if connection is None or connection.process.is_dead or self._rng.random() < 0.05:
+        is_usable = (
+            connection and not connection.process.is_dead and self._may_use(connection.process)
+        )
+        if not is_usable or self._rng.random() < 0.05:
             self._disconnect()
             if processes:
                 self._connection = Connection(self, self._rng.choice(processes))
         return self._connection
+
+    def _may_use(self, process: Process) -> bool:
+        return True
 
     def _disconnect(self) -> None:
         if self._connection is not None:
@@ -272,3 +283,43 @@ class LibraryClient:
         if self._call is not None:
             self._handle_in_doubt(self._call)
             self._schedule_next()
+
+
+class FollowerHolder(LibraryClient):
+    """Acquires and releases one hash lock through followers, so it never writes to an isolated leader."""
+
+    def _may_use(self, process: Process) -> bool:
+        return not process.core.is_leader
+
+    def _choose(self) -> Operation | Query:
+        return self._release(HASHES[0]) if self._held else self._acquire(HASHES[0])
+
+    def _ttl(self) -> bytes:
+        return b"%d" % max(_TTLS_MS)
+
+    def _handle_in_doubt(self, call: Call) -> None:
+        """Release next, because a hold that is left to expire would keep the lock busy for seconds."""
+        self._held = HASHES[0]
+
+
+class LeaderPoller(LibraryClient):
+    """Tries to acquire the lock of `FollowerHolder` on a node that considers itself the leader.
+
+    Its own holds expire after 1 ms, so that it never has to send a release.
+    """
+
+    def _may_use(self, process: Process) -> bool:
+        return process.core.is_leader
+
+    def _choose(self) -> Operation | Query:
+        return self._acquire(HASHES[0])
+
+    def _ttl(self) -> bytes:
+        return b"1"
+
+
+def make_client(simulation: Simulation, number: int) -> LibraryClient:
+    """Create the library client with this number, of the type that the knobs select."""
+    if not simulation.knobs.has_library_rivals:
+        return LibraryClient(simulation, number)
+    return LeaderPoller(simulation, number) if number % 2 else FollowerHolder(simulation, number)

@@ -22,6 +22,16 @@ from tests.sim.mutation import LIBRARIES, Patch, mutant_with, mutate_restored
 from tests.sim.world import MS, S
 
 _CLOCKS = LIBRARIES | {"faults": {"clock-jump": 800 * MS, "kill": 2000 * MS}}
+_RIVALS = LIBRARIES | {
+    "clients": 1,
+    "operations_per_s": 2,
+    "libraries": 2,
+    "has_library_rivals": True,
+    "lease": False,
+    "faults": {"sever": 1 * S},
+    "faulty": 20 * S,
+}
+"""Knobs with almost no writes on an isolated leader, and no lease to delay the election of its successor."""
 
 
 def _set_versions(found: Collection, version: int) -> None:
@@ -230,7 +240,7 @@ def the_elements_of_a_key_outlast_it(patch: Patch) -> None:
     patch.setattr(Collections, "remove", lambda self, name: self.get(name))
 
 
-@mutant_with(**LIBRARIES | {"clients": 1, "faults": {"sever": 1 * S}})
+@mutant_with(**_RIVALS)
 def a_deposed_leader_refuses_scripts_by_what_it_remembers(patch: Patch) -> None:
     """H1: a deposed leader rejects a script for a hash lock that was released under the new leader."""
     real = Pipeline.add_fast_rejected

@@ -120,7 +120,7 @@ class Simulation:
         self.workers = [queue_workers.Worker(self, number) for number in range(self.knobs.workers)]
         self.user_clients = [users.UserClient(self, number) for number in range(self.knobs.members)]
         self.library_clients = [
-            libraries.LibraryClient(self, number) for number in range(self.knobs.libraries)
+            libraries.make_client(self, number) for number in range(self.knobs.libraries)
         ]
         self.poison_clients = (
             [poison_commands.PoisonClient(self)] if self.knobs.has_failures else []
