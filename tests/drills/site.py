@@ -212,8 +212,8 @@ class Site:
             self.wait_until_healthy()
 
     def wait_for_log(self, id: str, text: str) -> None:
-        """Wait until a node's log contains `text`."""
-        eventually(lambda: text in self.log(id), f"{id} says {text!r}")
+        """Wait until a node's log contains `text`, ignoring the spaces that align the log's columns."""
+        eventually(lambda: text in " ".join(self.log(id).split()), f"{id} says {text!r}")
 
     def log(self, id: str) -> str:
         """Return a node's log."""
