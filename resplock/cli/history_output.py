@@ -198,9 +198,8 @@ class Output:
                 yield f"{line}, and {self._late(lost)}; no conflicting grant was recorded by then"
                 continue
             line += f", token {successor.version} was granted to {_who(successor)}"
-            line += (
-                f" at {self._time(successor.acquired_at)}, and {lost.version} {self._late(lost)}"
-            )
+            line += f" at {self._time(successor.acquired_at)},"
+            line += f" and token {lost.version} {self._late(lost)}"
             if lost.mode == successor.mode and lost.mode in ("semaphore", "set", "zset"):
                 line += "; this lock can allow several holders"
             yield line

@@ -226,7 +226,7 @@ def test_an_overlap_needs_a_late_attempt_and_a_later_token(server: Server) -> No
     assert server.lines("orders/42 --overlaps --at 14:04", *replies) == [
         (
             "token 4711 of importer expired at 14:03:55, token 4720 was granted to exporter at 14:03:56, "
-            "and 4711 tried to renew it at 14:04:10 (3 late attempts since 14:04:00)"
+            "and token 4711 tried to renew it at 14:04:10 (3 late attempts since 14:04:00)"
         )
     ]
     assert f"FROM {at('14:04:00') - 86_400_000} " in server.commands[0]
