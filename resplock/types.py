@@ -4,7 +4,7 @@ Pure. Most are NewTypes, so the type checker catches mistakes such as passing a 
 """
 
 from binascii import crc_hqx
-from typing import Annotated, NewType
+from typing import Annotated, Final, NewType
 
 from msgspec import Meta
 
@@ -59,5 +59,5 @@ def hash_slot(name: LockName) -> int:
     return crc_hqx(name, 0) % SLOTS
 
 
-DB_PREFIXES = tuple(bytes([db]) for db in range(16))
+DB_PREFIXES: Final = tuple(bytes([db]) for db in range(16))
 """The first byte of a lock's name, by database number."""

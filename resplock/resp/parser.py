@@ -35,7 +35,7 @@ The parser is intentionally stricter than Redis 7 in these cases:
 """
 
 import re
-from typing import final
+from typing import Final, final
 
 from resplock.errors import ProtocolError
 from resplock.limits import (
@@ -52,7 +52,7 @@ from resplock.limits import (
 )
 from resplock.resp.oversized import Oversized
 
-CRLF = b"\r\n"
+CRLF: Final = b"\r\n"
 ARRAY, BULK, TLS_HANDSHAKE = b"*$\x16"
 
 INLINE_BYTES_UNAUTHENTICATED_MAX = (
@@ -70,19 +70,19 @@ COMMAND_TOO_LARGE = "command too large: at most {most} bytes are allowed, got {s
 
 HEADER_TABLE_BYTES_MAX = 1024
 """The longest argument whose header is in the tables. Arguments up to this length are always allowed."""
-ARGC_BY_HEADER = {b"*%d" % count: count for count in range(1, ARGUMENTS_MAX + 1)}
+ARGC_BY_HEADER: Final = {b"*%d" % count: count for count in range(1, ARGUMENTS_MAX + 1)}
 """The number of arguments, by canonical array header."""
-LINES_BY_HEADER = {b"*%d" % count: 1 + 2 * count for count in range(1, ARGUMENTS_MAX + 1)}
+LINES_BY_HEADER: Final = {b"*%d" % count: 1 + 2 * count for count in range(1, ARGUMENTS_MAX + 1)}
 """The number of lines in an array whose arguments contain no CRLF, by canonical array header."""
-LENGTH_BY_HEADER = {b"$%d" % length: length for length in range(HEADER_TABLE_BYTES_MAX + 1)}
+LENGTH_BY_HEADER: Final = {b"$%d" % length: length for length in range(HEADER_TABLE_BYTES_MAX + 1)}
 """The length of a bulk string, by canonical header."""
-length_header = [b"$%d" % length for length in range(HEADER_TABLE_BYTES_MAX + 1)].__getitem__
+length_header: Final = [b"$%d" % length for length in range(HEADER_TABLE_BYTES_MAX + 1)].__getitem__
 """Return the canonical bulk string header for a length. Raises IndexError above HEADER_TABLE_BYTES_MAX."""
 
 assert HEADER_TABLE_BYTES_MAX <= ARGUMENT_BYTES_UNAUTHENTICATED_MAX <= ARGUMENT_BYTES_MAX
 assert INLINE_BYTES_MAX <= ARGUMENT_BYTES_MAX <= COMMAND_BYTES_MAX
 
-SINGLE_COMMAND_SPLITS_MAX = 2 * 9 + 1
+SINGLE_COMMAND_SPLITS_MAX: Final = 2 * 9 + 1
 """The maximum number of splits in `Parser.parse_single`. Data with more lines is rarely a single command, and
 without a limit every chunk of a pipelined connection would be split twice.
 """

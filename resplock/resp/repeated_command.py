@@ -32,18 +32,18 @@ from resplock.operations import Acquire, AcquireAll, AcquireExtended, AcquireOpt
 from resplock.resp.parser import CRLF
 from resplock.types import DB_PREFIXES
 
-CHUNK_BYTES_MAX = 16 * 1024
+CHUNK_BYTES_MAX: Final = 16 * 1024
 """The largest chunk for the fast path. This bounds the search time on adversarial input, and the number of
 commands in a chunk (the shortest command with a key has 17 bytes).
 """
 assert CHUNK_BYTES_MAX < 17 * PIPELINE_DEPTH_MAX
 assert CHUNK_BYTES_MAX < ARGUMENT_BYTES_MAX
 
-TEMPLATE_BYTES_MAX = 512
+TEMPLATE_BYTES_MAX: Final = 512
 """The size of the largest command that is cached, excluding its key."""
-TEMPLATES_MAX = 8
+TEMPLATES_MAX: Final = 8
 """The maximum number of cached commands per client."""
-PREFIX_BYTES = 16
+PREFIX_BYTES: Final = 16
 """The length of the prefix that serves as the cache key. It is long enough to tell `LOCK.A` from `LOCK.R`."""
 
 _NO_MATCH = bytes(CHUNK_BYTES_MAX + 1)

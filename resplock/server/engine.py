@@ -67,17 +67,17 @@ from resplock.types import Index, NodeId
 
 logger = structlog.get_logger()
 
-_TICK_S = 0.01
+_TICK_S: Final = 0.01
 """The tick interval while the node is busy. A tick checks for expired locks and due Raft timers."""
-_IDLE_THRESHOLD_MS = 10
+_IDLE_THRESHOLD_MS: Final = 10
 """The engine keeps its normal tick interval if the next deadline is within this time."""
-_POLL_INTERVAL_MS = 50
+_POLL_INTERVAL_MS: Final = 50
 """The interval of `_poll`, which polls for background work."""
-_BATCH_DELAY_S = 0.001
+_BATCH_DELAY_S: Final = 0.001
 """How long commands are batched while commits are slow; see `Node.is_batching`."""
 _POSTPONEMENTS_MAX = 4
 """How many times one turn may be postponed to read more from the sockets."""
-_UNKNOWN = -1
+_UNKNOWN: Final = -1
 _POSTPONE_CLIENTS_MAX = 32
 """With more clients than this, the sync is a small part of a turn's cost, so postponing does not help."""
 

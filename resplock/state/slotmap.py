@@ -1,12 +1,11 @@
 """A dict partitioned by Redis Cluster hash slot, with copy-on-write point-in-time views.
 
 Pure. Copying one large dict would block the event loop (28 to 94 ms for a million locks), but copying one of
-16384 small dicts does not. While a `FrozenView` view is open, the first write to a slot that the view has not
+16384 small dicts does not. While a `FrozenView` is open, the first write to a slot that the view has not
 read yet saves that slot's old contents. Several views can be open, because a snapshot and a digest can run
 concurrently.
 
-Invariant: a `FrozenView` view returns exactly the map's contents at the time of its creation, because records
-    are
+Invariant: a `FrozenView` returns exactly the map's contents at the time of its creation, because records are
 immutable and every write goes through `writable`.
 """
 
@@ -16,13 +15,13 @@ from binascii import crc_hqx
 from bisect import bisect_left, insort
 from collections.abc import Iterator
 from itertools import islice
-from typing import Generic, TypeVar
+from typing import Final, Generic, TypeVar
 
 from resplock.limits import SLOTS
 from resplock.types import LockName, hash_slot
 
 Record = TypeVar("Record")
-_BRACE = ord("{")
+_BRACE: Final = ord("{")
 
 
 def _slot_of(name: LockName) -> int:

@@ -113,14 +113,13 @@ class LockTable(Store):
         """
         self._start_entry(first, timestamp_ms)
         outcomes: list[ops.Answer] = []
-        clients: Sequence[bytes] = ()
-        if senders is not None:
-            clients = senders.per_operation() if senders.counts else senders.clients
+        clients: list[bytes] = [] if senders is None else senders.per_operation()
         client_count = len(clients)
         batch = operations if isinstance(operations, list) else [*operations]
         for position, operation in enumerate(batch):
             client = clients[position] if position < client_count else b""
-            self.sender = self.interner.intern(client) if client else b""
+            if client != self.sender:
+                self.sender = self.interner.intern(client) if client else b""
             outcomes.append(self._apply_operation(operation, first + position))
         if self.journal is not None:
             self.journal.open_entry = 0
@@ -410,14 +409,15 @@ class LockTable(Store):
         version = self.next_version(index)
         deadline_ms = interner.intern(self.deadline_after(ttl_ms))
         now: Any = self.now  # Any keeps the compiled build from reallocating the integers
+        unix_ms = now.unix_ms
         hold = Hold(
             owner,
             version,
             deadline_ms,
             ttl_ms,
             now.clock_ms,
-            now.unix_ms,
-            now.unix_ms,
+            unix_ms,
+            unix_ms,
             operation.metadata,
             None,
             self.sender,

@@ -21,17 +21,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from heapq import heapify, heappop, heappush
-from typing import Generic, TypeVar, final
+from typing import Final, Generic, TypeVar, final
 
 from resplock import limits
 from resplock.types import LockName
 
-_BUCKET_BITS = 8
+_BUCKET_BITS: Final = 8
 """A bucket of the wheel spans 2^8 ms."""
-_OFFSET_MASK = (1 << _BUCKET_BITS) - 1
-_PREPARE_AHEAD_BUCKETS = 2
+_OFFSET_MASK: Final = (1 << _BUCKET_BITS) - 1
+_PREPARE_AHEAD_BUCKETS: Final = 2
 """How many buckets ahead of its time `prepare` starts moving a large bucket into the heap."""
-_SMALL_BUCKET_SHIFT = 3
+_SMALL_BUCKET_SHIFT: Final = 3
 """A bucket smaller than 1/2^3 of the heap is pushed name by name. A larger one rebuilds the heap."""
 
 
@@ -81,8 +81,8 @@ class Timers(Generic[Name]):
     def remove(self, name: Name, deadline_ms: int) -> None:
         """Remove the timer for `deadline_ms`. `deadline_of` must already reflect the change."""
         bucket = self._buckets.get(deadline_ms >> _BUCKET_BITS)
-        if bucket:
-            bucket.pop(name, None)
+        if bucket and name in bucket:
+            del bucket[name]
             if not bucket:
                 self._nonempty_buckets -= 1
 

@@ -80,13 +80,13 @@ for clients that never repeat a command. The interval is odd so that two alterna
 LOCK.ACQUIRE and LOCK.RELEASE, are both cached.
 """
 
-_SHORT_READ_BYTES = 128
+_SHORT_READ_BYTES: Final = 128
 """Reads up to this size are processed immediately, even if the turn budget is spent."""
 
-_LARGE_READ_BYTES = 32 * 1024
+_LARGE_READ_BYTES: Final = 32 * 1024
 """Larger reads count toward the client memory limit immediately; smaller ones at the `Clients` sweep."""
 
-_TURN_BYTES_PER_COMMAND = 256
+_TURN_BYTES_PER_COMMAND: Final = 256
 """In a large read, this many bytes count as one command of the turn: a command may have 1,000 arguments."""
 
 _PROPOSE: Final = Route.LOG
