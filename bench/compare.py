@@ -19,7 +19,8 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeAlias
+from subprocess import PIPE
+from typing import Any, Self, TypeAlias
 
 from bench.cluster import RaftCluster, resplock_of
 from bench.etcd import Etcdbench
@@ -41,6 +42,65 @@ SETTLE_S = 1.1
 """How long resplock may keep working after a run: it writes the lock history once per second."""
 
 
+class RunningLoad:
+    """A run of the load generator against a single server or a cluster's leader. It starts immediately."""
+
+    def __init__(
+        self,
+        generator: Lockbench | Etcdbench,
+        options: argparse.Namespace,
+        server: Measured,
+        point: Point,
+    ) -> None:
+        self._server, self._point = server, point
+        self._nodes: Sequence[Server | ExternalServer] = server.processes()
+        self._cpu_before_s = [node.cpu_s() for node in self._nodes]
+        command = generator.command(
+            self._nodes[0], point, options.seconds, options.warmup, options.scripts
+        )
+        self.process = subprocess.Popen(command, stdout=PIPE, stderr=PIPE, text=True)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        with self.process:
+            self.process.kill()
+
+    def result(self, settle_s: float = 0.0) -> Run:
+        """Wait until the run has ended, and return its result. Raises BenchError if the run is invalid.
+
+        settle_s: how long after the run the server's CPU time still counts, to include deferred work.
+        """
+        server, point = self._server, self._point
+        output, errors = self.process.communicate()
+        time.sleep(settle_s)
+        cpu_s = [
+            node.cpu_s() - before_s
+            for node, before_s in zip(self._nodes, self._cpu_before_s, strict=True)
+        ]
+        found = parse_result(output, errors)
+        if (
+            self.process.returncode
+            or found["errors"]
+            or found["refusals"]
+            or not found["all_cycles"]
+        ):
+            raise BenchError(f"the load at {point} against {server.name} reported errors: {found}")
+        if server.processes()[0] is not self._nodes[0]:
+            raise BenchError(
+                f"the leader of {server.name} changed at load point {point}, so the run is invalid"
+            )
+        return Run(
+            server=server.label,
+            point=str(point),
+            cycles_per_s=found["cycles_per_s"],
+            acquire_p50_ms=found["acquire_p50_us"] / 1000,
+            acquire_p99_ms=found["acquire_p99_us"] / 1000,
+            cpu_ms_per_1000=[each * 1e6 / found["all_cycles"] for each in cpu_s],
+        )
+
+
 def measure(
     generator: Lockbench | Etcdbench,
     options: argparse.Namespace,
@@ -48,35 +108,9 @@ def measure(
     point: Point,
     settle_s: float = 0.0,
 ) -> Run:
-    """Run the load generator once against a single server or a cluster's leader.
-
-    settle_s: how long after the run the server's CPU time still counts, to include deferred work.
-    """
-    processes: Sequence[Server | ExternalServer] = server.processes()
-    cpu_s = [-process.cpu_s() for process in processes]
-    done = subprocess.run(
-        generator.command(processes[0], point, options.seconds, options.warmup, options.scripts),
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    time.sleep(settle_s)
-    cpu_s = [before + process.cpu_s() for before, process in zip(cpu_s, processes, strict=True)]
-    found = parse_result(done.stdout, done.stderr)
-    if done.returncode or found["errors"] or found["refusals"] or not found["all_cycles"]:
-        raise BenchError(f"the load at {point} against {server.name} reported errors: {found}")
-    if server.processes()[0] is not processes[0]:
-        raise BenchError(
-            f"the leader of {server.name} changed at load point {point}, so the run is invalid"
-        )
-    return Run(
-        server=server.label,
-        point=str(point),
-        cycles_per_s=found["cycles_per_s"],
-        acquire_p50_ms=found["acquire_p50_us"] / 1000,
-        acquire_p99_ms=found["acquire_p99_us"] / 1000,
-        cpu_ms_per_1000=[each * 1e6 / found["all_cycles"] for each in cpu_s],
-    )
+    """Run the load generator once, and return `RunningLoad.result`."""
+    with RunningLoad(generator, options, server, point) as load:
+        return load.result(settle_s)
 
 
 def measure_point(

@@ -5,21 +5,25 @@
 Both versions run with default settings, under the load of bench.compare. The report shows the
 median of the per-pair ratios (checkout / release), with a confidence interval of at least 95% if
 there are six or more pairs. CPU time is the sum over all nodes. Each pair uses new processes, so
-the interval also covers the variation between processes, and the order of the versions alternates.
+the interval also covers the variation between processes. Within a pair, the two loads take short
+turns, so that a change in the machine's speed affects both versions equally.
 """
 
 from __future__ import annotations
 
 import argparse
+import itertools
+import signal
 import statistics
 import subprocess
 import sys
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
 from bench.cluster import resplock_of
-from bench.compare import SETTLE_S, measure
+from bench.compare import SETTLE_S, Measured, RunningLoad
 from bench.lockbench import Lockbench, parse_points
 from bench.publish import table
 from bench.report import POINTS, Point, Run, confidence_interval
@@ -36,6 +40,7 @@ from bench.terminal import progress
 
 Pair = tuple[Run, Run]
 """The runs of the release and of the checkout."""
+TURN_S = 0.05
 
 
 def find_release(name: str) -> Build:
@@ -49,6 +54,26 @@ def find_release(name: str) -> Build:
     return Build(Path(done.stdout.splitlines()[-1]))
 
 
+def measure_in_turns(
+    lockbench: Lockbench, options: argparse.Namespace, servers: Sequence[Measured], point: Point
+) -> dict[Measured, Run]:
+    """Measure the servers at one load point, while all load generators but one are suspended."""
+    with ExitStack() as stack:
+        loads = {
+            server: stack.enter_context(RunningLoad(lockbench, options, server, point))
+            for server in servers
+        }
+        processes = [load.process for load in loads.values()]
+        for active in itertools.cycle(processes):
+            if all(process.poll() is not None for process in processes):
+                break
+            for process in processes:
+                process.send_signal(signal.SIGCONT if process is active else signal.SIGSTOP)
+            time.sleep(TURN_S)
+        time.sleep(SETTLE_S)
+        return {server: load.result() for server, load in loads.items()}
+
+
 def measure_pairs(release: Build, options: argparse.Namespace) -> dict[Point, list[Pair]]:
     """Measure `options.pairs` pairs at each load point."""
     lockbench = Lockbench()
@@ -59,11 +84,11 @@ def measure_pairs(release: Build, options: argparse.Namespace) -> dict[Point, li
         with ExitStack() as stack:
             for server in order:
                 stack.enter_context(server)
-            for server in order:  # discarded: the first run includes work that a new node does once
-                measure(lockbench, options, server, options.points[0], SETTLE_S)
+            # Discarded: the first run includes work that a new node does once.
+            measure_in_turns(lockbench, options, order, options.points[-1])
             for point, found in pairs.items():
                 progress(f"pair {number + 1} of {options.pairs}, {point} connections")
-                runs = {each: measure(lockbench, options, each, point, SETTLE_S) for each in order}
+                runs = measure_in_turns(lockbench, options, order, point)
                 found.append((runs[old], runs[new]))
     progress("")
     return pairs
@@ -108,10 +133,10 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--nodes", type=int, default=1, help="number of nodes (default: 1)")
     parser.add_argument("--pairs", type=int, default=10, help="runs per version (default: 10)")
     parser.add_argument(
-        "--seconds", type=float, default=1, help="duration of each run (default: 1)"
+        "--seconds", type=float, default=2, help="duration of each pair (default: 2)"
     )
     parser.add_argument(
-        "--warmup", type=float, default=0.3, help="warm-up seconds per run (default: 0.3)"
+        "--warmup", type=float, default=0.3, help="warm-up seconds per pair (default: 0.3)"
     )
     parser.add_argument(
         "--points",
