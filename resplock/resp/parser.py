@@ -22,8 +22,8 @@ same position. Everything else falls back to the exact scanner: a header of anot
 `$+4`, `>3`, `:1`, `$-1`, an inline command, a blank line) is in none of the lookup tables, a bulk string
 without its CRLF (`$4`, `PINGXX`) has the wrong length, and an argument that contains CRLF shifts the parts.
 
-hiredis is not used: for requests, `split` with this check is two to three times as fast as its Reader, which
-would also need protection against headers that make it allocate memory.
+hiredis is not used, because its Reader parses replies: it has no inline commands, accepts types that are
+invalid in a request, and allocates memory for the element count in a header before the elements arrive.
 
 The parser is intentionally stricter than Redis 7 in these cases:
 
@@ -68,7 +68,7 @@ COMMAND_TOO_LARGE = "command too large: at most {most} bytes are allowed, got {s
 
 # --- lookup tables, so that the headers of ordinary commands need no parsing ---------------------
 
-HEADER_TABLE_BYTES_MAX = 1024
+HEADER_TABLE_BYTES_MAX: Final = 1024
 """The longest argument whose header is in the tables. Arguments up to this length are always allowed."""
 ARGC_BY_HEADER: Final = {b"*%d" % count: count for count in range(1, ARGUMENTS_MAX + 1)}
 """The number of arguments, by canonical array header."""
@@ -76,8 +76,8 @@ LINES_BY_HEADER: Final = {b"*%d" % count: 1 + 2 * count for count in range(1, AR
 """The number of lines in an array whose arguments contain no CRLF, by canonical array header."""
 LENGTH_BY_HEADER: Final = {b"$%d" % length: length for length in range(HEADER_TABLE_BYTES_MAX + 1)}
 """The length of a bulk string, by canonical header."""
-length_header: Final = [b"$%d" % length for length in range(HEADER_TABLE_BYTES_MAX + 1)].__getitem__
-"""Return the canonical bulk string header for a length. Raises IndexError above HEADER_TABLE_BYTES_MAX."""
+HEADER_BY_LENGTH: Final = [b"$%d" % length for length in range(HEADER_TABLE_BYTES_MAX + 1)]
+"""The canonical header of a bulk string, by length."""
 
 assert HEADER_TABLE_BYTES_MAX <= ARGUMENT_BYTES_UNAUTHENTICATED_MAX <= ARGUMENT_BYTES_MAX
 assert INLINE_BYTES_MAX <= ARGUMENT_BYTES_MAX <= COMMAND_BYTES_MAX
@@ -224,7 +224,7 @@ class Parser:
     def parse_single(self, data: bytes) -> list[bytes] | None:
         """Return the arguments if `data` is exactly one canonically encoded command and the parser is idle.
 
-        This is the usual case without pipelining, and is twice as fast as `feed` plus `commands`. None means
+        This is the usual case without pipelining, and is faster than `feed` plus `commands`. None means
         only that this fast path does not apply, and that the caller must `feed` the data.
         """
         if not self._fast_path_ok or self._data:
@@ -232,13 +232,7 @@ class Parser:
         parts = data.split(CRLF, SINGLE_COMMAND_SPLITS_MAX)
         if LINES_BY_HEADER.get(parts[0]) != len(parts) - 1 or parts[-1]:
             return None
-        arguments = parts[2::2]
-        try:
-            if list(map(length_header, map(len, arguments))) == parts[1:-1:2]:
-                return arguments
-        except IndexError:
-            pass  # an argument is longer than HEADER_TABLE_BYTES_MAX
-        return None
+        return parts[2::2] if _has_canonical_lengths(parts, 1, len(parts) - 1) else None
 
     def commands(self, limit: int = PIPELINE_DEPTH_MAX) -> list[list[bytes]]:
         """Return up to `limit` (at least 1) complete commands, in order, each a nonempty argv list.
@@ -500,23 +494,27 @@ def take_canonical(parts: list[bytes], found: list[list[bytes]], limit: int) -> 
     """
     last = len(parts) - 1
     before = len(found)
-    bulks: list[bytes] = []  # header, argument, header, argument, ...
     at = 0
     while at < last and len(found) < limit:
         end = at + LINES_BY_HEADER.get(parts[at], len(parts))
         if end > last:
             break
-        bulks += parts[at + 1 : end]
+        if not _has_canonical_lengths(parts, at + 1, end):
+            del found[before:]
+            at = 0
+            break
         found.append(parts[at + 2 : end : 2])
         at = end
-    try:
-        exact = list(map(length_header, map(len, bulks[1::2]))) == bulks[::2]
-    except IndexError:
-        exact = False
-    if not exact:
-        del found[before:]
-        at = 0
     return sum(map(len, parts[at:])) + 2 * (last - at)
+
+
+def _has_canonical_lengths(parts: list[bytes], start: int, end: int) -> bool:
+    """Return whether `parts[start:end]` are pairs of a header from HEADER_BY_LENGTH and its argument."""
+    for at in range(start, end, 2):
+        length = len(parts[at + 1])
+        if length > HEADER_TABLE_BYTES_MAX or parts[at] != HEADER_BY_LENGTH[length]:
+            return False
+    return True
 
 
 def split_inline(line: bytes) -> list[bytes]:
