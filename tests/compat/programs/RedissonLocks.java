@@ -406,6 +406,10 @@ public class RedissonLocks {
         ask("kill leader");
         int after = rounds.get();
         Thread.sleep(8000);
+        // In cluster mode, Redisson finds the new leader only at one of its periodic scans.
+        for (int waitedS = 0; rounds.get() <= after + 8 && waitedS < PATIENCE_S; waitedS++) {
+            Thread.sleep(1000);
+        }
         over[0] = true;
         for (FutureTask<Void> thread : threads) {
             thread.get(60, TimeUnit.SECONDS);
