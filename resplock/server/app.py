@@ -84,9 +84,7 @@ def run(settings: Settings, reread: Callable[[], Settings] | None = None) -> Non
     logger.info("starting", version=__version__, build=build.description())
     if not compiled.is_in_use():
         advice = installation.current().how_to_get_compiled_build()
-        logger.info(
-            "using the pure-Python build; the compiled build is about 50% faster", hint=advice
-        )
+        logger.info("using the pure-Python build; the compiled build is faster", hint=advice)
     try:
         known = bootstrap.read_cluster(directory.path)
         log, _ = bootstrap.open_log(directory, known)

@@ -125,7 +125,7 @@ class TestStartLine:
         server = make_server("--log-format=json", "--log-level=info").start()
         assert server.terminate() == 0
         events = [json.loads(line) for line in server.log().splitlines()]
-        hint = "using the pure-Python build; the compiled build is about 50% faster"
+        hint = "using the pure-Python build; the compiled build is faster"
         assert [event["event"] for event in events] == [
             "starting",
             *([hint] if events[0]["build"].endswith("pure Python") else []),
