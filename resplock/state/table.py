@@ -155,7 +155,7 @@ class LockTable(Store):
         script_steps = self.script_steps_left - limits.SCRIPT_STEPS_PER_YIELD
         for index, operation in enumerate(operations, first):
             self.sender = next(sent_by, b"")
-            if isinstance(operation, KeepAlive):
+            if type(operation) is KeepAlive:
                 self.applying_index = index
                 outcomes.append((yield from self._keep_alive_incrementally(operation, index)))
             else:
@@ -651,15 +651,16 @@ class LockTable(Store):
 
         The fast path serves lock libraries: the key is absent, or it exists and NX is given.
         """
-        slot = self.locks.writable(operation.name)
-        lock = slot.get(operation.name)
+        name = operation.name
+        slot = self.locks.writable(name)
+        lock = slot.get(name)
         if operation.returns_old_value:
             return self.apply_with_reply_budget(strings.set_string, operation, index)
         if operation.at_ms or operation.condition == "XX":
             return strings.set_string(self, operation, index)
         if lock is None:
             ttl_ms = 0 if operation.ttl_ms == KEEP_TTL else operation.ttl_ms
-            self.grant(slot, Acquire(operation.name, operation.value, ttl_ms), index)
+            self.grant(slot, Acquire(name, operation.value, ttl_ms), index)
             return strings.ONE if operation.returns_count else strings.DONE
         is_expired = 0 < lock.next_deadline_ms <= self.clock_ms
         if (
@@ -671,7 +672,7 @@ class LockTable(Store):
             return strings.set_string(self, operation, index)
         self.totals.refusals += 1
         if self.journal is not None:
-            self.journal.rejected(self, operation.name, operation.value, lock)
+            self.journal.rejected(self, name, operation.value, lock)
         return strings.ZERO if operation.returns_count else strings.NULL_BULK
 
     def delete(self, operation: ops.Del, index: int) -> ops.Number:
@@ -693,11 +694,11 @@ class LockTable(Store):
         if self.reply_bytes_left <= 0:
             return _REPLY_BUDGET_EXHAUSTED
         outcome = handler(self, operation, index)
-        if isinstance(outcome, ops.Bulk):
+        if type(outcome) is ops.Bulk:
             self.reply_bytes_left -= len(outcome.value or b"")
-        elif isinstance(outcome, ops.BlockingPopResult):
+        elif type(outcome) is ops.BlockingPopResult:
             self.reply_bytes_left -= outcome.size
-        elif isinstance(outcome, ops.ScriptReply):
+        elif type(outcome) is ops.ScriptReply:
             self.reply_bytes_left -= len(outcome.resp2) + len(outcome.resp3)
         return outcome
 
@@ -797,7 +798,7 @@ _RELEASED: Final = ops.Released()
 _DONE = ops.Done()
 NOT_FINAL = (ops.Blocked, ops.Queued, ops.Busy, ops.QueueFull)
 """The answers to an acquire that are not cached for its REQUEST ID."""
-_EXPENSIVE_OPERATIONS = frozenset(
+_EXPENSIVE_OPERATIONS: Final = frozenset(
     {
         KeepAlive,
         ops.Exec,

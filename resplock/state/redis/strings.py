@@ -72,6 +72,7 @@ NULL_ARRAY: Final = ops.NullArray()
 ZERO: Final = ops.Number(0)
 ONE: Final = ops.Number(1)
 WRONG_TYPE: Final = ops.WrongType()
+_EXCLUSIVE: Final = Mode.EXCLUSIVE  # cached: the enum lookup is slow on the hot path
 _NO_TTL: Final = ops.Number(-1)
 _NO_KEY: Final = ops.Number(-2)
 _BUSY: Final = ops.Busy(f"commands name more than {KEYS_PER_ENTRY} keys at once")
@@ -462,7 +463,7 @@ def delete_plain(store: Store, slot: Slot, name: LockName, lock: Lock) -> None:
     store.remove_plain(slot, name, lock)
     store.totals.releases += 1
     if store.journal is not None:
-        store.journal.hold_ended(name, hold, Mode.EXCLUSIVE, "deleted", b"")
+        store.journal.hold_ended(name, hold, _EXCLUSIVE, "deleted", b"")
     if store.collects_events or store.watched:
         store.add_event("deleted", name, hold.owner, hold.version)
 
