@@ -41,6 +41,7 @@ PROGRESS_INTERVAL_S = 10.0
 EXIT_WARNINGS = 3
 FLAGS = (
     "-fvisibility=hidden",
+    "-fno-plt",
     "-finline-small-functions",
     "-findirect-inlining",
     "-fpartial-inlining",
