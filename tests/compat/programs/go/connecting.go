@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"os"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -14,7 +15,10 @@ func connectGoRedis(way string, addresses []string) redis.UniversalClient {
 	encryption := readTLS()
 	switch way {
 	case "cluster":
-		return redis.NewClusterClient(&redis.ClusterOptions{Addrs: addresses, TLSConfig: encryption})
+		// docs/compatibility.md explains the interval.
+		return redis.NewClusterClient(&redis.ClusterOptions{
+			Addrs: addresses, TLSConfig: encryption, ClusterStateReloadInterval: 2 * time.Second,
+		})
 	case "sentinel":
 		return redis.NewFailoverClient(&redis.FailoverOptions{
 			MasterName: "resplock", SentinelAddrs: addresses, TLSConfig: encryption,

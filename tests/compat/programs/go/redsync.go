@@ -25,7 +25,8 @@ func (user redsyncLocks) wait(ctx context.Context, name string, ttl time.Duratio
 func (user redsyncLocks) lock(
 	name string, how func(*redsync.Mutex, context.Context) error, ctx context.Context, options ...redsync.Option,
 ) (bool, error) {
-	mutex := user.redsync.NewMutex(name, options...)
+	// By default, an attempt times out after 5% of the TTL, which is 50 ms for the shortest locks here.
+	mutex := user.redsync.NewMutex(name, append(options, redsync.WithTimeoutFactor(0.5))...)
 	err := how(mutex, ctx)
 	if err == nil {
 		user.held[name] = mutex
