@@ -3,7 +3,10 @@
 Pure. `resplock.state.redis.blocking_pops` describes an item's life cycle. `Disconnects` retries the reports,
 which are idempotent, until they are known to be applied.
 
-Invariant: an item that was sent to a client is never reported as returned.
+Invariants:
+
+- an item that was sent to a client is never reported as returned;
+- an item is not reported as delivered before its connection has had the chance to return it.
 """
 
 from __future__ import annotations
@@ -23,15 +26,15 @@ class ItemReports:
     """
 
     __slots__ = (
-        "_aging",
         "_claimed",
-        "_delivered",
         "_next_ms",
         "_open",
         "_reportable",
         "_returned",
         "_returning",
+        "_sent",
         "_submitted",
+        "_unsent",
     )
 
     def __init__(self) -> None:
@@ -41,12 +44,10 @@ class ItemReports:
         self._returned: dict[int, None] = {}
         self._returning = 0
         """The number of returned items whose report is in flight."""
-        self._delivered: dict[int, None] = {}
-        """Items that were delivered in the current reporting interval."""
-        self._aging: dict[int, None] = {}
-        """Items that were delivered in the previous interval. They are not reported yet, because a turn may
-        be interrupted before their connections report that they had closed.
-        """
+        self._unsent: dict[int, None] = {}
+        """Delivered items whose replies the runtime has not taken yet, as during a slow sync."""
+        self._sent: dict[int, None] = {}
+        """Delivered items whose replies were taken in the current reporting interval."""
         self._reportable: dict[int, None] = {}
         """Delivered items that are ready to report. The report only frees memory in the state machine."""
         self._submitted: dict[int, None] = {}
@@ -66,8 +67,8 @@ class ItemReports:
         return any(
             ticket in settled
             for settled in (
-                self._delivered,
-                self._aging,
+                self._unsent,
+                self._sent,
                 self._reportable,
                 self._submitted,
                 self._returned,
@@ -89,20 +90,26 @@ class ItemReports:
 
     def deliver(self, ticket: int) -> None:
         """Record that an item is being sent to its client."""
-        self._delivered[ticket] = None
+        self._unsent[ticket] = None
+
+    def mark_sent(self) -> None:
+        """Record that the runtime has taken all replies. It can still return items until the next tick."""
+        if self._unsent:
+            self._sent.update(self._unsent)
+            self._unsent.clear()
 
     def return_item(self, ticket: int) -> None:
         """Queue the return of an item that its client cannot receive."""
-        self._delivered.pop(ticket, None)
-        self._aging.pop(ticket, None)
+        self._unsent.pop(ticket, None)
+        self._sent.pop(ticket, None)
         self._returned[ticket] = None
 
     def tick(self, now_ms: int) -> None:
-        """Age the delivered items, so that they are reported periodically."""
-        if now_ms >= self._next_ms and (self._delivered or self._aging):
+        """Make the sent items reportable, once per interval."""
+        if now_ms >= self._next_ms and self._sent:
             self._next_ms = now_ms + ITEM_REPORT_INTERVAL_MS
-            self._reportable.update(self._aging)
-            self._aging, self._delivered = self._delivered, {}
+            self._reportable.update(self._sent)
+            self._sent.clear()
 
     def take(self) -> ReportDeliveries:
         """Remove and return the next report. The caller must submit it."""

@@ -199,7 +199,10 @@ class Node:
         )
 
     def return_item(self, ticket: int) -> None:
-        """Put a popped item from `take_replies` back into its key, because it could not be delivered."""
+        """Put a popped item from `take_replies` back into its key, because it could not be delivered.
+
+        Call this before the next tick.
+        """
         self._disconnects.return_item(ticket)
 
     def submit_query(self, client: Client, query: Query) -> None:
@@ -488,6 +491,7 @@ class Node:
         """Return the results produced since the last call, in order. Skip those for a client of None."""
         replies = self.replies[:]
         self.replies.clear()
+        self._disconnects.items.mark_sent()
         return replies
 
     @property

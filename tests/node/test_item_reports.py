@@ -67,11 +67,19 @@ def test_an_item_is_claimed_before_its_client_gets_it(node: Fixture) -> None:
     assert node.take() == [(ONE, [taken(11)])]
     assert told(node) == [], "the table may forget the item at any time"
     node.disconnects.tick(LATER_MS)
-    assert told(node) == [], "its connection may still say that it was closed"
-    node.disconnects.tick(2 * LATER_MS)
     assert told(node) == [ReportDeliveries(delivered=(11,))]
-    node.disconnects.tick(3 * LATER_MS)
+    node.disconnects.tick(2 * LATER_MS)
     assert told(node) == []
+
+
+def test_an_item_can_be_returned_however_long_its_reply_was_delayed(node: Fixture) -> None:
+    asks(node, ONE, taken(11))
+    for number in range(1, 4):
+        node.disconnects.tick(number * LATER_MS)
+    assert node.take() == [(ONE, [taken(11)])]
+    node.disconnects.return_item(11)
+    node.disconnects.tick(4 * LATER_MS)
+    assert told(node) == [ReportDeliveries(returned=(11,))]
 
 
 def test_a_node_that_stops_knows_what_it_has_to_return(node: Fixture) -> None:

@@ -108,6 +108,7 @@ class Fixture:
     def take(self) -> Replies:
         answers = self.answers[:]
         self.answers.clear()
+        self.disconnects.items.mark_sent()
         return answers
 
     def leave(self, somebody: Somebody) -> None:

@@ -15,6 +15,7 @@ from resplock.state.collections import Collection
 from resplock.state.redis import blocking_pops
 from resplock.state.table import LockTable
 from tests.sim.mutation import OVERRUNS, WORKERS, Patch, mutant_with, mutate_restored
+from tests.sim.world import MS
 
 
 @mutant_with(**WORKERS)
@@ -108,6 +109,16 @@ def a_claim_that_was_lost_is_not_repeated(patch: Patch) -> None:
         self._submitted = {}
 
     patch.setattr(ItemReports, "resolve", resolve)
+
+
+@mutant_with(**WORKERS | {"overlaps": True, "faults": {"slow-disk": 1000 * MS}})
+def an_item_is_reported_as_delivered_before_its_reply_is_sent(patch: Patch) -> None:
+    """I14: the item is lost if its client disconnects while the reply waits for a slow disk."""
+
+    def deliver(self: ItemReports, ticket: int) -> None:
+        self._reportable[ticket] = None
+
+    patch.setattr(ItemReports, "deliver", deliver)
 
 
 @mutant_with(**OVERRUNS)
