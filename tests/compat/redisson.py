@@ -52,6 +52,7 @@ _CHANGED = (
     (r"\.threadId\(\)", ".getId()"),
     (r"Thread\.sleep\((Duration\.\w+\(\d+\))\)", r"Thread.sleep(\1.toMillis())"),
 )
+_TIMING = "some tests depend on timing"
 
 
 def _classes(run: Run) -> Path:
@@ -112,7 +113,13 @@ REDISSON_TESTS = Suite(
     prepare=_compile,
     known={
         # The threads read the count when notified that it may be 0, and the test reads it concurrently.
-        "testMultiAwait": "one test has a race condition",
+        "testMultiAwait": _TIMING,
+        # These check for a keyspace event without waiting for it, and sometimes fail on Redis too.
+        "Listener() expected: 3L but was: 4L": _TIMING,
+        # Two committed scripts must take less than 10 ms together.
+        "testAbandonedTimeoutDrift_Descrete() Expected 200 +/- 10": _TIMING,
+        # The client times the permits, and no reply may be 60 ms slower than a later one.
+        "RateLimiterTest.testConcurrency()": _TIMING,
         "testTokenIncrease": "`RFencedLock` tokens start above 1",
         "testRateValue": "`RRateLimiter` grants fewer permits per second",
     },
