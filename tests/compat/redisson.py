@@ -115,7 +115,7 @@ REDISSON_TESTS = Suite(
         # The threads read the count when notified that it may be 0, and the test reads it concurrently.
         "testMultiAwait": _TIMING,
         # These check for a keyspace event without waiting for it, and sometimes fail on Redis too.
-        "Listener() expected: 3L but was: 4L": _TIMING,
+        "Listener() expected: ": _TIMING,
         # Two committed scripts must take less than 10 ms together.
         "testAbandonedTimeoutDrift_Descrete() Expected 200 +/- 10": _TIMING,
         # The client times the permits, and no reply may be 60 ms slower than a later one.

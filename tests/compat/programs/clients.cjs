@@ -29,6 +29,12 @@ async function ask(what) {
 
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
+/** Poll until a condition holds, for at most 10 s. The caller checks the outcome. */
+async function waitFor(condition) {
+  const until = Date.now() + 10_000;
+  while (!condition() && Date.now() < until) await sleep(10);
+}
+
 const deadline = (ms, what) =>
   new Promise((_, reject) => setTimeout(() => reject(new Error(`not within ${ms} ms: ${what}`)), ms).unref());
 
@@ -165,16 +171,18 @@ const CASES_WITH_A_FAULT = {
     const workers = Array.from({ length: 8 }, (_, number) => work(client, `work:${number % 2}`, state));
     // One that fails early is looked at when all are awaited.
     const ended = Promise.allSettled(workers);
-    await sleep(300);
+    await waitFor(() => state.rounds >= workers.length);
     const before = state.rounds;
-    assert.ok(before > 0, "nobody got a lock before");
     await ask("kill leader");
+    const atKill = state.rounds;
     await sleep(3_000);
+    await waitFor(() => state.rounds > atKill);
     state.over = true;
     await ended;
     await ask("restore");
     const last = await Promise.all(workers);
-    assert.ok(state.rounds > before, "nobody got a lock after");
+    assert.ok(before > 0, "no worker acquired a lock before the kill");
+    assert.ok(state.rounds > atKill, "no worker acquired a lock after the kill");
     const longest = Math.max(...last);
     assert.ok(longest < 10_000, `a worker stood still for ${longest} ms`);
     return (
