@@ -118,8 +118,8 @@ REDISSON_TESTS = Suite(
         "Listener() expected: ": _TIMING,
         # Two committed scripts must take less than 10 ms together.
         "testAbandonedTimeoutDrift_Descrete() Expected 200 +/- 10": _TIMING,
-        # The client times the permits, and no reply may be 60 ms slower than a later one.
-        "RateLimiterTest.testConcurrency()": _TIMING,
+        # The limiter times requests and these tests time replies, so a slow reply shortens an interval.
+        "RateLimiterTest.testConcurrency": _TIMING,
         "testTokenIncrease": "`RFencedLock` tokens start above 1",
         "testRateValue": "`RRateLimiter` grants fewer permits per second",
     },
