@@ -12,8 +12,11 @@ from tests.drills.site import DOMAIN, FIRST_PASSWORD, PORT, USERS, Site, step
 from tests.e2e.pages import Example
 
 REMOVE, ADD = step("cluster.md", "RAFT.REMOVE n3"), step("cluster.md", "RAFT.ADD n4")
-TIMEOUTS = r"(any one node|with Sentinel|Redis Cluster): (TimeoutError|ConnectionError)"
-"""What programs see whose node was there, as the page says."""
+LOST_REPLY = (
+    r"(any one node|with Sentinel|Redis Cluster): (TimeoutError|ConnectionError)"
+    r"|(with Sentinel|Redis Cluster): LockNotOwnedError: Cannot release"
+)
+"""The documented errors of redis-py clients that were connected to the lost machine."""
 
 
 def lose(site: Site, load: Load, id: str) -> None:
@@ -43,7 +46,7 @@ def test_a_lost_machine_is_replaced_with_its_name_and_address(
     lost = leader if is_leader else next(id for id in site.nodes if id != leader)
     with site.load(rng) as load:
         lose(site, load, lost)
-        assert load.unexpected_errors(TIMEOUTS) == []
+        assert load.unexpected_errors(LOST_REPLY) == []
         site.provision(lost)
         site.configure(lost)
         site[lost].do("systemctl enable --now resplock")
@@ -56,7 +59,7 @@ def test_a_lost_machine_is_replaced_at_another_address(
 ) -> None:
     with site.load(rng) as load:
         lose(site, load, "n3")
-        assert load.unexpected_errors(TIMEOUTS) == []
+        assert load.unexpected_errors(LOST_REPLY) == []
         site.type("n2", REMOVE)
         site.nodes.remove("n3")
         if name == "n3":
