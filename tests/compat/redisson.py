@@ -120,6 +120,11 @@ REDISSON_TESTS = Suite(
         "testAbandonedTimeoutDrift_Descrete() Expected 200 +/- 10": _TIMING,
         # The limiter times requests and these tests time replies, so a slow reply shortens an interval.
         "RateLimiterTest.testConcurrency": _TIMING,
+        # An interrupt after 5 ms can cancel the unlock, and the client then keeps renewing the lock. On
+        # Redis, an earlier interrupt has the same effect.
+        "testLockIsNotRenewedAfterInterruptedTryLock": _TIMING,
+        # This checks the client's own renewal list while 16 threads change it. It can fail on Redis too.
+        "testConcurrencyTryLockUnLock": _TIMING,
         "testTokenIncrease": "`RFencedLock` tokens start above 1",
         "testRateValue": "`RRateLimiter` grants fewer permits per second",
     },
