@@ -118,6 +118,8 @@ REDISSON_TESTS = Suite(
         "Listener() expected: ": _TIMING,
         # Two committed scripts must take less than 10 ms together.
         "testAbandonedTimeoutDrift_Descrete() Expected 200 +/- 10": _TIMING,
+        # Another thread must complete three commands within 50 ms.
+        "testMultiRead() Cannot invoke": _TIMING,
         # The limiter times requests and these tests time replies, so a slow reply shortens an interval.
         "RateLimiterTest.testConcurrency": _TIMING,
         # An interrupt after 5 ms can cancel the unlock, and the client then keeps renewing the lock. On
