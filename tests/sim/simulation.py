@@ -262,14 +262,18 @@ class Simulation:
         """Return whether a learner may be unable to catch up until the clients stop.
 
         While few clients write, a node outside the quorum gets one replication window per tick. A real window
-        holds megabytes, but a simulated one can be smaller than the writes of one tick. The membership is
-        then checked at rest instead.
+        holds megabytes, but a simulated one can be smaller than the writes of one tick, or lose most of its
+        small appends to reordering. The membership is then checked at rest instead.
         """
         knobs = self.knobs
-        if knobs.append_bytes_max * knobs.inflight_messages_max > _SMALL_WINDOW_BYTES:
+        if knobs.append_bytes_max * knobs.inflight_messages_max <= _SMALL_WINDOW_BYTES:
+            lag_max = knobs.inflight_messages_max
+        elif knobs.reorders and knobs.append_bytes_max <= _SMALL_WINDOW_BYTES:
+            lag_max = _FAR_BEHIND
+        else:
             return False
         return any(
-            core.last_index - core.progress[learner.id].match_index > knobs.inflight_messages_max
+            core.last_index - core.progress[learner.id].match_index > lag_max
             for core in (process.core for process in self.processes())
             if core.is_leader
             for learner in core.configuration.learners

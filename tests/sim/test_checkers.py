@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -139,6 +140,29 @@ def test_a_late_wait_is_excused_only_on_a_node_that_reordering_holds_back(
     index, *rest = simulation.safety.high_commit
     simulation.safety.high_commit = (index + lag, *rest)
     assert simulation._is_excused(call) is is_excused
+
+
+@pytest.mark.parametrize(
+    ("reorders", "append_bytes_max", "lag", "is_excused"),
+    [
+        (True, 400, 500, True),
+        (True, 400, 0, False),
+        (False, 400, 500, False),
+        (True, 4 << 20, 500, False),
+    ],
+)
+def test_a_late_promotion_is_excused_only_if_reordering_holds_the_learner_back(
+    monkeypatch, reorders, append_bytes_max, lag, is_excused
+):
+    simulation = Simulation(1, knobs=Knobs(reorders=reorders, append_bytes_max=append_bytes_max))
+    leader = SimpleNamespace(
+        is_leader=True,
+        last_index=1_000,
+        progress={"n2": SimpleNamespace(match_index=1_000 - lag)},
+        configuration=SimpleNamespace(learners=[SimpleNamespace(id="n2")]),
+    )
+    monkeypatch.setattr(simulation, "processes", lambda: [SimpleNamespace(core=leader)])
+    assert simulation._is_window_too_small() is is_excused
 
 
 class TestALearnerBehindATinyWindow:
