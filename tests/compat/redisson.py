@@ -116,8 +116,8 @@ REDISSON_TESTS = Suite(
         "testMultiAwait": _TIMING,
         # These check for a keyspace event without waiting for it, and sometimes fail on Redis too.
         "Listener() expected: ": _TIMING,
-        # Two committed scripts must take less than 10 ms together.
-        "testAbandonedTimeoutDrift_Descrete() Expected 200 +/- 10": _TIMING,
+        # These compare TTLs with fixed values, which allows as little as 10 ms for two commits.
+        "TimeoutDrift_Descrete() Expected": _TIMING,
         # Another thread must complete three commands within 50 ms.
         "testMultiRead() Cannot invoke": _TIMING,
         # The limiter times requests and these tests time replies, so a slow reply shortens an interval.
