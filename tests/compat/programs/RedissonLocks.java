@@ -73,7 +73,7 @@ public class RedissonLocks {
         if (!server.equals("redis")) {
             judge("LOCK.GET tells the holder, and a higher version each time", RedissonLocks::version);
             String killed = server.equals("node") ? "the node is killed and comes back" : "the leader is killed";
-            judge(killed + ": a lock that was held still is, with its version", RedissonLocks::survive);
+            judge(killed + ": a held lock survives with its fencing token", RedissonLocks::survive);
             judge(killed + ": no two threads hold the lock", RedissonLocks::work);
         }
         // Last, because a node that was killed runs the scripts of the log again, and theirs take long. The
@@ -401,7 +401,9 @@ public class RedissonLocks {
                 return null;
             }));
         }
-        Thread.sleep(500);
+        for (int waitedMs = 0; rounds.get() < 8 && waitedMs < 1000 * PATIENCE_S; waitedMs += 10) {
+            Thread.sleep(10);
+        }
         int before = rounds.get();
         ask("kill leader");
         int after = rounds.get();

@@ -150,7 +150,7 @@ const CASES_WITH_VERSIONS = {
 };
 
 const CASES_WITH_A_FAULT = {
-  [`${KILLED}: a lock that was held still is, with its version`]: async (client) => {
+  [`${KILLED}: a held lock survives with its fencing token`]: async (client) => {
     const errors = new Map();
     assert.ok(await client.take("kept", "me", 600_000));
     const before = await version(client, "kept");
@@ -166,7 +166,7 @@ const CASES_WITH_A_FAULT = {
     return `answered after ${took} ms; ${described(errors)}`;
   },
 
-  [`${KILLED}: eight workers go on, and no two ever hold one lock`]: async (client) => {
+  [`${KILLED}: eight workers make progress, with mutual exclusion`]: async (client) => {
     const state = { inside: new Map(), version: new Map(), errors: new Map(), rounds: 0, resent: 0, over: false };
     const workers = Array.from({ length: 8 }, (_, number) => work(client, `work:${number % 2}`, state));
     // One that fails early is looked at when all are awaited.

@@ -283,8 +283,8 @@ def run(make: Callable[[], Library], elsewhere: Callable[[], Library] | None = N
     # A lock without a key is a connection, so it ends when its node dies.
     is_spared = RUN["nodes"] > 1 and RUN["way"] == "standalone"
     if IS_KILLED and (library.has_key or is_spared):
-        judge(f"{KILLED}: a lock that was held still is, with its version", cases.survive)
+        judge(f"{KILLED}: a held lock survives with its fencing token", cases.survive)
         # After a single node restarts, a retried release may delete the next holder's lock.
         if library.heals and (library.knows_owner or RUN["nodes"] > 1):
-            judge(f"{KILLED}: eight workers go on, and no two ever hold one lock", cases.work)
+            judge(f"{KILLED}: eight workers make progress, with mutual exclusion", cases.work)
     end()

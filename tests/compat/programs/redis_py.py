@@ -169,8 +169,8 @@ CASES_WITH_VERSIONS: dict[str, Callable[[Client], str | None]] = {
     "SET and LOCK.ACQUIRE see the same lock": same_lock_in_both_views,
 }
 CASES_WITH_A_FAULT: dict[str, Callable[[Client], str | None]] = {
-    f"{KILLED}: a lock that was held still is, with its version": held_lock_survives,
-    f"{KILLED}: eight workers go on, and no two ever hold one lock": (
+    f"{KILLED}: a held lock survives with its fencing token": held_lock_survives,
+    f"{KILLED}: eight workers make progress, with mutual exclusion": (
         lambda client: Workers(lambda: Hands(client)).run()
     ),
 }
