@@ -52,6 +52,11 @@ WRITE_BUFFERS_MAX = 4
 """The number of memtables that can wait to be flushed before a write blocks."""
 RECYCLED_FILES_MAX = WRITE_BUFFERS_MAX
 """The number of WAL files that are kept for recycling."""
+FILE_WRITE_BYTES_MAX = 64 << 10
+"""The size of the largest write to a file. The size of a write determines that of the page cache's folios,
+and ext4 visits every block of a folio to write and sync one of them. With RocksDB's default of 1 MiB,
+`preallocate_wal` would cost each later sync about 35 us of CPU time.
+"""
 BLOCK_CACHE_BYTES = 2 << 20
 INFO_LOG_BYTES_MAX = 1 << 20
 MANIFEST_BYTES_MAX = 1 << 20
@@ -95,6 +100,7 @@ def log_options(*, create: bool, write_buffer_bytes: int = WRITE_BUFFER_BYTES) -
     options.set_block_based_table_factory(tables)
     options.set_write_buffer_size(write_buffer_bytes)
     options.set_max_write_buffer_number(WRITE_BUFFERS_MAX)
+    options.set_writable_file_max_buffer_size(FILE_WRITE_BYTES_MAX)
     options.set_max_background_jobs(2)
     options.set_stats_dump_period_sec(0)
     options.set_stats_persist_period_sec(0)

@@ -366,6 +366,23 @@ class TestSyncs:
         assert found is not None
         assert int(found[1]) == 30
 
+    def test_wal_is_preallocated_in_small_writes(self, tmp_path: Path) -> None:
+        """Large writes would create large folios in the page cache, which slow down every later sync."""
+        counters = Path("/proc/thread-self/io")
+        if not counters.exists():
+            pytest.skip("the kernel has no I/O accounting")
+
+        def count(name: str) -> int:
+            return int(dict(line.split(": ") for line in counters.read_text().splitlines())[name])
+
+        database = Rocks(tmp_path / "rocksdb", options=log_options(create=True))
+        size, writes = count("wchar"), count("syscw")
+        database.preallocate_wal()
+        size, writes = count("wchar") - size, count("syscw") - writes
+        database.close()
+        assert size > 8 << 20
+        assert size / writes <= 64 << 10
+
     def test_strace_sees_fdatasync_before_every_ack(self, tmp_path: Path) -> None:
         """One fdatasync of the write-ahead log for each save, and one of the vote file for each new
         term or vote; the mark is not synced in between."""
