@@ -37,3 +37,19 @@ class Interner:
             self._values.clear()
         self._values[value] = value
         return value
+
+
+@final
+class IntegerInterner:
+    """Interns an integer that usually repeats, such as a TTL. A repeat needs no lookup or allocation."""
+
+    def __init__(self, interner: Interner) -> None:
+        self._interner = interner
+        self._last = 0
+        self._last_object: Any = 0  # the compiled build stores an `int` unboxed
+
+    def intern(self, value: int) -> Any:
+        """Return the canonical object that equals `value`."""
+        if value != self._last:
+            self._last, self._last_object = value, self._interner.intern(value)
+        return self._last_object

@@ -40,7 +40,7 @@ from resplock.state.hold_index import (
     memory_bytes,
     without_shared_blocks,
 )
-from resplock.state.interning import Interner
+from resplock.state.interning import IntegerInterner, Interner
 from resplock.state.journal.journal import Journal
 from resplock.state.libraries import Libraries
 from resplock.state.memory import (
@@ -145,6 +145,8 @@ class Store:
         self.rates = Rates(self.totals)
         self.interner = Interner()
         """Interns the integers and owners of recently granted locks."""
+        self.ttl_interner = IntegerInterner(self.interner)
+        self.deadline_interner = IntegerInterner(self.interner)
         self.owners: MultiMap[bytes, LockName] = MultiMap()
         """The locks that each owner holds."""
         self.on_close_holds: ClientMultiMap[HoldKey] = ClientMultiMap()

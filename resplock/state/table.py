@@ -54,6 +54,9 @@ _KEEP_ALIVE: Final = KeepAlive
 _SET_STRING: Final = ops.SetString
 _EVAL: Final = ops.Eval
 _SCRIPT_REPLY: Final = ops.ScriptReply
+_GRANTED: Final = Granted
+_HOLD: Final = Hold
+_LOCK: Final = Lock
 
 
 def _no_op(_: ops.Operation, __: int) -> ops.Done:
@@ -143,7 +146,12 @@ class LockTable(Store):
             return False
         if len(operations) > limits.OPERATIONS_PER_YIELD:
             return True
-        return not _EXPENSIVE_OPERATIONS.isdisjoint(map(type, operations))
+        for operation in operations:
+            kind = type(operation)
+            # The first two tests spare the most frequent operations a set lookup.
+            if kind is not _ACQUIRE and kind is not _RELEASE and kind in _EXPENSIVE_OPERATIONS:
+                return True
+        return False
 
     def apply_incrementally(
         self,
@@ -451,17 +459,16 @@ class LockTable(Store):
         index: int,
     ) -> Granted:
         """Grant a free lock as a plain lock, with a new fencing token."""
-        interner = self.interner
-        owner = interner.intern_owner(owner)
+        owner = self.interner.intern_owner(owner)
         version = self.next_version(index)
-        deadline_ms = interner.intern(self.deadline_after(ttl_ms))
+        deadline_ms = self.deadline_interner.intern(self.deadline_after(ttl_ms))
         now: Any = self.now  # Any keeps the compiled build from reallocating the integers
         unix_ms = now.unix_ms
-        hold = Hold(
+        hold = _HOLD(
             owner,
             version,
             deadline_ms,
-            interner.intern(ttl_ms),
+            self.ttl_interner.intern(ttl_ms),
             now.clock_ms,
             unix_ms,
             unix_ms,
@@ -469,11 +476,11 @@ class LockTable(Store):
             None,
             self.sender,
         )
-        self.add_plain(slot, name, Lock((hold,), deadline_ms))
+        self.add_plain(slot, name, _LOCK((hold,), deadline_ms))
         self.totals.acquisitions += 1
         if self.collects_events or self.watched:
             self.add_event("acquired", name, owner, version)
-        return Granted(version, ttl_ms)
+        return _GRANTED(version, ttl_ms)
 
     def reject(self, name: LockName, lock: Lock) -> Held:
         """Reject an acquire of a plain lock that another owner holds."""
@@ -486,8 +493,8 @@ class LockTable(Store):
 
     def release(self, operation: Release, index: int) -> ops.Answer:
         """Apply LOCK.RELEASE, with a fast path for a plain lock."""
-        self.released_owner = operation.owner
-        name = operation.name
+        name, owner = operation.name, operation.owner
+        self.released_owner = owner
         slot = self.locks.writable(name)
         lock = slot.get(name)
         if lock is None:
@@ -498,7 +505,7 @@ class LockTable(Store):
             releases.expire_plain(self, slot, name, lock)
             return ops.NotHeld(name)
         hold = lock.holds[0]
-        if hold.owner != operation.owner:
+        if hold.owner != owner:
             return ops.NotOwner(name, hold.owner_for_errors, hold.version)
         if operation.version and operation.version != hold.version:
             return ops.Stale(name, operation.version, hold.version)

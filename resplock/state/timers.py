@@ -89,10 +89,14 @@ class Timers(Generic[Name]):
     def remove(self, name: Name, deadline_ms: int) -> None:
         """Remove the timer for `deadline_ms`. `deadline_of` must already reflect the change."""
         bucket = self._buckets.get(deadline_ms >> _BUCKET_BITS)
-        if bucket and name in bucket:
+        if not bucket:
+            return
+        try:
             del bucket[name]
-            if not bucket:
-                self._nonempty_buckets -= 1
+        except KeyError:
+            return  # `prepare` has moved the timer to the heap
+        if not bucket:
+            self._nonempty_buckets -= 1
 
     def due(self, timestamp_ms: int) -> tuple[int, Name] | None:
         """Return the earliest (deadline, name) that is due by `timestamp_ms` without removing it, or None."""

@@ -36,6 +36,19 @@ def test_locks_of_one_owner_share_owner_and_ttl_objects(is_restored: bool) -> No
     assert second.ttl_ms is third.ttl_ms
 
 
+def test_alternating_ttls_keep_their_values_and_share_objects() -> None:
+    table, ttls_ms = LockTable(), [TTL_MS, 0, TTL_MS, TTL_MS + 1, TTL_MS + 1]
+    names = [lock_name(0, b"lock-%d" % number) for number in range(len(ttls_ms))]
+    table.apply(
+        1, 1000, [SetString(name, b"me", ttl) for name, ttl in zip(names, ttls_ms, strict=True)]
+    )
+    holds = [hold_of(table, name) for name in names]
+    assert [hold.ttl_ms for hold in holds] == ttls_ms
+    assert [hold.deadline_ms for hold in holds] == [ttl and 1000 + ttl for ttl in ttls_ms]
+    assert holds[0].deadline_ms is holds[2].deadline_ms
+    assert holds[3].deadline_ms is holds[4].deadline_ms
+
+
 def test_deleted_large_value_is_not_retained() -> None:
     table, value = LockTable(), bytes(10_000)
     references = sys.getrefcount(value)

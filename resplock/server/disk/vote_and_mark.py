@@ -40,11 +40,8 @@ from resplock.server.disk.files import create_file, is_missing, reading_errors, 
 
 FORMAT: Final = 1
 
-_MARK_MAGIC = b"RLMK"
-_MARK = struct.Struct(">4sB3xQQQ4xI")
-"""Used only for decoding. `encode_mark` concatenates the fields itself, which is faster."""
-_MARK_HEAD: Final = _MARK_MAGIC + bytes([FORMAT, 0, 0, 0])
-_MARK_PADDING: Final = bytes(4)
+_MARK_MAGIC: Final = b"RLMK"
+_MARK_BODY: Final = struct.Struct(">4sB3xQQQ4x")
 _MARK_BYTES: Final = 40
 _VOTE_HEADER = struct.Struct(">4sBxH")
 _VOTE_MAGIC = b"RLVT"
@@ -71,15 +68,14 @@ class CorruptCell(CorruptLog):
 
 def encode_mark(serial: int, term: int, index: int) -> bytes:
     """Encode a cell of the mark file. The cell with the higher serial is newer."""
-    numbers = serial.to_bytes(8, "big") + term.to_bytes(8, "big") + index.to_bytes(8, "big")
-    body = _MARK_HEAD + numbers + _MARK_PADDING
+    body = _MARK_BODY.pack(_MARK_MAGIC, FORMAT, serial, term, index)
     return body + crc32(body).to_bytes(_CRC_BYTES, "big")
 
 
 def decode_mark(cell: bytes) -> tuple[int, LogEndMark]:
     """Return the serial and the mark in a cell. Raises CorruptCell or UnsupportedFormat."""
     _check_cell(cell, _MARK_BYTES, _MARK_MAGIC)
-    _, _, serial, term, index, _ = _MARK.unpack(cell)
+    _, _, serial, term, index = _MARK_BODY.unpack_from(cell)
     return serial, LogEndMark(term, index)
 
 
