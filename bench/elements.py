@@ -17,6 +17,8 @@ from bench.results import Measurement
 
 Commands: TypeAlias = list[tuple[str, ...]]
 
+PING_MS_MAX = 250.0
+"""The bound for `--check`. The pipeline of SPOP commands, which returns 600,000 members, comes closest."""
 _ELEMENTS = 10_000
 _BATCH_SIZE = 500
 _SETS = [f"large:set:{number}" for number in range(60)]
@@ -48,7 +50,7 @@ def measure_elements(cluster: Cluster) -> Iterator[Measurement]:
         for what, commands in _WORKLOADS.items():
             _fill(client)
             cluster.wait_until_healthy()
-            yield from measure_stalls(cluster, what, partial(_send, client, commands))
+            yield from measure_stalls(cluster, what, partial(_send, client, commands), PING_MS_MAX)
 
 
 def _fill(client: Client) -> None:

@@ -60,7 +60,7 @@ def measure_large(
 
 
 def measure_stalls(
-    cluster: Cluster, what: str, work: Callable[[], object]
+    cluster: Cluster, what: str, work: Callable[[], object], ping_ms_max: float = PING_MS_MAX
 ) -> Iterator[Measurement]:
     """Run `work`, and report its duration, the longest PING on the leader, and the number of elections."""
     progress(what)
@@ -72,6 +72,6 @@ def measure_stalls(
         took_s = time.perf_counter() - began_s
     progress("")
     yield Measurement(what, took_s, "s")
-    yield Measurement("  max PING latency on the leader", probe.result.max_ms, "ms", PING_MS_MAX)
+    yield Measurement("  max PING latency on the leader", probe.result.max_ms, "ms", ping_ms_max)
     elections = max(cluster.terms().values()) - max(terms.values())
     yield Measurement("  elections", elections, "", 0, 0)
