@@ -30,6 +30,7 @@
 #   make redis-suites      Run Redis's own tests of data types, ACLs, scripts and functions.
 #
 # Package
+#   make compile-release   Compile with profile-guided optimization, as for the packages and the image (ten minutes).
 #   make packages          Build the sdist, wheels and a Debian package in dist/.
 #   make chart             Generate deploy/kubernetes.yaml from the Helm chart, and copy the alerts into the chart.
 #   make test-packages     Install and test them, and test installs from source with pip, pipx and uv.
@@ -67,6 +68,7 @@ CONSOLE_READY := .venv/.ready-for-console
 TEST_READY := .venv/.ready-to-test
 DEV_READY := .venv/.ready-to-develop
 COMPILED := build/.compiled
+OPTIMIZED := build/.optimized
 # Not empty if .venv is unusable, as after an upgrade of the system's Python.
 VENV_CHANGED := $(shell $(BIN)/python scripts/check_python.py 2>/dev/null || echo unusable-venv)
 .PHONY: unusable-venv
@@ -87,15 +89,25 @@ $(DEV_READY): pyproject.toml $(VENV_CHANGED)
 	@scripts/make-venv dev
 	@touch $@ $(TEST_READY) $(RUN_READY) $(CONSOLE_READY)
 
-$(COMPILED): scripts/compile_modules.py scripts/machine_code.h $(shell find resplock -name '*.py') | $(RUN_READY)
+COMPILER_INPUTS := scripts/compile_modules.py scripts/machine_code.h $(shell find resplock -name '*.py')
+$(COMPILED): $(COMPILER_INPUTS) | $(RUN_READY)
 	@mkdir -p build && touch build/.begun
 	@scripts/compile
 	@touch -r build/.begun $@ # a source that changed during the build triggers the next one
+
+$(OPTIMIZED): $(COMPILER_INPUTS) scripts/compile_release.py bench/training.py | $(RUN_READY)
+	@mkdir -p build && touch build/.begun
+	@scripts/fetch-gcc
+	@command -v python3-config >/dev/null || scripts/apt-install python3-dev || true
+	@$(BIN)/python scripts/compile_release.py
+	@touch -r build/.begun $@ $(COMPILED)
 
 help:
 	@sed -n '/^$$/q; s/^# \{0,1\}//p' Makefile
 
 compile: $(COMPILED)
+
+compile-release: $(OPTIMIZED)
 
 run: $(RUN_READY)
 	@$(MAKE) --question --no-print-directory $(COMPILED) 2>/dev/null || \
@@ -204,7 +216,7 @@ conformance: $(DEV_READY) $(COMPILED)
 redis-suites: $(DEV_READY)
 	$(BIN)/python -m tests.compat.redis_suites $(ARGS)
 
-packages: $(DEV_READY) $(COMPILED)
+packages: $(DEV_READY) $(OPTIMIZED)
 	@scripts/make-packages
 
 test-packages: packages

@@ -23,6 +23,7 @@ import sysconfig
 import tempfile
 import threading
 import time
+from collections.abc import Callable, Sequence
 from contextlib import redirect_stdout
 from pathlib import Path
 
@@ -154,28 +155,11 @@ class Build(build_ext):
         self.progress.step = f"{self.done} of {len(self.extensions)} modules compiled"
 
 
-def main() -> None:
-    os.chdir(ROOT)
-    MADE.mkdir(parents=True, exist_ok=True)
-    with (MADE / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # concurrent builds would share the BUILD directory
-        progress = Progress()
-        directory = Path(tempfile.mkdtemp(dir=MADE, prefix="made-"))
-        directory.chmod(0o755)  # servers may run as another user
-        try:
-            started = time.time()
-            compile_into(directory, progress)
-            activate_build(directory, started)
-        except BaseException:
-            shutil.rmtree(directory)
-            raise
-        finally:
-            progress.stop()
-        progress.report("done; restart running servers to use the new build")
+def compile_into(directory: Path, progress: Progress, extra_flags: Sequence[str] = ()) -> None:
+    """Compile all groups, and write the extension modules to `directory`.
 
-
-def compile_into(directory: Path, progress: Progress) -> None:
-    """Compile all groups, and write the extension modules to `directory`."""
+    extra_flags: passed to both the compiler and the linker.
+    """
     groups = [(modules(patterns), f"resplock_{name}") for name, patterns in GROUPS.items()]
     flags = compiler_flags()
     remarks = io.StringIO()
@@ -197,7 +181,8 @@ def compile_into(directory: Path, progress: Progress) -> None:
     fail_on_warnings(remarks.getvalue())
     NO_WARNINGS.touch()
     for extension in extensions:
-        extension.extra_compile_args = [*extension.extra_compile_args, *flags]
+        extension.extra_compile_args = [*extension.extra_compile_args, *flags, *extra_flags]
+        extension.extra_link_args = [*extension.extra_link_args, *extra_flags]
     extensions.sort(key=lambda each: -Path(each.sources[0]).stat().st_size)  # largest file first
     command = Build(Distribution({"ext_modules": extensions}))
     command.progress = progress
@@ -261,6 +246,27 @@ def activate_build(directory: Path, started: float) -> None:
             shutil.rmtree(former)
     for former in (*Path("resplock").rglob("*.so"), *Path().glob("resplock_*.so")):
         former.unlink()  # release 0.1 put compiled modules next to the sources
+
+
+def main(build: Callable[[Path, Progress], None] = compile_into) -> None:
+    """Compile into a new directory with `build`, and make the result the current build."""
+    os.chdir(ROOT)
+    MADE.mkdir(parents=True, exist_ok=True)
+    with (MADE / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # concurrent builds would share the BUILD directory
+        progress = Progress()
+        directory = Path(tempfile.mkdtemp(dir=MADE, prefix="made-"))
+        directory.chmod(0o755)  # servers may run as another user
+        try:
+            started = time.time()
+            build(directory, progress)
+            activate_build(directory, started)
+        except BaseException:
+            shutil.rmtree(directory)
+            raise
+        finally:
+            progress.stop()
+        progress.report("done; restart running servers to use the new build")
 
 
 if __name__ == "__main__":

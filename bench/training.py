@@ -1,0 +1,53 @@
+"""Run a typical load on an instrumented build, which records the profile for `make compile-release`.
+
+usage: python -m bench.training CHECKOUT
+
+A three-node cluster on the loopback interface serves the LOCK commands and the locks of redis-py and
+Redisson, through the leader and through a follower. Each node writes its profile when it exits.
+"""
+
+from __future__ import annotations
+
+import itertools
+import subprocess
+import sys
+from pathlib import Path
+
+from bench.cluster import resplock_of
+from bench.lockbench import REDIS_PY, REDISSON, Lockbench, parse_result
+from bench.report import Point
+from bench.servers import BenchError, Build, data_parent, stop_on_sigterm
+
+NODES = 3
+POINTS = (Point(1), Point(64), Point(16, 16))
+RUN_S = 1.0
+
+
+def train(build: Build) -> None:
+    """Run every workload. Raises BenchError if a node fails, or a workload completes no lock cycle."""
+    lockbench = Lockbench()
+    with resplock_of(data_parent(), NODES, build) as cluster:
+        leader, follower, *_ = cluster.processes()
+        for node, scripts in itertools.product((leader, follower), ((), REDIS_PY, REDISSON)):
+            cycles = 0
+            for point in POINTS:
+                command = lockbench.command(node, point, RUN_S, 0, scripts)
+                done = subprocess.run(command, capture_output=True, text=True, check=False)
+                # Errors are tolerated, because a busy build machine can cause an election.
+                cycles += parse_result(done.stdout, done.stderr)["all_cycles"]
+            if not cycles:
+                raise BenchError(f"{node.name} completed no lock cycle")
+
+
+def main() -> int:
+    stop_on_sigterm()
+    try:
+        train(Build(Path(sys.argv[1])))
+    except (BenchError, OSError) as error:
+        print(f"bench.training: {error}", file=sys.stderr)
+        return 2
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
