@@ -221,6 +221,7 @@ packages: $(DEV_READY) $(OPTIMIZED)
 
 test-packages: packages
 	@scripts/fetch-redis
+	$(PYTEST) tests/differential tests/test_compiled.py
 	RESPLOCK_THOROUGH=1 $(BIN)/python -m pytest -n 0 tests/packages/test_*.py tests/packages/real_builds.py
 	@scripts/test-packages
 

@@ -112,3 +112,47 @@ def test_mypyc_warning_fails_compilation(clone: Path) -> None:
         assert compiling.returncode == 3
         assert "trial.py:2: warning: Treating generator comprehension as list" in compiling.stderr
     assert not (clone / "build" / "machine-code" / "current").exists()
+
+
+COMPILE_RELEASE = COMPILE.replace(
+    "compile_modules.main()",
+    "import compile_release\ncompile_modules.main(compile_release.compile_with_profile)",
+)
+TRAINING = """
+import subprocess, sys
+call = "from resplock import compiled; compiled.choose(); from resplock import trial; trial.double(1)"
+subprocess.run([sys.executable, "-c", call], cwd=sys.argv[1], check=True)
+"""
+
+
+def compile_release(clone: Path, training: str) -> subprocess.CompletedProcess[str]:
+    """Run the release build of one module, with this program in place of `bench.training`."""
+    shutil.copy(ROOT / "scripts" / "compile_release.py", clone / "scripts")
+    (clone / "resplock" / "trial.py").write_text("def double(x: int) -> int:\n    return 2 * x\n")
+    (clone / "bench").mkdir()
+    (clone / "bench" / "__init__.py").touch()
+    (clone / "bench" / "training.py").write_text(training)
+    return run(clone, COMPILE_RELEASE)
+
+
+@pytest.mark.timeout(300)
+def test_release_build_is_compiled_and_not_instrumented(clone: Path) -> None:
+    compiling = compile_release(clone, TRAINING)
+    assert not compiling.returncode, compiling.stderr
+    assert "compiling again, with the profile" in compiling.stderr
+    imports = COMPARE[: COMPARE.index("numbers =")]
+    assert run(clone, imports + "print(trial.double(21))").stdout == "42\n"
+    modules = list((clone / "build" / "machine-code").rglob("*.so"))
+    assert modules
+    assert not [module for module in modules if b".gcda" in module.read_bytes()]
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize(
+    ("training", "error"), [("raise SystemExit(2)", "training load"), ("", "no profile")]
+)
+def test_release_build_fails_without_profile(clone: Path, training: str, error: str) -> None:
+    compiling = compile_release(clone, training)
+    assert compiling.returncode == 1
+    assert error in compiling.stderr
+    assert not (clone / "build" / "machine-code" / "current").exists()
