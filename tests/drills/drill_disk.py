@@ -96,6 +96,6 @@ def test_runbook_recovers_disks_filled_by_data(tmp_path: Path) -> None:
         cluster.free()
         cluster.snapshot()
         for node in cluster.nodes:
-            eventually(lambda each=node: int(info(each)["disk_available_bytes"]) > SIZE_BYTES // 2)
+            cluster.wait_for_free_space(node, SIZE_BYTES // 2)
         cluster.restart_all()
         cluster.check()

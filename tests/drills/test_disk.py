@@ -2,9 +2,20 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 
-from tests.drills.disk import fill_and_recover, small_disk_cluster
+from msgspec.structs import replace
+
+from resplock.server.disk.records import ENTRIES_END, ENTRIES_START, entry_key
+from tests.drills.disk import (
+    file_system,
+    fill_and_recover,
+    has_canceled_compaction,
+    small_disk_cluster,
+)
+from tests.e2e.waiting import eventually
+from tests.server.disk.tools import make, meta_at, opened, singles, take_snapshot
 
 SIZE_BYTES = 128 << 20
 
@@ -20,3 +31,27 @@ def test_flooded_cluster_keeps_locks_and_survives_full_disks(tmp_path: Path) -> 
         cluster.release_one()
         assert max(cluster.take_peaks()) < 0.9
         fill_and_recover(cluster)
+
+
+def test_restart_frees_log_after_rocksdb_compaction_ran_out_of_space(tmp_path: Path) -> None:
+    """RocksDB then cancels every compaction that is larger than the free space, even if it only deletes."""
+    disk, filler = tmp_path / "disk", tmp_path / "disk" / "filler"
+    with file_system(disk, SIZE_BYTES, "tmpfs"):
+        path = make(disk / "data")
+        entries = [replace(entry, payload=bytes(60_000)) for entry in singles(1, 500)]
+        with opened(path) as log:
+            for entry in entries:
+                log.save(None, [entry])
+            log.rocks.compact_range(ENTRIES_START, ENTRIES_END)
+            filler.write_bytes(bytes(shutil.disk_usage(disk).free - (10 << 20)))
+            for last in (1, 500):  # overlaps the whole log, which the compaction must rewrite
+                log.rocks.put(entry_key(last), log.rocks.get(entry_key(last)))
+            log.rocks.compact_range(ENTRIES_START, ENTRIES_END)
+            take_snapshot(log.snapshot_directory, meta_at(500))
+            log.compact(meta_at(500))
+            log.reclaim_space()
+            eventually(lambda: has_canceled_compaction(path))
+            assert log.rocks.sst_bytes() > 25_000_000
+        with opened(path) as log:
+            log.reclaim_space()
+            eventually(lambda: log.rocks.sst_bytes() < 1_000_000)
