@@ -90,4 +90,4 @@ def test_make_help_lists_targets_that_have_recipes(checkout: Path) -> None:
     for target in targets:
         rule = re.search(rf"^{target}:.*?\n\n", rules, re.MULTILINE | re.DOTALL)
         assert rule
-        assert "\n\t" in rule[0] or target == "compile", target
+        assert "\n\t" in rule[0] or f"{target}: build/." in rule[0], target
