@@ -194,7 +194,8 @@ class History:
             if tag is None:
                 continue
             outcomes = self.outcomes.get(tag, [])
-            if len(outcomes) > sent[tag]:
+            # A script gets -BUSY from the log if its entry has no steps left. `ModelChecker` verifies that.
+            if sum(not isinstance(each, Busy) for each in outcomes) > sent[tag]:
                 raise Violation(f"call {call.number} {call.command} took effect {outcomes}")
             if call.is_answered and call.result not in outcomes and not call.is_rejected_try:
                 raise Violation(

@@ -15,6 +15,7 @@ from resplock.operations import (
     AclDelUser,
     AclSetUser,
     Answer,
+    Busy,
     Cancelled,
     ClientId,
     Disconnect,
@@ -68,6 +69,8 @@ class ModelChecker:
         model.numbers = numbers_of(entry.first, entry.outcomes)
         if self._has_others:
             operations = [self._modeled_part(each) for each in operations]
+            if table.script_steps_left <= 0:
+                operations = _without_busy_scripts(entry, operations)
             acquired = [each.version for each in entry.events if each.kind == "acquired"]
             model.others = dataclasses.replace(model.others, versions=acquired)
         expected = model.apply(entry.first, entry.stamp_ms, list(operations))
@@ -140,6 +143,20 @@ class ModelChecker:
         waits = [wait.deadline_ms for wait in table.blocked_pops.waits.values()]
         self.model.others = Others(ends=[end for end in ends if end[0]], waits=waits)
         self.model.last_version = max(table.last_version, self.model.last_version)
+
+
+def _without_busy_scripts(entry: AppliedEntry, modeled: list[Operation]) -> list[Operation]:
+    """Drop the scripts and transactions that got -BUSY after a script that the model does not run.
+
+    The model cannot count the steps of such a script. It still checks that -BUSY had no effect.
+    """
+    remaining: list[Operation] = []
+    follows_other_script = False
+    for logged, operation, outcome in zip(entry.operations, modeled, entry.outcomes, strict=True):
+        is_busy = isinstance(operation, Eval | Exec) and isinstance(outcome, Busy)
+        remaining.append(_NOTHING if is_busy and follows_other_script else operation)
+        follows_other_script |= isinstance(logged, Eval) and operation is _NOTHING
+    return remaining
 
 
 def _plain_end(ended: WaitEnded) -> WaitEnded:

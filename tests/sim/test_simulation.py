@@ -39,6 +39,11 @@ def test_seed_violates_no_invariant(seed: int) -> None:
     assert report.undecided == 0
 
 
+def test_script_may_get_busy_after_backlog_of_scripts_that_fail_to_compile() -> None:
+    """Below level 16, 61 scripts that need the newer dialect spend the step budget of one entry."""
+    assert simulate(466342179862).violation == ""
+
+
 def test_waiting_clients_cover_every_wait_outcome() -> None:
     """An invariant proves nothing about outcomes that never occur."""
     met: Counter[str] = Counter()
