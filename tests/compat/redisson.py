@@ -118,6 +118,13 @@ REDISSON_TESTS = Suite(
         "Listener() expected: ": _TIMING,
         # These compare TTLs with fixed values, which allows as little as 10 ms for two commits.
         "TimeoutDrift_Descrete() Expected": _TIMING,
+        # This allows 10 ms between a lock's log entry and the reply to PTTL, which includes a disk sync.
+        "testRemainTimeToLive() Expecting actual: 35": _TIMING,
+        # If the writer tries while the second reader holds the lock, it sleeps for that reader's 10 s, and
+        # the test waits only 6 s. It can fail on Redis too.
+        "testReadLockLeaseTimeoutDiffThreadsRRW": _TIMING,
+        # Twenty readers must wake up, lock and unlock within 200 ms, which fails on a busy machine.
+        "testWriteRead() Expecting value to be true": _TIMING,
         # Another thread must complete three commands within 50 ms.
         "testMultiRead() Cannot invoke": _TIMING,
         # The limiter times requests and these tests time replies, so a slow reply shortens an interval.
@@ -127,6 +134,8 @@ REDISSON_TESTS = Suite(
         "testLockIsNotRenewedAfterInterruptedTryLock": _TIMING,
         # This checks the client's own renewal list while 16 threads change it. It can fail on Redis too.
         "testConcurrencyTryLockUnLock": _TIMING,
+        # The client sends EXISTS to a follower, which may have stored the grant but not yet applied it.
+        "SpinLockTest.testInCluster() Expecting value": "`isLocked()` can be stale in cluster mode",
         "testTokenIncrease": "`RFencedLock` tokens start above 1",
         "testRateValue": "`RRateLimiter` grants fewer permits per second",
     },
