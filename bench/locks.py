@@ -29,7 +29,7 @@ from bench.terminal import progress
 
 TTL_S = 30.0
 RATIO_MAX = 1.4
-"""The bound for `--check`. On a busy machine, the ratios are between 1.2 and 1.31."""
+"""The bound for `--check`. On a busy machine, the ratios are between 1.1 and 1.32."""
 WARMUP_LOCKS = 100
 """The number of warm-up locks, which open the connections and let Python specialize its bytecode."""
 

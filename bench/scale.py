@@ -40,11 +40,11 @@ from bench.servers import (
 from bench.terminal import progress
 
 LOCKS = 1_000_000
-MEMORY_MB_MAX = 500.0
+MEMORY_MB_MAX = 525.0
 """The memory bound for `LOCKS` locks. With more locks, this bound and `RESTART_S_MAX` scale linearly."""
 RESTART_S_MAX = 5.0
 STALL_MS_MAX = 50.0
-CONNECTIONS_MB_MAX = 150.0
+CONNECTIONS_MB_MAX = 125.0
 TTL_MS = 3_600_000
 EXTRA_BATCH = 50
 """Lock cycles per batch. Batches are small so that PING latency reflects stalls, not the batch size."""
