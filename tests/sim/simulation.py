@@ -289,30 +289,28 @@ class Simulation:
         """Return whether it is acceptable that the call got no definite reply.
 
         The client may have left. For a waiting call, its node may also have timed out early because of clock
-        drift, or be falling behind because it gets the log one entry at a time and out of order.
+        drift, or be falling behind because it gets the log in very small pieces.
         """
         if call.is_abandoned or self.clients[call.client].is_watcher:
             return True
         if isinstance(call.result, InDoubt) and call.invoked <= self.safety.degraded_until:
             return True  # the node's state machine may have been unusable
         drift_ms = 2 * self.knobs.drift_permille * wait_us(call.command) // (1000 * MS)
-        lacks_much = self.knobs.append_bytes_max == 1 or self._is_slowed_by_reordering(call)
+        lacks_much = self.knobs.append_bytes_max == 1 or self._is_slowed_by_small_window(call)
         is_told_early = drift_ms > self.knobs.election_timeout_ms or lacks_much
         if wait_us(call.command) == 0:
             return False
         return is_told_early if isinstance(call.result, InDoubt) else lacks_much
 
-    def _is_slowed_by_reordering(self, call: Call) -> bool:
-        """Return whether the call's node is still far behind because small appends overtake each other.
+    def _is_slowed_by_small_window(self, call: Call) -> bool:
+        """Return whether the call's node is still far behind because its replication window is tiny.
 
-        Each reordering discards the rest of a window. A TCP link never reorders messages.
+        Such a window barely exceeds the writes of one tick, and each reordering discards the rest of it. A
+        real window holds megabytes, and a TCP link never reorders messages.
         """
         client = options_of(call.command).client
-        if (
-            client is None
-            or not self.knobs.reorders
-            or self.knobs.append_bytes_max > _SMALL_WINDOW_BYTES
-        ):
+        appends = 1 if self.knobs.reorders else self.knobs.inflight_messages_max
+        if client is None or appends * self.knobs.append_bytes_max > _SMALL_WINDOW_BYTES:
             return False
         committed = self.safety.high_commit[0]
         return committed - self.connections[client].process.core.last_index > _FAR_BEHIND

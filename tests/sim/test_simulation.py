@@ -44,6 +44,17 @@ def test_script_may_get_busy_after_backlog_of_scripts_that_fail_to_compile() -> 
     assert simulate(466342179862).violation == ""
 
 
+@pytest.mark.rare
+@pytest.mark.timeout(300)
+def test_waiter_may_get_in_doubt_from_node_that_catches_up_through_tiny_window() -> None:
+    """A wiped node gets 1,600 bytes per tick, and is still 1,000 log indexes behind after 30 seconds."""
+    assert simulate(229194464277).violation == ""
+
+
+def test_priority_waiter_may_join_cycle_that_grant_closed() -> None:
+    assert simulate(229194464311).violation == ""
+
+
 def test_waiting_clients_cover_every_wait_outcome() -> None:
     """An invariant proves nothing about outcomes that never occur."""
     met: Counter[str] = Counter()

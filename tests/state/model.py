@@ -666,15 +666,25 @@ class Model:
         self.places.append(place)
         edges = self.edges()
         self.places.remove(place)
-        reached: set[bytes] = set()
-        while True:
-            more = {to for by, _, to in edges if by == place.owner or by in reached}
-            if more <= reached:
-                break
-            reached |= more
-        if place.owner in reached:
-            self.cycles[self.index] = edges
-        return place.owner in reached
+        blockers = reachable(edges, place.owner)
+        if place.owner not in blockers or self.joins_existing_cycle(place, blockers):
+            return False
+        self.cycles[self.index] = edges
+        return True
+
+    def joins_existing_cycle(self, place: ModelPlace, blockers: set[bytes]) -> bool:
+        """Return whether the waiter is in a cycle only because it overtakes a waiter that already was.
+
+        Such a cycle exists if a grant has closed it, because only waits are checked.
+        """
+        others = [each for each in self.places if each.owner == place.owner]
+        awaited = [
+            each for each in self.holds if each.owner == place.owner and self.queue(each.name)
+        ]
+        if len(place.names) > 1 or others or awaited:
+            return False
+        edges = self.edges()
+        return any(owner in reachable(edges, owner) for owner in blockers)
 
     # --- holds -----------------------------------------------------------------------------------
 
@@ -1035,3 +1045,13 @@ def mode_of(options: AcquireOptions) -> str:
     if options.shared:
         return "shared"
     return "semaphore" if options.limit else "exclusive"
+
+
+def reachable(edges: set[Edge], owner: bytes) -> set[bytes]:
+    """Return the owners that an owner waits for, directly or indirectly."""
+    reached: set[bytes] = set()
+    while True:
+        more = {to for by, _, to in edges if by == owner or by in reached}
+        if more <= reached:
+            return reached
+        reached |= more

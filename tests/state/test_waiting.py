@@ -501,6 +501,17 @@ def test_wait_that_closes_cycle_is_rejected_with_cycle(state: State) -> None:
     assert isinstance(state.run(enqueue(b"o3", A))[0], Queued), "nobody is blocked for it"
 
 
+def test_cycle_that_grant_closes_ends_with_timeout(state: State) -> None:
+    """Only waits are checked. A waiter that overtakes part of the cycle does not create it."""
+    state.run(Acquire(B, b"o2"), Acquire(C, b"o3"), wait(b"o1", B, wait_ms=100))
+    options = AcquireOptions(wait_ms=60_000, priority=-5, client=client(2))
+    state.run(AcquireAll((A, C), b"o2", options=options))
+    assert isinstance(state.run(Acquire(A, b"o1"))[0], Granted)
+    assert state.run(wait(b"o4", A, priority=7)) == [Blocked(6)]
+    state.run(after=101)
+    assert [(ticket, type(outcome)) for ticket, outcome in state.ends()] == [(3, TimedOut)]
+
+
 def set_up_cycle(state: State, first: Operation, *gone: ClientId) -> None:
     """o1 holds A and is queued for B without blocking; o2 holds B and waits for A."""
     state.run(Acquire(A, b"o1"), Acquire(B, b"o2", options=AcquireOptions(shared=True)), first)
