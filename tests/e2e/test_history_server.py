@@ -19,7 +19,7 @@ from tests.e2e.monitoring import scrape
 from tests.e2e.ports import Ports
 from tests.e2e.process import COMMAND, ServerProcess, run
 from tests.e2e.waiting import eventually
-from tests.releases.checkout import check_out
+from tests.releases.checkout import LEVELS, check_out
 
 
 def history(node: ServerProcess, *options: object, user: str = "") -> dict[str, Any]:
@@ -181,6 +181,11 @@ def test_filters_apply_to_records_of_0_5_0_peer(make_cluster: MakeCluster, tmp_p
     old, new = cluster
     old.settings = release_0_5(tmp_path)
     cluster.start()
+    # A new cluster starts at level 1, where holds do not record their clients.
+    eventually(
+        lambda: {each.status()["feature_level"] for each in cluster} == {LEVELS["0.5.0"]},
+        "the feature level of 0.5.0",
+    )
     let_expire(new, "silent")
     with (
         redis.Redis(port=old.port, client_name="importer") as first,
