@@ -853,13 +853,7 @@ def repeated_acquire_shortens_ttl(patch: Patch) -> None:
     """A repeated acquire with a smaller TTL shortens the hold."""
 
     def extend(
-        self: LockTable,
-        name: LockName,
-        lock: Lock,
-        hold: Hold,
-        operation: Acquire,
-        *,
-        counts_reentry: bool,
+        self: LockTable, name: LockName, lock: Lock, hold: Hold, operation: Acquire
     ) -> Granted:
         self.set_ttl(name, lock, hold, operation.ttl_ms)
         return Granted(hold.version, operation.ttl_ms)
