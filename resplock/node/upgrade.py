@@ -5,6 +5,9 @@ That applies only to its current process, so a node that is down blocks the rais
 old release. Once all members support a newer level, the leader waits for `NodeSettings.upgrade_after_ms`,
 during which a rollback is still possible, or for an operator's `RaiseLevel`. It then raises the level
 permanently, with a configuration change.
+
+A new cluster starts at the first level and has no upgrade to roll back. Its leader immediately raises
+the level to the newest one that all members support, even if some of them run an older release.
 """
 
 from __future__ import annotations
@@ -24,6 +27,7 @@ class Upgrade:
     __slots__ = (
         "_after_ms",
         "_core",
+        "_is_founder",
         "_now_ms",
         "_ready_since_ms",
         "newest",
@@ -39,6 +43,7 @@ class Upgrade:
         self._core = core
         self.newest = newest
         self._after_ms = after_ms
+        self._is_founder = False
         self.peer_levels: dict[NodeId, int] = {}
         self.releases: dict[NodeId, str] = {}
         """The release of each connected peer; empty for 0.3.0 and older."""
@@ -46,13 +51,17 @@ class Upgrade:
         self._ready_since_ms: int | None = None
 
     def skip_delay(self) -> None:
-        """Raise the level without delay, because a new cluster has no upgrade to roll back."""
-        self._after_ms = 0
+        """Record that this process has formed the cluster, so that the first raise has no delay."""
+        self._is_founder = True
+
+    @property
+    def _is_new_cluster(self) -> bool:
+        return self._is_founder and self._core.configuration.level == levels.FIRST
 
     @property
     def is_immediate(self) -> bool:
         """Whether the level rises as soon as all members support it."""
-        return self._after_ms == 0
+        return self._after_ms == 0 or self._is_new_cluster
 
     def on_link_up(self, peer: NodeId, level: int, release: str) -> None:
         """Record a connected peer's newest supported level and its release."""
@@ -76,6 +85,8 @@ class Upgrade:
         """
         self._now_ms = now_ms
         is_ready = self.common_level > self._core.configuration.level
+        if self._is_new_cluster:
+            return is_ready
         if self._outdated_members():
             self._ready_since_ms = None
         elif is_ready and self._ready_since_ms is None:
@@ -115,7 +126,9 @@ class Upgrade:
             return None
         disconnected = tuple([id for id in self.peers() if id not in self.peer_levels])
         wait_ms = None
-        if self._after_ms >= 0 and self._ready_since_ms is not None:
+        if self._is_new_cluster:
+            wait_ms = 0
+        elif self._after_ms >= 0 and self._ready_since_ms is not None:
             wait_ms = max(self._ready_since_ms + self._after_ms - self._now_ms, 0)
         return UpgradeStatus(self.newest, disconnected, self._outdated_members(), wait_ms)
 

@@ -181,7 +181,7 @@ def test_filters_apply_to_records_of_0_5_0_peer(make_cluster: MakeCluster, tmp_p
     old, new = cluster
     old.settings = release_0_5(tmp_path)
     cluster.start()
-    # A new cluster starts at level 1, where holds do not record their clients.
+    # Until its first raise, a new cluster is at level 1, where holds do not record their clients.
     eventually(
         lambda: {each.status()["feature_level"] for each in cluster} == {LEVELS["0.5.0"]},
         "the feature level of 0.5.0",

@@ -292,6 +292,18 @@ def test_no_command_crashes_node_of_old_release(from_the_first: Cluster) -> None
     cluster.assert_clean_logs()
 
 
+@pytest.mark.timeout(150)
+def test_new_mixed_cluster_starts_at_level_of_older_release(
+    make_cluster: MakeCluster, old: str, released: dict[str, str]
+) -> None:
+    cluster = make_cluster(2)
+    cluster["n1"].settings = released
+    cluster["n1"].options += ("--election-timeout-ms=30000",)  # so that the newer node leads
+    assert cluster.start().leader().id == "n2"
+    eventually(lambda: levels_of(cluster) == {LEVELS[old]}, "the level of the old release")
+    assert cluster["n1"].call("HSET", "needs", "level", 13) == 1
+
+
 def test_add_rejects_node_below_feature_level(
     make_cluster: MakeCluster, old: str, released: dict[str, str]
 ) -> None:

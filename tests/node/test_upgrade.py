@@ -152,3 +152,40 @@ def test_new_single_node_cluster_starts_at_newest_level() -> None:
     server.turn()
     assert server.node.table.feature_level == NEW
     assert server.kinds() == [EntryKind.NOOP, EntryKind.BATCH, EntryKind.CONFIG]
+
+
+def new_mixed_cluster(leader: str, wait_ms: int) -> Trio:
+    """Return a cluster that n1 and n2, which run 0.6.0, have just formed with n3, which runs 0.5.0."""
+    trio = Trio(newest_level=levels.RELEASE_0_6, upgrade_after_ms=wait_ms)
+    trio.update("n3", levels.RELEASE_0_5)
+    for server in trio.servers.values():
+        server.node.upgrade.skip_delay()  # as the runtime does
+    trio.elect(leader)
+    trio.pass_time(200)
+    return trio
+
+
+@pytest.mark.parametrize("leader", ["n1", "n3"])
+@pytest.mark.parametrize("wait_ms", [-1, 0, WAIT_MS])
+def test_new_mixed_cluster_starts_at_common_level(
+    leader: str, wait_ms: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(levels, "NEWEST", levels.RELEASE_0_6)
+    assert levels_of(new_mixed_cluster(leader, wait_ms)) == [levels.RELEASE_0_5] * 3
+
+
+@pytest.mark.parametrize(
+    ("wait_ms", "final_level"), [(-1, levels.RELEASE_0_5), (WAIT_MS, levels.RELEASE_0_6)]
+)
+def test_upgrade_of_new_mixed_cluster_waits_for_delay(
+    wait_ms: int, final_level: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The leader has not restarted since it formed the cluster."""
+    monkeypatch.setattr(levels, "NEWEST", levels.RELEASE_0_6)
+    trio = new_mixed_cluster("n1", wait_ms)
+    trio.pass_time(2 * WAIT_MS)
+    trio.update("n3", levels.RELEASE_0_6)
+    trio.pass_time(WAIT_MS - 500)
+    assert levels_of(trio) == [levels.RELEASE_0_5] * 3
+    trio.pass_time(1_000)
+    assert levels_of(trio) == [final_level] * 3
