@@ -98,6 +98,19 @@ def expire_overdue(store: Store, name: LockName, index: int) -> None:
         promote(store, (name,), index, store.clock_ms + 1)
 
 
+def expire_overdue_together(store: Store, names: Sequence[LockName], index: int) -> None:
+    """Process overdue expiries and timeouts until none is left on any of these locks.
+
+    A waiter for several locks links them, so an expiry on one lock can grant another one. Unless that happens
+    before a command starts, the command could find a lock free, and then overwrite its new hold.
+    """
+    waiting = -1
+    while waiting != len(store.queues):  # only the end of a wait affects another lock
+        waiting = len(store.queues)
+        for name in names:
+            expire_overdue(store, name, index)
+
+
 def expire_until(store: Store, name: LockName, until_ms: int, index: int) -> None:
     """End the lock's holds, cooldown holds and lock-delay that are due by `until_ms`."""
     while (lock := store.locks.get(name)) is not None and 0 < lock.next_deadline_ms <= until_ms:

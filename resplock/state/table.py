@@ -327,6 +327,11 @@ class LockTable(Store):
     def _apply_operation(self, operation: ops.Operation, index: int) -> ops.Answer:
         """Execute one operation. For speed, the most frequent types bypass the `handlers` lookup."""
         self.applying_index = index
+        # Expiries can be overdue only if they have used up the entry's budget.
+        if self.expiries_left <= 0 and self.feature_level >= levels.RELEASE_0_6:
+            names = ops.keys_named_by(operation)
+            if len(names) > 1:
+                releases.expire_overdue_together(self, names, index)
         if type(operation) is _RELEASE:
             outcome = self.release(operation, index)
             if outcome is not _RELEASED:

@@ -70,12 +70,12 @@ class ModelChecker:
         if self._has_others:
             operations = [self._modeled_part(each) for each in operations]
             if table.script_steps_left <= 0:
-                operations = _without_busy_scripts(entry, operations)
+                operations = _without_busy_scripts(entry, operations, model)
             acquired = [each.version for each in entry.events if each.kind == "acquired"]
             model.others = dataclasses.replace(model.others, versions=acquired)
         expected = model.apply(entry.first, entry.stamp_ms, list(operations))
         answers = [
-            wanted if self._depends_on_other_keys(operation, wanted) else plain(outcome)
+            wanted if self._depends_on_other_keys(operation, outcome, wanted) else plain(outcome)
             for operation, outcome, wanted in zip(operations, entry.outcomes, expected, strict=True)
         ]
         if self._has_others:
@@ -127,9 +127,12 @@ class ModelChecker:
                 return False
         return self._names.issuperset(keys_read_by(operation))
 
-    def _depends_on_other_keys(self, operation: Operation, wanted: Answer) -> bool:
+    def _depends_on_other_keys(self, operation: Operation, outcome: Answer, wanted: Answer) -> bool:
         """Return whether the reply may depend on keys that the model does not cover."""
         may_be = isinstance(operation, Unblock) and wanted == Cancelled(0)
+        may_be |= isinstance(operation, ExpireOverdue) and isinstance(
+            outcome, Busy
+        )  # a dropped script
         return operation is _NOTHING or (self._has_others and may_be)
 
     def _sync_other_keys(self, entry: AppliedEntry, table: LockTable) -> None:
@@ -145,7 +148,9 @@ class ModelChecker:
         self.model.last_version = max(table.last_version, self.model.last_version)
 
 
-def _without_busy_scripts(entry: AppliedEntry, modeled: list[Operation]) -> list[Operation]:
+def _without_busy_scripts(
+    entry: AppliedEntry, modeled: list[Operation], model: Model
+) -> list[Operation]:
     """Drop the scripts and transactions that got -BUSY after a script that the model does not run.
 
     The model cannot count the steps of such a script. It still checks that -BUSY had no effect.
@@ -154,7 +159,10 @@ def _without_busy_scripts(entry: AppliedEntry, modeled: list[Operation]) -> list
     follows_other_script = False
     for logged, operation, outcome in zip(entry.operations, modeled, entry.outcomes, strict=True):
         is_busy = isinstance(operation, Eval | Exec) and isinstance(outcome, Busy)
-        remaining.append(_NOTHING if is_busy and follows_other_script else operation)
+        if is_busy and follows_other_script:
+            remaining.append(ExpireOverdue(tuple(model.settled_first(operation))))
+        else:
+            remaining.append(operation)
         follows_other_script |= isinstance(logged, Eval) and operation is _NOTHING
     return remaining
 

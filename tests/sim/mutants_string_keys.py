@@ -37,7 +37,7 @@ from resplock.state.store import Store
 from resplock.state.table import LockTable
 from resplock.types import LockName
 from tests.sim.mutation import QUEUES, STRINGS, Patch, mutant_with, mutate_restored
-from tests.sim.world import MS
+from tests.sim.world import MS, S
 
 KILLS = {"kill": 1500 * MS}
 
@@ -387,3 +387,9 @@ def del_event_is_emitted_while_lock_is_shared(patch: Patch) -> None:
             self.events.append(LockEvent("del", name, b"", 0))
 
     patch.setattr(Store, "_emit_del_event", _tell_deletion)
+
+
+@mutant_with(**STRINGS | {"ends_per_entry": 1, "faults": {"pause": 1 * S}})
+def script_starts_before_overdue_expiries_of_its_keys(patch: Patch) -> None:
+    """An overdue expiry on one key can grant another key that the script has already found free."""
+    patch.setattr(releases, "expire_overdue_together", lambda store, names, index: None)

@@ -55,6 +55,10 @@ def test_priority_waiter_may_join_cycle_that_grant_closed() -> None:
     assert simulate(229194464311).violation == ""
 
 
+def test_overdue_timeouts_precede_script_that_never_reads_their_key() -> None:
+    assert simulate(948464850076).violation == ""
+
+
 def test_waiting_clients_cover_every_wait_outcome() -> None:
     """An invariant proves nothing about outcomes that never occur."""
     met: Counter[str] = Counter()

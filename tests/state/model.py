@@ -31,6 +31,8 @@ from resplock.operations import (
     Deadlock,
     Disconnect,
     Done,
+    Eval,
+    Exec,
     ExpireOverdue,
     Granted,
     GrantedWithSlot,
@@ -63,7 +65,7 @@ from resplock.operations import (
     Unblocked,
     WaitEnded,
 )
-from resplock.operations.transactions import keys_read_by
+from resplock.operations.transactions import keys_named_by, keys_read_by
 from resplock.types import LockName
 from tests.state import string_model
 
@@ -228,6 +230,7 @@ class Model:
         outcomes: list[Answer] = []
         for position, operation in enumerate(operations):
             self.index = first + position
+            self.settle(*self.settled_first(operation), repeat=True)
             outcomes.append(self.run(operation))
         return outcomes
 
@@ -259,14 +262,27 @@ class Model:
         ends += [(until, name) for name, until in self.delays.items()]
         return ends + [(each.end(), each.hold.name) for each in self.spent]
 
-    def settle(self, *names: LockName) -> None:
+    def settled_first(self, operation: Operation) -> list[LockName]:
+        """Return the locks on which nothing is overdue when the operation starts."""
+        names = keys_named_by(operation)
+        return names if self.level >= levels.RELEASE_0_6 and len(names) > 1 else []
+
+    def settle(self, *names: LockName, repeat: bool = False) -> None:
         """End what is overdue on these locks. A command does so before it looks at them."""
+        before = (len(self.events), len(self.places), len(self.spent), len(self.delays))
         for name in names:
             while ends := [end for end, key in self.ends_of_locks() if key == name]:
                 if min(ends) > self.now:
                     break
                 self.end_at(name, min(ends))
             self.serve([name])
+        if repeat and before != (
+            len(self.events),
+            len(self.places),
+            len(self.spent),
+            len(self.delays),
+        ):
+            self.settle(*names, repeat=True)
 
     def end_at(self, name: LockName, moment: int) -> int:
         """End what ends at this moment on a lock. Return the number of holds, at least 1."""
@@ -294,7 +310,7 @@ class Model:
             self.unqueue(place, self.rejection(place, timed_out=True), b"timeout")
 
     def run(self, operation: Operation) -> Answer:
-        if not string_model.is_unknown_script(self, operation):
+        if not isinstance(operation, Eval | Exec):  # these settle each key when they access it
             self.settle(*keys_read_by(operation))
         match operation:
             case Acquire() | AcquireAll():

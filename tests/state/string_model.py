@@ -404,12 +404,6 @@ def move_end(model: Model, hold: ModelHold, deadline: int) -> None:
 # --- scripts -------------------------------------------------------------------------------------
 
 
-def is_unknown_script(model: Model, operation: object) -> bool:
-    """Return whether the operation is an EVALSHA that gets NOSCRIPT, and so never accesses its keys."""
-    is_by_sha = isinstance(operation, Eval) and operation.by_sha
-    return is_by_sha and operation.script.lower() not in model.scripts
-
-
 def evaluate(model: Model, operation: Eval) -> Value:
     source: bytes | None = operation.script
     if operation.by_sha:
@@ -417,6 +411,7 @@ def evaluate(model: Model, operation: Eval) -> Value:
     if source is None:
         return ScriptReply(b"-NOSCRIPT")
     model.scripts[script_sha1(source)] = source
+    model.settle(operation.names[0])  # every script starts with its first key
     try:
         answer = MEANINGS[source](model, operation.names, operation.arguments)
     except WrongTypeError:
@@ -490,9 +485,12 @@ def extend(model: Model, names: Sequence[LockName], arguments: Sequence[bytes]) 
 
 
 def take(model: Model, names: Sequence[LockName], arguments: Sequence[bytes]) -> Value:
-    if any(model.held(name) for name in names):
-        return 0
     for name in names:
+        model.settle(name)
+        if model.held(name):
+            return 0
+    for name in names:
+        model.settle(name)
         set_string(model, SetString(name, arguments[0], int(arguments[1])))
     return len(names)
 

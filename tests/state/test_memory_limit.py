@@ -232,8 +232,9 @@ def test_key_expiry_in_script_gives_no_access_to_reserve(monkeypatch: pytest.Mon
     replica.apply(ops.SetString(LOCK, b"me", 10))
     limit_to(replica, 1)
     replica.stamp_ms += 10
-    source = b"redis.call('get', KEYS[1]) redis.call('set', KEYS[2], ARGV[1])"
-    assert replica.apply(script(source, (LOCK, OTHER), bytes(5_000))) == [OUT_OF_MEMORY]
+    # The key is undeclared, because a declared one would expire before the script starts.
+    source = b"redis.call('get', ARGV[2]) redis.call('set', KEYS[1], ARGV[1])"
+    assert replica.apply(script(source, (OTHER,), bytes(5_000), LOCK[1:])) == [OUT_OF_MEMORY]
 
 
 def test_functions_and_scripts_by_sha_honor_allow_oom() -> None:
