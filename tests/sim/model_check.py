@@ -130,9 +130,8 @@ class ModelChecker:
     def _depends_on_other_keys(self, operation: Operation, outcome: Answer, wanted: Answer) -> bool:
         """Return whether the reply may depend on keys that the model does not cover."""
         may_be = isinstance(operation, Unblock) and wanted == Cancelled(0)
-        may_be |= isinstance(operation, ExpireOverdue) and isinstance(
-            outcome, Busy
-        )  # a dropped script
+        # `_without_busy_scripts` has replaced a script that got -BUSY.
+        may_be |= isinstance(operation, ExpireOverdue) and isinstance(outcome, Busy)
         return operation is _NOTHING or (self._has_others and may_be)
 
     def _sync_other_keys(self, entry: AppliedEntry, table: LockTable) -> None:
