@@ -224,6 +224,7 @@ class DryRun(LockTable):
         self.entry_random_count = 0
         self.sender = b""
         self.undo = None
+        self.deferred_handoffs = None
         self.watched = table.watched
         self.users = table.users
         self.interner = table.interner

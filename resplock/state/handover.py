@@ -5,6 +5,9 @@ command that takes it over is rejected. Each command that was answered `Blocked`
 its waiter's outcome, or `Unblocked` if the waiter continues without that command. The reply to a REQUEST ID
 is cached once it is final.
 
+From feature level RELEASE_0_6 on, a script, a transaction or a Redis command with several keys defers its
+handoffs until it ends. Otherwise, it could overwrite or delete a grant on a key that it has just seen free.
+
 The cost of a handover is independent of the queue length, because `promote` inspects only the head.
 """
 
@@ -36,6 +39,9 @@ def promote(store: Store, names: Iterable[LockName], index: int, before_ms: int)
     before_ms: waiters with an earlier deadline have timed out. They may still be queued, because timeouts are
     processed in order and limited per entry.
     """
+    if store.deferred_handoffs is not None:
+        store.deferred_handoffs.extend(names)
+        return None
     first: bytes | None = None
     pending = deque(names)
     while pending:
@@ -50,6 +56,13 @@ def promote(store: Store, names: Iterable[LockName], index: int, before_ms: int)
             else:
                 break
     return first
+
+
+def promote_deferred(store: Store, index: int) -> None:
+    """Stop deferring handoffs, and perform those that were deferred."""
+    names, store.deferred_handoffs = store.deferred_handoffs, None
+    if names:
+        promote(store, names, index, store.clock_ms + 1)
 
 
 def hand_over(store: Store, waiter: QueueEntry, index: int) -> None:

@@ -101,8 +101,8 @@ def expire_overdue(store: Store, name: LockName, index: int) -> None:
 def expire_overdue_together(store: Store, names: Sequence[LockName], index: int) -> None:
     """Process overdue expiries and timeouts until none is left on any of these locks.
 
-    A waiter for several locks links them, so an expiry on one lock can grant another one. Unless that happens
-    before a command starts, the command could find a lock free, and then overwrite its new hold.
+    A waiter for several locks links them, so an expiry on one lock can grant another one. Such a grant is
+    overdue too, so it must precede the command, which would otherwise find the lock free and could take it.
     """
     waiting = -1
     while waiting != len(store.queues):  # only the end of a wait affects another lock

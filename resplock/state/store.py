@@ -165,6 +165,8 @@ class Store:
         """The log index of the current or most recent command; 0 before an entry's first command."""
         self.expiries_left = 0
         """The current entry's remaining budget for ending holds and waits (limits.EXPIRATIONS_PER_ENTRY)."""
+        self.deferred_handoffs: list[LockName] | None = None
+        """The locks to promote when the current command ends, or None if it promotes immediately."""
         self.timers: Timers[LockName] = Timers(self.deadline_of)
         self.locks_by_db = [0] * limits.DATABASES
         """The number of held locks in each database."""

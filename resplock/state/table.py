@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Sequence
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 from msgspec.structs import replace
 
@@ -32,6 +32,7 @@ from resplock.operations import (
 from resplock.state import acquire, cancellation, disconnects, oom, releases, users
 from resplock.state.collections import MODES
 from resplock.state.grants import NO_OPTIONS, can_be_granted, confirm_hold, extend, names_of
+from resplock.state.handover import promote_deferred
 from resplock.state.records import CachedReply, Hold, Lock, Mode, confirmed, plain_lock, renewed
 from resplock.state.redis import (
     blocking_pops,
@@ -327,11 +328,8 @@ class LockTable(Store):
     def _apply_operation(self, operation: ops.Operation, index: int) -> ops.Answer:
         """Execute one operation. For speed, the most frequent types bypass the `handlers` lookup."""
         self.applying_index = index
-        # Expiries can be overdue only if they have used up the entry's budget.
-        if self.expiries_left <= 0 and self.feature_level >= levels.RELEASE_0_6:
-            names = ops.keys_named_by(operation)
-            if len(names) > 1:
-                releases.expire_overdue_together(self, names, index)
+        if self.feature_level >= levels.RELEASE_0_6:
+            self._start_operation(operation, index)
         if type(operation) is _RELEASE:
             outcome = self.release(operation, index)
             if outcome is not _RELEASED:
@@ -352,9 +350,21 @@ class LockTable(Store):
             outcome = self.handlers[type(operation)](operation, index)
         if type(operation) is _RENEW and type(outcome) is not Renewed:
             self._record_failure(operation, outcome)
+        if self.deferred_handoffs is not None:
+            promote_deferred(self, index)
         if self.blocked_pops.ready_keys:
             blocking_pops.serve_blocked_clients(self, index)
         return outcome
+
+    def _start_operation(self, operation: ops.Operation, index: int) -> None:
+        """Ensure that no waiter is granted a lock between the steps of an operation."""
+        is_compound = type(operation) in _COMPOUND_OPERATIONS
+        if self.expiries_left <= 0:  # expiries can be overdue only if they have used up the budget
+            names = ops.keys_named_by(operation)
+            if is_compound or len(names) > 1:
+                releases.expire_overdue_together(self, names, index)
+        if is_compound:
+            self.deferred_handoffs = []
 
     def _record_failure(self, operation: ops.Operation, outcome: ops.Answer) -> None:
         """Report a LOCK.RELEASE or LOCK.RENEW that did not find its hold. Ignore any other outcome."""
@@ -696,6 +706,12 @@ class LockTable(Store):
         """Execute one command of a transaction."""
         if isinstance(step, LoggedQuery):
             return transactions.evaluate_in_apply(self, step.query, index)
+        if self.deferred_handoffs is not None and isinstance(step, _LOCK_OPERATIONS):
+            # The reply to a LOCK command reports its handoff, and depends on the earlier ones.
+            promote_deferred(self, index)
+            outcome = self.apply_transaction_step(step, index)
+            self.deferred_handoffs = []
+            return outcome
         if isinstance(step, KeepAlive):  # a transaction cannot yield, so the old limit applies
             if rejection := self._keep_alive_limit_error(step, levels.FIRST):
                 return rejection
@@ -872,6 +888,11 @@ _RELEASED: Final = ops.Released()
 _DONE = ops.Done()
 NOT_FINAL = (ops.Blocked, ops.Queued, ops.Busy, ops.QueueFull)
 """The answers to an acquire that are not cached for its REQUEST ID."""
+_LOCK_OPERATIONS: Final = get_args(ops.LockOperation | ops.QueueOperation)
+_COMPOUND_OPERATIONS: Final = frozenset(
+    {ops.Eval, ops.FCall, ops.Exec, *strings.MULTI_KEY_OPERATIONS, *keyspace.HANDLERS}
+)
+"""Operations that can write to a key after they have freed a lock. They defer handoffs; see `handover`."""
 _EXPENSIVE_OPERATIONS: Final = frozenset(
     {
         KeepAlive,

@@ -34,7 +34,12 @@ from resplock.state.table import LockTable
 from resplock.types import LockName
 from tests.sim.acquire_options import options_of
 from tests.sim.entry import AppliedEntry
-from tests.sim.reply_checks import CancellationChecker, ExpiryReplyChecker, ReleaseReplyChecker
+from tests.sim.reply_checks import (
+    CancellationChecker,
+    ExpiryReplyChecker,
+    ReleaseReplyChecker,
+    check_transaction_isolation,
+)
 from tests.sim.strings import SCRIPTS
 from tests.sim.world import Violation
 from tests.state.model import Model, Others
@@ -64,6 +69,7 @@ class ModelChecker:
         self._expiries.check_entry(entry, table)
         self._releases.check_entry(entry, table)
         self._cancellations.check_entry(entry)
+        check_transaction_isolation(entry, table)
         model, operations = self.model, entry.operations
         model.level = table.feature_level
         model.numbers = numbers_of(entry.first, entry.outcomes)

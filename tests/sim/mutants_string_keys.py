@@ -391,5 +391,19 @@ def del_event_is_emitted_while_lock_is_shared(patch: Patch) -> None:
 
 @mutant_with(**STRINGS | {"ends_per_entry": 1, "faults": {"pause": 1 * S}})
 def script_starts_before_overdue_expiries_of_its_keys(patch: Patch) -> None:
-    """An overdue expiry on one key can grant another key that the script has already found free."""
+    """A script finds a key free, although an overdue expiry should have granted the key to a waiter."""
     patch.setattr(releases, "expire_overdue_together", lambda store, names, index: None)
+
+
+@mutant_with(**STRINGS)
+def waiter_is_granted_lock_during_transaction(patch: Patch) -> None:
+    """I50: a transaction that frees a key can overwrite the waiter's grant."""
+    patch.setattr(table, "_COMPOUND_OPERATIONS", frozenset())
+
+
+@mutant_with(**STRINGS)
+def deferred_handoffs_are_dropped(patch: Patch) -> None:
+    """I4: a waiter stays queued for a lock that a script has freed."""
+    patch.setattr(
+        table, "promote_deferred", lambda store, index: setattr(store, "deferred_handoffs", None)
+    )

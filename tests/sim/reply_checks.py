@@ -1,8 +1,8 @@
-"""Checks that compare replies with what happens to the holds: I23, I24 and I29.
+"""Checks that compare replies with what happens to the holds: I23, I24, I29 and I50.
 
 They use only commands, replies and events. They depend on neither the state machine's records nor the
 reference model, so they also catch a bug that the two share. I23 and I24 hold from feature level
-RELEASE_0_5 on.
+RELEASE_0_5 on, and I50 from RELEASE_0_6 on.
 """
 
 from __future__ import annotations
@@ -10,17 +10,24 @@ from __future__ import annotations
 import math
 from collections import defaultdict
 from collections.abc import Sequence
+from itertools import pairwise
 
 from resplock import levels
 from resplock.operations import (
     Acquire,
     AcquireAll,
+    Bulk,
     Cancel,
+    DelEx,
+    Exec,
+    ExecResult,
     GetLock,
+    GetString,
     GetTtl,
     Granted,
     Held,
     LockInfo,
+    LoggedQuery,
     Number,
     Release,
     Released,
@@ -171,3 +178,17 @@ class CancellationChecker:
 
     def _forget(self, name: LockName) -> None:
         self._acquires = {hold: ids for hold, ids in self._acquires.items() if hold[0] != name}
+
+
+def check_transaction_isolation(entry: AppliedEntry, table: LockTable) -> None:
+    """I50: no waiter is granted a key between a transaction's release of that key and its next read."""
+    if table.feature_level < levels.RELEASE_0_6:
+        return
+    for operation, outcome in zip(entry.operations, entry.outcomes, strict=True):
+        if not isinstance(operation, Exec) or not isinstance(outcome, ExecResult):
+            continue
+        steps = zip(operation.steps, outcome.results or (), strict=False)  # none if it was aborted
+        for (write, deleted), (read, value) in pairwise(steps):
+            is_release = isinstance(write, DelEx) and deleted == Number(1)
+            if is_release and read == LoggedQuery(GetString(write.name)) and value != Bulk(None):
+                raise Violation(f"I50: entry {entry.first}: {operation} sees a handoff: {value}")

@@ -173,7 +173,7 @@ class StringWorkload:
             kinds = Rename(names), Rename(names, True), Copy(names), Copy(names, True, moves=True)
             steps.append(self.rng.choice(kinds))
         if name in self._values:
-            steps.append(DelEx(name, self._values[name]))
+            steps += [DelEx(name, self._values[name]), LoggedQuery(GetString(name))]
         for each, _ in watched:
             steps.append(SetString(each, b"", self.rng.choice(_TTLS_MS), "NX"))
         return Exec(tuple(steps), watched)

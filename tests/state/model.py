@@ -28,7 +28,9 @@ from resplock.operations import (
     Cancel,
     Cancelled,
     ClientId,
+    Copy,
     Deadlock,
+    DelMany,
     Disconnect,
     Done,
     Eval,
@@ -41,8 +43,10 @@ from resplock.operations import (
     KeepAlive,
     KeepAliveResult,
     LockEvent,
+    LockOperation,
     Lost,
     Metadata,
+    MSet,
     NodeGone,
     NotHeld,
     NotOwner,
@@ -50,10 +54,12 @@ from resplock.operations import (
     Operation,
     Queued,
     QueueFull,
+    QueueOperation,
     RecordOrigins,
     Rejected,
     Release,
     Released,
+    Rename,
     Renew,
     Renewed,
     RevokeUndelivered,
@@ -68,6 +74,9 @@ from resplock.operations import (
 from resplock.operations.transactions import keys_named_by, keys_read_by
 from resplock.types import LockName
 from tests.state import string_model
+
+Compound = Eval | Exec | DelMany | MSet | Rename | Copy
+"""The commands that serve no waiter until they end."""
 
 NO_ADVICE = BackoffAdvice(0)
 """The advice in every answer of the model, which computes none."""
@@ -202,6 +211,8 @@ class Model:
     numbers: dict[int, tuple[int, ...]] = field(default_factory=dict)
     """The table's answer to each Watch of this entry, by index. Set it before the entry is applied."""
     others: Others = field(default_factory=Others)
+    deferred: list[LockName] | None = None
+    """The locks whose waiters are served when the current command ends; None to serve them immediately."""
 
     @property
     def has_spent(self) -> bool:
@@ -231,7 +242,10 @@ class Model:
         for position, operation in enumerate(operations):
             self.index = first + position
             self.settle(*self.settled_first(operation), repeat=True)
+            if self.level >= levels.RELEASE_0_6 and isinstance(operation, Compound):
+                self.deferred = []
             outcomes.append(self.run(operation))
+            self.serve_deferred()
         return outcomes
 
     def end_next(self) -> bool:
@@ -265,7 +279,21 @@ class Model:
     def settled_first(self, operation: Operation) -> list[LockName]:
         """Return the locks on which nothing is overdue when the operation starts."""
         names = keys_named_by(operation)
-        return names if self.level >= levels.RELEASE_0_6 and len(names) > 1 else []
+        is_compound = len(names) > 1 or isinstance(operation, Compound)
+        return names if self.level >= levels.RELEASE_0_6 and is_compound else []
+
+    def serve_deferred(self) -> None:
+        names, self.deferred = self.deferred, None
+        self.serve(names or ())
+
+    def run_step(self, step: Operation) -> Answer:
+        """Run one command of a transaction. A LOCK command serves waiters immediately."""
+        if self.deferred is None or not isinstance(step, LockOperation | QueueOperation):
+            return self.run(step)
+        self.serve_deferred()
+        answer = self.run(step)
+        self.deferred = []
+        return answer
 
     def settle(self, *names: LockName, repeat: bool = False) -> None:
         """End what is overdue on these locks. A command does so before it looks at them."""
@@ -275,7 +303,8 @@ class Model:
                 if min(ends) > self.now:
                     break
                 self.end_at(name, min(ends))
-            self.serve([name])
+            if any(place.end() <= self.now for place in self.queue(name)[:1]):
+                self.serve([name])
         if repeat and before != (
             len(self.events),
             len(self.places),
@@ -917,6 +946,9 @@ class Model:
 
     def serve(self, names: Sequence[LockName], moment: int = 0) -> bytes | None:
         """Grant locks to those in front, as of this moment on the clock, which may be past; 0 is now."""
+        if self.deferred is not None:
+            self.deferred += names
+            return None
         served: list[bytes] = []
         pending = list(names)
         for name in pending:

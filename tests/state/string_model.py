@@ -167,7 +167,7 @@ def execute(model: Model, operation: Exec) -> ExecResult:
         model.settle(each[0])
         if model.watched.get(each) != model.changes[each[0]]:
             return ExecResult(None)
-    return ExecResult(tuple([model.run(step) for step in operation.steps]))
+    return ExecResult(tuple([model.run_step(step) for step in operation.steps]))
 
 
 def look(model: Model, query: Query) -> Bulk | WrongType:
