@@ -43,9 +43,9 @@ A, B = lock_name(0, b"a"), lock_name(0, b"b")
 class Log:
     """Applies one command per entry, and passes each entry to a checker."""
 
-    def __init__(self, check):
+    def __init__(self, check, level=levels.NEWEST):
         self.table = LockTable()
-        self.table.raise_level(levels.NEWEST)
+        self.table.raise_level(level)
         self.table.collects_events = True
         self._check, self._index = check, 0
 
@@ -80,16 +80,17 @@ class TestAttributionOfCopiedHold:
             log.apply(b"c1", Exec((LoggedQuery(GetString(A)), step)))
 
 
+@pytest.mark.parametrize("level", [levels.RELEASE_0_5, levels.RELEASE_0_6])
 @pytest.mark.parametrize("is_loaded", [False, True])
-def test_only_a_script_that_runs_expires_its_overdue_keys(monkeypatch, is_loaded):
+def test_unknown_script_expires_its_overdue_keys_only_from_level_16(monkeypatch, is_loaded, level):
     monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 1)
-    log = Log(ModelChecker([A, B], has_others=False).check_entry)
+    log = Log(ModelChecker([A, B], has_others=False).check_entry, level)
     if is_loaded:
         log.apply(b"c1", Eval(RELEASE, (A,), (b"v1",)))
     log.apply(b"c1", SetString(A, b"v1", 10))
     log.apply(b"c1", SetString(B, b"v2", 20))
     log.apply(b"c1", Eval(script_sha1(RELEASE), (B,), (b"v2",), by_sha=True), stamp_ms=100)
-    assert (log.table.locks.get(B) is None) == is_loaded
+    assert (log.table.locks.get(B) is None) == (is_loaded or level == levels.RELEASE_0_6)
 
 
 def test_model_applies_expire_overdue_with_unknown_keys(monkeypatch):
