@@ -243,14 +243,16 @@ def test_pods_meet_restricted_security_standard() -> None:
         assert refused not in text
 
 
-def test_prestop_delay_fits_termination_grace_period() -> None:
-    """Kubernetes stops a pod before every proxy has removed it, so the pod must keep serving for a while."""
+def test_prestop_delay_outlasts_dns_caches_and_fits_termination_grace_period() -> None:
+    """Two delays must outlast a DNS cache. Otherwise, a rollout stops the third pod while the first two still
+    resolve each other's old addresses, and the cluster loses its quorum."""
+    dns_cache_s = 30
     text = KUBERNETES.read_text()
     pause = re.search(r'preStop: { exec: { command: \[sleep, "(\d+)"\] } }', text)
     grace = re.search(r"terminationGracePeriodSeconds: (\d+)", text)
     assert pause
     assert grace
-    assert 5 <= int(pause[1]) <= int(grace[1]) - 20
+    assert dns_cache_s / 2 <= int(pause[1]) <= int(grace[1]) - 20
 
 
 def test_postinst_succeeds_after_settings_file_was_deleted(tmp_path: Path) -> None:

@@ -25,7 +25,7 @@ spec:
       {{- end }}
     spec:
       {{- include "resplock.pod" . | nindent 6 }}
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 40
       {{- if eq .Values.spread.hosts "required" }}
       affinity:
         podAntiAffinity:
@@ -120,8 +120,10 @@ spec:
             - { name: redis-tls, containerPort: 7380 }
             - { name: peers, containerPort: 17379 }
             - { name: metrics, containerPort: 9379 }
-          lifecycle: # keep accepting clients until the pod's removal from the service has propagated
-            preStop: { exec: { command: [sleep, "5"] } }
+          # Keep serving until the pod's removal from the service has propagated. Two such delays also outlast a DNS
+          # cache of 30 s, so that two restarted nodes can reach each other before the third one stops.
+          lifecycle:
+            preStop: { exec: { command: [sleep, "15"] } }
           startupProbe: # a node does not respond while it loads its data, which is slow with millions of locks
             httpGet: { path: /livez, port: metrics }
             periodSeconds: 2
