@@ -106,7 +106,7 @@ class SyncRuntime:
             return self._drive(steps, error)  # a signal arrived between two steps
         finally:
             if uwsgi.is_master():
-                current_threads().join_if_idle()
+                current_threads().quiesce()
 
     def _drive(self, steps: Steps[Result], error: BaseException | None = None) -> Result:
         """Run a rule from its start, or resume it by throwing `error` into it."""

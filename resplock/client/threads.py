@@ -13,6 +13,7 @@ import itertools
 import logging
 import queue
 import threading
+import time
 import weakref
 from collections.abc import Callable
 from functools import partial
@@ -25,9 +26,9 @@ from resplock.client.process import PerProcess, process_key
 
 logger = logging.getLogger("resplock.client")
 
-_JOIN_TIMEOUT_S = 10.0
-"""How long to wait for the threads to exit. One may be waiting for a reply."""
-_JOIN_POLL_S = 0.05
+_QUIESCE_TIMEOUT_S = 10.0
+"""How long to wait for the threads to exit or block. One may be waiting for a reply."""
+_QUIESCE_POLL_S = 0.001
 
 
 class Threads:
@@ -52,19 +53,26 @@ class Threads:
             self._running -= {each for each in list(self._running) if not each.is_alive()}
             self._running.add(thread)
 
-    def join_if_idle(self) -> None:
-        """In a uWSGI master, wait for all threads to exit, unless a hold still needs them."""
+    def quiesce(self) -> None:
+        """Prepare a uWSGI master for a fork: stop idle threads, and wait for the timer thread to block."""
         if _this_thread.owner is self:
             return
+        deadline = clock() + _QUIESCE_TIMEOUT_S
+        self._join_if_idle(deadline)
+        # Poll, because a thread that signaled an event would still need the GIL afterward.
+        while self.timers.is_runnable and clock() < deadline:
+            time.sleep(_QUIESCE_POLL_S)
+
+    def _join_if_idle(self, deadline: float) -> None:
+        """Wait for all threads to exit, unless a hold still needs them."""
         listeners = [shared.get(LossListener) for shared in list(self.shared.values())]
         if any(each is not None and each.is_watching for each in listeners):
             return
         self.timers.stop_if_idle()
-        deadline = clock() + _JOIN_TIMEOUT_S
         for thread in list(self._running):
             # An action that was running may add a timer, which cancels the stop.
             while self.timers.is_stopping and thread.is_alive() and clock() < deadline:
-                thread.join(_JOIN_POLL_S)
+                thread.join(_QUIESCE_POLL_S)
 
 
 def _threads_key() -> tuple[int, object]:
@@ -186,7 +194,7 @@ class TimerThread:
 
     def __init__(self, owner: Threads | None = None) -> None:
         self._owner = owner
-        self._is_running = self.is_stopping = False
+        self._is_running = self._is_blocked = self.is_stopping = False
         self._heap: list[tuple[float, int, Timer]] = []
         self._sequence = itertools.count()
         self._mutex = threading.RLock()
@@ -199,6 +207,11 @@ class TimerThread:
         """Return the number of timers in the heap, including canceled ones."""
         return len(self._heap)
 
+    @property
+    def is_runnable(self) -> bool:
+        """Whether the thread was started or woken, and has not yet blocked or exited."""
+        return self._is_running and not self._is_blocked
+
     def add(self, when: float, action: Callable[[], None]) -> Timer:
         """Schedule `action` for the clock time `when`."""
         timer = Timer(action)
@@ -208,7 +221,7 @@ class TimerThread:
             # Notify first. After Ctrl-C between the two steps, an unnoticed timer at the top of the heap
             # would keep all later timers from waking the thread.
             if not self._heap or when < self._heap[0][0]:
-                self._changed.notify()
+                self._wake()
             heapq.heappush(self._heap, (when, next(self._sequence), timer))
             self.is_stopping = False
             if not self._is_running:
@@ -221,7 +234,12 @@ class TimerThread:
         with self._mutex:
             self._sweep()
             self.is_stopping = not self._heap
-            self._changed.notify()
+            if self.is_stopping:
+                self._wake()
+
+    def _wake(self) -> None:
+        self._changed.notify()
+        self._is_blocked = False
 
     def _sweep(self) -> None:
         """Remove the canceled timers."""
@@ -250,6 +268,8 @@ class TimerThread:
                         return action
                     self._sweep()  # avoids a wakeup for each of many short holds
                     continue
+                self._is_blocked = True
                 self._changed.wait(self._heap[0][0] - now if self._heap else None)
+                self._is_blocked = False
             self._is_running = False
             return None

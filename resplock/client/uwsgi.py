@@ -2,7 +2,8 @@
 
 uWSGI's master imports the application and then forks in C, without resetting the interpreter in the child. If
 another thread holds or is waiting for the GIL at that moment, the worker can deadlock. In the master, the
-client therefore keeps threads only while it holds a lock.
+client therefore keeps threads only while it holds a lock, and a call returns only when the timer thread has
+blocked. A later renewal or poll can still coincide with a fork, unless uWSGI has --py-call-uwsgi-fork-hooks.
 
 Before 2.0.27, uWSGI also keeps the GIL between requests, unless it is started with --enable-threads. A lock
 is then renewed only while the application runs. Its deadline still passes, so it is reported as lost.

@@ -61,7 +61,8 @@ def test_lock_held_across_fork(check: Check, name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "keeps_startup_lock"), [("uwsgi", False), ("uwsgi", True), ("uwsgi-old", False)]
+    ("name", "keeps_startup_lock"),
+    [("uwsgi", False), ("uwsgi", True), ("uwsgi-hooks", True), ("uwsgi-old", False)],
 )
 def test_respawned_workers(check: Check, name: str, keeps_startup_lock: bool) -> None:
     """Any thread that is left in the master has by now asked for the GIL, which can hang a new worker."""
