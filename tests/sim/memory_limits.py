@@ -4,7 +4,8 @@ The observer reports whole entries, but the rules concern single commands. So th
 on a state machine of its own, one command at a time.
 
 The other checkers see a command that got -OOM as a no-op. They therefore verify that it had no effect, and
-this module verifies that the rejection was justified.
+this module verifies that the rejection was justified. Overdue expiries that precede a command are not its
+effect, so they remain.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from resplock.node.messages import MemoryLimit, NodeMessage
 from resplock.operations.transactions import keys_read_by
 from resplock.script import script_sha1
 from resplock.state.memory import OUT_OF_MEMORY, reply_bytes
+from resplock.state.releases import expire_overdue_together
 from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId, lock_name
 from tests.sim import library_scripts, strings
@@ -27,6 +29,7 @@ from tests.sim.acquire_options import names_of
 from tests.sim.entry import AppliedEntry
 from tests.sim.upgrade_clients import UpgradeClient
 from tests.sim.world import MS, S, Violation
+from tests.state.model import settled_first
 
 if TYPE_CHECKING:
     from tests.sim.host import Process
@@ -116,6 +119,8 @@ class MemoryLimitScenario:
         self._meters: dict[int, tuple[int, int]] = {}
         """The estimate and the limit after each entry, by its last index."""
         self._rejected: Counter[str] = Counter()
+        self._expired_first: list[tuple[LockName, ...]] = []
+        """For each command of the current entry, the result of `_expire_overdue`."""
         self._probe_results: list[ops.Result] = []
         self.reply_lead_ms = 0
         """How early cached replies expire in the current entry."""
@@ -172,7 +177,9 @@ class MemoryLimitScenario:
         if shadow.expiries_left > 0 and 0 < oldest_ms <= entry.stamp_ms + self.reply_lead_ms:
             raise Violation(f"I45: entry {entry.first} keeps an old cached reply near the limit")
         pairs = zip(entry.operations, entry.outcomes, strict=True)
+        self._expired_first = []
         for index, (operation, outcome) in enumerate(pairs, entry.first):
+            self._expired_first.append(self._expire_overdue(operation, index))
             before_bytes = shadow.memory.used_bytes
             if outcome == OUT_OF_MEMORY:
                 self._check_rejected(operation, index)
@@ -185,6 +192,15 @@ class MemoryLimitScenario:
                 self._check_growth(operation, before_bytes, is_new)
         last = entry.first + max(len(entry.operations), 1) - 1
         self._meters[last] = shadow.memory.used_bytes, self._limit_bytes
+
+    def _expire_overdue(self, operation: ops.Operation, index: int) -> tuple[LockName, ...]:
+        """Process the overdue expiries that precede a command. If there were any, return its keys."""
+        shadow = self._shadow
+        names = tuple(settled_first(operation, shadow.feature_level))
+        before = len(shadow.queues), *map(shadow.locks.get, names)
+        expire_overdue_together(shadow, names, index)
+        after = len(shadow.queues), *map(shadow.locks.get, names)
+        return names if after != before else ()
 
     def _check_rejected(self, operation: ops.Operation, index: int) -> None:
         shadow = self._shadow
@@ -258,7 +274,9 @@ class MemoryLimitScenario:
 
     def without_rejections(self, entry: AppliedEntry) -> AppliedEntry:
         """Return the entry as the other checkers see it."""
-        pairs = list(map(_as_other_checkers_see, entry.operations, entry.outcomes))
+        pairs = list(
+            map(_as_other_checkers_see, entry.operations, entry.outcomes, self._expired_first)
+        )
         return dataclasses.replace(
             entry,
             operations=[operation for operation, _ in pairs],
@@ -313,19 +331,25 @@ class MemoryLimitScenario:
             raise Violation(f"I43: {next(iter(unlogged))} got -OOM, but the log has another result")
 
 
-def _as_other_checkers_see(operation: Any, outcome: ops.Answer) -> tuple[ops.Operation, ops.Answer]:
+def _as_other_checkers_see(
+    operation: Any, outcome: ops.Answer, expired: tuple[LockName, ...]
+) -> tuple[ops.Operation, ops.Answer]:
     """Replace a command that was rejected, or that only this module checks, with a no-op.
 
-    A script still gets cached.
+    A script still gets cached, and the overdue expiries on the keys in `expired` still happen.
     """
     first = operation.steps[0] if isinstance(operation, ops.Exec) and operation.steps else operation
     is_flood = any(map(is_filler_key, keys_read_by(first)))
     if not (outcome == OUT_OF_MEMORY or is_flood or isinstance(operation, ops.SetMemoryLimits)):
         return operation, outcome
+    expiry = ops.ExpireOverdue(expired)
     if isinstance(operation, ops.Eval) and not operation.by_sha:
+        load = ops.ScriptLoad(operation.script)
         reply = ops.ScriptReply(b"$40\r\n%b\r\n" % script_sha1(operation.script))
-        return ops.ScriptLoad(operation.script), reply
-    return ops.ExpireOverdue(()), ops.Done()
+        if expired:
+            return ops.Exec((expiry, load)), ops.ExecResult((ops.Done(), reply))
+        return load, reply
+    return expiry, ops.Done()
 
 
 def _source_of(operation: ops.Operation) -> bytes:

@@ -42,7 +42,7 @@ from tests.sim.reply_checks import (
 )
 from tests.sim.strings import SCRIPTS
 from tests.sim.world import Violation
-from tests.state.model import Model, Others
+from tests.state.model import Model, Others, settled_first
 from tests.state.twin import by_lock, expected_records, numbers_of, plain, records
 
 _NOTHING = ExpireOverdue(())
@@ -165,7 +165,7 @@ def _without_busy_scripts(
     for logged, operation, outcome in zip(entry.operations, modeled, entry.outcomes, strict=True):
         is_busy = isinstance(operation, Eval | Exec) and isinstance(outcome, Busy)
         if is_busy and follows_other_script:
-            remaining.append(ExpireOverdue(tuple(model.settled_first(operation))))
+            remaining.append(ExpireOverdue(tuple(settled_first(operation, model.level))))
         else:
             remaining.append(operation)
         follows_other_script |= isinstance(logged, Eval) and operation is _NOTHING

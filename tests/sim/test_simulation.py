@@ -59,6 +59,10 @@ def test_overdue_timeouts_precede_script_that_never_reads_their_key() -> None:
     assert simulate(948464850076).violation == ""
 
 
+def test_overdue_expiry_precedes_multi_key_command_that_gets_oom() -> None:
+    assert simulate(123404188110).violation == ""
+
+
 def test_diverged_replica_resyncs_after_check_with_lost_digest_times_out() -> None:
     assert simulate(548201949302).violation == ""
 

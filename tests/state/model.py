@@ -241,7 +241,7 @@ class Model:
         outcomes: list[Answer] = []
         for position, operation in enumerate(operations):
             self.index = first + position
-            self.settle(*self.settled_first(operation), repeat=True)
+            self.settle(*settled_first(operation, self.level), repeat=True)
             if self.level >= levels.RELEASE_0_6 and isinstance(operation, Compound):
                 self.deferred = []
             outcomes.append(self.run(operation))
@@ -275,12 +275,6 @@ class Model:
         ends = [(hold.end(), hold.name) for hold in self.holds]
         ends += [(until, name) for name, until in self.delays.items()]
         return ends + [(each.end(), each.hold.name) for each in self.spent]
-
-    def settled_first(self, operation: Operation) -> list[LockName]:
-        """Return the locks on which nothing is overdue when the operation starts."""
-        names = keys_named_by(operation)
-        is_compound = len(names) > 1 or isinstance(operation, Compound)
-        return names if self.level >= levels.RELEASE_0_6 and is_compound else []
 
     def serve_deferred(self) -> None:
         names, self.deferred = self.deferred, None
@@ -1103,3 +1097,10 @@ def reachable(edges: set[Edge], owner: bytes) -> set[bytes]:
         if more <= reached:
             return reached
         reached |= more
+
+
+def settled_first(operation: Operation, level: int) -> list[LockName]:
+    """Return the locks on which nothing is overdue when the operation starts."""
+    names = keys_named_by(operation)
+    is_compound = len(names) > 1 or isinstance(operation, Compound)
+    return names if level >= levels.RELEASE_0_6 and is_compound else []
