@@ -44,4 +44,4 @@ def test_rendered_manifest_scales(release: Release, workload: Workload) -> None:
                 release.follow("resplock remove")
             release.values["replicas"] = replicas
             apply(release)
-    release.site.run(documented("resplock remove").strip() + " --unlisted --wait 240")
+    release.site.run(documented("resplock remove").replace("--wait 40", "--unlisted --wait 240"))
