@@ -255,11 +255,13 @@ class Process(TurnIO):
     def call(self, action: Callable[..., None], *arguments: Any) -> None:
         """Deliver an event to the process, or queue it while the process is suspended or syncing.
 
-        With `Knobs.overlaps`, an event during a sync is handled immediately, but starts no turn.
+        With `Knobs.overlaps`, an event during a sync is handled immediately, but starts no turn. It never
+        overtakes the events that were queued during a suspension, because that would reorder a TCP stream.
         """
         if self.is_dead:
             return
-        if self.is_suspended or (self.is_syncing and not self.simulation.knobs.overlaps):
+        may_overlap = self.simulation.knobs.overlaps and not self._inbox
+        if self.is_suspended or (self.is_syncing and not may_overlap):
             self._inbox.append((action, arguments))
         elif self.is_syncing:
             run_without_turn(self, self._handle_events, ([(action, arguments)],))

@@ -115,6 +115,20 @@ def test_hold_may_outlive_its_client_only_while_the_cluster_is_stuck():
         safety.check_no_leaks()
 
 
+def test_process_that_resumes_during_sync_handles_events_in_order():
+    simulation = Simulation(1, knobs=Knobs(overlaps=True))
+    assert simulation.run(2 * S).violation == ""
+    process, handled = simulation.processes()[0], []
+    while not process.is_syncing:
+        simulation.world.run(simulation.world.now + 50)
+    process.suspend()
+    process.call(handled.append, "first")
+    process.resume()
+    process.call(handled.append, "second")
+    simulation.world.run(simulation.world.now + S)
+    assert handled == ["first", "second"]
+
+
 def test_running_snapshot_transfer_is_not_superseded():
     lines = []
     simulation = Simulation(1, lines.append, Knobs(snapshot_entries=20))
