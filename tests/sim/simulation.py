@@ -344,8 +344,10 @@ class Simulation:
         """If a replica is corrupt, give a consistency check that is in progress the time to time out.
 
         A digest is lost if its sender reconnects and the leader does not notice. The next check starts only
-        after the timeout.
+        after the timeout. In a run without such a reconnect, a stalled check is a bug.
         """
+        if not self.safety.coverage["flaps"]:
+            return
 
         def is_intact() -> bool:
             return all(canary.is_intact(process.node.table) for process in self.processes())
