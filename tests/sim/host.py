@@ -44,7 +44,12 @@ if TYPE_CHECKING:
     from tests.sim.simulation import Simulation
 
 UNIX_MS = 1_800_000_000_000
-VERSIONS = {levels.RELEASE_0_4: "0.4.0", levels.RELEASE_0_5: "0.5.0", levels.NEWEST: __version__}
+VERSIONS = {
+    levels.RELEASE_0_4: "0.4.0",
+    levels.RELEASE_0_5: "0.5.0",
+    levels.RELEASE_0_6: "0.6.0",
+    levels.NEWEST: __version__,
+}
 """The version that a release reports to its peers, by its newest feature level."""
 _MARK_SYNC = 1 * S
 _WATERMARK_INTERVAL = 300 * MS

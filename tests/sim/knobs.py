@@ -193,6 +193,8 @@ class Knobs:
     """Whether all servers start with release 0.4.0. They can roll back to it until the level rises."""
     starts_at_0_5: bool = False
     """The same for release 0.5.0."""
+    starts_at_0_6: bool = False
+    """The same for release 0.6.0."""
 
     cancels: float = 0.0
     """The share of acquires with a REQUEST that their client cancels on another connection."""
@@ -243,7 +245,9 @@ class Knobs:
             return levels.RELEASE_0_3
         if self.starts_at_0_4:
             return levels.RELEASE_0_4
-        return levels.RELEASE_0_5 if self.starts_at_0_5 else levels.NEWEST
+        if self.starts_at_0_5:
+            return levels.RELEASE_0_5
+        return levels.RELEASE_0_6 if self.starts_at_0_6 else levels.NEWEST
 
 
 def draw(rng: random.Random) -> Knobs:
@@ -363,12 +367,18 @@ def draw_upgrades(rng: random.Random, knobs: Knobs) -> Knobs:
 
 
 def draw_recent_upgrade(rng: random.Random, knobs: Knobs) -> Knobs:
-    """Sometimes add a rolling upgrade from 0.4.0 or 0.5.0, with rollbacks."""
+    """Sometimes add a rolling upgrade from 0.4.0, 0.5.0 or 0.6.0, with rollbacks."""
     if rng.random() < 0.75 or knobs.oldest_level < levels.NEWEST or knobs.has_failures:
         return knobs
     faults = knobs.faults | {"update": int(UPGRADE_INTERVAL * rng.choice((1, 3)))}
-    is_0_4 = rng.random() < 0.5
-    return replace(knobs, starts_at_0_4=is_0_4, starts_at_0_5=not is_0_4, faults=faults)
+    share = rng.random()
+    return replace(
+        knobs,
+        starts_at_0_4=share < 0.3,
+        starts_at_0_5=0.3 <= share < 0.6,
+        starts_at_0_6=share >= 0.6,
+        faults=faults,
+    )
 
 
 def draw_long_list(rng: random.Random, knobs: Knobs) -> Knobs:
