@@ -4,7 +4,10 @@
  * The first request does not wait, so it can use the shared connection. A request ID makes each
  * request idempotent, and keeps its queue position when it is resent to another node.
  *
- * Invariant: an acquisition that ends without a lock gives up its queue position and any grant.
+ * Invariants:
+ * - A request that ends without a lock gives up its queue position and any grant.
+ * - An owner is granted at most one lock, so a late command cannot affect a later one, even after the
+ *   server has forgotten the request.
  */
 
 import { randomUUID } from "node:crypto";
@@ -38,8 +41,8 @@ type Reply = { status: "granted"; version: number; slot?: number } | { status: "
 export class Acquisition {
   readonly #nodes: Nodes;
   readonly #name: string;
-  /** Unique to this acquisition, so two tasks exclude each other, and a counter can number requests. */
-  readonly #owner = newOwner();
+  /** Unique to one attempt, so two tasks exclude each other, and a counter can number requests. */
+  #owner = "";
   readonly #ttlMs: number;
   readonly #arguments: Command;
   readonly #deadline: number;
@@ -68,7 +71,7 @@ export class Acquisition {
 
   async run(cancellations: Cancellations): Promise<Grant> {
     try {
-      const grant = await this.#acquire();
+      const grant = await this.#acquire(cancellations);
       this.#interrupt.throwIfTriggered();
       return grant;
     } catch (error) {
@@ -77,15 +80,18 @@ export class Acquisition {
     }
   }
 
-  async #acquire(): Promise<Grant> {
+  async #acquire(cancellations: Cancellations): Promise<Grant> {
     const lossDeadline = Math.max(this.#deadline, now() + this.#nodes.retryTimeoutMs);
     for (let polls = 0; ; ) {
+      this.#owner = newOwner();
       let call = this.#newRequest();
       let reply = (await this.#nodes.send(this.#command(0), call, this.#limits)) as Reply;
       if (reply.status === "held" && now() < this.#deadline) {
         call = this.#newRequest();
         const outcome = await this.#wait(call);
         if (outcome === "queue full") {
+          // The server does not remember this error, so a delayed copy could still join the queue.
+          if (call.mayHaveExecuted) await cancellations.cancel(this.#name, this.#owner, this.#requestId);
           const delayMs = Math.min(advisedDelayMs(reply, polls++), this.#deadline - now());
           await this.#interrupt.sleep(Math.max(delayMs, 0));
           continue;

@@ -30,7 +30,10 @@ export interface Lock extends AsyncDisposable {
   readonly token: number;
   /** The semaphore slot, if the `slot` option was set. */
   readonly slot: number | undefined;
-  /** Aborted when the work should stop: the lock is lost, the client closes, or `withLock` is canceled. */
+  /**
+   * Aborted when the work should stop: the lock is lost, the client closes, `withLock` is canceled, or
+   * the release is about to be sent.
+   */
   readonly signal: AbortSignal;
   /**
    * Throw `LockLostError` unless the lock is still held. This reads the clock, so it is accurate even
@@ -91,6 +94,7 @@ export class HeldLock implements Lock {
   get signal(): AbortSignal {
     this.#checkDeadline();
     this.#controller ??= new AbortController();
+    if (this.#release) this.#controller.abort();
     return this.#controller.signal;
   }
 
@@ -111,7 +115,13 @@ export class HeldLock implements Lock {
 
   release(): Promise<void> {
     this.#checkDeadline();
-    this.#release ??= this.#sendRelease();
+    if (!this.#release) {
+      this.#stopRenewing();
+      // Work that is still running must stop before another owner can get the lock. The abort comes
+      // after the assignment, because a listener may call this method again.
+      this.#release = Promise.resolve().then(() => this.#sendRelease());
+      this.#controller?.abort();
+    }
     return this.#release;
   }
 
@@ -189,7 +199,6 @@ export class HeldLock implements Lock {
   }
 
   async #sendRelease(): Promise<void> {
-    this.#stopRenewing();
     const command = ["LOCK.RELEASE", this.name, this.owner, "VERSION", this.token];
     const call = new Call();
     // The server may still have a lost lock, and the release also ends its lock-delay. The attempt

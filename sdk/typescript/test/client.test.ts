@@ -75,6 +75,23 @@ test("full queue is retried after the delay that the server advises", async (t) 
   await client.withLock("a", LONG, () => assert.ok(performance.now() - startedAt >= 490));
 });
 
+test("attempt after a lost grant has a new owner, which no late command can name", async (t) => {
+  const { node, client } = await setUp(t);
+  node.script("LOCK.ACQUIRE", map({ status: "lost", version: 1 }), GRANTED);
+  const owner = await client.withLock("a", LONG, (lock) => lock.owner);
+  const [first, second] = node.commands("LOCK.ACQUIRE").map((each) => each[2]);
+  assert.notEqual(first, owner);
+  assert.equal(second, owner);
+});
+
+test("request that is in doubt is canceled, although its retry found the queue full", async (t) => {
+  const { node, client } = await setUp(t);
+  node.script("LOCK.ACQUIRE", rejection("held"), hangUp, "-QUEUEFULL x\r\n", GRANTED);
+  await client.withLock("a", LONG, () => {});
+  const [, , owner] = await node.received("LOCK.ACQUIRE", 2);
+  assert.deepEqual(node.commands("LOCK.CANCEL"), [["LOCK.CANCEL", "a", owner, "REQUEST", "2"]]);
+});
+
 test("old grant that has ended is never returned", async (t) => {
   const { node, client } = await setUp(t);
   const advance = controlClock(t);
@@ -261,7 +278,28 @@ test("released lock is released once, and fails the loss check", async (t) => {
   await Promise.all([lock.release(), lock[Symbol.asyncDispose]()]);
   assert.equal(node.commands("LOCK.RELEASE").length, 1);
   assert.throws(() => lock.throwIfLost(), /it was released/);
-  assert.ok(!lock.signal.aborted);
+  assert.equal(lock.signal.reason.name, "AbortError");
+});
+
+test("signal stops leftover work before the release is sent", async (t) => {
+  const { node, client } = await setUp(t);
+  const events: string[] = [];
+  node.script("LOCK.RELEASE", () => {
+    events.push("released");
+    return OK;
+  });
+  const copy = (signal: AbortSignal) => once(signal, "abort").then(() => events.push("stopped"));
+  const work = ({ signal }: Lock) => Promise.all([copy(signal), Promise.reject(new Error("failed"))]);
+  await assert.rejects(client.withLock("a", work), /failed/);
+  assert.deepEqual(events, ["stopped", "released"]);
+});
+
+test("abort listener that releases the lock sends no second release", async (t) => {
+  const { node, client } = await setUp(t);
+  const lock = await client.acquire("a");
+  lock.signal.addEventListener("abort", () => void lock.release());
+  await lock.release();
+  assert.equal(node.commands("LOCK.RELEASE").length, 1);
 });
 
 test("await using throws a loss exactly once", async (t) => {

@@ -49,8 +49,9 @@ async function runJob(request) {
     job.lock = lock;
     emit("started", id, { token: String(lock.token), slot: lock.slot });
     if (lock.signal.aborted) emit("stopping", id);
-    lock.signal.addEventListener("abort", () => emit("stopping", id));
-    return finished;
+    const onAbort = () => emit("stopping", id);
+    lock.signal.addEventListener("abort", onAbort);
+    return finished.then(() => lock.signal.removeEventListener("abort", onAbort));
   };
   if (!request.try) return client.withLock(name, options, work);
   const lock = await client.tryAcquire(name, options);
