@@ -23,9 +23,10 @@ from tests.e2e.process import environment
 from tests.e2e.terminal_session import SETTINGS, matches_documented
 from tests.e2e.waiting import eventually
 from tests.e2e.wire import ErrorReply, Wire, by_field, command
+from tests.releases import checkout
 from tests.releases.checkout import check_out
 
-LEVELS = {"0.3.0": levels.RELEASE_0_3, "0.4.0": levels.RELEASE_0_4, "0.5.0": levels.RELEASE_0_5}
+LEVELS = {version: level for version, level in checkout.LEVELS.items() if level > levels.FIRST}
 """The releases whose nodes form a cluster with the current one, with their feature levels."""
 FIRST = "0.1.0"
 """Its data can be opened, but its nodes are refused."""
@@ -147,7 +148,7 @@ def test_rolling_upgrade_then_raft_upgrade_raises_feature_level(
                 assert isinstance(refused, ErrorReply)
                 assert "not upgraded" in refused
             if number == 2:
-                if version_of(cluster.leader()) == old:  # which does not know the next level
+                if cluster.leader().settings == released:  # which does not know the next level
                     cluster.leader().call("RAFT.TRANSFER", node.id)
                 type_as_shown(LOOK, node)
         assert levels_of(cluster) == {LEVELS[old]}
@@ -248,7 +249,7 @@ def test_option_with_new_field_is_rejected_until_all_nodes_support_it(cluster: C
     upgrade(cluster["n2"])
     upgrade(cluster["n3"])
     assert upgraded.call_when_available("RAFT.UPGRADE") == "OK"
-    eventually(lambda: levels_of(cluster) == {levels.RELEASE_0_6}, "level 16")
+    eventually(lambda: levels_of(cluster) == {levels.NEWEST}, "the newest level")
     upgraded.call_when_available("LOCK.ACQUIRE", "new", "me", "REQUEST", "s")
     assert cluster["n2"].call_when_available("LOCK.CANCEL", "new", "me", "REQUEST", "s") == 1
     assert cluster["n3"].call_when_available("LOCK.GET", "new") is None

@@ -5,9 +5,15 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-COMMITS = {"0.1.0": "eb5a9a4", "0.3.0": "3bedaaf", "0.4.0": "8f96a43", "0.5.0": "254b313"}
+COMMITS = {
+    "0.1.0": "eb5a9a4",
+    "0.3.0": "3bedaaf",
+    "0.4.0": "8f96a43",
+    "0.5.0": "254b313",
+    "0.6.0": "97e1c4b",
+}
 """The commit of each release that can still run in a cluster with the current one."""
-LEVELS = {"0.1.0": 1, "0.3.0": 13, "0.4.0": 14, "0.5.0": 15}
+LEVELS = {"0.1.0": 1, "0.3.0": 13, "0.4.0": 14, "0.5.0": 15, "0.6.0": 16}
 """The feature level of each release."""
 _ROOT = Path(__file__).parents[2]
 
