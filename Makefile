@@ -137,12 +137,12 @@ test-rare: $(DEV_READY) $(COMPILED)
 
 test-checkers: $(DEV_READY) $(COMPILED)
 	RESPLOCK_THOROUGH=1 $(BIN)/python -m pytest -n auto --dist worksteal tests/sim/test_mutants.py \
-		tests/e2e/test_checker_agreement.py tests/safety/test_mutants.py tests/safety/test_workload_histories.py $(ARGS)
+		tests/e2e/checkers/test_checker_agreement.py tests/safety/test_mutants.py tests/safety/test_workload_histories.py $(ARGS)
 
 test-update: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis
 	$(BIN)/python -m tests.releases.compiled_release 0.3.0
-	$(BIN)/python -m pytest -n 0 tests/e2e/update_from_030.py $(ARGS)
+	$(BIN)/python -m pytest -n 0 tests/e2e/upgrades/update_from_030.py $(ARGS)
 
 test-history: $(DEV_READY) $(COMPILED)
 	$(BIN)/python -m pytest -n 0 -rP tests/history/full_campaign.py $(ARGS)

@@ -3,7 +3,7 @@
 usage: .venv/bin/python -m scripts.console_pictures
 
 The script starts three nodes, a console, and clients that contend for locks. It requires Chromium;
-see tests/browser.py.
+see tests/framework/browser.py.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from urllib.parse import quote
 import redis
 from playwright.sync_api import Browser
 
-from tests.browser import INSTALL_HINT, chromium
-from tests.e2e.cluster import Cluster
-from tests.e2e.console import console
+from tests.framework.browser import INSTALL_HINT, chromium
+from tests.framework.cluster import Cluster
+from tests.framework.console import console
 
 IMAGES = Path(__file__).parents[1] / "docs" / "images"
 DESKTOP = {"width": 1100, "height": 720}

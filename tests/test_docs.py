@@ -1,6 +1,6 @@
 """The documentation: its links lead somewhere, and it names what exists.
 
-tests/e2e/test_pages.py runs the examples.
+tests/e2e/operations/test_pages.py runs the examples.
 """
 
 from __future__ import annotations

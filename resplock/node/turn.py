@@ -7,7 +7,7 @@ turns with this code, and differ only in their `TurnIO`.
     complete    for each `Ready`: send -> write -> sync -> acknowledge -> apply
                 then, once: reply
 
-Invariants, each with a mutant in `tests/sim/mutants_turn.py`:
+Invariants, each with a mutant in `tests/sim/mutants/turn.py`:
 
 - No vote or acknowledgment is sent, and no entry is applied, before the `Ready`'s write is as durable as
   `Ready.sync` requires (Raft paper, figure 2). The core learns of a sync only after it has completed.

@@ -27,8 +27,8 @@ import hiredis
 
 from resplock.resp.commands import COMMANDS
 from tests.attacks.server import Server, array
-from tests.e2e.waiting import DEADLINE_S
-from tests.replies import parse_replies
+from tests.framework.replies import parse_replies
+from tests.framework.waiting import DEADLINE_S
 
 EXCLUDED_WORDS = {b"SHUTDOWN", b"KILL", b"PAUSE", b"FLUSHALL", b"FLUSHDB"}
 """Commands that would stop the server, close the monitoring connections, block other clients or delete their

@@ -25,8 +25,8 @@ from typing import Any
 
 import hiredis
 
-from tests.e2e.process import ServerProcess
-from tests.e2e.waiting import DEADLINE_S, eventually
+from tests.framework.process import ServerProcess
+from tests.framework.waiting import DEADLINE_S, eventually
 
 LATENCY_S_MAX = 2.0
 """The latency limit for the background client. It normally sees milliseconds, but CI machines are busy."""

@@ -17,7 +17,7 @@ import pytest
 
 from resplock import limits
 from tests.attacks.server import LATENCY_S_MAX, Link, Server, array
-from tests.e2e.waiting import DEADLINE_S, eventually
+from tests.framework.waiting import DEADLINE_S, eventually
 
 LARGE_OWNER = b"o" * limits.OWNER_BYTES_MAX
 

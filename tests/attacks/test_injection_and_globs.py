@@ -9,7 +9,7 @@ import pytest
 
 from resplock import limits
 from tests.attacks.server import Link, Server, array
-from tests.replies import parse_replies
+from tests.framework.replies import parse_replies
 
 INJECTIONS = [
     b"a\r\n+OK\r\n",

@@ -10,7 +10,7 @@ import pytest
 from resplock import limits
 from tests.attacks.conftest import PASSWORD
 from tests.attacks.server import Link, Server, array
-from tests.e2e.waiting import eventually
+from tests.framework.waiting import eventually
 
 SWEEP_S = 0.05
 DEADLINES = {

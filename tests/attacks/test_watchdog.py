@@ -16,7 +16,7 @@ import pytest
 
 from resplock.server.watchdog import EXIT_STALLED
 from tests.attacks.server import Server
-from tests.e2e.waiting import DEADLINE_S, eventually
+from tests.framework.waiting import DEADLINE_S, eventually
 
 BEATING = """
 import asyncio, sys, threading

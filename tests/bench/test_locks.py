@@ -8,8 +8,8 @@ import asyncio
 import pytest
 
 from bench.locks import LOCK_PAIRS, LockPair, measure_pair
-from tests.e2e.conftest import make_server, server
-from tests.e2e.process import ServerProcess
+from tests.framework.fixtures import make_server, server
+from tests.framework.process import ServerProcess
 
 __all__ = ["make_server", "server"]
 

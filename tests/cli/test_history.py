@@ -1,4 +1,4 @@
-"""`resplock history` on fixed replies. tests/e2e/test_history_command.py uses a real server."""
+"""`resplock history` on fixed replies. tests/e2e/cli/test_history_command.py uses a real server."""
 
 from __future__ import annotations
 

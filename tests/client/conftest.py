@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.client.programs import Program
-from tests.e2e.conftest import (
+from tests.framework.fixtures import (
     cluster,
     cluster_options,
     make_cluster,
@@ -18,7 +18,7 @@ from tests.e2e.conftest import (
     server,
     shared_cluster,
 )
-from tests.e2e.process import ServerProcess
+from tests.framework.process import ServerProcess
 
 __all__ = [
     "cluster",

@@ -19,7 +19,7 @@ import redis.asyncio
 
 import resplock
 from resplock.client.lock_base import new_id, new_token
-from tests.e2e.waiting import DEADLINE_S, eventually
+from tests.framework.waiting import DEADLINE_S, eventually
 
 FORKS: dict[str, Callable[[], int]] = {
     "with_hooks": os.fork,

@@ -16,8 +16,8 @@ from pathlib import Path
 
 from resplock.cli.run import procfs
 from resplock.cli.run.signals import CATCHABLE
-from tests.e2e.process import environment
-from tests.e2e.waiting import DEADLINE_S
+from tests.framework.process import environment
+from tests.framework.waiting import DEADLINE_S
 
 PROMPT = "<prompt>"
 

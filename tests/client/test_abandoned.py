@@ -10,9 +10,9 @@ import pytest
 import redis
 
 from tests.client.programs import Program
-from tests.e2e.process import ServerProcess
-from tests.e2e.waiting import eventually
-from tests.e2e.wire import by_field
+from tests.framework.process import ServerProcess
+from tests.framework.waiting import eventually
+from tests.framework.wire import by_field
 
 pytestmark = pytest.mark.e2e
 

@@ -12,8 +12,8 @@ import pytest
 import resplock
 from resplock.client.cancellation import cancelable
 from tests.client.programs import Program
-from tests.e2e.process import ServerProcess
-from tests.e2e.waiting import DEADLINE_S
+from tests.framework.process import ServerProcess
+from tests.framework.waiting import DEADLINE_S
 
 ITERATIONS = 60
 """Enough iterations to connect, send the handshake and the probe, and then send the command."""

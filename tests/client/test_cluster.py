@@ -16,11 +16,11 @@ import redis.sentinel
 
 from resplock.client.connectors import async_connector_for
 from tests.client.programs import Program, maybe_await
-from tests.e2e.cluster import Cluster, ClusterNode, paused
-from tests.e2e.conftest import MakeCluster
-from tests.e2e.process import ServerProcess
-from tests.e2e.waiting import DEADLINE_S, eventually
-from tests.e2e.wire import by_field
+from tests.framework.cluster import Cluster, ClusterNode, paused
+from tests.framework.fixtures import MakeCluster
+from tests.framework.process import ServerProcess
+from tests.framework.waiting import DEADLINE_S, eventually
+from tests.framework.wire import by_field
 
 pytestmark = pytest.mark.e2e
 

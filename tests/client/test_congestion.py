@@ -14,7 +14,7 @@ from resplock.client import acquisition, congestion
 from resplock.client.connectors import connector_for
 from resplock.client.naming import default_name
 from tests.client.programs import Program, maybe_await
-from tests.e2e.process import ServerProcess
+from tests.framework.process import ServerProcess
 
 pytestmark = pytest.mark.e2e
 

@@ -11,8 +11,8 @@ from redis.exceptions import NoPermissionError
 from resplock.client.commands import MultiTarget
 from tests.client.fakes import DISCONNECTED, FakeLock, FakeRuntime, granted
 from tests.client.programs import Program
-from tests.e2e.process import ServerProcess
-from tests.e2e.waiting import eventually
+from tests.framework.process import ServerProcess
+from tests.framework.waiting import eventually
 
 
 class Holder:

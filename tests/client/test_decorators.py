@@ -21,8 +21,8 @@ import redis.asyncio
 
 import resplock
 from tests.client.programs import Program, maybe_await
-from tests.e2e.process import ServerProcess
-from tests.e2e.wire import by_field
+from tests.framework.process import ServerProcess
+from tests.framework.wire import by_field
 
 
 def sync_job(order: Any, region: str = "eu", *, fails: bool = False) -> Any:

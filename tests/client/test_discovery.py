@@ -12,9 +12,9 @@ from resplock.client.connectors import connector_for
 from resplock.client.discovery import REFRESH_INTERVAL_S, MemberList
 from tests.client.fakes import DISCONNECTED
 from tests.client.programs import Program
-from tests.e2e.cluster import Cluster
-from tests.e2e.process import ServerProcess
-from tests.e2e.waiting import eventually
+from tests.framework.cluster import Cluster
+from tests.framework.process import ServerProcess
+from tests.framework.waiting import eventually
 
 CONFIGURED, SECOND, THIRD = ("tunnel", 17379), ("10.0.0.2", 7379), ("fd00::3", 7379)
 DENIED = redis.exceptions.NoPermissionError("no permissions to run 'cluster|nodes'")

@@ -18,7 +18,7 @@ from redis.backoff import ConstantBackoff
 import resplock
 from tests.client.fakes import DISCONNECTED, NO_REPLY, After, FakeLock, FakeRuntime, granted
 from tests.client.programs import Program
-from tests.e2e.waiting import DEADLINE_S, eventually
+from tests.framework.waiting import DEADLINE_S, eventually
 
 OOM = "command not allowed when used memory > 'maxmemory'."
 

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from examples.fenced_write import Counter, StaleToken
-from tests.e2e.process import ServerProcess, environment
-from tests.e2e.waiting import DEADLINE_S, eventually
+from tests.framework.process import ServerProcess, environment
+from tests.framework.waiting import DEADLINE_S, eventually
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "fenced_write.py"
 CLIENTS = 3

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.client.fork_scenarios import FORKS, SCENARIOS
-from tests.e2e.process import ServerProcess, run
+from tests.framework.process import ServerProcess, run
 
 
 @pytest.mark.e2e

@@ -23,9 +23,9 @@ import redis
 import redis.asyncio
 
 import resplock
-from tests.e2e.pages import ROOT
-from tests.e2e.process import ServerProcess
-from tests.e2e.waiting import eventually
+from tests.framework.pages import ROOT
+from tests.framework.process import ServerProcess
+from tests.framework.waiting import eventually
 
 pytestmark = pytest.mark.e2e
 

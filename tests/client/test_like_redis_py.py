@@ -11,8 +11,8 @@ from redis.exceptions import LockError, LockNotOwnedError
 
 import resplock
 from tests.client.programs import Program, maybe_await
-from tests.e2e.waiting import now_ms
-from tests.e2e.wire import by_field
+from tests.framework.waiting import now_ms
+from tests.framework.wire import by_field
 
 pytestmark = pytest.mark.e2e
 

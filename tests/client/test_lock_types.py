@@ -13,9 +13,9 @@ from redis.exceptions import LockError, LockNotOwnedError
 import resplock
 from resplock.client import Leader
 from tests.client.programs import Adapter, Program, maybe_await
-from tests.e2e.process import ServerProcess
-from tests.e2e.waiting import DEADLINE_S, eventually
-from tests.e2e.wire import by_field
+from tests.framework.process import ServerProcess
+from tests.framework.waiting import DEADLINE_S, eventually
+from tests.framework.wire import by_field
 
 pytestmark = pytest.mark.e2e
 

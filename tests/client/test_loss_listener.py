@@ -24,8 +24,8 @@ from tests.client.fakes import (
     granted,
 )
 from tests.client.programs import Program, maybe_await
-from tests.e2e.process import ServerProcess
-from tests.e2e.waiting import DEADLINE_S, eventually
+from tests.framework.process import ServerProcess
+from tests.framework.waiting import DEADLINE_S, eventually
 
 WATCH, CHECK = "LOCK.WATCH me", f"LOCK.CHECK lock {VERSION}"
 MOMENT_S = 0.5

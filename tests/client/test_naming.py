@@ -14,9 +14,9 @@ from resplock.client import naming
 from tests.client.programs import Program, maybe_await
 from tests.client.proxy import proxy
 from tests.client.test_cluster import CONNECT, Connect
-from tests.e2e.cluster import Cluster
-from tests.e2e.process import COMMAND, ServerProcess, run
-from tests.e2e.wire import by_field
+from tests.framework.cluster import Cluster
+from tests.framework.process import COMMAND, ServerProcess, run
+from tests.framework.wire import by_field
 
 pytestmark = pytest.mark.e2e
 

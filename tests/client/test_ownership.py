@@ -18,8 +18,8 @@ import redis.asyncio
 
 import resplock
 from tests.client.programs import Program
-from tests.e2e.process import ServerProcess
-from tests.e2e.waiting import eventually
+from tests.framework.process import ServerProcess
+from tests.framework.waiting import eventually
 
 pytestmark = pytest.mark.e2e
 

@@ -12,8 +12,8 @@ import resplock
 from resplock.client.connectors import connector_for
 from tests.client.fakes import DISCONNECTED
 from tests.client.programs import Program, maybe_await
-from tests.e2e.process import ServerProcess
-from tests.e2e.waiting import DEADLINE_S, eventually
+from tests.framework.process import ServerProcess
+from tests.framework.waiting import DEADLINE_S, eventually
 
 pytestmark = pytest.mark.e2e
 

@@ -15,13 +15,13 @@ from typing import Any
 import pytest
 
 from tests.client.proxy import hide_other_nodes, proxy
-from tests.e2e.cluster import Cluster
-from tests.e2e.conftest import MakeCluster, MakeServer
-from tests.e2e.ports import Ports
-from tests.e2e.process import COMMAND, ServerProcess, environment
-from tests.e2e.process import run as run_to_its_end
-from tests.e2e.waiting import DEADLINE_S, eventually, now_ms
-from tests.e2e.wire import by_field
+from tests.framework.cluster import Cluster
+from tests.framework.fixtures import MakeCluster, MakeServer
+from tests.framework.ports import Ports
+from tests.framework.process import COMMAND, ServerProcess, environment
+from tests.framework.process import run as run_to_its_end
+from tests.framework.waiting import DEADLINE_S, eventually, now_ms
+from tests.framework.wire import by_field
 
 pytestmark = pytest.mark.e2e
 

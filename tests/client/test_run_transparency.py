@@ -19,9 +19,9 @@ import pytest
 
 from resplock.cli.run.signals import CATCHABLE
 from tests.client.shells import PROMPT, InteractiveShell, Job, command_line, is_stopped, processes
-from tests.e2e.process import COMMAND, ServerProcess
-from tests.e2e.waiting import eventually
-from tests.e2e.wire import by_field
+from tests.framework.process import COMMAND, ServerProcess
+from tests.framework.waiting import eventually
+from tests.framework.wire import by_field
 
 pytestmark = [pytest.mark.e2e, pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
 

@@ -14,8 +14,8 @@ import redis.asyncio
 from redis.exceptions import LockError, LockNotOwnedError
 
 import resplock
-from tests.e2e.process import ServerProcess
-from tests.e2e.waiting import DEADLINE_S, eventually
+from tests.framework.process import ServerProcess
+from tests.framework.waiting import DEADLINE_S, eventually
 
 pytestmark = pytest.mark.e2e
 

@@ -17,8 +17,8 @@ from resplock.client import sync_runtime
 from resplock.client.effects import clock as now
 from resplock.client.lock_base import new_id
 from resplock.client.threads import TimerThread, WorkerPool, current_threads
-from tests.e2e.process import ServerProcess
-from tests.e2e.waiting import DEADLINE_S, eventually
+from tests.framework.process import ServerProcess
+from tests.framework.waiting import DEADLINE_S, eventually
 
 
 @pytest.fixture

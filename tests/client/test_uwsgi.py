@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from tests.e2e.process import ServerProcess, run
+from tests.framework.process import ServerProcess, run
 
 MASTER = """
 import sys, threading, types

@@ -16,10 +16,10 @@ from redis.exceptions import LockError
 import resplock
 from resplock.client import acquisition
 from tests.client.programs import Program, maybe_await
-from tests.e2e.conftest import MakeServer
-from tests.e2e.process import ServerProcess
-from tests.e2e.waiting import DEADLINE_S, eventually, now_ms
-from tests.e2e.wire import by_field
+from tests.framework.fixtures import MakeServer
+from tests.framework.process import ServerProcess
+from tests.framework.waiting import DEADLINE_S, eventually, now_ms
+from tests.framework.wire import by_field
 
 pytestmark = pytest.mark.e2e
 

@@ -19,7 +19,7 @@ from tests.compat.modes import WAYS
 from tests.compat.results import Result
 from tests.compat.servers import REDIS
 from tests.compat.suite import ROOT
-from tests.tools import find_tool
+from tests.framework.tools import find_tool
 
 PAGE = ROOT / "docs" / "compatibility.md"
 

@@ -14,10 +14,10 @@ import threading
 import time
 from pathlib import Path
 
-from tests import certificates
 from tests.compat.fetching import CannotFetch, fetch
 from tests.compat.servers import REDIS, THREE_NODES_TLS, Server, Servers
 from tests.compat.suite import FAILED, PROGRAMS, Case, Fetched, Mode, Npm, Outcome, Run, Suite
+from tests.framework import certificates
 
 
 class Runner:

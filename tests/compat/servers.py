@@ -10,12 +10,12 @@ from typing import Protocol
 
 import redis
 
-from tests import certificates
-from tests.e2e.cluster import Cluster, ClusterNode
-from tests.e2e.ports import Ports
-from tests.e2e.process import ServerProcess
-from tests.e2e.waiting import eventually
-from tests.tools import find_tool
+from tests.framework import certificates
+from tests.framework.cluster import Cluster, ClusterNode
+from tests.framework.ports import Ports
+from tests.framework.process import ServerProcess
+from tests.framework.tools import find_tool
+from tests.framework.waiting import eventually
 
 ONE_NODE, THREE_NODES, REDIS = "one node", "three nodes", "redis-server"
 THREE_NODES_TLS = "three nodes, TLS"

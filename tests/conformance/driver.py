@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from tests.conformance.clients import Client, Feature
-from tests.e2e.process import environment
+from tests.framework.process import environment
 
 ROOT = Path(__file__).parents[2]
 

@@ -10,10 +10,10 @@ from typing import NamedTuple
 from unittest import mock
 
 from resplock.server import restore
-from tests import certificates
 from tests.conformance.driver import TIMEOUT_S
-from tests.e2e.cluster import Cluster, ClusterNode
-from tests.e2e.ports import Ports
+from tests.framework import certificates
+from tests.framework.cluster import Cluster, ClusterNode
+from tests.framework.ports import Ports
 from tests.releases.checkout import check_out
 
 

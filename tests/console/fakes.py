@@ -8,7 +8,7 @@ from typing import Any
 
 from resplock.console.client import Argument, AuthFailed, Credentials, Unreachable
 from resplock.console.nodes import Node
-from tests.e2e.waiting import DEADLINE_S
+from tests.framework.waiting import DEADLINE_S
 
 HERE = Node("127.0.0.1", 7379)
 

@@ -10,7 +10,7 @@ from resplock.console.client import Credentials, Rejected, Unreachable
 from resplock.console.nodes import Nodes
 from resplock.console.observer import Observer
 from tests.console.fakes import HERE, STATUS, FakeCluster, eventually, lock
-from tests.e2e.waiting import DEADLINE_S
+from tests.framework.waiting import DEADLINE_S
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ import pytest
 
 from tests.compat.fetching import fetch
 from tests.deployments.servers import GREENLETS
-from tests.e2e.process import ServerProcess, environment
+from tests.framework.process import ServerProcess, environment
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]  # the first run downloads the libraries
 

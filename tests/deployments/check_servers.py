@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 import redis
 
-from tests import certificates
 from tests.deployments.checks import check_deployment
 from tests.deployments.servers import DEPLOYMENTS, Application
-from tests.e2e.conftest import MakeServer
-from tests.e2e.ports import Ports
+from tests.framework import certificates
+from tests.framework.fixtures import MakeServer
+from tests.framework.ports import Ports
 from tests.releases.checkout import check_out
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]  # the first run compiles uWSGI

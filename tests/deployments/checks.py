@@ -11,7 +11,7 @@ import redis
 
 import resplock
 from tests.deployments.servers import SLOW_DEADLINE_S, WORKERS, Application
-from tests.e2e.waiting import eventually
+from tests.framework.waiting import eventually
 
 KEY = "shared"
 

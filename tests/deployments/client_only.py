@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e import forking, process
+from tests.framework import forking, process
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

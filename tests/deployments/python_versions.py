@@ -17,7 +17,7 @@ from pathlib import Path
 
 from tests.compat.fetching import CannotFetch, fetch
 from tests.compat.suite import ROOT, Conda
-from tests.e2e.process import environment
+from tests.framework.process import environment
 
 VERSIONS = ("3.9", "3.10", "3.14")
 PACKAGES = (

@@ -16,8 +16,8 @@ from celery import Celery
 
 from tests.compat.fetching import fetch
 from tests.compat.suite import ROOT, Pip
-from tests.e2e.process import environment
-from tests.e2e.waiting import eventually
+from tests.framework.process import environment
+from tests.framework.waiting import eventually
 
 WORKERS = 3
 SLOW_DEADLINE_S = 90.0

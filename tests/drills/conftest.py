@@ -12,7 +12,7 @@ import pytest
 from resplock import compiled
 from tests.drills import machines
 from tests.drills.site import Site
-from tests.e2e.cluster import Cluster
+from tests.framework.cluster import Cluster
 
 TIMEOUT_S = 300
 SKIP_REASON = machines.skip_reason()

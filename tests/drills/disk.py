@@ -18,9 +18,9 @@ import pytest
 
 from resplock import limits
 from tests.drills.memory import DEADLINE_S, FLOOD_DB, TRANSIENT, FloodedCluster, call, running
-from tests.e2e.cluster import Cluster, ClusterNode
-from tests.e2e.waiting import eventually
-from tests.e2e.wire import ConnectionClosed, ErrorReply, command
+from tests.framework.cluster import Cluster, ClusterNode
+from tests.framework.waiting import eventually
+from tests.framework.wire import ConnectionClosed, ErrorReply, command
 
 RUNBOOKS = Path(__file__).parents[2] / "docs" / "runbooks.md"
 _SAMPLE_INTERVAL_S = 0.005

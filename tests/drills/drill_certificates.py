@@ -6,8 +6,8 @@ import random
 import ssl
 from pathlib import Path
 
-from tests.certificates import CertificateAuthority
 from tests.drills.site import FILES, PORT, USERS, Site, step
+from tests.framework.certificates import CertificateAuthority
 
 RELOAD = step("security.md", "systemctl reload")
 TRUST_BOTH, TRUST_NEW = step("security.md", "both-ca.crt"), step("security.md", "mv new-ca.crt")

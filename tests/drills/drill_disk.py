@@ -18,8 +18,8 @@ from tests.drills.disk import (
     small_disk_cluster,
 )
 from tests.drills.memory import FLOODS, call
-from tests.e2e.waiting import eventually
-from tests.e2e.wire import ConnectionClosed
+from tests.framework.waiting import eventually
+from tests.framework.wire import ConnectionClosed
 
 SIZE_BYTES = int(os.environ.get("RESPLOCK_DRILL_DISK_MIB", "1024")) << 20
 

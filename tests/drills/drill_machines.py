@@ -9,7 +9,7 @@ import redis
 
 from tests.drills.programs import Load
 from tests.drills.site import DOMAIN, FIRST_PASSWORD, PORT, USERS, Site, step
-from tests.e2e.pages import Example
+from tests.framework.pages import Example
 
 REMOVE, ADD = step("cluster.md", "RAFT.REMOVE n3"), step("cluster.md", "RAFT.ADD n4")
 LOST_REPLY = (

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from tests.drills.memory import FLOODS, CappedCluster, capped_cluster
-from tests.e2e.waiting import eventually
-from tests.e2e.wire import ConnectionClosed
+from tests.framework.waiting import eventually
+from tests.framework.wire import ConnectionClosed
 
 CAP_BYTES = int(os.environ.get("RESPLOCK_DRILL_MEMORY_MIB", "384")) << 20
 

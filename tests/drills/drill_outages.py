@@ -7,7 +7,7 @@ import random
 import pytest
 
 from tests.drills.outages import OUTAGES, Outages
-from tests.e2e.cluster import Cluster
+from tests.framework.cluster import Cluster
 
 
 @pytest.mark.parametrize("number", range(4))

@@ -8,7 +8,7 @@ import pytest
 
 from tests.drills.programs import Load
 from tests.drills.site import FIRST_PASSWORD, OPERATOR, OPERATORS_PASSWORD, USERS, Site, step
-from tests.e2e.pages import Example
+from tests.framework.pages import Example
 
 NEW = "a-new-password"
 ADD, REMOVE = (step("users.md", f"ACL SETUSER shipping '{sign}") for sign in "><")

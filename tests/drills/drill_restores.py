@@ -9,7 +9,7 @@ import pytest
 
 from tests.drills.programs import Load
 from tests.drills.site import DOMAIN, PORT, USERS, Site, shell, step
-from tests.e2e.pages import Example
+from tests.framework.pages import Example
 
 ADD = step("cluster.md", "RAFT.ADD n4")
 ASIDE, FROM_NODE = step("cluster.md", "mv /var/lib/resplock "), step("cluster.md", "-old --data")

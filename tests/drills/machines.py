@@ -12,10 +12,10 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from tests.e2e import network
-from tests.e2e.network import Network
-from tests.e2e.pages import ROOT
-from tests.e2e.waiting import DEADLINE_S, eventually
+from tests.framework import network
+from tests.framework.network import Network
+from tests.framework.pages import ROOT
+from tests.framework.waiting import DEADLINE_S, eventually
 
 _BOOT = Path(__file__).with_name("boot.sh")
 _SYSTEMD = Path("/lib/systemd/systemd")

@@ -13,11 +13,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from tests.e2e.cluster import Cluster, ClusterNode, paused
-from tests.e2e.corruption import change_lists
-from tests.e2e.process import with_resource_limit
-from tests.e2e.waiting import eventually
-from tests.e2e.wire import ConnectionClosed, ErrorReply, by_field, command
+from tests.framework.cluster import Cluster, ClusterNode, paused
+from tests.framework.corruption import change_lists
+from tests.framework.process import with_resource_limit
+from tests.framework.waiting import eventually
+from tests.framework.wire import ConnectionClosed, ErrorReply, by_field, command
 
 DEADLINE_S = 120
 _HOUR_MS = 3_600_000

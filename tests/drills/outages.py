@@ -12,10 +12,10 @@ from threading import Thread
 
 from tests.drills.traces import Observations, anomalies, data_of
 from tests.drills.workload import LIBRARY, Workload
-from tests.e2e.cluster import Cluster, ClusterNode, paused
-from tests.e2e.process import COMMAND, run
-from tests.e2e.waiting import eventually
-from tests.e2e.wire import ConnectionClosed
+from tests.framework.cluster import Cluster, ClusterNode, paused
+from tests.framework.process import COMMAND, run
+from tests.framework.waiting import eventually
+from tests.framework.wire import ConnectionClosed
 
 _ITEM = " " * 1000
 """A filler item, which contains no token."""

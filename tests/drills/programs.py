@@ -23,7 +23,7 @@ from redis.retry import Retry
 from redis.sentinel import Sentinel
 
 import resplock
-from tests.e2e.waiting import DEADLINE_S, eventually
+from tests.framework.waiting import DEADLINE_S, eventually
 
 TTL_S, KEPT_TTL_S = 10.0, 30.0
 """The lock TTLs. An abandoned lock is unavailable for this long."""

@@ -16,15 +16,15 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from tests.certificates import CLIENT, CertificateAuthority
 from tests.drills.machines import Machine
 from tests.drills.programs import Access, Load
-from tests.e2e import pages
-from tests.e2e.cluster import VOTERS
-from tests.e2e.network import Network
-from tests.e2e.pages import ROOT, Example
-from tests.e2e.terminal_session import matches_documented
-from tests.e2e.waiting import DEADLINE_S, eventually
+from tests.framework import pages
+from tests.framework.certificates import CLIENT, CertificateAuthority
+from tests.framework.cluster import VOTERS
+from tests.framework.network import Network
+from tests.framework.pages import ROOT, Example
+from tests.framework.terminal_session import matches_documented
+from tests.framework.waiting import DEADLINE_S, eventually
 
 PORT = 7379
 FILES = "/etc/resplock"

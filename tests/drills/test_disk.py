@@ -14,7 +14,7 @@ from tests.drills.disk import (
     has_canceled_compaction,
     small_disk_cluster,
 )
-from tests.e2e.waiting import eventually
+from tests.framework.waiting import eventually
 from tests.server.disk.tools import make, meta_at, opened, singles, take_snapshot
 
 SIZE_BYTES = 128 << 20

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.drills.memory import call, capped_cluster
-from tests.e2e.waiting import eventually
+from tests.framework.waiting import eventually
 
 CAP_BYTES = 1 << 30
 """Generous, so that the result does not depend on the Python version or on the number of cores."""

@@ -8,7 +8,7 @@ import pytest
 
 from tests.drills.outages import Outages, kill_all, snapshot_and_kill
 from tests.drills.traces import NodeData, Observations, anomalies
-from tests.e2e.cluster import Cluster
+from tests.framework.cluster import Cluster
 
 
 def test_nodes_match_acknowledged_writes_after_kills(nodes: Cluster, rng: random.Random) -> None:

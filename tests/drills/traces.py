@@ -15,7 +15,7 @@ from resplock.server.disk import snapshot_files
 from resplock.state.chunks import CollectionsChunk, LocksChunk, chunk_decoder
 from resplock.state.records import CollectionRecord, Lock, Mode
 from resplock.types import key_of
-from tests.e2e.process import ServerProcess
+from tests.framework.process import ServerProcess
 
 _EXAMPLES_MAX = 5
 """The number of example tokens shown for each anomaly."""

@@ -12,9 +12,9 @@ from threading import Event, Thread
 from typing import Any, NamedTuple
 
 from tests.drills.traces import Observations
-from tests.e2e.process import ServerProcess
-from tests.e2e.waiting import DEADLINE_S, eventually
-from tests.e2e.wire import ConnectionClosed, ErrorReply, Wire, by_field, command
+from tests.framework.process import ServerProcess
+from tests.framework.waiting import DEADLINE_S, eventually
+from tests.framework.wire import ConnectionClosed, ErrorReply, Wire, by_field, command
 
 CLIENTS = 8
 PIPELINE_DEPTHS = (1, 1, 4, 16)

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from functools import partial
 
 from resplock.raft.config import TAIL_BYTES_MAX
-from tests.e2e.cluster import Cluster, ClusterNode
-from tests.e2e.waiting import eventually
+from tests.framework.cluster import Cluster, ClusterNode
+from tests.framework.waiting import eventually
 from tests.history import mutants
 from tests.history.checker import Checker
 from tests.history.clients import PASSWORD, USER, Client, OnClose, RedisPy, Resplock

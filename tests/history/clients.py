@@ -20,8 +20,8 @@ import resplock
 from tests.compat.fetching import build, fetch
 from tests.compat.redisson import REDISSON
 from tests.compat.suite import PROGRAMS, Npm
-from tests.e2e.process import environment
-from tests.e2e.waiting import DEADLINE_S
+from tests.framework.process import environment
+from tests.framework.waiting import DEADLINE_S
 from tests.history.journal import Identity
 
 ADAPTERS = Path(__file__).parent / "adapters"

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.e2e.conftest import MakeCluster
+from tests.framework.fixtures import MakeCluster
 from tests.history.campaign import SERVER_OPTIONS, SHORT, Campaign, Plan
 from tests.history.checker import Violation
 from tests.history.clients import Ioredis, RedisPy, Redisson, Resplock

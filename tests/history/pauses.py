@@ -29,9 +29,9 @@ from redis.retry import Retry
 
 from resplock import limits
 from resplock.state.journal.sampling import BURST
-from tests.e2e.cluster import Cluster, ClusterNode
-from tests.e2e.process import COMMAND, environment, run
-from tests.e2e.waiting import eventually
+from tests.framework.cluster import Cluster, ClusterNode
+from tests.framework.process import COMMAND, environment, run
+from tests.framework.waiting import eventually
 from tests.history import mutants, service
 from tests.history.checker import masked, require
 from tests.history.workload import DEADLINE_S

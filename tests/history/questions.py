@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Any, NamedTuple
 
-from tests.e2e.waiting import eventually
-from tests.e2e.wire import ErrorReply, Wire, by_field
+from tests.framework.waiting import eventually
+from tests.framework.wire import ErrorReply, Wire, by_field
 from tests.history.journal import Attempt, Span
 
 RESTRICTED_USER = "auditor"

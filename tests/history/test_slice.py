@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.e2e.conftest import MakeCluster
+from tests.framework.fixtures import MakeCluster
 from tests.history.campaign import SERVER_OPTIONS, SHORT, Campaign
 from tests.history.pauses import CYCLES_PER_S_MIN, DEFAULT_OPTIONS, Pauses
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import redis
 
-from tests.e2e.waiting import eventually
+from tests.framework.waiting import eventually
 from tests.history.clients import ERRORS, USER, Client, connect
 from tests.history.journal import Attempt, Call, Identity, Journal, Span, now
 

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import Cluster
-from tests.e2e.waiting import eventually
+from tests.framework.cluster import Cluster
+from tests.framework.waiting import eventually
 from tests.packages.machine import ROOT, Machine, commit, copy_sources
 
 VERSIONS = ("3.11", "3.14")
@@ -52,7 +52,7 @@ def test_history_works_on_sqlite_3_26(tmp_path: Path) -> None:
     )
     env = os.environ | {"LD_PRELOAD": f"{tmp_path}/stubs.so {tmp_path}/sqlite/lib/libsqlite3.so.0"}
     code = "import sqlite3, sys, pytest; assert sqlite3.sqlite_version == '3.26.0'; sys.exit(pytest.main())"
-    tests = ["tests/server/history", "tests/e2e/test_history_command.py"]
+    tests = ["tests/server/history", "tests/e2e/cli/test_history_command.py"]
     subprocess.run([sys.executable, "-c", code, "-q", *tests], cwd=ROOT, env=env, check=True)
 
 

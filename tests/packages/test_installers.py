@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.process import ServerProcess
+from tests.framework.process import ServerProcess
 from tests.packages.machine import Machine, commit, copy_sources
 
 pytestmark = [pytest.mark.rare, pytest.mark.timeout(1200)]

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import Cluster
-from tests.e2e.ports import Ports
+from tests.framework.cluster import Cluster
+from tests.framework.ports import Ports
 from tests.recipes.hosts import Site
 
 TIMEOUT_S = 300

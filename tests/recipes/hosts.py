@@ -14,8 +14,8 @@ import pytest
 
 from tests.compat.fetching import CannotFetch, fetch
 from tests.compat.suite import Conda, Fetched, Origin, Pip
-from tests.e2e.process import environment
-from tests.e2e.waiting import eventually
+from tests.framework.process import environment
+from tests.framework.waiting import eventually
 from tests.recipes import referee
 
 _BIN = Path(sys.executable).parent

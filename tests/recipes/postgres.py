@@ -7,7 +7,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from tests.e2e.pages import ROOT
+from tests.framework.pages import ROOT
 from tests.recipes.hosts import Site
 
 _DEBIAN = Path("/usr/lib/postgresql")

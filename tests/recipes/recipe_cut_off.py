@@ -9,8 +9,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from tests.client.proxy import hide_other_nodes, proxy
-from tests.e2e.cluster import Cluster
-from tests.e2e.waiting import eventually
+from tests.framework.cluster import Cluster
+from tests.framework.waiting import eventually
 from tests.recipes import relay
 from tests.recipes.hosts import Host, Site
 from tests.recipes.recipes import block, quick

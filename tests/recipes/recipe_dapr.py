@@ -9,8 +9,8 @@ import pytest
 
 from tests.compat.fetching import build
 from tests.compat.suite import Go
-from tests.e2e.cluster import Cluster
-from tests.e2e.pages import ROOT
+from tests.framework.cluster import Cluster
+from tests.framework.pages import ROOT
 from tests.recipes.hosts import fetched
 from tests.recipes.recipes import block
 

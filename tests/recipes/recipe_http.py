@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 
-from tests.e2e.waiting import eventually
+from tests.framework.waiting import eventually
 from tests.recipes.hosts import Site
 from tests.recipes.recipes import block
 

@@ -7,7 +7,7 @@ import signal
 
 import pytest
 
-from tests.e2e.waiting import eventually
+from tests.framework.waiting import eventually
 from tests.recipes.hosts import Site
 from tests.recipes.recipes import block, quick
 from tests.recipes.referee import BEGUN

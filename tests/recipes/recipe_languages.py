@@ -13,10 +13,10 @@ import pytest
 
 from tests.compat.fetching import CACHE, build
 from tests.compat.suite import Maven
-from tests.e2e.cluster import Cluster
-from tests.e2e.pages import ROOT
-from tests.e2e.process import environment
-from tests.e2e.waiting import eventually
+from tests.framework.cluster import Cluster
+from tests.framework.pages import ROOT
+from tests.framework.process import environment
+from tests.framework.waiting import eventually
 from tests.recipes.hosts import fetched
 from tests.sdk import go_toolchain, npm_project
 

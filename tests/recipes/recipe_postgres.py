@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.waiting import eventually
+from tests.framework.waiting import eventually
 from tests.recipes import postgres
 from tests.recipes.hosts import Host, Site
 from tests.recipes.recipes import block, quick

@@ -11,7 +11,7 @@ import pytest
 
 from tests.compat.fetching import build
 from tests.compat.suite import Go
-from tests.e2e.pages import ROOT
+from tests.framework.pages import ROOT
 from tests.recipes import s3
 from tests.recipes.hosts import Site, fetched
 from tests.recipes.recipes import block, quick

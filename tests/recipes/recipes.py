@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 
-from tests.e2e.pages import ROOT
+from tests.framework.pages import ROOT
 
 _PAGE = (ROOT / "docs" / "recipes.md").read_text()
 _BLOCK = re.compile(r"^```\w+\n((?:.*\n)*?)```$", re.MULTILINE)

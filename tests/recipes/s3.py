@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.e2e.waiting import eventually
+from tests.framework.waiting import eventually
 from tests.recipes.hosts import Site
 
 BUCKET = "files"

@@ -7,8 +7,8 @@ from typing import Any
 
 import hiredis
 
-from tests.redis_process import RedisProcess
-from tests.replies import parse_replies
+from tests.framework.redis_process import RedisProcess
+from tests.framework.replies import parse_replies
 
 
 class RealRedis:

@@ -15,8 +15,8 @@ from hypothesis import strategies as st
 
 from resplock.resp.oversized import Oversized
 from resplock.resp.parser import Parser
-from tests.redis_process import RedisProcess
-from tests.replies import parse_replies
+from tests.framework.redis_process import RedisProcess
+from tests.framework.replies import parse_replies
 from tests.resp.test_parser import Commands, array, parse
 
 ARGV = b"return ARGV"

@@ -18,7 +18,7 @@ from functools import partial
 from math import ceil, inf
 from pathlib import Path
 
-from tests.e2e import network
+from tests.framework import network
 from tests.safety import (
     checking,
     clocks,

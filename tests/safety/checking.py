@@ -7,8 +7,8 @@ import time
 from dataclasses import replace
 
 from tests.compat.fetching import CannotFetch
-from tests.e2e import porcupine
-from tests.e2e.history import (
+from tests.framework.histories import porcupine
+from tests.framework.histories.history import (
     History,
     KeyHistory,
     Undecided,

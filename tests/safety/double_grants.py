@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import pairwise
 
-from tests.e2e.history import Command, History, by_key
+from tests.framework.histories.history import Command, History, by_key
 from tests.safety.results import DoubleGrant, Grant
-from tests.sim.linearizable import EXPIRY_TOLERANCE_US
+from tests.sim.checkers.linearizable import EXPIRY_TOLERANCE_US
 
 
 def find(history: History) -> list[DoubleGrant]:

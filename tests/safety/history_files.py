@@ -2,7 +2,8 @@
 
 A history starts with no locks held. Its first line has the locks that were held `after` the last command, as
 `{key: [owner, token]}` or null if they were not read, and the time `looked` by which they had been read. Each
-other line has the fields of a `tests.e2e.history.Command`, except those that have their default values.
+other line has the fields of a `tests.framework.histories.history.Command`, except those that have their
+default values.
 """
 
 from __future__ import annotations
@@ -14,8 +15,8 @@ from math import inf
 from pathlib import Path
 from typing import Any
 
-from tests.e2e.history import Command, History, Hold
-from tests.e2e.load import KINDS
+from tests.framework.histories.history import Command, History, Hold
+from tests.framework.histories.load import KINDS
 from tests.safety.workloads import STRING_KINDS
 
 _KINDS = (*KINDS, *STRING_KINDS)

@@ -12,7 +12,7 @@ from collections import Counter
 from itertools import accumulate, pairwise
 
 from resplock.limits import WAITER_GRACE_MS
-from tests.e2e.history import Command, Violation
+from tests.framework.histories.history import Command, Violation
 
 
 def check(commands: list[Command]) -> None:

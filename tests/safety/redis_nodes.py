@@ -29,15 +29,15 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 from redis.sentinel import Sentinel
 
-from tests.e2e.cluster import ELECTION_TIMEOUT_MS, STATUS_TIMEOUT_S
-from tests.e2e.cluster_load import KEYS, ClusterLoad, Session, reply_of
-from tests.e2e.history import Command, Hold, State
-from tests.e2e.network import Network
-from tests.e2e.ports import Ports
-from tests.e2e.waiting import eventually
-from tests.e2e.wire import ConnectionClosed, ErrorReply, Wire, by_field
+from tests.framework.cluster import ELECTION_TIMEOUT_MS, STATUS_TIMEOUT_S
+from tests.framework.histories.cluster_load import KEYS, ClusterLoad, Session, reply_of
+from tests.framework.histories.history import Command, Hold, State
+from tests.framework.network import Network
+from tests.framework.ports import Ports
+from tests.framework.tools import TOOLS
+from tests.framework.waiting import eventually
+from tests.framework.wire import ConnectionClosed, ErrorReply, Wire, by_field
 from tests.safety.rounds import NODE_IDS, RECOVERY_DEADLINE_S
-from tests.tools import TOOLS
 
 SERVICE = "locks"
 SERVER_SETTINGS = (

@@ -9,12 +9,12 @@ from pathlib import Path
 
 from resplock.raft.config import TAIL_BYTES_MAX
 from resplock.server.bootstrap import find_quarantine
-from tests.e2e.cluster import Cluster, ClusterNode
-from tests.e2e.cluster_load import ClusterLoad, holds_at
-from tests.e2e.history import State, Violation
-from tests.e2e.network import Network
-from tests.e2e.waiting import eventually
-from tests.e2e.wire import ErrorReply
+from tests.framework.cluster import Cluster, ClusterNode
+from tests.framework.histories.cluster_load import ClusterLoad, holds_at
+from tests.framework.histories.history import State, Violation
+from tests.framework.network import Network
+from tests.framework.waiting import eventually
+from tests.framework.wire import ErrorReply
 from tests.safety import clocks, mutants, workloads
 from tests.safety.disks import Disk
 from tests.safety.rounds import NODE_IDS, RECOVERY_DEADLINE_S

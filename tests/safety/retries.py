@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
 
-from tests.e2e.history import Command, Violation
+from tests.framework.histories.history import Command, Violation
 
 
 def merge(commands: list[Command]) -> list[Command]:

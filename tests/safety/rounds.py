@@ -18,9 +18,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Protocol
 
-from tests.e2e.cluster_load import ClusterLoad
-from tests.e2e.history import Command, History, State, Violation
-from tests.e2e.network import Network
+from tests.framework.histories.cluster_load import ClusterLoad
+from tests.framework.histories.history import Command, History, State, Violation
+from tests.framework.network import Network
 from tests.safety import checking, disks, history_files
 from tests.safety.faults import PARTITIONS, Fault, Plan
 from tests.safety.results import LATENCY_INTERVAL_S, FaultSpan, Latency, Round, SystemResult

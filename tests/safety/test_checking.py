@@ -7,9 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e import porcupine
-from tests.e2e.history import Command, History, Violation, check
-from tests.e2e.test_linearizability_checker_cluster import REJECTED, UNKNOWN, Story, held, simulated
+from tests.framework.histories import porcupine
+from tests.framework.histories.history import Command, History, Violation, check
+from tests.framework.histories.stories import (
+    REJECTED,
+    UNKNOWN,
+    Story,
+    held,
+    simulated,
+)
 from tests.safety import campaign, checking, double_grants, history_files
 from tests.safety.results import DoubleGrant, Grant
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e import network
+from tests.framework import network
 from tests.safety import clocks, disks, faults, verdict, workloads
 from tests.safety.faults import Fault, Plan
 from tests.safety.mutants import MUTANTS

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from tests.e2e.history import check
+from tests.framework.histories.history import check
 from tests.safety import history_files
 
 DOCS = Path(__file__).parents[2] / "docs"

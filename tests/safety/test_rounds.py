@@ -13,10 +13,10 @@ from typing import Any
 import hiredis
 import pytest
 
-from tests.e2e.history import Command, History, Hold, Violation, check
-from tests.e2e.load import DAY_MS, KINDS, WEIGHTS, outcome_of
-from tests.e2e.wire import ErrorReply, command
-from tests.redis_process import RedisProcess
+from tests.framework.histories.history import Command, History, Hold, Violation, check
+from tests.framework.histories.load import DAY_MS, KINDS, WEIGHTS, outcome_of
+from tests.framework.redis_process import RedisProcess
+from tests.framework.wire import ErrorReply, command
 from tests.safety import faults, redis_nodes
 from tests.safety.results import SystemResult
 from tests.safety.rounds import RoundRunner

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.history import Command, History
+from tests.framework.histories.history import Command, History
 from tests.safety import checking
 
 pytestmark = pytest.mark.timeout(400)  # Go may have to fetch and compile porcupine first

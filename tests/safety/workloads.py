@@ -1,7 +1,7 @@
-"""The clients that run beside those of `tests.e2e.cluster_load`. Each writing workload has its own keys.
+"""The clients that run beside those of `tests.framework.histories.cluster_load`.
 
-The checkers' search grows with the concurrent and unanswered commands of one key. So each key has at most
-four clients, which send one command at a time.
+Each writing workload has its own keys. The checkers' search grows with the concurrent and unanswered
+commands of one key. So each key has at most four clients, which send one command at a time.
 """
 
 from __future__ import annotations
@@ -18,11 +18,17 @@ from redis.backoff import NoBackoff
 from redis.exceptions import LockNotOwnedError
 from redis.retry import Retry
 
-from tests.e2e.cluster import ClusterNode
-from tests.e2e.cluster_load import KEYS, REPLY_TIMEOUT_S, Session, milliseconds, reply_of
-from tests.e2e.history import Command
-from tests.e2e.load import argv_of
-from tests.e2e.wire import ErrorReply, by_field
+from tests.framework.cluster import ClusterNode
+from tests.framework.histories.cluster_load import (
+    KEYS,
+    REPLY_TIMEOUT_S,
+    Session,
+    milliseconds,
+    reply_of,
+)
+from tests.framework.histories.history import Command
+from tests.framework.histories.load import argv_of
+from tests.framework.wire import ErrorReply, by_field
 
 TTL_S = 5.0
 """Less than the lifetime of an unclaimed grant, so that no hold ends before its TTL."""

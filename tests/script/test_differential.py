@@ -18,7 +18,7 @@ from hypothesis import strategies as st
 from resplock import limits
 from resplock.script import CompileError, ErrorReply, Program, Reply, StatusReply, dialects
 from resplock.script.values import format_17_digits
-from tests.redis_process import RedisProcess
+from tests.framework.redis_process import RedisProcess
 from tests.script import library_calls, lua
 
 KEYS = [b"a", b"b"]

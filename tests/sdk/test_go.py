@@ -17,10 +17,10 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.e2e.cluster import Cluster
-from tests.e2e.pages import ROOT
-from tests.e2e.process import environment
-from tests.e2e.waiting import eventually
+from tests.framework.cluster import Cluster
+from tests.framework.pages import ROOT
+from tests.framework.process import environment
+from tests.framework.waiting import eventually
 from tests.recipes import postgres
 from tests.recipes.hosts import Host, Site
 from tests.sdk import go_toolchain

@@ -15,9 +15,9 @@ from pathlib import Path
 import pytest
 import redis
 
-from tests.e2e.process import ServerProcess, environment
-from tests.e2e.waiting import eventually
-from tests.e2e.wire import by_field
+from tests.framework.process import ServerProcess, environment
+from tests.framework.waiting import eventually
+from tests.framework.wire import by_field
 from tests.recipes import postgres
 from tests.recipes.hosts import Host, Site
 from tests.recipes.recipes import block

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from resplock.server.clients import turn_budget
-from tests.redis_process import RedisProcess
+from tests.framework.redis_process import RedisProcess
 from tests.server.fakes import FakeServer
 
 

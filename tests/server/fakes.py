@@ -58,7 +58,7 @@ from resplock.server.reporting.observer import Observer
 from resplock.state import queries
 from resplock.state.table import LockTable
 from resplock.types import Index, NodeId, TimestampMs
-from tests.replies import parse_replies
+from tests.framework.replies import parse_replies
 
 LOOPBACK = ("127.0.0.1", 50_000)
 STAMP_MS = TimestampMs(1_000)

@@ -26,7 +26,7 @@ from resplock.server import engine as engine_module
 from resplock.server.engine import Engine
 from resplock.state.table import LockTable
 from resplock.types import NodeId, lock_name
-from tests.e2e.waiting import eventually
+from tests.framework.waiting import eventually
 from tests.node.servers import Server
 from tests.server.fakes import FakeLoop
 

@@ -19,7 +19,7 @@ from resplock.server import heap
 from resplock.state.snapshots import TableSnapshot
 from resplock.state.table import LockTable
 from resplock.types import NodeId, lock_name
-from tests.e2e.waiting import eventually
+from tests.framework.waiting import eventually
 from tests.state.twin import image
 
 WAITS = ops.AcquireOptions(wait_ms=60_000, blocking=False)

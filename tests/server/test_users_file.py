@@ -13,7 +13,7 @@ from resplock.acl.rules import format_rules
 from resplock.errors import ConfigError
 from resplock.operations import LoadUsersFile
 from resplock.server.users_file import load_users_file
-from tests.e2e import pages
+from tests.framework import pages
 
 HASH = sha256(b"hunter2").hexdigest()
 HEAD = "revision 7\nuser default off\n"

@@ -16,8 +16,8 @@ import time
 from collections.abc import Iterator
 
 from resplock import compiled
+from tests.sim.environment.world import S
 from tests.sim.simulation import Report, simulate
-from tests.sim.world import S
 
 _BAR_WIDTH = 30
 _START_MAX = 10**12

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 
 from resplock import levels
 from resplock.limits import CLOCK_DRIFT_PERCENT
-from tests.sim.world import MS, S, World
+from tests.sim.environment.world import MS, S, World
 
 FAULTS = {
     "kill": 6 * S,

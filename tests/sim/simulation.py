@@ -22,33 +22,38 @@ from resplock.operations import ClientId, InDoubt
 from resplock.raft import snapshot_transfer
 from resplock.raft.entries import Configuration, Member
 from resplock.types import LockName, NodeId
-from tests.sim import acl_users as users
-from tests.sim import (
-    canary,
+from tests.sim import knobs as knobs_module
+from tests.sim.checkers.elements import CollectionLockChecker
+from tests.sim.checkers.history import Call, History
+from tests.sim.checkers.linearizable import NEVER
+from tests.sim.checkers.safety import SafetyChecker
+from tests.sim.environment import canary
+from tests.sim.environment.faults import FaultInjector, Operator
+from tests.sim.environment.host import Host, Process
+from tests.sim.environment.leader_priorities import LIMITS, LeaderPriorities
+from tests.sim.environment.network import Network
+from tests.sim.environment.transfer import Transfers
+from tests.sim.environment.world import MS, S, Violation, World
+from tests.sim.knobs import Knobs
+from tests.sim.workloads import acl_users as users
+from tests.sim.workloads import (
     libraries,
     memory_limits,
     poison_commands,
     queue_workers,
     upgrade_clients,
 )
-from tests.sim import knobs as knobs_module
-from tests.sim.acquire_options import options_of, wait_us
-from tests.sim.clients import Client, Connection, Resource, first_keys
-from tests.sim.elements import CollectionLockChecker
-from tests.sim.faults import FaultInjector, Operator
-from tests.sim.history import Call, History
-from tests.sim.host import Host, Process
-from tests.sim.knobs import Knobs
-from tests.sim.leader_priorities import LIMITS, LeaderPriorities
-from tests.sim.library_scripts import is_library_key
-from tests.sim.linearizable import NEVER
-from tests.sim.long_lists import LONG_LIST, SCALED_LIMITS, SCALED_PART_SIZE, LongListClient
-from tests.sim.network import Network
-from tests.sim.safety import SafetyChecker
-from tests.sim.script_floods import ScriptFloodClient
-from tests.sim.transfer import Transfers
-from tests.sim.users_files import UsersFileScenario
-from tests.sim.world import MS, S, Violation, World
+from tests.sim.workloads.acquire_options import options_of, wait_us
+from tests.sim.workloads.clients import Client, Connection, Resource, first_keys
+from tests.sim.workloads.library_scripts import is_library_key
+from tests.sim.workloads.long_lists import (
+    LONG_LIST,
+    SCALED_LIMITS,
+    SCALED_PART_SIZE,
+    LongListClient,
+)
+from tests.sim.workloads.script_floods import ScriptFloodClient
+from tests.sim.workloads.users_files import UsersFileScenario
 
 _SETTLE = 5 * S
 _SMALL_WINDOW_BYTES = 2_000

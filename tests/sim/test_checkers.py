@@ -26,15 +26,15 @@ from resplock.script import script_sha1
 from resplock.state.table import LockTable
 from resplock.types import lock_name
 from tests.raft.cluster import Cluster
-from tests.sim.acquire_options import wait_us
-from tests.sim.attribution import AttributionChecker, sender_of
-from tests.sim.entry import AppliedEntry
-from tests.sim.faults import Operator
+from tests.sim.checkers.attribution import AttributionChecker, sender_of
+from tests.sim.checkers.entry import AppliedEntry
+from tests.sim.checkers.linearizable import Step, is_linearizable
+from tests.sim.checkers.model_check import ModelChecker
+from tests.sim.environment.faults import Operator
+from tests.sim.environment.world import S, Violation, World
 from tests.sim.knobs import REORDERED_INFLIGHT_MAX, Knobs, draw
-from tests.sim.linearizable import Step, is_linearizable
-from tests.sim.model_check import ModelChecker
 from tests.sim.simulation import Simulation
-from tests.sim.world import S, Violation, World
+from tests.sim.workloads.acquire_options import wait_us
 from tests.state.string_model import RELEASE
 
 A, B = lock_name(0, b"a"), lock_name(0, b"b")

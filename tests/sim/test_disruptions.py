@@ -9,11 +9,11 @@ import pytest
 
 from resplock.operations import Acquire, AcquireOptions, ClientId
 from resplock.types import Index, NodeId, lock_name
-from tests.sim import canary
+from tests.sim.environment import canary
+from tests.sim.environment.world import MS, S, Violation
 from tests.sim.knobs import Knobs
-from tests.sim.mutation import QUEUES
+from tests.sim.mutants.mutation import QUEUES
 from tests.sim.simulation import Simulation
-from tests.sim.world import MS, S, Violation
 
 DISRUPTIONS = {"flap": 300 * MS, "election": 700 * MS, "partition": 2 * S, "transfer": 1 * S}
 

@@ -7,8 +7,8 @@ from itertools import chain
 
 import pytest
 
-from tests.sim.joining import Deployment
-from tests.sim.joining_mutants import MUTANTS, SEEDS_SEARCHED, detect
+from tests.sim.joining.mutants import MUTANTS, SEEDS_SEARCHED, detect
+from tests.sim.joining.scenario import Deployment
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -8,7 +8,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.sim.linearizable import NEVER, TRANSITIONS, Hold, Kind, State, Step, is_linearizable
+from tests.sim.checkers.linearizable import (
+    NEVER,
+    TRANSITIONS,
+    Hold,
+    Kind,
+    State,
+    Step,
+    is_linearizable,
+)
 
 A, B, C = b"a", b"b", b"c"
 

@@ -10,12 +10,12 @@ from resplock import limits
 from resplock import operations as ops
 from resplock.script import script_sha1
 from resplock.state.memory import OUT_OF_MEMORY
+from tests.sim.checkers.model_check import ModelChecker
+from tests.sim.environment.world import Violation
 from tests.sim.knobs import Knobs
-from tests.sim.model_check import ModelChecker
-from tests.sim.mutants_memory_limits import oom_command_is_not_rolled_back
+from tests.sim.mutants.memory_limits import oom_command_is_not_rolled_back
 from tests.sim.simulation import Simulation
 from tests.sim.test_checkers import A, B, Log
-from tests.sim.world import Violation
 from tests.state.string_model import TAKE
 from tests.state.test_waiting import C
 

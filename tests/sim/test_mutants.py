@@ -5,12 +5,13 @@ from __future__ import annotations
 import os
 import zlib
 from collections.abc import Iterable, Iterator
+from pathlib import Path
 
 import pytest
 
-from tests.sim import mutants
-from tests.sim.mutants import find, recorded_seeds
-from tests.sim.mutation import KNOB_OVERRIDES, MUTANTS, knobs_for
+from tests.sim.mutants import search
+from tests.sim.mutants.mutation import KNOB_OVERRIDES, MUTANTS, knobs_for
+from tests.sim.mutants.search import find, recorded_seeds
 from tests.sim.simulation import Simulation
 
 MUTANTS_MIN = 150
@@ -57,7 +58,7 @@ def test_recorded_seed_passes_without_mutant(name: str, seed: int, until_us: int
 
 def test_report_lists_every_mutant_as_detected(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:
-        mutants.main([])
+        search.main([])
     assert ended.value.code == 0
     table = capsys.readouterr().out
     assert all(name in table for name in MUTANTS)
@@ -65,11 +66,11 @@ def test_report_lists_every_mutant_as_detected(capsys: pytest.CaptureFixture[str
 
 
 def test_search_records_seed_that_detects_mutant(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: mutants.Path
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     name = "quorum_is_half_of_voters"
-    monkeypatch.setattr(mutants, "SEEDS_FILE", tmp_path / "mutants.json")
+    monkeypatch.setattr(search, "SEEDS_FILE", tmp_path / "mutants.json")
     with pytest.raises(SystemExit):
-        mutants.main(["--search", name])
+        search.main(["--search", name])
     assert set(recorded_seeds()) == {name}
-    assert 1 <= recorded_seeds()[name].seed <= mutants.SEEDS_COMPARED
+    assert 1 <= recorded_seeds()[name].seed <= search.SEEDS_COMPARED

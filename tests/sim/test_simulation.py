@@ -15,16 +15,24 @@ from resplock.node.backlog import RULES_CHANGED
 from resplock.operations import Eval, ScriptReply
 from resplock.types import LockName
 from tests.sim import campaign
-from tests.sim.elements import script_reply
+from tests.sim.checkers.elements import script_reply
+from tests.sim.environment.world import MS, S, World
 from tests.sim.knobs import FAULTS, Knobs, draw, draw_all
-from tests.sim.library_scripts import NAMES, is_success
-from tests.sim.mutants_leader_priority import CRASH_LOOP
-from tests.sim.mutants_long_lists import LONG_LISTS
-from tests.sim.mutants_memory_limits import MEMORY
-from tests.sim.mutants_stale_disks import IMAGES
-from tests.sim.mutation import ACL_USERS, LIBRARIES, PAUSES, QUEUES, STRINGS, USERS_FILES, WORKERS
+from tests.sim.mutants.leader_priority import CRASH_LOOP
+from tests.sim.mutants.long_lists import LONG_LISTS
+from tests.sim.mutants.memory_limits import MEMORY
+from tests.sim.mutants.mutation import (
+    ACL_USERS,
+    LIBRARIES,
+    PAUSES,
+    QUEUES,
+    STRINGS,
+    USERS_FILES,
+    WORKERS,
+)
+from tests.sim.mutants.stale_disks import IMAGES
 from tests.sim.simulation import Report, Simulation, simulate
-from tests.sim.world import MS, S, World
+from tests.sim.workloads.library_scripts import NAMES, is_success
 
 SLICE = (1, 2, 3, 4, 6, 7, 8, 10, 12, 70560)
 """Seeds that cost little: `make sim` has all. In the last one a client renames a key whose value is the owner

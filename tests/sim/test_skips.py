@@ -6,11 +6,14 @@ import pytest
 
 from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId
-from tests.sim import canary, mutants_skips, poison_commands, safety
+from tests.sim.checkers import safety
+from tests.sim.checkers.skips import PREFIX, SkipChecker
+from tests.sim.environment import canary
+from tests.sim.environment.world import S, Violation
 from tests.sim.knobs import Knobs
+from tests.sim.mutants import skips
 from tests.sim.simulation import Simulation
-from tests.sim.skips import PREFIX, SkipChecker
-from tests.sim.world import S, Violation
+from tests.sim.workloads import poison_commands
 
 NAME = LockName(PREFIX + b"0")
 N3 = NodeId("n3")
@@ -56,7 +59,7 @@ def test_replicas_may_differ_between_a_command_and_its_skip_entry(
 
 
 def test_skipped_command_in_snapshot_is_violation(monkeypatch: pytest.MonkeyPatch) -> None:
-    mutants_skips.skipped_command_survives_in_snapshot(monkeypatch)
+    skips.skipped_command_survives_in_snapshot(monkeypatch)
     violation = one_command_that_only_n3_can_apply(monkeypatch).run().violation
     assert f"I26: n3 has {NAME!r}" in violation
 

@@ -13,7 +13,7 @@ import hiredis
 import pytest
 
 from resplock import levels
-from tests.redis_process import RedisProcess
+from tests.framework.redis_process import RedisProcess
 from tests.state.test_library_scripts import Servers, same
 
 KEYS = [b"a", b"b", b"c"]

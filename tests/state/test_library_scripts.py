@@ -20,7 +20,7 @@ from resplock.operations import Eval, Operation, ScriptLoad, ScriptReply, SetStr
 from resplock.script import script_sha1
 from resplock.state.table import LockTable
 from resplock.types import lock_name
-from tests.redis_process import RedisProcess
+from tests.framework.redis_process import RedisProcess
 from tests.script import test_lock_library_scripts as library
 
 OWNERS = (b"me", b"you")

@@ -19,7 +19,7 @@ from resplock.state.redis import native_hashes, native_read_locks, native_string
 from resplock.state.redis.native import NATIVE_BY_SHAPE
 from resplock.types import lock_name
 from tests.script import test_lock_library_scripts as common
-from tests.sim import library_scripts as sim
+from tests.sim.workloads import library_scripts as sim
 from tests.state import test_library_scripts as strings
 from tests.state.test_memory_limit import LOCK, leak, limit_to
 from tests.state.test_undo import Replica

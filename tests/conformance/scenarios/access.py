@@ -6,7 +6,6 @@ from pathlib import Path
 
 from redis.exceptions import OutOfMemoryError
 
-from tests import certificates
 from tests.conformance.driver import Driver
 from tests.conformance.harness import Steps, Trial, wait_until
 from tests.conformance.scenarios.steps import (
@@ -22,6 +21,7 @@ from tests.conformance.scenarios.steps import (
     unblock,
     wait_for_renewal,
 )
+from tests.framework import certificates
 
 PASSWORD = "p@ss:w/rd%41 +#?é"
 """It has each kind of character that a URL must encode."""

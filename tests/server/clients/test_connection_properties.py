@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
 from resplock.server.clients import connection, fast_path
-from tests.replies import parse_replies
+from tests.framework.replies import parse_replies
 from tests.server.fakes import FakeClient, FakeServer, array
 
 

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
-from tests.redis_process import RedisProcess
+from tests.framework.redis_process import RedisProcess
 from tests.server.fakes import FakeServer, array
 
 

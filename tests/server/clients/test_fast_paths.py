@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 
 from resplock import levels
 from resplock.server.clients.connection import CACHE_INTERVAL
-from tests import calls
+from tests.framework import calls
 from tests.server.fakes import FakeClient, FakeServer, array
 
 RULES = (

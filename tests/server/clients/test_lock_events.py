@@ -25,8 +25,8 @@ from resplock.resp.events import (
 from resplock.server.clients.lock_events import LockEvents
 from resplock.server.clients.pubsub import PubSub
 from resplock.types import key_of, lock_name
-from tests.redis_process import RedisProcess
-from tests.replies import parse_replies
+from tests.framework.redis_process import RedisProcess
+from tests.framework.replies import parse_replies
 from tests.server.fakes import FakeServer, array, ask
 
 

@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 from resplock import limits
 from resplock.errors import CommandError
 from resplock.server.clients.pubsub import Outbox, PubSub
-from tests.replies import parse_replies
+from tests.framework.replies import parse_replies
 from tests.server.fakes import FakeServer, ask
 
 

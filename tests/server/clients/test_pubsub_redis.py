@@ -11,8 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
-from tests.redis_process import RedisProcess
-from tests.replies import parse_replies
+from tests.framework.redis_process import RedisProcess
+from tests.framework.replies import parse_replies
 from tests.server.fakes import FakeServer, array
 
 NAMES = (b"a", b"b", b"a*", b"", b"[ab]")

@@ -10,8 +10,8 @@ from structlog.testing import capture_logs
 
 from resplock import levels
 from resplock.redis.unsupported import IN_SCRIPTS_SINCE_0_5
-from tests.redis_process import RedisProcess
-from tests.replies import parse_replies
+from tests.framework.redis_process import RedisProcess
+from tests.framework.replies import parse_replies
 from tests.server.fakes import FakeClient, FakeServer, array, ask, call
 
 Commands = Sequence[str | Sequence[str]]

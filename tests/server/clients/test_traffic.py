@@ -11,7 +11,7 @@ import pytest
 
 from resplock.server.clients import traffic
 from resplock.server.clients.traffic import Traffic
-from tests.e2e.waiting import eventually
+from tests.framework.waiting import eventually
 
 
 @dataclass(eq=False)

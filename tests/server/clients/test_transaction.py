@@ -14,7 +14,7 @@ from resplock import levels, limits
 from resplock.operations import Busy, Exec, InDoubt, NoLeader, Watch
 from resplock.server.clients.transaction import transaction_bytes
 from resplock.types import lock_name
-from tests.redis_process import RedisProcess
+from tests.framework.redis_process import RedisProcess
 from tests.server.fakes import FakeClient, FakeServer, array, call
 
 

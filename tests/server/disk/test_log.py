@@ -19,7 +19,7 @@ from resplock.server.disk import rocks
 from resplock.server.disk.datadir import DataDirectory
 from resplock.server.disk.files import DISK_FULL
 from resplock.server.disk.log import Log
-from tests.e2e.waiting import eventually
+from tests.framework.waiting import eventually
 from tests.server.disk.tools import (
     EVERYTHING,
     NODE,

@@ -19,7 +19,8 @@ from resplock.server.disk import log as log_module
 from resplock.server.disk import snapshot_files, wal
 from resplock.server.disk.log import Log
 from resplock.server.disk.rocks import Rocks, log_options
-from tests import write_ahead_log
+from tests.framework import write_ahead_log
+from tests.framework.tools import find_tool
 from tests.server.disk.tools import (
     Crashes,
     all_entries,
@@ -33,7 +34,6 @@ from tests.server.disk.tools import (
     state_of,
     take_snapshot,
 )
-from tests.tools import find_tool
 
 ENVIRONMENT = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
 

@@ -31,6 +31,7 @@ from resplock.server.disk.vote_and_mark import (
     encode_mark,
     encode_vote,
 )
+from tests.framework.write_ahead_log import end, flip_bit
 from tests.server.disk.tools import (
     all_entries,
     crashed,
@@ -44,7 +45,6 @@ from tests.server.disk.tools import (
     take_snapshot,
     wal,
 )
-from tests.write_ahead_log import end, flip_bit
 
 SAVED = [*singles(1, 20), *singles(21, 40, 2)]
 VOTED = HardState(2, "n1")

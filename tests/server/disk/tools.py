@@ -27,7 +27,7 @@ from resplock.server.disk.vote_and_mark import MarkFile, VoteFile
 from resplock.state.snapshots import TableSnapshot
 from resplock.state.table import LockTable
 from resplock.types import Index, NodeId, Term, TimestampMs
-from tests import write_ahead_log
+from tests.framework import write_ahead_log
 
 NODE = NodeId("n1")
 EVERYTHING = 1 << 30

@@ -18,7 +18,7 @@ from resplock.server.disk.snapshot_job import SnapshotTaken
 from resplock.server.handlers.config import SETTINGS
 from resplock.server.handlers.context import Rate
 from resplock.server.handlers.info import SECTIONS
-from tests.redis_process import RedisProcess
+from tests.framework.redis_process import RedisProcess
 from tests.server.fakes import FakeClient, FakeServer, array
 
 

@@ -11,7 +11,7 @@ from resplock.addresses import parse_address, parse_cluster
 from resplock.raft.configurations import tombstone
 from resplock.server.peers import Unreachable
 from resplock.server.peers.handshake import ConnectionKind, hello
-from tests.certificates import CLIENT, CertificateAuthority
+from tests.framework.certificates import CLIENT, CertificateAuthority
 from tests.server.peers.nodes import Node, eventually, nodes, on_uvloop
 from tests.server.peers.tls_nodes import TlsNode, rejection
 

@@ -18,8 +18,8 @@ from resplock.server.peers import Unreachable, handshake
 from resplock.server.peers.handshake import ConnectionKind
 from resplock.server.peers.stream import dial
 from resplock.server.tls import TlsLayer, TlsReloader
-from tests import certificates
-from tests.certificates import Certificates
+from tests.framework import certificates
+from tests.framework.certificates import Certificates
 from tests.server.peers.nodes import Node, eventually, nodes, on_uvloop
 
 

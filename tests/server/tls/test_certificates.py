@@ -9,7 +9,7 @@ import pytest
 from cryptography import x509
 
 from resplock.server.tls.certificates import has_any_name, parse_pem
-from tests import certificates
+from tests.framework import certificates
 
 
 @pytest.mark.parametrize("days", [-3, 20, 365, 3650, 20_000])

@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives import serialization
 from resplock.config import Settings
 from resplock.errors import ConfigError
 from resplock.server.tls.contexts import build_contexts
-from tests import certificates
-from tests.certificates import CertificateAuthority, Certificates
+from tests.framework import certificates
+from tests.framework.certificates import CertificateAuthority, Certificates
 
 PASSPHRASE = "a secret that nobody may read"
 

@@ -15,7 +15,7 @@ from structlog.testing import capture_logs
 from resplock import limits
 from resplock.config import Settings
 from resplock.server.tls import HandshakeThrottle, TlsLayer, build_contexts, explain
-from tests import certificates
+from tests.framework import certificates
 from tests.server.fakes import LOOPBACK, FakeLoop, FakeTransport
 
 FILES = certificates.shared()

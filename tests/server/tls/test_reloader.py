@@ -12,7 +12,7 @@ from resplock.addresses import parse_cluster
 from resplock.config import Settings
 from resplock.errors import ConfigError
 from resplock.server.tls import TlsReloader
-from tests.certificates import CLIENT, SERVER, CertificateAuthority
+from tests.framework.certificates import CLIENT, SERVER, CertificateAuthority
 from tests.server.peers.nodes import on_uvloop
 
 FOR_CLIENTS, FOR_NODES = {"tls_port": 7380}, {"tls_cluster": "yes"}

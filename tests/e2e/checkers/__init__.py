@@ -1,0 +1,1 @@
+"""The linearizability checkers, on scripted, forged and real histories."""

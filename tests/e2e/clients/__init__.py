@@ -1,0 +1,1 @@
+"""Client libraries and Redis's tools."""

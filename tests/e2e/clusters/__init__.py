@@ -1,0 +1,1 @@
+"""Clusters under faults and membership changes."""

@@ -1,0 +1,388 @@
+"""--auto-join and --initial-token: scaling, lost volumes, restores and reinstalls without RAFT.ADD."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from resplock import levels
+from resplock.limits import AUTO_JOIN_INTERVAL_MS
+from tests.framework import certificates
+from tests.framework.cluster import Cluster, ClusterNode
+from tests.framework.fixtures import MakeCluster, MakeServer
+from tests.framework.monitoring import fetch
+from tests.framework.ports import Ports
+from tests.framework.process import COMMAND, ProcessResult, run
+from tests.framework.waiting import eventually
+from tests.framework.wire import ConnectionClosed, ErrorReply, by_field
+from tests.releases.checkout import check_out
+
+pytestmark = pytest.mark.timeout(240)
+
+SETTINGS = {"RESPLOCK_AUTO_JOIN": "true", "RESPLOCK_INITIAL_TOKEN": "clock"}
+CLOCK_TOKEN_MIN = 1_700_000_000_000_000
+
+
+class Site:
+    """Nodes n1, n2, ... that get their settings from the environment, and their list from one shared file."""
+
+    def __init__(self, cluster: Cluster, listed: int, password: str = "") -> None:
+        self.cluster = cluster
+        self.nodes = list(cluster)
+        self.file = cluster.directory / "list"
+        self.password = password
+        self.list_first(listed)
+        for node in cluster:
+            node.options = tuple(each for each in node.options if not each.startswith("--cluster="))
+            node.options += (f"--peer-port={node.peer_port}",)
+            node.settings = {**SETTINGS, "RESPLOCK_CLUSTER_FILE": str(self.file)}
+            if password:
+                node.settings["RESPLOCK_REQUIREPASS"] = password
+
+    def list_first(self, count: int) -> None:
+        staged = self.file.with_suffix(".new")
+        staged.write_text(list_of(self.nodes[:count]).replace(",", "\n"))
+        staged.replace(self.file)
+
+    def call(self, node: ClusterNode, *words: object) -> Any:
+        """Send a command until the node is available, and return the reply."""
+        replies = []
+
+        def is_available() -> bool:
+            with node.wire(protocol=3, password=self.password) as wire:
+                replies.append(wire.call(*words))
+            return getattr(replies[-1], "code", "") not in ("CLUSTERDOWN", "LOADING")
+
+        eventually(is_available, f"{node.id} accepts {words[0]}")
+        return replies[-1]
+
+    def acquire(self, node: ClusterNode, name: str) -> int:
+        return int(by_field(self.call(node, "LOCK.ACQUIRE", name, "me", "TTL", 0))["version"])
+
+    def health(self, node: ClusterNode) -> dict[str, str]:
+        """Return the text fields of RAFT.HEALTH; none while the node is starting."""
+        try:
+            with node.wire(protocol=3, password=self.password) as wire:
+                fields = by_field(wire.call("RAFT.HEALTH"))
+        except (OSError, ConnectionClosed):
+            return {}
+        return {name: value.decode() for name, value in fields.items() if type(value) is bytes}
+
+    def wait_for(self, node: ClusterNode, state: str, text: str = "") -> dict[str, str]:
+        def matching() -> dict[str, str]:
+            health = self.health(node)
+            return health if health.get("state") == state and text in health["message"] else {}
+
+        return eventually(matching, f"{node.id} is {state}: {text}")
+
+    def wait_for_voters(self, count: int) -> None:
+        """Wait until the first `count` nodes serve, and are the only members."""
+        expected = {node.id.encode(): 1 for node in self.nodes[:count]}
+
+        def is_complete() -> bool:
+            nodes = self.nodes[:count]
+            if any(self.health(node).get("status") != "SERVING" for node in nodes):
+                return False
+            members = map(by_field, self.status()["members"])
+            return {member["id"]: member["is_voter"] for member in members} == expected
+
+        eventually(is_complete, f"{count} voters")
+
+    def status(self) -> dict[str, Any]:
+        return by_field(self.call(self.nodes[0], "RAFT.STATUS"))
+
+    def assert_stays(self, node: ClusterNode, state: str) -> None:
+        """Assert that the node keeps a state for four rounds."""
+        for_ms = 4 * AUTO_JOIN_INTERVAL_MS
+
+        def has_lasted() -> bool:
+            with node.wire(protocol=3, password=self.password) as wire:
+                health = by_field(wire.call("RAFT.HEALTH"))
+            assert health["state"] == state.encode(), health
+            return bool(health["state_ms"] >= for_ms)
+
+        eventually(has_lasted)
+
+
+def list_of(nodes: Iterable[ClusterNode]) -> str:
+    return ",".join(f"{node.id}={node.address}" for node in nodes)
+
+
+def spawn(*nodes: ClusterNode) -> None:
+    for node in nodes:
+        node.spawn()
+
+
+def destroy(*nodes: ClusterNode) -> None:
+    for node in nodes:
+        node.discard()
+        node.wipe()
+
+
+def restore(node: ClusterNode, backup: Path) -> ProcessResult:
+    flags = (f"--data-dir={node.data_dir}", f"--node-id={node.id}")
+    result = run(*COMMAND, "restore", str(backup), *flags)
+    assert (result.status, result.errors) == (0, "")
+    return result
+
+
+def test_scales_3_5_3_5_with_password_and_tls(make_cluster: MakeCluster) -> None:
+    """One removed node keeps its volume, and the other loses it."""
+    flags = ("--tls-cluster=yes", *certificates.shared().flags)
+    site = Site(make_cluster(5, *flags), listed=3, password="secret")
+    n1, n2, n3, n4, n5 = site.nodes
+    spawn(n1, n2, n3)
+    site.wait_for_voters(3)
+    token = site.acquire(n2, "held")
+    assert CLOCK_TOKEN_MIN < token <= time.time() * 1e6
+
+    site.list_first(5)
+    spawn(n4, n5)
+    site.wait_for_voters(5)
+
+    for node in (n5, n4):
+        assert site.call(n1, "RAFT.REMOVE", node.id) == "OK"
+    site.wait_for(n4, "removed")
+    destroy(n5)
+    n5.spawn()
+    assert f"RAFT.ADD n5 {n5.address}" in site.wait_for(n5, "joining", "was removed")["advice"]
+    site.assert_stays(n5, "joining")
+    site.assert_stays(n4, "removed")
+    assert site.status()["blocked_ids"] == [b"n4", b"n5"]
+
+    assert n4.terminate() == 0
+    destroy(n5)
+    remove = (
+        *COMMAND,
+        "remove",
+        f"--port={n1.port}",
+        "--password=secret",
+        "--unlisted",
+        "n4",
+        "n5",
+    )
+    assert "still lists n4 or n5" in run(*remove, "--wait=0").errors
+    site.list_first(3)
+    assert run(*remove).status == 0
+    assert not site.status()["blocked_ids"]
+    site.list_first(5)
+    spawn(n4, n5)
+    site.wait_for_voters(5)
+    assert "discarding its old data" in n4.log()
+    assert site.call(n4, "LOCK.CHECK", "held", token) == 1
+    assert site.acquire(n5, "next") > token
+
+
+def test_removed_node_closes_connection_after_rejecting_command(make_cluster: MakeCluster) -> None:
+    """Behind a load balancer, the client would otherwise retry on the removed node until its lock expires."""
+    site = Site(make_cluster(2), listed=2)
+    n1, n2 = site.nodes
+    spawn(n1, n2)
+    site.wait_for_voters(2)
+    with n2.wire() as wire:
+        assert site.call(n1, "RAFT.REMOVE", "n2") == "OK"
+        site.wait_for(n2, "removed")
+        assert wire.call("PING") == "PONG"
+        wire.send("LOCK.RENEW", "a", "me")
+        assert [reply.code for reply in wire.receive_until_closed()] == ["CLUSTERDOWN"]
+
+
+def test_lost_volume_rejoins_and_reinstall_raises_tokens(make_cluster: MakeCluster) -> None:
+    site = Site(make_cluster(3), listed=3)
+    spawn(*site.nodes)
+    site.wait_for_voters(3)
+    first = site.acquire(site.nodes[0], "held")
+    destroy(site.nodes[0])
+    site.nodes[0].spawn()
+    site.wait_for_voters(3)
+    assert site.call(site.nodes[0], "LOCK.CHECK", "held", first) == 1
+    last = site.acquire(site.nodes[0], "next")
+    assert last == first + 1
+
+    destroy(*site.nodes)
+    spawn(*site.nodes)
+    site.wait_for_voters(3)
+    assert site.acquire(site.nodes[1], "held") > last
+
+
+def test_empty_majority_forms_no_cluster_while_old_node_is_down(make_cluster: MakeCluster) -> None:
+    site = Site(make_cluster(3), listed=1)
+    n1, n2, n3 = site.nodes
+    token = site.acquire(n1.start(), "held")
+    assert n1.terminate() == 0
+    site.list_first(3)
+    spawn(n2, n3)
+    for node in (n2, n3):
+        site.wait_for(node, "forming", "n1 at")
+    site.assert_stays(n3, "forming")
+    n1.spawn()
+    site.wait_for_voters(3)
+    assert site.call(n3, "LOCK.CHECK", "held", token) == 1
+
+
+def test_unlisted_node_waits_until_it_is_listed(make_cluster: MakeCluster, ports: Ports) -> None:
+    site = Site(make_cluster(2), listed=1)
+    n1, n2 = site.nodes
+    metrics_port = ports.take()
+    n2.options += (f"--metrics-port={metrics_port}",)
+    n1.start()
+    n2.spawn()
+    site.wait_for(n2, "unlisted")
+    status, text = fetch(metrics_port, "/readyz")
+    assert status == 503
+    assert f"add n2={n2.address} to the list" in text
+    assert fetch(metrics_port, "/livez")[0] == 200
+    assert "not in its own --cluster list" in site.call(n1, "RAFT.ADD", "n2", n2.address)
+
+    site.file.write_text("n1=")
+    n1.wait_for_log("the current --cluster list stays in effect")
+    site.list_first(2)
+    site.wait_for_voters(2)
+
+    site.list_first(1)  # a shorter list removes no member, and lets it restart
+    assert n2.terminate() == 0
+    n2.spawn()
+    site.wait_for_voters(2)
+
+
+def test_restored_node_serves_only_after_old_nodes_are_gone(
+    make_cluster: MakeCluster, tmp_path: Path
+) -> None:
+    site = Site(make_cluster(3), listed=3)
+    n1, n2, n3 = site.nodes
+    spawn(n1, n2, n3)
+    site.wait_for_voters(3)
+    kept = site.acquire(n1, "kept")
+    backup = tmp_path / "backup"
+    assert run(*COMMAND, "backup", f"--port={n1.port}", str(backup)).status == 0
+    lost = site.acquire(n1, "lost")
+
+    destroy(n1, n2)
+    assert restore(n1, backup).output.startswith("1 lock")
+    n1.spawn()
+    assert "stop n3" in site.wait_for(n1, "conflict", "includes n3")["advice"]
+    assert n1.call("LOCK.ACQUIRE", "lost", "you").code == "CLUSTERDOWN"
+    site.wait_for(n3, "conflict", "includes n1")
+    n3.discard()
+    n2.spawn()
+    site.wait_for(n2, "forming", "n1 has the data")
+    site.wait_for(n1, "verifying", "n3 at")
+    assert isinstance(n1.call("LOCK.GET", "kept"), ErrorReply)
+
+    n3.wipe()
+    restore(n3, backup)  # by mistake
+    n3.spawn()
+    site.wait_for(n3, "conflict", "includes n1")
+    site.wait_for(n1, "conflict", "includes n3")
+
+    destroy(n3)
+    n3.spawn()
+    site.wait_for_voters(3)
+    assert site.call(n3, "LOCK.CHECK", "kept", kept) == 1
+    restored = site.acquire(n2, "lost")
+    assert restored > lost
+
+    assert n1.terminate() == 0
+    n1.spawn()
+    site.wait_for_voters(3)
+    assert site.call(n1, "LOCK.CHECK", "lost", restored) == 1
+
+    destroy(n1, n2, n3)  # a reinstall, seconds after the restore
+    spawn(n1, n2, n3)
+    site.wait_for_voters(3)
+    assert site.acquire(n1, "lost") > restored
+
+
+def test_single_node_takes_initial_token_only_when_new(make_server: MakeServer) -> None:
+    def acquire(name: str) -> int:
+        return int(by_field(server.call("LOCK.ACQUIRE", name, "me"))["version"])
+
+    server = make_server().start()
+    server.options = ("--initial-token=clock",)
+    server.restart()
+    assert acquire("a") < 100
+
+    server = make_server("--initial-token=clock").start()
+    first = acquire("a")
+    server.restart()
+    assert CLOCK_TOKEN_MIN < first == acquire("b") - 1
+
+
+def test_nodes_that_disagree_on_initial_token_form_no_cluster(
+    make_cluster: MakeCluster, tmp_path: Path
+) -> None:
+    """0.5.0 does not know the setting, so it must be kept from forming the cluster on its own."""
+    site = Site(make_cluster(3), listed=3)
+    n1, n2, n3 = site.nodes
+    n1.settings = {**SETTINGS, "RESPLOCK_CLUSTER": list_of(site.nodes)}
+    n2.settings = {**n1.settings, "RESPLOCK_INITIAL_TOKEN": "one"}
+    n3.settings = {**n1.settings, "PYTHONPATH": str(check_out("0.5.0", tmp_path, "resplock"))}
+    spawn(n1, n2, n3)
+    site.wait_for(n1, "forming", "n2 was started without --initial-token clock")
+    site.wait_for(n2, "forming", "n1 was started with --initial-token clock")
+    site.wait_for(n3, "forming", "needs 0.6.0 on all nodes")
+
+
+def test_upgraded_cluster_scales_by_rolling_restarts_and_rolls_back(
+    make_cluster: MakeCluster, tmp_path: Path
+) -> None:
+    site = Site(make_cluster(4), listed=3)
+    n1, n2, n3, n4 = site.nodes
+    released = {"PYTHONPATH": str(check_out("0.5.0", tmp_path, "resplock"))}
+
+    def roll(nodes: Iterable[ClusterNode], listed: int, voters: int, **more: str) -> None:
+        for node in nodes:
+            assert node.terminate() == 0
+            node.settings = {**SETTINGS, "RESPLOCK_CLUSTER": list_of(site.nodes[:listed]), **more}
+            node.start()
+            if voters:
+                site.wait_for_voters(voters)
+
+    for node in (n1, n2, n3):
+        node.settings = {"RESPLOCK_CLUSTER": list_of([n1, n2, n3]), **released}
+    spawn(n1, n2, n3)
+    site.wait_for_voters(3)
+    eventually(lambda: site.status()["feature_level"] == levels.RELEASE_0_5)
+    token = site.acquire(n1, "held")
+
+    n4.settings = {**SETTINGS, "RESPLOCK_CLUSTER": list_of(site.nodes)}
+    n4.start()
+    site.wait_for(n4, "joining")
+    roll([n1], listed=4, voters=0)
+    site.cluster.move_leadership("n1")
+    site.wait_for_voters(4)  # beside two 0.5.0 nodes
+
+    assert site.call(n1, "RAFT.REMOVE", "n4") == "OK"
+    n4.discard()
+    roll([n1, n2, n3], listed=3, voters=3)
+    eventually(lambda: not site.status()["blocked_ids"], "no blocked IDs")
+
+    roll([n1, n2, n3], listed=3, voters=3, **released)
+    assert site.status()["version"] == b"0.5.0"
+    assert site.call(n2, "LOCK.CHECK", "held", token) == 1
+    assert site.acquire(n3, "next") < 1000
+
+    roll([n1], listed=4, voters=3)
+    n4.spawn()  # with its old volume
+    eventually(lambda: "discarding its old data" in n4.log(), "n4 starts over")
+    site.cluster.move_leadership("n1")
+    site.wait_for_voters(4)
+    assert site.status()["feature_level"] == levels.RELEASE_0_5
+
+
+def test_wiped_node_that_lists_only_itself_is_claimed(make_cluster: MakeCluster) -> None:
+    """Its tokens are as high as those of a restored node, which is exempt from claims."""
+    site = Site(make_cluster(2), listed=2)
+    n1, n2 = site.nodes
+    spawn(n1, n2)
+    site.wait_for_voters(2)
+    n2.pause()
+    destroy(n1)
+    n1.settings = {**SETTINGS, "RESPLOCK_CLUSTER": list_of([n1])}
+    assert site.acquire(n1.start(), "held") > CLOCK_TOKEN_MIN
+    n2.resume()
+    site.wait_for(n1, "claimed")

@@ -1,0 +1,1 @@
+"""The behavior of commands, over real sockets."""

@@ -1,0 +1,1 @@
+"""Monitoring, the console, deployment files and the documentation's examples."""

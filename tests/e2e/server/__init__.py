@@ -1,0 +1,1 @@
+"""One server process: starts, stops, crashes and resource limits."""

@@ -1,0 +1,36 @@
+"""The harnesses that all suites share. Extend one of these before you write another.
+
+Servers:
+
+    process           one `resplock serve` process
+    cluster           a cluster of them, with fault injection
+    fixtures          pytest fixtures for both
+    forking           starts `resplock` through `fork_server`, which saves the import time
+    console           a `resplock console` process
+    redis_process     a redis-server process, as a reference
+    ports             reserves TCP ports
+    certificates      TLS certificates
+    tools             locates redis-cli, redis-server and strace
+
+Clients:
+
+    wire              a raw RESP connection
+    replies           parses replies with hiredis
+    calls             generates random calls from a command's syntax
+    monitoring        queries the metrics port
+    browser           launches Chromium
+    terminal          runs an interactive program on a pseudo-terminal
+    pages             extracts the code blocks of a documentation page
+    terminal_session  runs those blocks as written
+
+Faults:
+
+    network           network namespaces, for partitions
+    corruption        corrupts a node's log or state
+    write_ahead_log   inspects and corrupts RocksDB's write-ahead log
+
+Checks:
+
+    waiting           polls for a condition with a deadline
+    histories         records histories of commands under load, and checks their linearizability
+"""

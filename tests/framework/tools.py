@@ -1,0 +1,24 @@
+"""Locate the external programs that tests use: redis-cli, redis-server and strace."""
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+TOOLS = Path(__file__).parents[2] / ".tools" / "bin"
+"""The directory in which scripts/fetch-redis installs missing programs."""
+
+
+def find_tool(name: str) -> str:
+    """Return a program's path, searching PATH and then .tools/bin. Fail the test if it is missing."""
+    path = os.pathsep.join([os.environ.get("PATH", os.defpath), str(TOOLS)])
+    found = shutil.which(name, path=path)
+    if found is None:
+        pytest.fail(
+            f"this test needs {name}, which is neither on PATH nor in .tools/bin. `make test-all` "
+            f"tries to fetch it (run scripts/fetch-redis to see why that failed). To install it: "
+            f"redis-tools, redis-server and strace on Debian and Ubuntu, redis and strace elsewhere.",
+            pytrace=False,
+        )
+    return found

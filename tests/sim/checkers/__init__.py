@@ -1,0 +1,14 @@
+"""The checks that run during and after a simulation.
+
+observer         reports each applied entry to the checks
+entry            the record of one applied entry
+safety           Raft's safety properties, and the state machine invariants
+model_check      compares the state machine with the reference model
+elements         a model of locks stored in hashes and sorted sets (I17, I18)
+attribution      the client that each hold is attributed to (I22)
+pending_replies  exactly one reply to each submission (H11)
+reply_checks     replies about expiry and release (I23, I24)
+skips            skipped commands, and snapshots around them (I26)
+history          the clients' requests and replies (H1 to H7)
+linearizable     the linearizability checker for one lock
+"""

@@ -1,0 +1,12 @@
+"""The simulated environment, and its faults.
+
+world            virtual time, random streams and the trace
+host             a machine, and the process that runs the server's `TurnDriver` on it
+disk             a disk, and what survives a crash
+network          peer links with loss, delay, reordering and partitions
+transfer         snapshot transfers
+faults           fault injection, and the operator who repairs the cluster
+disk_images      a fault: several machines restart from stale disk images
+canary           a canary key that faults corrupt on one replica
+leader_priorities  a preferred node that crashes in a loop, and the checks of transfers (I30 to I33)
+"""

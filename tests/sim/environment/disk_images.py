@@ -1,0 +1,108 @@
+"""A fault in which several or all machines restart from disk images of different ages.
+
+The images are taken one at a time, each after the other disks have recorded that the previous machine
+acknowledged more than its image contains. The fault is therefore detectable: whenever two servers connect,
+the one with the older image learns that it is stale.
+
+If the intact servers form a quorum, they catch the others up. Otherwise no leader may be elected, because it
+would reissue fencing tokens. A real operator then runs `resplock restore`, or reattaches the original disks.
+The simulated operator reattaches them, so that all checks still apply to the rest of the run.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from tests.sim.environment.disk import Disk
+from tests.sim.environment.host import Host
+from tests.sim.environment.world import MS, S
+
+if TYPE_CHECKING:
+    from tests.sim.simulation import Simulation
+
+_POLL = 100 * MS
+
+
+def has_newer_watermark(disk: Disk, uuid: str, image: Disk) -> bool:
+    """Return whether `disk` records that the server `uuid` acknowledged more than its `image` contains."""
+    return any(
+        mark.uuid == uuid and (mark.term, mark.index) > image.end for mark in disk.ack_watermarks
+    )
+
+
+class DiskImageFault:
+    """Injects the fault. It requires a run with fixed membership and no other data loss."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        self._world = simulation.world
+        self._rng = simulation.world.rng("images")
+        self._is_active = False
+        self._outage = 2 * S + 4 * simulation.knobs.election_timeout_ms * MS
+        """The operator's reaction time, which is long enough for all restarts and several elections."""
+
+    def start(self) -> None:
+        """Take the first image, unless the cluster is still recovering from the last ones."""
+        hosts = self._simulation.hosts()
+        if not self._is_active and not any(host.has_lost_entries for host in hosts):
+            self._is_active = True
+            self._take(self._rng.sample(hosts, self._rng.randint(2, len(hosts))), [])
+
+    def _take(self, remaining: list[Host], images: list[tuple[Host, Disk]]) -> None:
+        if self._world.now + self._outage >= self._simulation.knobs.faulty:
+            return  # the outage would last into the phase without faults
+        if not images or self._is_detectable(*images[-1]):
+            if not remaining:
+                self._restart_from(images)
+                return
+            host = remaining.pop()
+            image = host.disk.image()
+            image.recover()
+            images.append((host, image))
+            self._world.note(host.id, f"is imaged: its log ends at {image.end}")
+        self._world.after(_POLL, self._take, remaining, images)
+
+    def _is_detectable(self, host: Host, image: Disk) -> bool:
+        others = [each for each in self._simulation.hosts() if each is not host]
+        return all(has_newer_watermark(other.disk, host.uuid, image) for other in others)
+
+    def _restart_from(self, images: list[tuple[Host, Disk]]) -> None:
+        hosts, safety = self._simulation.hosts(), self._simulation.safety
+        for host in hosts:
+            host.kill()
+        originals = [(host, host.disk) for host, _ in images]
+        self._attach(images, "restarts from its image")
+        if len(hosts) - len(images) > len(hosts) // 2:
+            safety.coverage["stale minority"] += 1
+            for host, _ in images:
+                host.has_lost_entries = True
+            self._is_active = False
+        else:
+            safety.coverage["stale majority"] += 1
+            safety.has_intact_quorum = False
+            self._world.after(self._outage, self._reattach, originals)
+            if self._rng.random() < 0.5:
+                self._restart_once_stale()
+
+    def _restart_once_stale(self) -> None:
+        """Restart all servers once one reports a stale disk, as an operator might try first."""
+        simulation = self._simulation
+        if simulation.safety.has_intact_quorum:
+            return
+        if any(process.core.has_stale_log for process in simulation.processes()):
+            for host in simulation.hosts():
+                host.kill()
+        else:
+            self._world.after(_POLL, self._restart_once_stale)
+
+    def _reattach(self, originals: list[tuple[Host, Disk]]) -> None:
+        self._attach(originals, "gets its current disk back")
+        self._simulation.safety.has_intact_quorum = True
+        self._is_active = False
+
+    def _attach(self, disks: list[tuple[Host, Disk]], what: str) -> None:
+        for host, disk in disks:
+            host.kill()
+            disk.is_full = host.disk.is_full  # that fault belongs to the machine
+            host.disk = disk
+            self._world.note(host.id, f"{what}, whose log ends at {disk.end}")

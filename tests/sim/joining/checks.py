@@ -1,0 +1,133 @@
+"""The invariants of the joining simulator, J1 to J6 in tests/README.md. See `joining`."""
+
+from __future__ import annotations
+
+from resplock.raft.configurations import member_ids, tombstone
+from resplock.raft.entries import Configuration
+from resplock.types import LockName, NodeId
+from tests.sim.environment.world import S, Violation, World
+from tests.sim.joining.pods import Pod
+
+_LIST_AGE_MAX = 10 * S
+"""How long after it has read a list a leader may still act on it: one slow round, and one pause."""
+
+
+class JoiningChecker:
+    """Compares what the clusters do with what the operator has asked for."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self.cluster_id = ""
+        """The cluster that has granted the latest lock."""
+        self.grants: dict[LockName, int] = {}
+        """The locks that the current cluster must have, with their tokens. None is ever released."""
+        self._successor_grants: dict[LockName, int] | None = {}
+        """What the next cluster must start with; None unless the operator has asked for a new cluster."""
+        self._retired: set[str] = set()
+        self.last_token = 0
+        self._members: dict[str, tuple[int, set[NodeId]]] = {}
+        """By cluster: the index and the IDs of the newest committed configuration."""
+        self._removed: dict[NodeId, set[NodeId]] = {}
+        """The IDs that the operator is removing, each with the members that have listed it ever since."""
+        self._listed_at: dict[tuple[str, str], int] = {}
+        self._tombstones: set[str] = set()
+
+    # --- the operator's intentions ----------------------------------------------------------------
+
+    def expect_new_cluster(self, grants: dict[LockName, int]) -> None:
+        """Allow one new cluster, which must have these locks."""
+        self._successor_grants = dict(grants)
+
+    def on_removal_requested(self, id: NodeId) -> None:
+        self._removed[id] = set(self._members[self.cluster_id][1])
+
+    def on_add_requested(self, id: NodeId) -> None:
+        self._removed.pop(id, None)
+
+    # --- the nodes' actions -----------------------------------------------------------------------
+
+    def on_list_read(self, pod: Pod) -> None:
+        listed = [node.id for node in pod.listed]
+        for id in listed:
+            self._listed_at[pod.id, id] = self._world.now
+        for id, listers in self._removed.items():
+            if id not in listed:
+                listers.discard(pod.id)
+
+    def on_discard(self, pod: Pod) -> None:
+        self._world.note(pod.id, "discards its data")
+        if tombstone(pod.me) not in self._tombstones:
+            raise Violation(f"J6: {pod.id} discards its data, but its removal is not committed")
+
+    def on_grant(self, pod: Pod, name: LockName, token: int, earlier_token: int) -> None:
+        """Check a grant that a pod has just acknowledged.
+
+        earlier_token: `last_token` when the lock was requested. A paused leader can reply after its
+        successor.
+        """
+        cluster_id = pod.cluster.cluster_id
+        if cluster_id != self.cluster_id:
+            if cluster_id in self._retired or self._successor_grants is None:
+                raise Violation(
+                    f"J1: {pod.id} grants locks in cluster {cluster_id[:6]}, beside {self.cluster_id[:6]}"
+                )
+            self._check_no_survivor(pod)
+            self._retired.add(self.cluster_id)
+            self.cluster_id, self.grants = cluster_id, self._successor_grants
+            self._successor_grants = None
+            self._removed.clear()
+        self.check_grants(pod, up_to=earlier_token)
+        if token <= earlier_token:
+            raise Violation(f"J3: {pod.id} grants token {token} after {earlier_token}")
+        self.grants[name] = token
+        self.last_token = max(self.last_token, token)
+
+    def _check_no_survivor(self, pod: Pod) -> None:
+        for node in pod.listed:
+            other = pod.network.pods[NodeId(node.id)]
+            if other.server.log.last_index and other.cluster.cluster_id != pod.cluster.cluster_id:
+                raise Violation(f"J1: {pod.id} grants locks while {other.id} is in another cluster")
+
+    def check_grants(self, pod: Pod, up_to: int) -> None:
+        """Check that a pod has every acknowledged grant whose token is at most `up_to`."""
+        found = {name: lock.holds[0].version for name, lock in pod.server.node.table.locks}
+        for name, token in self.grants.items():
+            if token <= up_to and found.get(name) != token:
+                raise Violation(f"J2: {pod.id} has lost the grant of {name!r} with token {token}")
+
+    def check_membership(self, pod: Pod) -> None:
+        """Check the change, if any, that a pod is the first to know as committed."""
+        core = pod.server.node.core
+        index, configuration = max(
+            (each for each in core.membership.history if each[0] <= core.commit_index),
+            key=lambda each: each[0],
+            default=(0, Configuration()),
+        )
+        self._tombstones.update(configuration.removed)
+        ids = set(member_ids(configuration.voters + configuration.learners))
+        cluster_id = pod.cluster.cluster_id
+        known_index, known = self._members.get(cluster_id, (-1, ids))
+        if index <= known_index or not ids:
+            return
+        self._members[cluster_id] = index, ids
+        if cluster_id != self.cluster_id:
+            return  # the operator's requests were meant for another cluster
+        if lost := sorted(known - ids - self._removed.keys()):
+            raise Violation(f"J4: {lost[0]} was removed without an operator")
+        for id in sorted(ids - known):
+            self._check_addition(id, known)
+
+    def _check_addition(self, id: NodeId, members: set[NodeId]) -> None:
+        self._world.note("sim", f"{id} is added")
+        since = self._world.now - _LIST_AGE_MAX
+        if not any(self._listed_at.get((member, id), since) > since for member in members):
+            raise Violation(f"J4: {id} was added, but no member lists it")
+        if id in self._removed and (
+            listers := (members & self._removed[id]) - self._removed.keys()
+        ):
+            raise Violation(f"J5: {id} has returned, but {min(listers)} has listed it ever since")
+
+    def on_joined(self, ids: list[NodeId]) -> None:
+        """Forget the removals of nodes that have returned."""
+        for id in ids:
+            self._removed.pop(id, None)

@@ -1,0 +1,175 @@
+"""Mutants of cluster formation, --auto-join and the initial token, for the joining simulator.
+
+python -m tests.sim.joining.mutants [NAME ...]    search for the first seed that detects each mutant
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterable
+from typing import Any, NamedTuple
+
+import pytest
+from msgspec.structs import replace
+
+from resplock.limits import RESTORE_VERSION_GAP
+from resplock.node import Node
+from resplock.raft import configurations
+from resplock.raft.entries import Configuration
+from resplock.server import formation, restore
+from resplock.server.auto_join import AutoJoin
+from resplock.server.peers import Hello
+from tests.sim.joining.scenario import Deployment
+from tests.sim.mutants.mutation import Mutation, Patch, edit_source
+
+SEEDS_SEARCHED = 300
+
+
+class Mutant(NamedTuple):
+    patch: Mutation
+    rule: str
+    """The rule that must report the mutant."""
+    seed: int
+    """A seed that detected it when it was recorded."""
+
+
+MUTANTS: dict[str, Mutant] = {}
+
+
+def mutant(rule: str, seed: int) -> Callable[[Mutation], Mutation]:
+    """Register a mutant."""
+
+    def register(patch: Mutation) -> Mutation:
+        MUTANTS[patch.__name__] = Mutant(patch, rule, seed)
+        return patch
+
+    return register
+
+
+def detect(name: str, seeds: Iterable[int]) -> int | None:
+    """Return the first seed in which the mutant violates its rule, or None."""
+    with pytest.MonkeyPatch.context() as patch:
+        MUTANTS[name].patch(patch)
+        rule = f"{MUTANTS[name].rule}:"
+        return next((seed for seed in seeds if Deployment(seed).run().startswith(rule)), None)
+
+
+@mutant("J1", seed=18)
+def empty_majority_forms_cluster_while_old_nodes_are_down(patch: Patch) -> None:
+    """New nodes that outnumber the old ones do not wait for those that are unreachable."""
+    real = formation.decide
+
+    def decide(configured: Any, me: Any, replies: Any, **options: Any) -> Any:
+        hellos = [reply for reply in replies.values() if isinstance(reply, Hello)]
+        if all(each.empty for each in hellos) and 2 * (len(hellos) + 1) > len(configured):
+            return formation.new_cluster((me, *(each.member for each in hellos)), me, **options)
+        return real(configured, me, replies, **options)
+
+    patch.setattr(formation, "decide", decide)
+
+
+@mutant("J1", seed=5)
+def restored_node_serves_immediately(patch: Patch) -> None:
+    """A restored node serves although old pods survive."""
+    edit_source(patch, AutoJoin.start, "self._is_verified = False", "return")
+
+
+@mutant("J1", seed=10)
+def restored_node_ignores_unreachable_nodes(patch: Patch) -> None:
+    """An unreachable node may be in the old cluster, or restored too."""
+    edit_source(patch, AutoJoin._problem, "return problem", 'return ""')
+
+
+@mutant("J1", seed=2)
+def restored_node_ignores_other_clusters(patch: Patch) -> None:
+    """Any reply satisfies a restored node."""
+    patch.setattr(AutoJoin, "_foreign", lambda *_: [])
+
+
+@mutant("J2", seed=2)
+def empty_node_takes_list_for_membership(patch: Patch) -> None:
+    """Empty nodes that find a cluster start as its voters, instead of waiting to be added as learners."""
+    real = formation.decide
+
+    def decide(configured: Any, me: Any, replies: Any, **options: Any) -> Any:
+        found = real(configured, me, replies, **options)
+        if isinstance(found, str) or found.initial:
+            return found
+        return replace(found, initial=tuple(map(formation.listed_member, configured)))
+
+    patch.setattr(formation, "decide", decide)
+
+
+@mutant("J3", seed=1)
+def new_cluster_starts_tokens_at_one(patch: Patch) -> None:
+    """The leader grants locks without raising the token floor, so a reinstall repeats tokens."""
+    patch.setattr(Node, "_awaits_token_floor", False)
+
+
+@mutant("J3", seed=1)
+def restore_continues_from_backup_token(patch: Patch) -> None:
+    """A restored cluster repeats the tokens that were granted after the backup."""
+    patch.setattr(restore, "_fencing_token_floor", lambda known, _: known)
+
+
+@mutant("J3", seed=2)
+def restore_moves_tokens_ahead_of_clock(patch: Patch) -> None:
+    """As in 0.5.0, the gap is always added, so a second restore or a reinstall starts too low."""
+    patch.setattr(
+        restore, "_fencing_token_floor", lambda known, now: max(known + RESTORE_VERSION_GAP, now)
+    )
+
+
+@mutant("J4", seed=4)
+def leader_removes_unresponsive_members(patch: Patch) -> None:
+    """The leader also shrinks the cluster without an operator."""
+    real = AutoJoin._addition
+
+    def addition(self: AutoJoin, replies: dict[str, Hello]) -> Configuration | None:
+        for member in self._base.voters:
+            if self._node._peers.is_unresponsive(member.id):
+                return configurations.without_member(self._base, member.id)
+        return real(self, replies)
+
+    patch.setattr(AutoJoin, "_addition", addition)
+
+
+@mutant("J5", seed=1)
+def removed_id_returns_with_empty_disk(patch: Patch) -> None:
+    """A removed node that is still listed is added again once it has lost its volume."""
+    edit_source(patch, AutoJoin._addable, "excluded += blocked_ids(configuration)", "pass")
+
+
+@mutant("J5", seed=29)
+def own_list_unblocks_removed_id(patch: Patch) -> None:
+    """The leader's shorter list unblocks an ID, and the next leader, with the longer list, adds it."""
+    edit_source(patch, AutoJoin._unlisting, "listed.update(reply.join.listed)", "pass")
+
+
+@mutant("J6", seed=1)
+def node_discards_data_for_tombstone_of_its_id(patch: Patch) -> None:
+    """A node takes the tombstone of an earlier server with its ID for its own."""
+    edit_source(
+        patch,
+        AutoJoin._invites_back,
+        "tombstone(me) not in report.tombstones",
+        "not report.tombstones",
+    )
+
+
+@mutant("J7", seed=1)
+def removed_id_is_never_unblocked(patch: Patch) -> None:
+    """Scaling from 3 to 5 to 3 to 5 needs an operator."""
+    patch.setattr(AutoJoin, "_unlisting", lambda *_: None)
+
+
+@mutant("J7", seed=4)
+def kept_volume_is_never_discarded(patch: Patch) -> None:
+    """A removed node that is listed again stays on its old volume."""
+    patch.setattr(AutoJoin, "_invites_back", lambda *_: False)
+
+
+if __name__ == "__main__":
+    for each in sys.argv[1:] or MUTANTS:
+        sys.stdout.write(f"{each} {detect(each, range(1, SEEDS_SEARCHED + 1))}\n")
+        sys.stdout.flush()

@@ -1,0 +1,454 @@
+"""The joining simulator: clusters that form, scale, lose volumes, and are restored and reinstalled.
+
+    python -m tests.sim.joining --seeds 300    run a campaign, starting at a random seed
+    python -m tests.sim.joining 17             replay one seed, with a readable trace
+
+All nodes run with --auto-join and --initial-token clock. The main simulator starts from a formed cluster and
+assumes that there is only one, so this is a separate, lighter scenario. The operator is careless but follows
+the documented steps: lists reach the pods at different times, old pods survive a restore, and a second node
+may be restored by mistake. Meanwhile pods crash, pause, lose their volumes and are partitioned.
+"""
+
+from __future__ import annotations
+
+import argparse
+import secrets
+import sys
+from collections import Counter
+from collections.abc import Callable, Iterator
+
+from resplock.node.admin_requests import AddServer, AdminRequest, RemoveServer
+from resplock.operations import Done, Granted, Result
+from resplock.raft.configurations import blocked_ids, member_ids
+from resplock.raft.entries import Configuration, SnapshotMeta
+from resplock.types import LockName
+from tests.node.servers import Caller, acquire, image
+from tests.sim.environment.world import MS, S, Violation, World, exponential_delay
+from tests.sim.joining.checks import JoiningChecker
+from tests.sim.joining.pods import STEP, Pod, PodNetwork, listing
+
+_PODS_MAX = 7
+_TASKS = 4
+_FAULTY_WAIT_MAX = 8 * S
+"""How long the operator waits for a step while faults continue. Then they stop until the step is done."""
+_HEALED_WAIT_MAX = 20 * S
+
+Script = Iterator[int]
+"""A part of the operator's work, which yields the times to wait."""
+
+
+class _MajorityLost(Exception):
+    """Too many volumes are lost for the cluster to continue."""
+
+
+class _Client(Caller):
+    """Acquires one new lock, and reports the grant as soon as it is acknowledged."""
+
+    def __init__(self, checker: JoiningChecker, pod: Pod, name: LockName) -> None:
+        super().__init__()
+        earlier_token = checker.last_token
+        self._report = lambda token: checker.on_grant(pod, name, token, earlier_token)
+
+    def deliver(self, results: list[Result]) -> None:
+        if isinstance(results[0], Granted):
+            self._report(results[0].version)
+
+
+class Deployment:
+    """The pods, operator, clients and faults of one run."""
+
+    def __init__(self, seed: int, log: Callable[[str], None] | None = None) -> None:
+        self.world = World(seed, log)
+        self.rng = self.world.rng("operator")
+        self.checker = checker = JoiningChecker(self.world)
+        self.network = PodNetwork(self.world, _PODS_MAX, checker.on_list_read, self._on_discard)
+        self.pods = list(self.network.pods.values())
+        self.coverage: Counter[str] = Counter()
+        self._size = self.rng.choice((1, 3, 3, 5))
+        """The length of the operator's current list."""
+        self._shrinks_to = _PODS_MAX
+        self._fault_rng = self.world.rng("faults")
+        self._fault_interval = self.rng.choice((500 * MS, 1500 * MS, 4 * S))
+        self._slow_probes = self.rng.choice((0.0, 0.02, 0.1))
+        self._is_healed = False
+        self._may_lose_volumes = False
+        self._serial = 0
+        self._backup: tuple[SnapshotMeta, list[bytes], dict[LockName, int]] | None = None
+
+    def run(self) -> str:
+        """Run the seed, and return the violation, or an empty string if there is none."""
+        self.world.after(STEP, self._step)
+        self.world.after(self._fault_interval, self._inject_fault)
+        try:
+            for delay in self._operate():
+                self.world.run(self.world.now + delay)
+        except Violation as violation:
+            self.world.note("sim", f"VIOLATION {violation}")
+            return str(violation)
+        return ""
+
+    def _note(self, event: str, detail: object = "") -> None:
+        self.coverage[event] += 1
+        self.world.note("op", f"{event} {detail}")
+
+    def _on_discard(self, pod: Pod) -> None:
+        self.coverage["discard"] += 1
+        self.checker.on_discard(pod)
+
+    def _step(self) -> None:
+        self.world.after(STEP, self._step)
+        self.network.slow_probes = 0.0 if self._is_healed else self._slow_probes
+        if self.world.now % (4 * STEP) == 0:
+            for pod in self._leaders():
+                self._serial += 1
+                operation = acquire(f"lock/{self._serial}", ttl_ms=0)
+                pod.server.node.submit(_Client(self.checker, pod, operation.name), [operation])
+        self.network.step()
+        for pod in self.network.active():
+            self.checker.check_membership(pod)
+
+    # --- the state of the deployment --------------------------------------------------------------
+
+    @property
+    def _wanted(self) -> list[Pod]:
+        return self.pods[: self._size]
+
+    def _leaders(self) -> list[Pod]:
+        return [pod for pod in self.network.active() if pod.server.node.core.is_leader]
+
+    def _leader(self) -> Pod | None:
+        """Return the newest leader of the cluster that serves, once it has applied its log."""
+        current = [
+            pod
+            for pod in self._leaders()
+            if self._is_current(pod)
+            and pod.server.node.core.applied_index >= pod.server.node.core.term_start
+        ]
+        return max(current, key=lambda pod: pod.server.node.core.term, default=None)
+
+    def _is_current(self, pod: Pod) -> bool:
+        return bool(pod.cluster.cluster_id) and pod.cluster.cluster_id == self.checker.cluster_id
+
+    def _configuration(self) -> Configuration:
+        leader = self._leader()
+        return (
+            Configuration() if leader is None else leader.server.node.applier.applied_configuration
+        )
+
+    def _is_complete(self) -> bool:
+        """Return whether the listed pods are the voters, and all report that they are ready."""
+        voters = [member.uuid for member in self._configuration().voters]
+        return voters == [pod.me.uuid for pod in self._wanted] and all(
+            pod.is_running
+            and pod.server.node.not_ready_reason is None
+            and pod.auto_join.waiting_reason() is None
+            for pod in self._wanted
+        )
+
+    def _has_lost_majority(self) -> bool:
+        """Return whether a configuration that the newest log may still need has no quorum of volumes."""
+        cores = [pod.server.node.core for pod in self.pods if self._is_current(pod)]
+        if not cores:
+            return False
+        newest = max(cores, key=lambda core: (core.last_term, core.last_index))
+        intact = {pod.me.uuid for pod in self.pods if self._is_current(pod)}
+        voters = newest.configuration.voters
+        return 2 * sum(member.uuid in intact for member in voters) <= len(voters)
+
+    # --- faults -----------------------------------------------------------------------------------
+
+    def _inject_fault(self) -> None:
+        rng, network = self._fault_rng, self.network
+        self.world.after(exponential_delay(rng, self._fault_interval), self._inject_fault)
+        kind = rng.choice(("kill", "kill", "pause", "partition", "volume", "volume", "outage"))
+        duration = rng.randrange(100 * MS, 3 * S)
+        if self._is_healed or not (active := network.active()):
+            return
+        pod = rng.choice(active)
+        if kind == "partition":
+            network.cut_off = {each.id for each in self.pods if rng.random() < 0.4}
+            self.world.after(duration, network.cut_off.clear)
+            self._note(kind, sorted(network.cut_off))
+        elif kind == "pause":
+            pod.is_paused = True
+            self.world.after(duration, setattr, pod, "is_paused", False)
+            self._note(kind, pod.id)
+        elif kind == "volume":
+            self._lose_volume(pod, duration // 4)
+        else:
+            for each in (
+                [pod] if kind == "kill" else [each for each in active if each.cluster.cluster_id]
+            ):
+                self._restart(each, rng.randrange(duration))
+            self._note(kind)
+
+    def _lose_volume(self, pod: Pod, downtime: int) -> None:
+        """Wipe a volume, unless the pod could then list no other node with data: that is a reinstall."""
+        staying = self.pods[: min(self._size, len(pod.listed), self._shrinks_to)]
+        others = [each for each in staying if each is not pod and self._is_current(each)]
+        if self._may_lose_volumes and any(each.server.log.last_index for each in others):
+            self._note("volume", pod.id)
+            pod.wipe()
+            self._restart(pod, downtime)
+
+    def _restart(self, pod: Pod, downtime: int) -> None:
+        pod.stop()
+        self.world.after(downtime, self._start_if_wanted, pod)
+
+    def _start_if_wanted(self, pod: Pod) -> None:
+        if pod.listed:
+            pod.start()
+
+    def _heal(self) -> None:
+        self._is_healed = True
+        self.network.cut_off.clear()
+        for pod in self.pods:
+            pod.is_paused = False
+            self._start_if_wanted(pod)
+
+    # --- the operator -----------------------------------------------------------------------------
+
+    def _operate(self) -> Script:
+        tasks = [self._scale_up, self._scale_down, self._cycle] * 2
+        tasks += [self._restore, self._restore, self._reinstall]
+        script = [self._reinstall, *(self.rng.choice(tasks) for _ in range(_TASKS)), self._finish]
+        while script:
+            try:
+                yield from script[0]()
+            except _MajorityLost:
+                self._note("majority lost")
+                yield self.rng.randrange(4 * S)
+                yield from self._restore()
+            else:
+                self._take_backup()
+                yield self.rng.randrange(2 * S)
+            if script[0] != self._finish or self._is_healed:
+                del script[0]
+
+    def _wait(self, is_done: Callable[[], object], what: str) -> Script:
+        """Wait for a condition, which must become true once the faults stop (J7)."""
+        healed_at = self.world.now + _FAULTY_WAIT_MAX
+        while not is_done():
+            if self._may_lose_volumes and self._has_lost_majority():
+                self._is_healed = False
+                raise _MajorityLost
+            if self.world.now >= healed_at + _HEALED_WAIT_MAX:
+                raise Violation(f"J7: never {what}: {self._describe()}")
+            if self.world.now >= healed_at:
+                self._heal()
+            yield 2 * STEP
+        self._is_healed = False
+
+    def _describe(self) -> str:
+        return "; ".join(
+            f"{pod.me.uuid} in {pod.cluster.cluster_id[:6]!r} {pod.server.node.core.role.name} "
+            f"{pod.server.node.not_ready_reason or pod.auto_join.waiting_reason() or ''}"
+            for pod in self.network.active()
+        )
+
+    def _request(self, request: AdminRequest) -> Script:
+        """Repeat an operator's request until it succeeds."""
+        caller, sent_to = Caller(), None
+
+        def is_done() -> bool:
+            nonlocal sent_to
+            results = caller.take()
+            if Done() in results:
+                return True
+            if results:
+                sent_to = None
+            elif (leader := self._leader()) is not None and leader.server.node is not sent_to:
+                sent_to = leader.server.node
+                sent_to.submit_admin(caller, request)
+            return False
+
+        yield from self._wait(is_done, f"executes {request}")
+
+    def _publish_list(self, size: int) -> None:
+        """Give each pod the new list at its own time, by reloading or by a restart. Start new pods."""
+        self._size, within = size, self.rng.choice((100 * MS, 2 * S, 5 * S))
+        self._shrinks_to = _PODS_MAX
+        self._note("list", size)
+        by_restart = self.rng.random() < 0.5
+
+        def update(pod: Pod) -> None:
+            is_new = not pod.listed and pod in self._wanted
+            if is_new or (pod.listed and len(pod.listed) != self._size):
+                pod.listed = listing(self._size)
+                if is_new or by_restart:
+                    self._restart(pod, 200 * MS)
+
+        for pod in self.pods:
+            self.world.after(self.rng.randrange(within if pod.listed else 100 * MS), update, pod)
+
+    def _delete_pod(self, pod: Pod, *, keeps_volume: bool) -> None:
+        pod.listed = ()
+        pod.stop() if keeps_volume else pod.wipe()
+
+    def _scale_up(self, by: int = 0) -> Script:
+        if self._size == _PODS_MAX:
+            return
+        blocked = blocked_ids(self._configuration())
+        is_known = self._leader() is not None
+        self._publish_list(min(self._size + (by or self.rng.choice((1, 2, 4))), _PODS_MAX))
+        for pod in [pod for pod in self._wanted if not pod.listed]:
+            if pod.id in blocked or not is_known:
+                yield from self._add_if_blocked(pod)
+        yield from self._wait(self._is_complete, "scales up")
+        self.checker.on_joined([pod.id for pod in self._wanted])
+
+    def _add_if_blocked(self, pod: Pod) -> Script:
+        """Send RAFT.ADD for a node that may have been listed again too early."""
+        yield 5 * S
+
+        def is_member() -> bool:
+            configuration = self._configuration()
+            if pod.me in configuration.voters + configuration.learners:
+                return True
+            if pod.id in blocked_ids(configuration) and (leader := self._leader()) is not None:
+                if any(
+                    each.startswith(f"{pod.id}/{pod.me.uuid}") for each in configuration.removed
+                ):
+                    pod.wipe()
+                    self._start_if_wanted(pod)
+                elif pod.cluster.cluster_id and self.world.now % (10 * STEP) < 2 * STEP:
+                    self._note("add", pod.id)
+                    self.checker.on_add_requested(pod.id)
+                    leader.server.node.submit_admin(Caller(), AddServer(pod.me))
+            return False
+
+        yield from self._wait(is_member, f"adds {pod.id}")
+
+    def _scale_down(self) -> Script:
+        """Remove members, which may lose their volumes and keep running while they are still listed."""
+        yield from self._wait(self._is_complete, "completes")
+        size = max(self._size - self.rng.choice((1, 2, 2, 4)), 1)
+        self._shrinks_to, leaving = size, self._wanted[size:]
+        for pod in reversed(leaving):
+            self._note("remove", pod.id)
+            self.checker.on_removal_requested(pod.id)
+            yield from self._request(RemoveServer(pod.id))
+            if self.rng.random() < 0.5:
+                pod.wipe()
+                pod.start()
+        yield self.rng.randrange(2 * S)
+        self._publish_list(size)
+        yield self.rng.randrange(4 * S)
+        for pod in leaving:
+            self._delete_pod(pod, keeps_volume=self.rng.random() < 0.7)
+
+    def _cycle(self) -> Script:
+        """Scale down, wait until the IDs are unblocked, and scale up again without RAFT.ADD."""
+        if self._size < 3:
+            yield from self._scale_up(by=2)
+        yield from self._scale_down()
+        yield from self._wait(
+            lambda: self._leader() and not blocked_ids(self._configuration()), "unblocks the IDs"
+        )
+        yield from self._scale_up()
+
+    def _take_backup(self) -> None:
+        if (leader := self._leader()) is not None and leader.server.node.table.last_version:
+            node = leader.server.node
+            meta = SnapshotMeta(node.core.applied_index, node.core.term, node.table.clock_ms)
+            grants = {name: lock.holds[0].version for name, lock in node.table.locks}
+            self._backup = meta, image(node.table), grants
+
+    def _prepare_new_cluster(self, grants: dict[LockName, int]) -> None:
+        self._may_lose_volumes = False
+        self.checker.expect_new_cluster(grants)
+        for pod in self.pods[self._size :]:
+            self._delete_pod(pod, keeps_volume=False)
+        for pod in self._wanted:
+            pod.listed = listing(self._size)
+
+    def _await_new_cluster(self, what: str, repair: Callable[[], None] = lambda: None) -> Script:
+        old = self.checker.cluster_id
+
+        def is_done() -> bool:
+            repair()
+            return self.checker.cluster_id != old and self._is_complete()
+
+        yield from self._wait(is_done, what)
+        self._may_lose_volumes = True
+
+    def _reinstall(self) -> Script:
+        self._note("reinstall")
+        self._prepare_new_cluster({})
+        for pod in self._wanted:
+            pod.wipe()
+            self._restart(pod, self.rng.randrange(100 * MS, 2 * S))
+        yield from self._await_new_cluster("forms a cluster")
+
+    def _restore(self) -> Script:
+        if self._backup is None:
+            yield from self._reinstall()
+            return
+        self._note("restore")
+        meta, chunks, grants = self._backup
+        self._prepare_new_cluster(grants)
+        first, *others = self._wanted
+        first.restore(meta, chunks)
+        self._restart(first, self.rng.randrange(100 * MS, S))
+        for pod in others:
+            fate = self.rng.choice(("wiped", "wiped", "survives", "survives", "restored"))
+            self.coverage[f"old pod {fate}"] += 1
+            if fate != "survives":
+                pod.wipe() if fate == "wiped" else pod.restore(meta, chunks)
+                self._restart(pod, self.rng.randrange(100 * MS, 2 * S))
+        notices_at = self.world.now + self.rng.randrange(S, 6 * S)
+
+        def wipe_other_clusters() -> None:
+            for pod in others:
+                is_foreign = pod.cluster.cluster_id not in ("", first.cluster.cluster_id)
+                if is_foreign and self.world.now >= notices_at:
+                    pod.wipe()
+                    self._restart(pod, 200 * MS)
+
+        yield from self._await_new_cluster("restores the cluster", wipe_other_clusters)
+
+    def _finish(self) -> Script:
+        """Stop the faults, and check that every voter has every grant."""
+        self._fault_interval = 1000 * S
+        self._heal()
+        yield from self._wait(self._is_complete, "completes")
+        self._heal()
+        yield S
+        last_token = self.checker.last_token
+        yield 3 * S
+        if self._has_lost_majority():
+            self._is_healed = False
+            raise _MajorityLost
+        if self.checker.last_token == last_token:
+            raise Violation(f"J7: a healed cluster grants no locks: {self._describe()}")
+        for pod in self._wanted:
+            if pod.id in member_ids(self._configuration().voters):
+                self.checker.check_grants(pod, up_to=last_token)
+
+
+def main(argv: list[str] | None = None) -> None:
+    """Run the command line. Exit with status 1 if a seed failed."""
+    parser = argparse.ArgumentParser(prog="python -m tests.sim.joining", description=__doc__)
+    parser.add_argument("seed", nargs="?", type=int, help="replay this seed and print its trace")
+    parser.add_argument("--seeds", type=int, default=100, help="the number of seeds (default: 100)")
+    parser.add_argument("--start", type=int, help="the first seed (default: a random one)")
+    options = parser.parse_args(argv)
+
+    def say(line: str) -> None:
+        sys.stdout.write(f"{line}\n")
+        sys.stdout.flush()
+
+    if options.seed is not None:
+        sys.exit(1 if Deployment(options.seed, say).run() else 0)
+    start = secrets.randbelow(10**12) if options.start is None else options.start
+    say(f"to repeat this campaign: --start {start} --seeds {options.seeds}")
+    failed, coverage = 0, Counter[str]()
+    for seed in range(start, start + options.seeds):
+        deployment = Deployment(seed)
+        if violation := deployment.run():
+            failed += 1
+            say(f"seed {seed}: {violation}")
+        coverage += deployment.coverage
+    say(", ".join(f"{count} {event}" for event, count in sorted(coverage.items())))
+    say(f"{failed} of {options.seeds} seeds failed")
+    sys.exit(1 if failed else 0)

@@ -1,0 +1,70 @@
+"""Mutants of how followers resolve forwarded commands without a reply. See `tests.sim.mutants`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from msgspec.structs import replace
+
+from resplock.node import leader, pipeline
+from resplock.node.batches import Batch
+from resplock.node.forwarded_outcomes import origins_of, resolve
+from resplock.node.pipeline import Pipeline
+from resplock.operations import RecordOrigins
+from tests.sim.environment.world import MS, S
+from tests.sim.mutants.mutation import ACL_USERS, BUSY, Patch, mutant_with
+
+KILLS = BUSY | {"redirects": False, "faults": {"kill": 1 * S}}
+BROKEN_LINKS = ACL_USERS | {
+    "delay": 15 * MS,
+    "jitter": 10 * MS,
+    "election_timeout_ms": 500,
+    "faults": {"sever": 400 * MS},
+}
+"""Knobs for a run in which links break with commands in flight, and clients pipeline commands."""
+
+
+@mutant_with(**KILLS)
+def follower_resubmits_commands_already_in_log(patch: Patch) -> None:
+    """H10: a follower resubmits its commands without checking the log for them."""
+    patch.setattr(Pipeline, "on_origin_applied", lambda self, origin, outcomes: None)
+
+
+@mutant_with(**KILLS | {"tries": 0.5, "keys": 2})
+def batch_origins_count_rejected_commands(patch: Patch) -> None:
+    """A follower mistakes the results of another client's commands for its own."""
+
+    def named(batch: Batch) -> RecordOrigins | None:
+        whole = origins_of(batch)
+        if whole is None or not batch.rejections:
+            return whole
+        moved = [replace(each, start=each.start + 1) for each in whole.origins]
+        return RecordOrigins(tuple(moved))
+
+    patch.setattr(leader, "origins_of", named)
+
+
+@mutant_with(**BROKEN_LINKS)
+def lost_command_is_resubmitted_after_later_one(patch: Patch) -> None:
+    """H10: a client's commands take effect out of order."""
+
+    def resolved(batches: Sequence[Batch], _: Iterable[Batch]) -> Any:
+        return resolve(batches, ())
+
+    patch.setattr(pipeline, "resolve", resolved)
+
+
+@mutant_with(
+    **KILLS
+    | {"faults": {}, "election_timeout_ms": 200, "applied_per_turn": 1, "piece_pause": 300 * MS}
+)
+def timed_out_batch_gets_second_reply(patch: Patch) -> None:
+    """H10: a deposed leader replies INDOUBT halfway through an entry, and replies again at its end."""
+    real = Pipeline.on_applied
+
+    def applied(self: Pipeline, batch: Batch, results: Sequence[Any]) -> None:
+        self.batches[0] = batch
+        real(self, batch, results)
+
+    patch.setattr(Pipeline, "on_applied", applied)

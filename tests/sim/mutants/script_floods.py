@@ -1,0 +1,22 @@
+"""Mutants that let one client's scripts block another client's unlock script."""
+
+from __future__ import annotations
+
+from resplock.state.redis import scripts
+from resplock.state.script_cache import ScriptCache
+from tests.sim.environment.world import S
+from tests.sim.mutants.mutation import Patch, mutant_with
+
+SCRIPT_FLOODS = {"has_script_floods": True, "servers": 1, "faults": {}, "faulty": 7 * S}
+
+
+@mutant_with(**SCRIPT_FLOODS)
+def single_use_scripts_evict_loaded_script(patch: Patch) -> None:
+    """I46: EVALSHA gets NOSCRIPT right after SCRIPT LOAD."""
+    patch.setattr(ScriptCache, "demote", lambda self, sha: None)
+
+
+@mutant_with(**SCRIPT_FLOODS)
+def slow_scripts_starve_native_unlock(patch: Patch) -> None:
+    """I47: an unlock gets -BUSY, which lock libraries do not retry."""
+    patch.setattr(scripts, "_may_overdraw", lambda store, operation: False)

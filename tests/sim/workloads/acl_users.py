@@ -1,0 +1,345 @@
+"""Clients that run commands as ACL users, while other clients change those users' permissions.
+
+`PermissionGate` is a small model of the permission checks in `resplock.server.clients`. `PermissionChecker`
+sees every change and when it was acknowledged, and checks I15, I16 and I25.
+
+Each command adds a unique number to a set, which identifies the command in the log. Half of the scripts come
+from a client on database 1 and select database 0, which has the sets.
+"""
+
+from __future__ import annotations
+
+import random
+from collections import defaultdict, deque
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING
+
+from resplock.acl.permissions import Permissions
+from resplock.acl.rules import ALL_COMMANDS
+from resplock.errors import CommandError
+from resplock.operations import (
+    AclDelUser,
+    AclSetUser,
+    Busy,
+    Done,
+    Eval,
+    KeyRule,
+    Loading,
+    LoadUsersFile,
+    Moved,
+    NoLeader,
+    Number,
+    Numbers,
+    Operation,
+    Rejected,
+    Result,
+    SAdd,
+    ScriptReply,
+    Selector,
+    User,
+)
+from resplock.state.table import LockTable
+from resplock.types import LockName, key_of, lock_name
+from tests.node.servers import rules_changed_at
+from tests.sim.checkers.entry import AppliedEntry
+from tests.sim.checkers.linearizable import NEVER
+from tests.sim.environment.world import MS, Violation, exponential_delay
+
+if TYPE_CHECKING:
+    from tests.sim.environment.host import Process
+    from tests.sim.simulation import Simulation
+
+SETS = tuple(lock_name(0, b"set/%d" % number) for number in range(3))
+NAMES = (b"ann", b"bob", b"cid")
+_SCRIPT = b"return redis.call('sadd', ARGV[2], ARGV[1])"
+_SELECTING_SCRIPT = b"redis.pcall('select', 0) " + _SCRIPT
+"""Below level 15, SELECT fails, but a script without keys starts in database 0."""
+_ADDED = b":1\r\n"
+
+
+class PermissionGate:
+    """Models how the server around a node enforces user permissions."""
+
+    def __init__(self, process: Process) -> None:
+        self._process = process
+        self.acl_index = 0
+        """The log index of the latest user change that this node enforces."""
+        self.refresh()
+
+    def refresh(self) -> None:
+        """Make the node enforce the current permissions. Call this before sending any reply."""
+        node = self._process.node
+        if node.table.users.changed_at != self.acl_index:
+            self.acl_index = node.table.users.changed_at
+            node.on_acl_change(partial(rules_changed_at, node))
+
+    def allows(self, user: bytes, command: Operation) -> bool:
+        """Return whether this node lets the user run the command. Scripts are checked when they run."""
+        found = self._process.node.table.users.get(user)
+        if found is None or not isinstance(command, SAdd):
+            return found is not None
+        return Permissions(found).may_write(key_of(command.name))
+
+
+@dataclass(eq=False)
+class Call:
+    """One command from a user, with the reply that the client received."""
+
+    number: int
+    connection: Connection
+    name: LockName
+    result: Result | None = None
+    outcome: Result | None = None
+    """The result according to the log."""
+
+    @property
+    def is_rejected(self) -> bool:
+        """Whether the client was told that the command had no effect."""
+        return isinstance(self.result, Busy | CommandError | Loading | Moved | NoLeader)
+
+
+class PermissionChecker:
+    """Checks each logged command against the history of its user's permissions."""
+
+    def __init__(self) -> None:
+        self.calls: list[Call] = []
+        self.answered: dict[int, int] = {}
+        """When each user change was acknowledged, by log index."""
+        self._changes: dict[bytes, list[tuple[int, frozenset[LockName]]]] = defaultdict(list)
+        """For each user, the log index of every change and the sets that it allows."""
+        self._last_change: dict[bytes, int] = {}
+        """The log index of the latest change to each existing user."""
+        self._from_file: dict[bytes, User] = {}
+        """The users of the committed users file."""
+        self._latest: dict[Connection, int] = {}
+        """The number of each connection's latest logged call."""
+
+    def check_entry(self, entry: AppliedEntry, appended: int, table: LockTable) -> None:
+        """Check an entry that was applied for the first time. `appended` is when the leader appended it."""
+        commands = zip(entry.operations, entry.outcomes, strict=True)
+        for index, (operation, outcome) in enumerate(commands, entry.first):
+            match operation:
+                case LoadUsersFile(users=users) if outcome == Done():
+                    self._load_file(users, index)
+                case AclSetUser(user) if user.name in self._from_file:
+                    _check_is_rejected(operation, outcome)
+                case AclDelUser(names) if self._from_file.keys() & names:
+                    _check_is_rejected(operation, outcome)
+                case AclSetUser(user, before):
+                    assert isinstance(outcome, Numbers)
+                    self._check_change(user.name, before, is_done=outcome.values[0] > 0)
+                    if outcome.values[0] > 0:
+                        self._last_change[user.name] = index
+                        self._changes[user.name].append((index, _sets_of(user)))
+                case AclDelUser(names):
+                    for name in names:
+                        if self._last_change.pop(name, 0):
+                            self._changes[name].append((index, frozenset()))
+                case SAdd(name, (number,)) if name in SETS:
+                    call = self._logged(int(number), outcome)
+                    self._check_permission(call, index, appended)
+                case Eval(user=user, arguments=(number, _)) if user:
+                    call = self._logged(int(number), outcome)
+                    is_allowed = call.name in (self._changes[user] or [(0, frozenset())])[-1][1]
+                    if isinstance(outcome, ScriptReply) and (outcome.resp2 == _ADDED) != is_allowed:
+                        raise Violation(f"I15: at {index} {user!r} got {outcome}: {call}")
+                    if outcome == ScriptReply(_ADDED):
+                        _check_database(call, table)
+
+    def _load_file(self, users: Sequence[User], index: int) -> None:
+        """Record the changes of a committed users file. `users_files` checks its revision."""
+        previous, self._from_file = self._from_file, {user.name: user for user in users}
+        for name in previous.keys() - self._from_file.keys():
+            self._last_change.pop(name, 0)
+            self._changes[name].append((index, frozenset()))
+        for user in users:
+            self._changes[user.name].append((index, _sets_of(user)))
+
+    def _check_change(self, name: bytes, before: int, *, is_done: bool) -> None:
+        present = self._last_change.get(name, 0)
+        if is_done != (before == present):
+            raise Violation(
+                f"I16: {name!r} was changed at {present}, but a change based on {before} reports success: "
+                f"{is_done}"
+            )
+
+    def _logged(self, number: int, outcome: Result) -> Call:
+        call = self.calls[number]
+        if call.outcome is not None:
+            raise Violation(f"H10: {call} took effect twice: {outcome}")
+        if self._latest.get(call.connection, -1) > number:
+            raise Violation(f"H10: {call} took effect after a later call of the same client")
+        self._latest[call.connection] = number
+        call.outcome = outcome
+        return call
+
+    def _check_permission(self, call: Call, index: int, appended: int) -> None:
+        """I15: the last change acknowledged before the append, or a later one, must allow the command."""
+        user = call.connection.user
+        changes = self._changes[user]
+        told = max([at for at, _ in changes if self.answered.get(at, NEVER) < appended], default=0)
+        if not any(call.name in allowed for at, allowed in changes if at >= told):
+            raise Violation(
+                f"I15: {call.name!r} is changed at {index} by {user!r}, whose permission was revoked "
+                f"at {told}: {changes[-3:]}"
+            )
+
+    def check_final_state(self) -> None:
+        """Check that every call to a live process got a reply, and that the replies match the log."""
+        for call in self.calls:
+            if call.result is None and not call.connection.process.is_dead:
+                raise Violation(f"H6: {call} never got a reply")
+            if call.is_rejected and call.outcome not in (None, call.result):
+                raise Violation(f"H5: {call} was rejected, but took effect")
+            is_done = isinstance(call.result, Number) or call.result == ScriptReply(_ADDED)
+            if is_done and call.result != call.outcome:
+                raise Violation(f"H5: {call} has a reply that does not match the log")
+
+
+def _check_is_rejected(operation: Operation, outcome: Result) -> None:
+    if not isinstance(outcome, Rejected):
+        raise Violation(f"I48: {operation} names a user from the users file, but got {outcome}")
+
+
+def user_with(name: bytes, allowed: Sequence[LockName]) -> User:
+    """Return a user that may write only these sets."""
+    keys = tuple([KeyRule(key_of(each)) for each in allowed])
+    return User(name, True, selectors=(Selector(ALL_COMMANDS, keys, (), None),))
+
+
+def _check_database(call: Call, table: LockTable) -> None:
+    """Check that a script added its number to the set in database 0. Nothing removes members."""
+    found = table.collections.get(call.name)
+    if found is None or b"%d" % call.number not in found.elements:
+        raise Violation(f"I25: the script of {call} wrote to a database that it did not select")
+
+
+def _sets_of(user: User) -> frozenset[LockName]:
+    patterns = {rule.pattern for rule in user.selectors[0].keys}
+    return frozenset([name for name in SETS if key_of(name) in patterns])
+
+
+class Connection:
+    """One user's connection to a node. It sends commands without waiting for replies."""
+
+    sender = b""
+
+    def __init__(self, process: Process, user: bytes, rules: PermissionChecker) -> None:
+        self.process = process
+        self.user = user
+        self._rules = rules
+        self._calls: deque[Call] = deque()
+
+    def __repr__(self) -> str:
+        return f"{self.user.decode()} on {self.process.id}"
+
+    def arrive(self, name: LockName, *, is_script: bool) -> None:
+        """Submit a new command, if the user's permissions allow it."""
+        number = len(self._rules.calls)
+        member = b"%d" % number
+        command: Operation = SAdd(name, (member,))
+        if is_script:
+            script, db = (_SELECTING_SCRIPT, 1) if number % 2 else (_SCRIPT, 0)
+            command = Eval(script, (), (member, key_of(name)), user=self.user, db=db)
+        if self.process.gate.allows(self.user, command):
+            call = Call(number, self, name)
+            self._rules.calls.append(call)
+            self._calls.append(call)
+            self.process.node.submit(self, [command])
+
+    def deliver(self, results: Sequence[Result]) -> None:
+        """Record the replies to the oldest calls."""
+        for result in results:
+            self._calls.popleft().result = result
+
+    def abort(self) -> None:
+        """Ignore the lost connection."""
+
+
+class UserChange:
+    """A connection that changes one user. The change is acknowledged once the node enforces it."""
+
+    sender = b""
+
+    def __init__(self, process: Process, rules: PermissionChecker) -> None:
+        self._process = process
+        self._rules = rules
+
+    def arrive(self, name: bytes, allowed: Sequence[LockName] | None) -> None:
+        """Allow a user to write only these sets, or delete the user if `allowed` is None."""
+        node = self._process.node
+        if allowed is None:
+            node.submit(self, [AclDelUser((name,))])
+            return
+        known = node.table.users.get(name)
+        node.submit(self, [AclSetUser(user_with(name, allowed), known.changed_at if known else 0)])
+
+    def deliver(self, results: Sequence[Result]) -> None:
+        """Handle the result of the change."""
+        if isinstance(results[0], Numbers) and results[0].values[0] > 0:
+            self._answer(results[0].values[1])
+
+    def _answer(self, index: int) -> None:
+        world = self._process.world
+        if self._process.gate.acl_index >= index:
+            self._rules.answered.setdefault(index, world.now)
+        elif not self._process.is_dead:
+            world.after(1 * MS, self._answer, index)
+
+    def abort(self) -> None:
+        """Ignore the lost connection."""
+
+
+class UserClient:
+    """A client that either sends bursts of commands as one user, or changes users.
+
+    Changes stop when the faults do, because a node serves no clients while users change faster than it can
+    follow.
+    """
+
+    def __init__(self, simulation: Simulation, number: int) -> None:
+        self._simulation = simulation
+        self._world = simulation.world
+        self._rng: random.Random = self._world.rng(f"members/{number}")
+        self._user = NAMES[number % len(NAMES)]
+        self._is_admin = number % 4 == 3
+        self._connection: Connection | None = None
+        self._is_stopped = False
+
+    def start(self) -> None:
+        """Schedule the next action."""
+        self._world.after(exponential_delay(self._rng, 150 * MS), self._act)
+
+    def stop(self) -> None:
+        self._is_stopped = True
+
+    def _act(self) -> None:
+        if self._is_stopped:
+            return
+        if processes := self._simulation.processes():
+            if not self._is_admin:
+                self._send(processes)
+            elif not self._simulation.faults.is_stopped:
+                self._change(self._rng.choice(processes))
+        self.start()
+
+    def _change(self, process: Process) -> None:
+        rng = self._rng
+        allowed = None if rng.random() < 0.15 else rng.sample(SETS, rng.choice((0, 1, 2, 3)))
+        change = UserChange(process, self._simulation.rules)
+        process.call(change.arrive, rng.choice(NAMES), allowed)
+
+    def _send(self, processes: Sequence[Process]) -> None:
+        rng = self._rng
+        connection = self._connection
+        if connection is None or connection.process.is_dead or rng.random() < 0.1:
+            process = rng.choice(processes)
+            connection = Connection(process, self._user, self._simulation.rules)
+            self._connection = connection
+        delay = 0
+        for _ in range(rng.choice((1, 1, 2, 4))):
+            delay += rng.randrange(1 * MS) + 1
+            arrive = partial(connection.arrive, is_script=rng.random() < 0.3)
+            self._world.after(delay, connection.process.call, arrive, rng.choice(SETS))

@@ -1,0 +1,408 @@
+"""The memory limit: a client that fills and drains the cluster, changing limits, and the rules I40 to I45.
+
+The observer reports whole entries, but the rules concern single commands. So the checker replays each entry
+on a state machine of its own, one command at a time.
+
+The other checkers see a command that got -OOM as a no-op. They therefore verify that it had no effect, and
+this module verifies that the rejection was justified. Overdue expiries that precede a command are not its
+effect, so they remain.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections import Counter
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+
+from resplock import levels, limits
+from resplock import operations as ops
+from resplock.node.messages import MemoryLimit, NodeMessage
+from resplock.operations.transactions import keys_read_by
+from resplock.script import script_sha1
+from resplock.state.memory import OUT_OF_MEMORY, reply_bytes
+from resplock.state.releases import expire_overdue_together
+from resplock.state.table import LockTable
+from resplock.types import LockName, NodeId, lock_name
+from tests.sim.checkers.entry import AppliedEntry
+from tests.sim.environment.world import MS, S, Violation
+from tests.sim.workloads import library_scripts, strings
+from tests.sim.workloads.acquire_options import names_of
+from tests.sim.workloads.upgrade_clients import UpgradeClient
+from tests.state.model import settled_first
+
+if TYPE_CHECKING:
+    from tests.sim.environment.host import Process
+    from tests.sim.simulation import Simulation
+
+_RESERVE_BYTES = 40_000
+_REPLY_TTL_MS_MIN = 15_000
+LIMITS = {"MEMORY_RESERVE_BYTES_MIN": _RESERVE_BYTES, "REPLY_CACHE_TTL_MS_MIN": _REPLY_TTL_MS_MIN}
+"""The reserve and the shortest retention of cached replies, scaled down to fit a run."""
+_PHASE = 1_500 * MS
+"""The client fills for two phases, then drains for one."""
+_RECOVERY = _REPLY_TTL_MS_MIN * MS + 10 * S
+_SMALL_BYTES = 2_000
+"""More than a library's release adds."""
+_RELEASE_GROWTH_BYTES = 2_048
+"""The most that a command may add in the upper half of the reserve."""
+_COUNTER_BYTES = 20
+"""What any script may add at the limit, so that a semaphore's counter can gain digits."""
+
+_PREFIX = lock_name(0, b"filler/")
+_FILLERS = [LockName(b"%b%d" % (_PREFIX, number)) for number in range(60)]
+_COUNTER, _PROBE = LockName(_PREFIX + b"counter"), LockName(_PREFIX + b"probe")
+_ADD = b"for n = 1, ARGV[1] do redis.call('zadd', KEYS[1], 0, ARGV[2] .. n) end "
+_COUNT_AND_ADD = b"redis.call('hincrby', KEYS[2], 'count', ARGV[3]) " + _ADD
+"""Looks like a reentrant acquire or like a release, depending on the sign of the increment."""
+_NEVER_GROW = (
+    *(ops.Release, ops.Renew, ops.KeepAlive, ops.Break, ops.Cancel),
+    *(ops.Del, ops.DelEx, ops.GetDel, ops.Expire, ops.RemoveElements, ops.ListPop, ops.LoggedQuery),
+)
+_KEEPING_SCRIPTS = (
+    *(library_scripts.RENEW, library_scripts.EXTEND, library_scripts.UNLOCK, library_scripts.FORCE),
+    *(strings.RELEASE, strings.EXTEND),
+)
+
+
+def is_filler_key(name: bytes) -> bool:
+    """Return whether a key belongs to the `FloodClient`."""
+    return name.startswith(_PREFIX)
+
+
+class FloodClient(UpgradeClient):
+    """Adds members to sorted sets, which have a large estimate but keep the log and the snapshots small."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        super().__init__(simulation, 0)
+        self._rng = simulation.world.rng("flood client")
+        self._created = self._burst_left = 0
+
+    def _draw(self) -> ops.Operation:
+        rng = self._rng
+        name, roll = rng.choice(_FILLERS), rng.random()
+        if self._simulation.world.now // _PHASE % 3 == 2:
+            return ops.Exec(tuple(map(ops.Del, rng.sample(_FILLERS, 3))))
+        self._created += 1
+        prefix, count = b"%d." % self._created, 100 if rng.random() < 0.06 else rng.randint(1, 15)
+        add = ops.ZAdd(name, tuple((0.0, b"%b%d" % (prefix, each)) for each in range(count)))
+        if self._burst_left:
+            self._burst_left -= 1
+            return ops.Eval(_COUNT_AND_ADD, (name, _COUNTER), (b"6", prefix, b"-1"))
+        if roll > 0.9:
+            self._burst_left = self._simulation.knobs.flood_burst
+        if roll < 0.05:
+            return ops.HSet(_COUNTER, (b"count", b"1000"))
+        if roll < 0.5:
+            return add if roll < 0.35 else ops.Exec((add,))
+        source = _ADD if roll < 0.65 else _COUNT_AND_ADD
+        return ops.Eval(
+            source, (name, _COUNTER), (b"%d" % count, prefix, b"-1" if roll > 0.9 else b"1")
+        )
+
+
+class MemoryLimitScenario:
+    """Assigns and changes the nodes' limits, and checks their enforcement."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        self._world = simulation.world
+        self._sizes = simulation.knobs.memory_limits
+        self._rng = simulation.world.rng("memory limit faults")
+        self._coverage = simulation.safety.coverage
+        self._shadow = LockTable()
+        self._logged: dict[NodeId, ops.NodeMemoryLimit] = {}
+        self._exempt: set[NodeId] = set()
+        self._limit_bytes = self._ceiling_bytes = 0
+        self._unlimited: set[NodeId] = set()
+        """The nodes that have ever had no limit."""
+        self._meters: dict[int, tuple[int, int]] = {}
+        """The estimate and the limit after each entry, by its last index."""
+        self._rejected: Counter[str] = Counter()
+        self._expired_first: list[tuple[LockName, ...]] = []
+        """For each command of the current entry, the result of `_expire_overdue`."""
+        self._probe_results: list[ops.Result] = []
+        self.reply_lead_ms = 0
+        """How early cached replies expire in the current entry."""
+
+    def limit_of(self, id: NodeId, release: int) -> MemoryLimit | None:
+        """Return the initial limit of a node that runs the release with this newest feature level."""
+        if not self._sizes or release < levels.RELEASE_0_5:
+            return None
+        return self._as_limit(id, self._sizes[(int(id[1:]) - 1) % len(self._sizes)])
+
+    def _as_limit(self, id: NodeId, size: int) -> MemoryLimit:
+        if not size:
+            self._unlimited.add(id)
+        return MemoryLimit(abs(size), is_default=size < 0)
+
+    def change_limit(self) -> None:
+        """Run CONFIG SET maxmemory on one node."""
+        if processes := self._simulation.processes():
+            process, size = self._rng.choice(processes), abs(self._rng.choice(self._sizes))
+            if process.release >= levels.RELEASE_0_5:
+                self._world.note(process.id, f"sets maxmemory to {size}")
+                process.call(process.node.set_memory_limit, self._as_limit(process.id, size))
+
+    def check_message(self, receiver: Process, message: NodeMessage) -> None:
+        """Check that the receiver's release can decode an announcement."""
+        if isinstance(message, MemoryLimit) and receiver.release < levels.RELEASE_0_5:
+            raise Violation(f"{receiver.id} runs an old release, and cannot decode {message}")
+
+    # --- every replica ----------------------------------------------------------------------------
+
+    def check_replica(self, where: str, table: LockTable, index: int) -> None:
+        """Check a state machine that has applied, or was restored at, `index`."""
+        memory = table.memory
+        if memory.used_bytes != (counted := table.recount_memory()):
+            raise Violation(
+                f"I40: {where} estimates {memory.used_bytes} bytes at index {index}, but has {counted}"
+            )
+        found = memory.used_bytes, memory.limit_bytes
+        if found != self._meters.get(index, found):
+            raise Violation(
+                f"I40: {where} has the usage and limit {found} at index {index}, not {self._meters[index]}"
+            )
+
+    # --- the first replica to apply an entry ------------------------------------------------------
+
+    def check_entry(self, process: Process, entry: AppliedEntry, table: LockTable) -> None:
+        """Check each command of an entry."""
+        shadow = self._shadow
+        is_tight = 0 < self._limit_bytes // 100 * 75 <= shadow.memory.used_bytes
+        self.reply_lead_ms = max(limits.REPLY_CACHE_TTL_MS - _REPLY_TTL_MS_MIN, 0) * is_tight
+        shadow.raise_level(table.feature_level)
+        shadow.apply(entry.first, entry.stamp_ms, ())
+        oldest_ms = shadow.reply_cache.next_deadline_ms
+        if shadow.expiries_left > 0 and 0 < oldest_ms <= entry.stamp_ms + self.reply_lead_ms:
+            raise Violation(f"I45: entry {entry.first} keeps an old cached reply near the limit")
+        pairs = zip(entry.operations, entry.outcomes, strict=True)
+        self._expired_first = []
+        for index, (operation, outcome) in enumerate(pairs, entry.first):
+            self._expired_first.append(self._expire_overdue(operation, index))
+            before_bytes = shadow.memory.used_bytes
+            if outcome == OUT_OF_MEMORY:
+                self._check_rejected(operation, index)
+                continue
+            is_new = _is_new_data(shadow, operation)
+            shadow._apply_operation(operation, index)
+            if isinstance(operation, ops.SetMemoryLimits):
+                self._follow_limits(process, operation)
+            elif self._limit_bytes and shadow.memory.used_bytes > before_bytes:
+                self._check_growth(operation, before_bytes, is_new)
+        last = entry.first + max(len(entry.operations), 1) - 1
+        self._meters[last] = shadow.memory.used_bytes, self._limit_bytes
+
+    def _expire_overdue(self, operation: ops.Operation, index: int) -> tuple[LockName, ...]:
+        """Process the overdue expiries that precede a command. If there were any, return its keys."""
+        shadow = self._shadow
+        names = tuple(settled_first(operation, shadow.feature_level))
+        before = len(shadow.queues), *map(shadow.locks.get, names)
+        expire_overdue_together(shadow, names, index)
+        after = len(shadow.queues), *map(shadow.locks.get, names)
+        return names if after != before else ()
+
+    def _check_rejected(self, operation: ops.Operation, index: int) -> None:
+        shadow = self._shadow
+        used_bytes, before = shadow.memory.used_bytes, _data_of(shadow)
+        shadow._apply_operation(operation, index)
+        if _data_of(shadow) != before:
+            raise Violation(f"I43: {operation} got -OOM, but has changed the state")
+        self._rejected[repr(operation)] += 1
+        self._coverage[f"OOM: {type(operation).__name__}"] += 1
+        source = _source_of(operation)
+        if source == library_scripts.RELEASE:
+            is_allowed = used_bytes + _SMALL_BYTES > self._limit_bytes + _RESERVE_BYTES
+        else:
+            is_allowed = not isinstance(operation, _NEVER_GROW) and source not in _KEEPING_SCRIPTS
+        if isinstance(operation, ops.Cancel) and operation.request:
+            is_unknown = shadow.reply_cache.get(operation.owner, operation.request) is None
+            is_allowed = (
+                is_unknown and used_bytes + _SMALL_BYTES > self._limit_bytes + _RESERVE_BYTES // 2
+            )
+        room_bytes = self._limit_bytes + _RESERVE_BYTES // 2 - used_bytes
+        if used_bytes < self._limit_bytes and _growth_bytes_max(operation) <= room_bytes:
+            is_allowed = False
+        if not (is_allowed and self._limit_bytes):
+            raise Violation(
+                f"I42: {operation} got -OOM with {used_bytes} bytes and a limit of {self._limit_bytes}"
+            )
+
+    def _check_growth(self, operation: ops.Operation, before_bytes: int, is_new: bool) -> None:
+        if isinstance(operation, ops.BlockingPop) and self._shadow.blocked_pops.deliveries:
+            return  # a popped item is charged as a delivery until its node reports it
+        allowed_bytes = self._ceiling_bytes
+        if before_bytes < self._limit_bytes:
+            allowed_bytes = self._limit_bytes + _RESERVE_BYTES // 2
+        elif is_new:
+            allowed_bytes = before_bytes + (
+                _COUNTER_BYTES if isinstance(operation, ops.Eval) else 0
+            )
+        else:
+            self._coverage["reserve used"] += 1
+            if self._shadow.feature_level >= levels.RELEASE_0_6:
+                growth_bytes = self._shadow.memory.used_bytes - before_bytes
+                allowed_bytes -= _forbidden_reserve_bytes(operation, growth_bytes)
+        if (used_bytes := self._shadow.memory.used_bytes) > allowed_bytes:
+            raise Violation(
+                f"I41: {operation} grows the data from {before_bytes} to {used_bytes} bytes, "
+                f"with a limit of {self._limit_bytes}"
+            )
+
+    def _follow_limits(self, process: Process, operation: ops.SetMemoryLimits) -> None:
+        """Compute the enforced limit and the ceiling, independently of the state machine."""
+        if self._shadow.feature_level < levels.RELEASE_0_5:
+            raise Violation(f"I44: {operation} is logged at level {self._shadow.feature_level}")
+        used_bytes, counted = self._shadow.memory.used_bytes, self._logged.keys() - self._exempt
+        logged = {id: each for id, each in self._logged.items() if id in operation.unknown}
+        logged |= {each.node: each for each in operation.voters}
+        voters = {member.id for member in process.node.applier.applied_configuration.voters}
+        if dropped := (self._logged.keys() & voters) - logged.keys() - self._unlimited:
+            raise Violation(f"I44: {operation} drops the limit of {' '.join(sorted(dropped))}")
+        self._logged = logged
+        self._exempt = {
+            id
+            for id, each in logged.items()
+            if each.is_default and each.limit_bytes <= used_bytes and id not in counted
+        }
+        sizes = [each.limit_bytes for id, each in logged.items() if id not in self._exempt]
+        self._coverage["default limit exceeded"] += bool(self._exempt)
+        if (limit_bytes := min(sizes, default=0)) != self._limit_bytes:
+            self._coverage["memory limit changed"] += 1
+            self._limit_bytes = limit_bytes
+            self._ceiling_bytes = max(limit_bytes, used_bytes) + _RESERVE_BYTES
+
+    def without_rejections(self, entry: AppliedEntry) -> AppliedEntry:
+        """Return the entry as the other checkers see it."""
+        pairs = list(
+            map(_as_other_checkers_see, entry.operations, entry.outcomes, self._expired_first)
+        )
+        return dataclasses.replace(
+            entry,
+            operations=[operation for operation, _ in pairs],
+            outcomes=[outcome for _, outcome in pairs],
+            events=[each for each in entry.events if not is_filler_key(getattr(each, "name", b""))],
+        )
+
+    # --- after the faults -------------------------------------------------------------------------
+
+    sender = b""
+
+    def deliver(self, results: Sequence[ops.Result]) -> None:
+        """Record the result of the probe."""
+        self._probe_results.append(results[-1])
+
+    def abort(self) -> None:
+        """Ignore the lost connection."""
+
+    def await_recovery(self) -> None:
+        """Delete the flood's keys, and run until a write succeeds. The other clients must have stopped."""
+        probe: list[ops.Operation] = [*map(ops.Del, _FILLERS), ops.SetString(_PROBE, b"probe")]
+        end = self._world.now + _RECOVERY
+        while ops.Done() not in self._probe_results:
+            if self._world.now > end:
+                cached_bytes = sum(map(reply_bytes, self._shadow.reply_cache.queue.values()))
+                if self._shadow.memory.used_bytes - cached_bytes >= self._limit_bytes > 0:
+                    return  # the other workloads have left that much data
+                raise Violation(
+                    f"I45: writes still get {self._probe_results[-1:]} in a drained cluster"
+                )
+            process = max(self._simulation.processes(), key=lambda each: each.core.is_leader)
+            process.call(process.node.submit, self, probe)
+            self._world.run(self._world.now + S)
+
+    def check_final_state(self) -> None:
+        """Check the logged limits against the voters' settings, and the -OOM replies against the log."""
+        simulation = self._simulation
+        voters = simulation.operator.voters()
+        own = {each.id: each.node.memory_limits.own for each in simulation.processes()}
+        wanted = {
+            id: ops.NodeMemoryLimit(id, own[id].limit_bytes, own[id].is_default)
+            for id in voters
+            if own[id].limit_bytes
+        }
+        if self._logged != wanted:
+            raise Violation(
+                f"I44: the log has the limits {self._logged}, but the voters have {wanted}"
+            )
+        calls = (*simulation.history.calls, *simulation.libraries.made)
+        replies = Counter(repr(call.command) for call in calls if call.result == OUT_OF_MEMORY)
+        if unlogged := replies - self._rejected:
+            raise Violation(f"I43: {next(iter(unlogged))} got -OOM, but the log has another result")
+
+
+def _as_other_checkers_see(
+    operation: Any, outcome: ops.Answer, expired: tuple[LockName, ...]
+) -> tuple[ops.Operation, ops.Answer]:
+    """Replace a command that was rejected, or that only this module checks, with a no-op.
+
+    A script still gets cached, and the overdue expiries on the keys in `expired` still happen.
+    """
+    first = operation.steps[0] if isinstance(operation, ops.Exec) and operation.steps else operation
+    is_flood = any(map(is_filler_key, keys_read_by(first)))
+    if not (outcome == OUT_OF_MEMORY or is_flood or isinstance(operation, ops.SetMemoryLimits)):
+        return operation, outcome
+    expiry = ops.ExpireOverdue(expired)
+    if isinstance(operation, ops.Eval) and not operation.by_sha:
+        load = ops.ScriptLoad(operation.script)
+        reply = ops.ScriptReply(b"$40\r\n%b\r\n" % script_sha1(operation.script))
+        if expired:
+            return ops.Exec((expiry, load)), ops.ExecResult((ops.Done(), reply))
+        return load, reply
+    return expiry, ops.Done()
+
+
+def _source_of(operation: ops.Operation) -> bytes:
+    if not isinstance(operation, ops.Eval):
+        return b""
+    return strings.SCRIPTS.get(operation.script, operation.script)
+
+
+def _is_new_data(table: LockTable, operation: ops.Operation) -> bool:
+    """Return whether a command starts new work, so that it must not grow the data at the limit."""
+    match operation:
+        case ops.Acquire() | ops.AcquireAll():
+            names, owner = names_of(operation), operation.owner
+            return not (table.owners.has(owner, names[0]) or table.queues.find_waiter(names, owner))
+        case ops.Eval(script=library_scripts.TAKE, names=(name,)):
+            return table.locks.get(name) is None
+        case ops.Eval():
+            return _source_of(operation) in (_ADD, strings.TAKE, strings.TAKE_UNTIL)
+    return isinstance(operation, ops.SetString | ops.MSet | ops.ZAdd | ops.ListPush)
+
+
+def _forbidden_reserve_bytes(operation: ops.Operation, growth_bytes: int) -> int:
+    """Return how much of the reserve, below the ceiling, a command must leave for releases."""
+    if growth_bytes > _RELEASE_GROWTH_BYTES:
+        return _RESERVE_BYTES // 2
+    adds_lasting_data = _source_of(operation) == _COUNT_AND_ADD
+    return _RESERVE_BYTES // 4 if adds_lasting_data else 0
+
+
+def _growth_bytes_max(operation: ops.Operation) -> int:
+    """Return an upper bound on what a command adds. Only the flood's commands can be large."""
+    match operation:
+        case ops.Exec((ops.ZAdd() as only,)):
+            return _growth_bytes_max(only)
+        case ops.ZAdd(name, pairs) if is_filler_key(name):
+            return _SMALL_BYTES + 300 * len(pairs)
+        case ops.Eval(source, _, (count, *_)) if source in (_ADD, _COUNT_AND_ADD):
+            return 2 * _SMALL_BYTES + 300 * int(count)
+    return 0
+
+
+def _data_of(table: LockTable) -> object:
+    """Return everything that a rejected command must leave unchanged."""
+    collections = [table.collections.get(name) for name, _ in table.locks]
+    return (
+        dict(table.locks),
+        sorted((list(each.elements), list(each.items)) for each in collections if each),
+        (dict(table.queues.entries), list(table.reply_cache.queue), dict(table.blocked_pops.waits)),
+        (
+            table.memory.used_bytes,
+            table.last_version,
+            table.totals.to_record(),
+            dict(table.watched),
+        ),
+        len(table.ended_waits),
+    )
