@@ -28,6 +28,7 @@ class Upgrade:
         "_after_ms",
         "_core",
         "_is_founder",
+        "_lowest_seen",
         "_now_ms",
         "_ready_since_ms",
         "newest",
@@ -44,6 +45,8 @@ class Upgrade:
         self.newest = newest
         self._after_ms = after_ms
         self._is_founder = False
+        self._lowest_seen = newest
+        """The lowest of the newest levels that this process and its peers have ever announced."""
         self.peer_levels: dict[NodeId, int] = {}
         self.releases: dict[NodeId, str] = {}
         """The release of each connected peer; empty for 0.3.0 and older."""
@@ -56,7 +59,12 @@ class Upgrade:
 
     @property
     def _is_new_cluster(self) -> bool:
-        return self._is_founder and self._core.configuration.level == levels.FIRST
+        """Whether this process has formed the cluster, and the level is not yet that of its oldest release.
+
+        `initial_token` raises the level partway, without waiting for members that are down.
+        """
+        level = self._core.configuration.level
+        return self._is_founder and (level == levels.FIRST or level < self._lowest_seen)
 
     @property
     def is_immediate(self) -> bool:
@@ -66,6 +74,7 @@ class Upgrade:
     def on_link_up(self, peer: NodeId, level: int, release: str) -> None:
         """Record a connected peer's newest supported level and its release."""
         self.peer_levels[peer] = level
+        self._lowest_seen = min(self._lowest_seen, level)
         self.releases[peer] = release
 
     def on_link_down(self, peer: NodeId) -> None:

@@ -28,6 +28,22 @@ def test_early_command_waits_for_floor_although_member_is_down() -> None:
     assert (follower.last_version, follower.feature_level) == (token, levels.RELEASE_0_6)
 
 
+def test_new_cluster_reaches_newest_level_when_last_member_connects() -> None:
+    trio = Trio(upgrade_after_ms=-1)
+    trio.unlink(trio["n3"])
+    trio.isolated = {"n3"}
+    for server in trio.servers.values():
+        server.node.has_clock_tokens = True
+        server.node.upgrade.skip_delay()  # as the runtime does
+    trio.elect("n1")
+    trio.pass_time(200)
+    assert trio["n1"].node.table.feature_level == levels.RELEASE_0_6
+    trio.isolated = set()
+    trio.link(trio["n3"])
+    trio.pass_time(500)
+    assert {each.node.table.feature_level for each in trio.servers.values()} == {levels.NEWEST}
+
+
 def test_restart_does_not_raise_floor_again() -> None:
     server = Server()
     for _ in range(2):
