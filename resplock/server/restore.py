@@ -13,6 +13,7 @@ Invariants:
 - No server starts from the new directory unless it is complete.
 - The new directory has its own UUID and cluster ID, so nodes of the old cluster neither accept messages from
   the new cluster nor vote in it.
+- The new cluster is at the newest feature level, whatever the level of the source.
 """
 
 from __future__ import annotations
@@ -121,6 +122,8 @@ def restore_into(
         table.last_version = _fencing_token_floor(
             table.last_version, now_ms * 1000, is_clock_behind=is_clock_behind
         )
+        # The new cluster has no older nodes, and a users file must not wait for a feature level.
+        table.raise_level(levels.NEWEST)
         table.skipped.clear()  # their SKIP entries belong to the old log
         if reset_users:
             table.users = Users()
@@ -136,9 +139,7 @@ def restore_into(
 
 def _empty_state() -> tuple[LockTable, SnapshotMeta]:
     """Return an empty state machine, and a log position to continue from."""
-    table = LockTable()
-    table.raise_level(levels.NEWEST)
-    return table, SnapshotMeta(1, 1)
+    return LockTable(), SnapshotMeta(1, 1)
 
 
 def _owner(target: Path, source: Path | None) -> tuple[int, int] | None:

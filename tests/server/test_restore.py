@@ -148,6 +148,11 @@ def test_clean_snapshot_before_skip_entry_is_restored(tmp_path: Path, level: int
         assert not table.skipped
 
 
+def test_restore_raises_feature_level(backup: Path) -> None:
+    """Otherwise, a users file would wait for the level, while the backup's passwords are valid."""
+    assert restored_table(backup, accept_clock=True).feature_level == levels.NEWEST
+
+
 def test_tainted_snapshot_is_bypassed_by_replaying_log(tmp_path: Path) -> None:
     path = with_skip(tmp_path / "data", is_tainted=True, level=levels.NEWEST, keeps_log=True)
     assert [name for name, _ in restored_table(path).locks] == [lock_name(0, b"a")]
