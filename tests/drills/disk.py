@@ -73,13 +73,6 @@ def info(node: ClusterNode) -> dict[str, str]:
     return dict(re.findall(r"^(\w+):(.*?)\r$", call(node, "INFO").decode(), re.MULTILINE))
 
 
-def has_canceled_compaction(data_dir: Path) -> bool:
-    """Run the runbook's check for a log whose space RocksDB does not free until a restart."""
-    [script] = re.findall(r"`(grep [^`]*/rocksdb/LOG)`", RUNBOOKS.read_text())
-    script = script.replace("/var/lib/resplock", str(data_dir))
-    return subprocess.run(["sh", "-c", script], capture_output=True).returncode == 0
-
-
 class SmallDiskCluster(FloodedCluster):
     """A cluster whose nodes derive their defaults from the size of their file systems."""
 
@@ -191,17 +184,10 @@ class SmallDiskCluster(FloodedCluster):
         subprocess.run(["sh", "-ec", script], check=True)
 
     def wait_for_free_space(self, node: ClusterNode, size_bytes: int) -> None:
-        """Wait for a snapshot to free space. Restart the node only if the runbook's check calls for it."""
-
-        def has_space() -> bool:
-            return int(info(node)["disk_available_bytes"]) > size_bytes
-
-        eventually(lambda: has_space() or has_canceled_compaction(node.data_dir), "free space")
-        if not has_space():
-            self.restart(node)
-            call(node, "SET", "any", "key")
-            call(node, "RAFT.SNAPSHOT")
-            eventually(has_space, f"free space on {node.id}")
+        """Wait for a snapshot to free space."""
+        eventually(
+            lambda: int(info(node)["disk_available_bytes"]) > size_bytes, f"free space on {node.id}"
+        )
 
     def release_one(self) -> None:
         """Release one of the held locks."""

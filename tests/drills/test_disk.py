@@ -11,11 +11,17 @@ from resplock.server.disk.records import ENTRIES_END, ENTRIES_START, entry_key
 from tests.drills.disk import (
     file_system,
     fill_and_recover,
-    has_canceled_compaction,
     small_disk_cluster,
 )
-from tests.framework.waiting import eventually
-from tests.server.disk.tools import make, meta_at, opened, singles, take_snapshot
+from tests.server.disk.tools import (
+    all_entries,
+    make,
+    meta_at,
+    opened,
+    reclaim_space,
+    singles,
+    take_snapshot,
+)
 
 SIZE_BYTES = 128 << 20
 
@@ -33,7 +39,7 @@ def test_flooded_cluster_keeps_locks_and_survives_full_disks(tmp_path: Path) -> 
         fill_and_recover(cluster)
 
 
-def test_restart_frees_log_after_rocksdb_compaction_ran_out_of_space(tmp_path: Path) -> None:
+def test_log_is_freed_after_rocksdb_compaction_ran_out_of_space(tmp_path: Path) -> None:
     """RocksDB then cancels every compaction that is larger than the free space, even if it only deletes."""
     disk, filler = tmp_path / "disk", tmp_path / "disk" / "filler"
     with file_system(disk, SIZE_BYTES, "tmpfs"):
@@ -47,11 +53,14 @@ def test_restart_frees_log_after_rocksdb_compaction_ran_out_of_space(tmp_path: P
             for last in (1, 500):  # overlaps the whole log, which the compaction must rewrite
                 log.rocks.put(entry_key(last), log.rocks.get(entry_key(last)))
             log.rocks.compact_range(ENTRIES_START, ENTRIES_END)
-            take_snapshot(log.snapshot_directory, meta_at(500))
-            log.compact(meta_at(500))
-            log.reclaim_space()
-            eventually(lambda: has_canceled_compaction(path))
-            assert log.rocks.sst_bytes() > 25_000_000
+            assert log.has_failed_compaction()
+            take_snapshot(log.snapshot_directory, meta_at(499))
+            log.compact(meta_at(499))
+            reclaim_space(log)
+            assert log.rocks.sst_bytes() < 1_000_000
+            assert not log.has_failed_compaction()
+            newest_options = max(log.rocks.path.glob("OPTIONS-*"))
+            assert "disable_auto_compactions=false" in newest_options.read_text()
+            log.save(None, singles(501, 501))
         with opened(path) as log:
-            log.reclaim_space()
-            eventually(lambda: log.rocks.sst_bytes() < 1_000_000)
+            assert all_entries(log) == [entries[-1], *singles(501, 501)]

@@ -2,7 +2,7 @@
 
 I/O layer, blocking and single-threaded: the event loop calls `save` directly. A background thread only syncs
 the mark (a separate record of the last entry's position) and checks that the files still exist. Another one
-runs `reclaim_space`.
+does the slow steps of `reclaim_space`.
 
 Invariants, verified when the log is opened (`resplock.server.disk.log_verification`):
 
@@ -40,6 +40,7 @@ import shutil
 import tempfile
 import threading
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import NoReturn, final
 
@@ -147,7 +148,7 @@ class Log:
         be acknowledged. The process keeps running, because its memory may be the last copy of the data.
         """
         self._failure: StorageError | None = None
-        self._closed = False
+        self.is_closed = False
         self._stop = threading.Event()
         self._mark_thread: threading.Thread | None = None
         self._reclaim_thread: threading.Thread | None = None
@@ -366,22 +367,49 @@ class Log:
             needed_bytes += self.rocks.sst_bytes()
         return not disk_space(self.snapshot_directory).has_room(needed_bytes)
 
-    def reclaim_space(self) -> None:
-        """Start freeing the space of compacted entries, which otherwise waits for several more memtables.
+    def has_failed_compaction(self) -> bool:
+        """Return whether RocksDB may have stopped freeing space by itself, until `reclaim_space`."""
+        return self.rocks.has_failed_compaction()
 
-        Raises StorageError, as `sync` does.
+    def reclaim_space(self) -> Iterator[None]:
+        """Free the space of compacted entries, which otherwise waits for several more memtables.
+
+        Yields while a thread works: resume it now and then, from the thread that writes the log. Only one
+        call may be in progress, and only until `close`. Raises StorageError, as `sync` does.
         """
-        if self._reclaim_thread is not None and self._reclaim_thread.is_alive():
-            return
-        self.sync()
-        rocks, end = self.rocks, entry_key(self._first_index)
+        # A compaction that was already running can fail meanwhile, and so cancel the first attempt.
+        for _ in range(2):
+            if self.has_failed_compaction():
+                yield from self._in_background(self.rocks.stop_compactions)
+                self._reopen_rocks()
+            self.sync()
+            end = entry_key(self._first_index)
+            yield from self._in_background(partial(self.rocks.compact_range, ENTRIES_START, end))
+            if not self.has_failed_compaction():
+                return
+
+    def _in_background(self, work: Callable[[], None]) -> Iterator[None]:
+        """Run `work` in a thread, and yield until it is done."""
 
         def run() -> None:
             with contextlib.suppress(StorageError):  # if it matters, the next write fails too
-                rocks.compact_range(ENTRIES_START, end)
+                work()
 
+        assert self._reclaim_thread is None or not self._reclaim_thread.is_alive()
         self._reclaim_thread = threading.Thread(target=run, name="resplock-reclaim", daemon=True)
         self._reclaim_thread.start()
+        while self._reclaim_thread.is_alive():
+            yield
+
+    def _reopen_rocks(self) -> None:
+        self.sync()
+        if self.abandon_lost_files():
+            return  # the open database is the last copy of the entries
+        try:
+            self.rocks.reopen()
+        except StorageError as error:
+            self._fail(error)
+        _log.info("reopened the log, to resume compaction after a lack of space")
 
     def install(self, meta: SnapshotMeta) -> None:
         """Replace the whole log with `meta`, a durable snapshot received from the leader."""
@@ -416,9 +444,9 @@ class Log:
 
     def close(self) -> None:
         """Stop the background thread, sync pending data and the mark, and close the files. Idempotent."""
-        if self._closed:
+        if self.is_closed:
             return
-        self._closed = True
+        self.is_closed = True
         self._stop.set()
         for thread in (self._mark_thread, self._reclaim_thread):
             if thread is not None:
@@ -468,7 +496,7 @@ class Log:
             self._fail(error)
 
     def _assert_usable(self) -> None:
-        assert not self._closed, "the log is closed"
+        assert not self.is_closed, "the log is closed"
         if self._failure is not None:
             raise self._failure
 

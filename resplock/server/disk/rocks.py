@@ -23,6 +23,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -81,6 +82,7 @@ start determines what is on disk.
 """
 _FILLER_KEY = b"~"
 _FILLER_BYTES = 1 << 20
+_COMPACTION_POLL_S = 0.02
 
 
 def log_options(*, create: bool, write_buffer_bytes: int = WRITE_BUFFER_BYTES) -> Options:
@@ -153,6 +155,7 @@ class Rocks:
         failing.
         """
         self.path = path
+        self._options = options
         with _rocks_errors(path, _OPEN):
             if accept_loss:
                 self._drop_write_ahead_log(options)
@@ -228,6 +231,36 @@ class Rocks:
         with _rocks_errors(self.path, "compact the log"):
             self.database.compact_range(start, end)
 
+    def has_failed_compaction(self) -> bool:
+        """Return whether background work has failed since the database was opened.
+
+        A failed flush also fails the next write. A compaction that ran out of space does not, but RocksDB
+        then cancels every compaction unless twice its input is free, even one that only deletes
+        (`SstFileManagerImpl::EnoughRoomForCompaction`). rocksdict can clear that state only with `reopen`.
+        """
+        with _rocks_errors(self.path, _READ):
+            return bool(self.database.property_int_value("rocksdb.background-errors"))
+
+    def stop_compactions(self) -> None:
+        """Start no more automatic compactions until `reopen`, and wait for the running ones. Blocks.
+
+        RocksDB retries a canceled compaction forever and sleeps for a second after each attempt. Closing the
+        database would have to wait for that.
+        """
+        with _rocks_errors(self.path, "compact the log"):
+            self.database.set_options({"disable_auto_compactions": "true"})
+            while self.database.property_int_value("rocksdb.num-running-compactions"):
+                time.sleep(_COMPACTION_POLL_S)
+
+    def reopen(self) -> None:
+        """Close and open the database, as a restart would. No other thread may be using it.
+
+        Raises StorageError if a flush has failed, so this never retries a failed write.
+        """
+        self.close()
+        with _rocks_errors(self.path, _OPEN):
+            self.database = Rdict(str(self.path), self._options, column_families={})
+
     def get(self, key: bytes) -> bytes | None:
         """Return the value under a key, or None."""
         with _rocks_errors(self.path, _READ):
@@ -272,6 +305,9 @@ class AbandonedRocks(Rocks):
 
     def compact_range(self, start: bytes, end: bytes) -> None:
         pass
+
+    def has_failed_compaction(self) -> bool:
+        return False
 
     def put(self, key: bytes, value: bytes) -> None:
         pass

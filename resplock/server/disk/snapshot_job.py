@@ -53,6 +53,7 @@ _URGENT_SLICE_TICKS_MAX = 2
 _SPACE_CHECK_BYTES = 1 << 20
 """How often the writer checks the free space. A smaller snapshot is always written, because it frees more."""
 _RETRY_DELAY_S = 5
+_RECLAIM_POLL_S = 0.05
 
 
 class _NoSpace(StorageError):
@@ -89,6 +90,7 @@ class SnapshotJob:
         self.lacks_space = False
         """Whether the last snapshot was canceled because the disk is almost full."""
         self._retry_at = 0.0
+        self._is_reclaiming = self._reclaims_again = False
         self._slice_ended_at = 0.0
         self._node = node
         self._log = log
@@ -238,10 +240,13 @@ class SnapshotJob:
             self._fatal(error)
 
     def _finish(self, meta: SnapshotMeta, written: int) -> None:
+        with self._fatal_errors():
+            is_short = self._log.is_short_of_space(may_rewrite=True)
         # The leader may have sent a newer snapshot in the meantime.
         if meta.index > self._node.snapshots.newest.index:
             with self._fatal_errors():
-                self._compact_log(meta, written)
+                self._compact_log(meta, written, is_short=is_short)
+        self._reclaim_if_needed(is_short=is_short)
         duration_ms = round((time.monotonic() - self._started) * 1000)
         taken = SnapshotTaken(meta.index, meta.term, written, duration_ms)
         self.last = taken
@@ -256,14 +261,35 @@ class SnapshotJob:
         for on_done in waiting:
             on_done(outcome)
 
-    def _compact_log(self, meta: SnapshotMeta, written: int) -> None:
-        if self._log.is_short_of_space(may_rewrite=True):
+    def _compact_log(self, meta: SnapshotMeta, written: int, *, is_short: bool) -> None:
+        if is_short:
             logger.warning(
                 "disk space is low: keeping only the newest snapshot and the log after it"
             )
             self._log.compact(meta)
             remove_before(self._log.snapshot_directory, meta)
-            self._log.reclaim_space()
         else:
             self._log.compact(meta, through=self._node.snapshots.compactable_index)
         self._node.snapshots.on_taken(meta, written)
+
+    def _reclaim_if_needed(self, *, is_short: bool) -> None:
+        """Free the space of the compacted entries now, unless RocksDB can be left to do it."""
+        if self._is_reclaiming:
+            self._reclaims_again |= is_short  # the running pass does not cover the newest snapshot
+            return
+        with self._fatal_errors():
+            needed = is_short or self._log.has_failed_compaction()
+        if needed:
+            self._is_reclaiming, self._reclaims_again = True, False
+            self._reclaim(self._log.reclaim_space())
+
+    def _reclaim(self, steps: Iterator[None]) -> None:
+        if self._log.is_closed:
+            return  # the node is shutting down
+        with self._fatal_errors():
+            for _ in steps:
+                self._loop.call_later(_RECLAIM_POLL_S, self._reclaim, steps)
+                return
+        self._is_reclaiming = False
+        if self._reclaims_again:
+            self._reclaim_if_needed(is_short=True)

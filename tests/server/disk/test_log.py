@@ -19,7 +19,6 @@ from resplock.server.disk import rocks
 from resplock.server.disk.datadir import DataDirectory
 from resplock.server.disk.files import DISK_FULL
 from resplock.server.disk.log import Log
-from tests.framework.waiting import eventually
 from tests.server.disk.tools import (
     EVERYTHING,
     NODE,
@@ -29,6 +28,7 @@ from tests.server.disk.tools import (
     make,
     meta_at,
     opened,
+    reclaim_space,
     run,
     singles,
     state_of,
@@ -497,8 +497,8 @@ def test_reclaim_space_frees_compacted_entries(path: Path) -> None:
         assert log.rocks.sst_bytes() > 3_000_000
         take_snapshot(log.snapshot_directory, meta_at(90))
         log.compact(meta_at(90))
-        log.reclaim_space()
-        eventually(lambda: log.rocks.sst_bytes() < 400_000)
+        reclaim_space(log)
+        assert log.rocks.sst_bytes() < 400_000
     with opened(path) as log:
         assert [entry.first for entry in all_entries(log)] == list(range(91, 101))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -37,6 +37,7 @@ class Bench:
         self.is_deleted = False
         self.is_short: Callable[[bool], bool] = lambda _: False
         """Whether space is short, given `may_rewrite`."""
+        self.has_failed_compaction = False
         self.reclaims = 0
         self.told: list[SnapshotTaken | Exception] = []
 
@@ -49,8 +50,9 @@ class Bench:
     def is_short_of_space(self, *, may_rewrite: bool) -> bool:
         return self.is_short(may_rewrite)
 
-    def reclaim_space(self) -> None:
+    def reclaim_space(self) -> Iterator[None]:
         self.reclaims += 1
+        return iter(())
 
     def add_values(self, count: int) -> None:
         """Commit `count` values of 60 kB."""
@@ -69,6 +71,8 @@ class Bench:
             compact=self.compact,
             abandon_lost_files=lambda: self.is_deleted,
             is_short_of_space=self.is_short_of_space,
+            is_closed=False,
+            has_failed_compaction=lambda: self.has_failed_compaction,
             reclaim_space=self.reclaim_space,
         )
         job = self.job = SnapshotJob(self.node, log, end.set_result)  # type: ignore[arg-type]
@@ -231,6 +235,14 @@ def test_low_space_compacts_log_through_newest_snapshot(bench: Bench) -> None:
     taken = bench.take()
     assert isinstance(taken, SnapshotTaken)
     assert (bench.indexes(), bench.through, bench.reclaims) == ([taken.index], None, 1)
+
+
+def test_snapshot_reclaims_space_after_failed_compaction(bench: Bench) -> None:
+    """Even if nothing was written since the last snapshot, and the disk has room again."""
+    bench.take()
+    bench.has_failed_compaction = True
+    bench.take()
+    assert (len(bench.compacted), bench.reclaims) == (1, 1)
 
 
 @pytest.mark.parametrize(("interval_bytes", "is_urgent"), [(1 << 30, False), (100_000, True)])

@@ -28,6 +28,7 @@ from resplock.state.snapshots import TableSnapshot
 from resplock.state.table import LockTable
 from resplock.types import Index, NodeId, Term, TimestampMs
 from tests.framework import write_ahead_log
+from tests.framework.waiting import eventually
 
 NODE = NodeId("n1")
 EVERYTHING = 1 << 30
@@ -245,3 +246,9 @@ def state_of(log: Log) -> tuple[HardState, list[Entry], SnapshotMeta]:
 def index(value: int) -> Index:
     """Convert an integer to an `Index`."""
     return Index(value)
+
+
+def reclaim_space(log: Log) -> None:
+    """Run `Log.reclaim_space` to its end."""
+    steps = log.reclaim_space()
+    eventually(lambda: next(steps, True), "the space is reclaimed")
