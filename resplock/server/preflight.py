@@ -26,11 +26,11 @@ from resplock.server.client_ports import bind_ports
 from resplock.server.disk import datadir
 from resplock.server.disk.budget import (
     DiskBudget,
-    disk_space,
     format_size,
     reserve_bytes,
     size_warnings,
 )
+from resplock.server.disk.space import INODES_MIN, disk_space
 from resplock.server.formation import ClusterFile
 from resplock.server.memory_limit import configured_limit
 from resplock.server.peers import Hello, Identity, Peers, Unreachable
@@ -123,7 +123,12 @@ def _check_disk_space(settings: Settings) -> PreflightResult:
         return PreflightResult("disk space", "unknown: set --disk-size")
     text = f"{format_size(space.available_bytes)} of {format_size(space.total_bytes)} available"
     is_full = not space.has_room(reserve_bytes(DiskBudget.of(settings).write_buffer_bytes))
-    return PreflightResult("disk space", text, is_problem=is_full)
+    if space.lacks_inodes:
+        text += (
+            f", but only {space.free_inodes} inodes, and a node needs {INODES_MIN}: delete some files "
+            "(see `df -i`)"
+        )
+    return PreflightResult("disk space", text, is_problem=is_full or space.lacks_inodes)
 
 
 async def _check_ports(settings: Settings, tls: TlsReloader) -> PreflightResult:

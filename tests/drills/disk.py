@@ -46,14 +46,17 @@ CHURN: dict[str, Callable[[int], Commands]] = {
 
 
 @contextlib.contextmanager
-def file_system(path: Path, size_bytes: int, kind: str) -> Iterator[None]:
-    """Mount a new `tmpfs` or `ext4` file system at `path`. Skips the test without root."""
+def file_system(path: Path, size_bytes: int, kind: str, inodes: int = 0) -> Iterator[None]:
+    """Mount a new `tmpfs` or `ext4` file system at `path`. Skips the test without root.
+
+    inodes: the maximum number of files of a `tmpfs`; 0 for no limit.
+    """
     if os.geteuid() != 0:
         pytest.skip("mounting a file system needs root")
     path.mkdir()
     image = path.with_suffix(".img")
     if kind == "tmpfs":
-        source = ["-t", "tmpfs", "-o", f"size={size_bytes}", "tmpfs"]
+        source = ["-t", "tmpfs", "-o", f"size={size_bytes},nr_inodes={inodes}", "tmpfs"]
     else:
         image.touch()
         os.truncate(image, size_bytes)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import shutil
+import tempfile
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -13,6 +15,8 @@ from tests.drills.disk import (
     fill_and_recover,
     small_disk_cluster,
 )
+from tests.e2e.process import COMMAND, ServerProcess, run
+from tests.e2e.wire import ErrorReply
 from tests.server.disk.tools import (
     all_entries,
     make,
@@ -64,3 +68,30 @@ def test_log_is_freed_after_rocksdb_compaction_ran_out_of_space(tmp_path: Path) 
             log.save(None, singles(501, 501))
         with opened(path) as log:
             assert all_entries(log) == [entries[-1], *singles(501, 501)]
+
+
+def test_lack_of_inodes_is_named_by_check_snapshot_and_start(tmp_path: Path) -> None:
+    disk = tmp_path / "data"
+    server = ServerProcess(tmp_path)
+    assert server.data_dir == disk
+
+    def use_up_inodes() -> None:
+        for _ in range(os.statvfs(disk).f_favail):
+            os.close(tempfile.mkstemp(dir=disk)[0])
+
+    with file_system(disk, SIZE_BYTES, "tmpfs", inodes=200):
+        try:
+            with server.start().wire() as wire:
+                use_up_inodes()
+                error = wire.call("RAFT.SNAPSHOT")
+                assert isinstance(error, ErrorReply)
+                assert "inodes" in str(error)
+        finally:
+            server.discard()
+        use_up_inodes()
+        flags = ("serve", f"--data-dir={disk}", "--port=0")
+        check = run(*COMMAND, *flags, "--check")
+        assert (check.status, "only 0 inodes" in check.output) == (1, True)
+        start = run(*COMMAND, *flags)
+        assert (start.status, "run out of inodes" in start.errors) == (1, True)
+        assert "free some space" not in start.errors

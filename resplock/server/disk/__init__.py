@@ -11,6 +11,7 @@ I/O layer.
     snapshot_files    writes and reads snapshot files
     snapshot_job      takes a snapshot in the background
     datadir           the data directory: its lock, identity and format
+    space             reads the free space and the free inodes of a file system
     budget            divides the disk's space between the data, the log and the lock history
     ballast           the file that an operator deletes to start a node on a full disk
     files             crash-safe file operations

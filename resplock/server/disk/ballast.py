@@ -18,7 +18,8 @@ from pathlib import Path
 
 import structlog
 
-from resplock.server.disk.budget import DiskBudget, disk_space
+from resplock.server.disk.budget import DiskBudget
+from resplock.server.disk.space import disk_space
 
 logger = structlog.get_logger()
 

@@ -17,14 +17,12 @@ At their peaks, which do not all coincide, the files take these shares:
 
 from __future__ import annotations
 
-import os
-from pathlib import Path
-
 import msgspec
 
 from resplock import limits
 from resplock.config import Settings
 from resplock.server.disk.rocks import WRITE_BUFFER_BYTES, WRITE_BUFFERS_MAX
+from resplock.server.disk.space import disk_space
 
 RECOMMENDED_BYTES_MIN = 900 << 20
 """About what a 1 GiB volume has after formatting. On less, the state that `maxmemory` does not count, such
@@ -33,39 +31,6 @@ as watched keys, can make the snapshots too large.
 _HISTORY_BYTES_MAX = 1 << 30
 _BALLAST_BYTES_MAX = 64 << 20
 _WRITE_BUFFER_BYTES_MIN = 1 << 20
-_METADATA_BYTES = 16 << 20
-"""ext4 reports up to this much space as free, but keeps it even from root."""
-
-
-class DiskSpace(msgspec.Struct, frozen=True):
-    """The space on a file system."""
-
-    total_bytes: int
-    """0 if the file system does not report its size, as some FUSE file systems do."""
-    available_bytes: int
-    """As `df` shows it: without the blocks that are reserved for root."""
-    writable_bytes: int
-    """What this process can write."""
-
-    def has_room(self, needed_bytes: int) -> bool:
-        """Return whether this process can write `needed_bytes`, as far as is known."""
-        return not self.total_bytes or self.writable_bytes >= needed_bytes
-
-
-def disk_space(path: Path) -> DiskSpace:
-    """Return the space on the file system of `path`, which need not exist. All zeros if it is unknown."""
-    for each in (path, *path.absolute().parents):
-        try:
-            found = os.statvfs(each)
-        except FileNotFoundError:
-            continue
-        except OSError:
-            break
-        available_bytes = writable_bytes = found.f_bavail * found.f_frsize
-        if os.geteuid() == 0:
-            writable_bytes = max(found.f_bfree * found.f_frsize - _METADATA_BYTES, available_bytes)
-        return DiskSpace(found.f_blocks * found.f_frsize, available_bytes, writable_bytes)
-    return DiskSpace(0, 0, 0)
 
 
 class DiskBudget(msgspec.Struct, frozen=True):

@@ -16,10 +16,15 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from resplock.errors import CorruptLog, StorageError
+from resplock.server.disk.space import disk_space
 
 DISK_FULL = (
     "The disk is full: free some space and start again. No acknowledged data is lost. If the data directory "
     "has a file named `ballast`, you can delete it."
+)
+NO_INODES = (
+    "The file system has run out of inodes (see `df -i`): delete some files of any size and start again. No "
+    "acknowledged data is lost."
 )
 NOT_PERMITTED = (
     "Give the user that runs resplock (uid {uid}) read and write permission, then start again."
@@ -41,8 +46,13 @@ UNREADABLE_ERRNOS = (errno.EIO, errno.EBADMSG, errno.EUCLEAN)
 """The errno values for an unreadable part of the disk. Its data is lost, so this counts as corruption."""
 
 
-def advice(code: int | None) -> str:
-    """Return what an operator can do about an OSError with this errno."""
+def advice(code: int | None, path: Path) -> str:
+    """Return what an operator can do about an OSError with this errno at `path`."""
+    if code == errno.ENOSPC and (space := disk_space(path)).lacks_inodes:
+        if space.lacks_only_inodes:
+            return NO_INODES
+        # XFS allocates inodes from its free space, so a full disk lacks both.
+        return f"{DISK_FULL} The file system has also run out of inodes (see `df -i`)."
     if code in DISK_FULL_ERRNOS:
         return DISK_FULL
     if code == errno.EROFS:
@@ -61,7 +71,7 @@ def storage_errors(path: Path, action: str) -> Iterator[None]:
         yield
     except OSError as error:
         reason = error.strerror or str(error)
-        text = f"{path}: cannot {action}: {reason}. {advice(error.errno)}"
+        text = f"{path}: cannot {action}: {reason}. {advice(error.errno, path)}"
         raise StorageError(text) from error
 
 

@@ -51,7 +51,7 @@ from resplock.limits import WATERMARK_SYNC_INTERVAL_MS
 from resplock.raft.entries import Entry, HardState, SnapshotMeta
 from resplock.raft.log import entry_bytes
 from resplock.server.disk import records, snapshot_files
-from resplock.server.disk.budget import disk_space, reserve_bytes
+from resplock.server.disk.budget import reserve_bytes
 from resplock.server.disk.files import create_file, is_missing, storage_errors
 from resplock.server.disk.log_verification import (
     CORRUPTION_ADVICE,
@@ -75,6 +75,7 @@ from resplock.server.disk.rocks import (
     log_options,
     new_batch,
 )
+from resplock.server.disk.space import disk_space
 from resplock.server.disk.vote_and_mark import MarkFile, VoteFile
 from resplock.server.reporting import logs
 from resplock.types import Index, Term

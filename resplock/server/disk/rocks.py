@@ -142,7 +142,7 @@ def _translate(path: Path, action: str, text: str) -> StorageError:
         or "No such file" in text
     ):
         return CorruptLog(f"cannot {action}: RocksDB reports: {text}")
-    return StorageError(f"{path}: cannot {action}: {text}. {advice(code)}")
+    return StorageError(f"{path}: cannot {action}: {text}. {advice(code, path)}")
 
 
 class Rocks:

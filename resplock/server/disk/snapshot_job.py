@@ -34,6 +34,7 @@ from resplock.raft.entries import SnapshotMeta
 from resplock.server.clocks import unix_ms
 from resplock.server.disk.log import Log
 from resplock.server.disk.snapshot_files import SnapshotWriter, remove_before
+from resplock.server.disk.space import disk_space
 from resplock.state.snapshots import TableSnapshot
 
 logger = structlog.get_logger()
@@ -60,10 +61,13 @@ class _NoSpace(StorageError):
     """A snapshot was canceled because the disk is almost full."""
 
     def __init__(self, directory: Path) -> None:
-        super().__init__(
-            f"{directory}: the disk is almost full, so the log cannot be compacted. Free some space, or "
-            "delete keys."
-        )
+        problem, remedy = "the disk is almost full", "Free some space, or delete keys"
+        if disk_space(directory).lacks_only_inodes:
+            problem, remedy = (
+                "the file system has run out of inodes",
+                "Delete some files (see `df -i`)",
+            )
+        super().__init__(f"{directory}: {problem}, so the log cannot be compacted. {remedy}.")
 
 
 class SnapshotTaken(msgspec.Struct, frozen=True):
@@ -182,9 +186,10 @@ class SnapshotJob:
         self, meta: SnapshotMeta, current: SnapshotMeta, chunks: Iterator[bytes]
     ) -> int:
         """Write a snapshot file, and return its size. Raises _NoSpace or another StorageError."""
-        writer = SnapshotWriter(self._log.snapshot_directory, meta)
+        writer = None
         unchecked_bytes = 0
         try:
+            writer = SnapshotWriter(self._log.snapshot_directory, meta)
             for chunk in chunks:
                 unchecked_bytes += len(chunk)
                 if unchecked_bytes >= _SPACE_CHECK_BYTES:
@@ -193,7 +198,8 @@ class SnapshotJob:
                 writer.write(chunk)
             return writer.commit()
         except StorageError as error:
-            writer.abort()
+            if writer is not None:
+                writer.abort()
             # Another writer can take the last space between two checks. The retry writes a new file, so it
             # does not depend on the state of this one.
             if getattr(error.__cause__, "errno", None) in (errno.ENOSPC, errno.EDQUOT):

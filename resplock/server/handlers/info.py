@@ -22,7 +22,7 @@ from resplock.limits import SLOTS
 from resplock.server.clients.traffic import Traffic
 from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.disk import ballast
-from resplock.server.disk.budget import disk_space
+from resplock.server.disk.space import disk_space
 from resplock.server.handlers.connection import REDIS_VERSION, redis_mode
 from resplock.server.handlers.context import ServerContext
 from resplock.server.handlers.memory import clients_bytes, peak_bytes, resident_bytes

@@ -25,7 +25,7 @@ from prometheus_client.metrics_core import (
 )
 
 from resplock import __version__, build, compiled, levels
-from resplock.server.disk.budget import disk_space
+from resplock.server.disk.space import disk_space
 from resplock.server.handlers import ServerContext
 from resplock.server.handlers.memory import clients_bytes, resident_bytes
 from resplock.server.memory_limit import effective_limit_bytes

@@ -12,7 +12,9 @@ import pytest
 
 from resplock.config import Settings
 from resplock.server.disk import ballast
-from resplock.server.disk.budget import DiskBudget, DiskSpace, disk_space, size_warnings
+from resplock.server.disk.budget import DiskBudget, size_warnings
+from resplock.server.disk.files import advice
+from resplock.server.disk.space import DiskSpace, disk_space
 from tests.server.fakes import FakeServer
 from tests.server.handlers.test_info import ask, fields
 from tests.server.monitoring.test_metrics import samples
@@ -24,7 +26,9 @@ GIB = 1 << 30
 @pytest.fixture
 def disk(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
     """The result of `statvfs` for an unprivileged process, in blocks of 1 MiB."""
-    found = SimpleNamespace(f_frsize=MIB, f_blocks=1200, f_bfree=700, f_bavail=640)
+    found = SimpleNamespace(
+        f_frsize=MIB, f_blocks=1200, f_bfree=700, f_bavail=640, f_files=0, f_favail=0
+    )
     monkeypatch.setattr(os, "statvfs", lambda _: found)
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     return found
@@ -43,6 +47,24 @@ def test_unknown_size_imposes_no_limit(disk: SimpleNamespace) -> None:
     budget = DiskBudget.of(Settings())
     assert (budget.data_bytes > 1 << 50, budget.history_bytes) == (True, GIB)
     assert disk_space(Path()).has_room(GIB)
+
+
+@pytest.mark.parametrize(
+    ("inodes", "free_inodes", "free_mib", "causes"),
+    [
+        (1000, 0, 640, ["inodes"]),
+        (1000, 3, 640, ["inodes"]),  # the failed operation has deleted its files
+        (1000, 500, 0, ["disk is full"]),
+        (0, 0, 0, ["disk is full"]),  # no limit on inodes
+        (1000, 0, 0, ["disk is full", "inodes"]),
+    ],
+)
+def test_advice_for_enospc_names_what_is_exhausted(
+    disk: SimpleNamespace, inodes: int, free_inodes: int, free_mib: int, causes: list[str]
+) -> None:
+    disk.f_files, disk.f_favail, disk.f_bavail = inodes, free_inodes, free_mib
+    text = advice(errno.ENOSPC, Path())
+    assert [cause for cause in ("disk is full", "inodes") if cause in text] == causes
 
 
 def test_missing_directory_uses_file_system_of_parent(tmp_path: Path) -> None:
