@@ -65,6 +65,20 @@ def join_host(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
+def connectable_host(host: str) -> str:
+    """Return the host at which a local client reaches a server that listens on `host`.
+
+    That is the loopback address of the same family for a wildcard address, and otherwise `host` itself.
+    """
+    try:
+        address = ipaddress.ip_address("0.0.0.0" if host == "*" else host)
+    except ValueError:
+        return host
+    if not address.is_unspecified:
+        return host
+    return "127.0.0.1" if address.version == 4 else "::1"
+
+
 def is_loopback(host: str) -> bool:
     """Return whether `host` is an IPv4 or IPv6 loopback address. False for host names."""
     try:

@@ -31,7 +31,8 @@ from resplock.cli.usage import SectionOption
 from resplock.errors import ConfigError
 
 _HOST, _PORT = "127.0.0.1", 7379
-_WILDCARD_HOSTS = ("0.0.0.0", "::", "*")
+_WILDCARD_HOSTS = {"0.0.0.0": _HOST, "::": "::1", "*": _HOST}
+"""The hosts that a server can only listen on, each with an address at which that server is reachable."""
 _PROBE_TIMEOUT_S = 2.0
 _PREFIX = "connection_"
 """Starts the parameter name of each connection option, to keep it apart from the command's own options."""
@@ -227,6 +228,7 @@ class _Values:
             raise self._invalid(
                 "host", "expected only a host name or IP address; use --port or --url."
             )
+        host = _WILDCARD_HOSTS.get(host, host)
         if port != 0:
             return Target(host, port or _PORT, values["tls"])
         if not values["tls_port"]:

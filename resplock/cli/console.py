@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from resplock import installation
-from resplock.addresses import join_host
+from resplock.addresses import connectable_host, join_host
 from resplock.cli import parameters
 from resplock.cli.connection import console_connection_options
 from resplock.cli.target import Target
@@ -64,11 +64,16 @@ def console(targets: Sequence[Target], host: str, port: int, require_login: bool
         reason = str(error.strerror).partition(" (")[0].lower()  # the rest repeats the address
         click.echo(f"resplock: cannot listen on {address}: {reason} (--host, --port)", err=True)
         sys.exit(1)
-    address = join_host(*listener.getsockname()[:2])
+    bound_host, port = listener.getsockname()[:2]
+    # For '*', the socket reports "::", but it also accepts IPv4, which is the safer guess.
+    url_host = connectable_host(host if host == "*" else bound_host)
+    ready = f"resplock console ready on http://{join_host(url_host, port)}/"
+    if url_host != bound_host:
+        ready += f" (listening on {join_host(host, port)})"
     serve(
         listener,
         nodes,
-        lambda: click.echo(f"resplock console ready on http://{address}/"),
+        lambda: click.echo(ready),
         requires_login=require_login,
     )
 

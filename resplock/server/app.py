@@ -21,7 +21,7 @@ import uvloop
 from msgspec.structs import replace
 
 from resplock import __version__, build, compiled, installation, levels, limits
-from resplock.addresses import Address, join_host
+from resplock.addresses import Address, connectable_host, join_host
 from resplock.config import Settings
 from resplock.errors import ConfigError, StorageError, UnsupportedFormat
 from resplock.node import Node, NodeSettings, NotReadyReason
@@ -72,8 +72,6 @@ T = TypeVar("T")
 
 _LOOPBACK_HOSTS = ("127.0.0.1", "localhost", "::1")
 """Values of --host that make the server unreachable from other machines."""
-_DEFAULT_HOSTS = ("127.0.0.1", "0.0.0.0")
-"""Values of --host with which redis-cli can connect without -h."""
 
 
 def run(settings: Settings, reread: Callable[[], Settings] | None = None) -> None:
@@ -605,7 +603,8 @@ class Server:
     def _print_ready_message(self, context: ServerContext) -> None:
         """Print the ready message, with the server's address and an example command."""
         host = self._settings.host
-        where = "" if host in _DEFAULT_HOSTS else f"-h {host} "
+        target = connectable_host(host)
+        where = "" if target == "127.0.0.1" else f"-h {target} "  # redis-cli's default
         password = " --askpass" if self._settings.requirepass else ""
         if self._settings.users_file is not None:
             password = " --user USER --askpass"

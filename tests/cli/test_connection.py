@@ -62,6 +62,8 @@ def show(options: Decorator, line: str) -> str:
         ("", "127.0.0.1:7379"),
         ("-h a -p 1", "a:1"),
         ("--host ::1", "[::1]:7379"),
+        ("--host ::", "[::1]:7379"),
+        ("--host *", "127.0.0.1:7379"),
         ("--url redis://a:1", "a:1"),
         ("URL=rediss://a:1", "tls a:1"),
         ("URL=redis://a:1 --url redis://b:2", "b:2"),

@@ -15,8 +15,8 @@ from tests.drills.disk import (
     fill_and_recover,
     small_disk_cluster,
 )
-from tests.e2e.process import COMMAND, ServerProcess, run
-from tests.e2e.wire import ErrorReply
+from tests.framework.process import COMMAND, ServerProcess, run
+from tests.framework.wire import ErrorReply
 from tests.server.disk.tools import (
     all_entries,
     make,

@@ -14,9 +14,9 @@ from tests.framework.waiting import DEADLINE_S
 
 
 @contextmanager
-def console(url: str, directory: Path) -> Iterator[str]:
+def console(url: str, directory: Path, *flags: str) -> Iterator[str]:
     """Run a console for the node at `url`, and yield its address. It logs to `directory`."""
-    words = [*COMMAND, "console", f"--url={url}", "--port=0"]
+    words = [*COMMAND, "console", f"--url={url}", "--port=0", *flags]
     log = directory / "console.log"
     with log.open("w") as stderr:
         process = spawn(words, cwd=directory, settings=None, stdout=None, stderr=stderr)

@@ -5,12 +5,15 @@ from __future__ import annotations
 import json
 import re
 import signal
+import socket
 import sys
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 
 from resplock import __version__
+from tests.framework.console import console
 from tests.framework.fixtures import MakeServer
 from tests.framework.process import COMMAND, START_LINE, ProcessResult, ServerProcess, run
 from tests.framework.tools import find_tool
@@ -121,6 +124,28 @@ class TestStartLine:
         assert words[1:3] == ["-h", "localhost"]
         done = run(find_tool("redis-cli"), *words[1:])
         assert "granted" in done.output
+
+    @pytest.mark.parametrize("host", ["*", "0.0.0.0", "::"])
+    def test_example_command_uses_loopback_for_wildcard_host(
+        self, make_server: MakeServer, host: str
+    ) -> None:
+        server = make_server(f"--host={host}")
+        server.spawn()
+        match = START_LINE.fullmatch(server.wait_for_start_line())
+        assert match
+        where = "-h ::1 " if host == "::" else ""
+        assert match["try"].startswith(f"redis-cli {where}-p ")
+        assert "granted" in run(find_tool("redis-cli"), *match["try"].split()[1:]).output
+
+    @pytest.mark.parametrize(("host", "url_host"), [("*", "127.0.0.1"), ("::", "[::1]")])
+    def test_console_url_uses_loopback_for_wildcard_host(
+        self, make_server: MakeServer, tmp_path: Path, host: str, url_host: str
+    ) -> None:
+        server = make_server().start()
+        with console(f"redis://127.0.0.1:{server.port}", tmp_path, f"--host={host}") as url:
+            assert url.startswith(f"http://{url_host}:")
+            parts = urlsplit(url)
+            socket.create_connection((parts.hostname, parts.port)).close()
 
     def test_json_log_records_start_and_stop_events(self, make_server: MakeServer) -> None:
         server = make_server("--log-format=json", "--log-level=info").start()
