@@ -36,8 +36,8 @@ The path of a LOCK.ACQUIRE on the leader:
     resp/replies.py               encodes that answer as the reply, which the connection writes
 
 A follower forwards the command to the leader and relays the result. If the client has to wait in the lock's
-queue, node/waiters.py replies when the client's own node applies the entry that ends the wait.
-server/clients/lock_events.py publishes lock events to subscribers.
+queue, node/blocking/waiters.py replies when the client's own node applies the entry that ends the wait.
+server/clients/messaging/lock_events.py publishes lock events to subscribers.
 """
 
 from __future__ import annotations

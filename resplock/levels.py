@@ -10,8 +10,8 @@ to constants and number formats. New operations and fields declare their level i
 `resplock.operations.feature_levels`. All changes in one release share its level.
 
 The active level is part of the Raft configuration (`resplock.raft.entries`). The leader raises it once every
-member supports the next level (`resplock.node.upgrade`). A new state machine starts at FIRST. The gaps in the
-numbering belong to unreleased versions, whose data and nodes are rejected.
+member supports the next level (`resplock.node.cluster.upgrade`). A new state machine starts at FIRST. The
+gaps in the numbering belong to unreleased versions, whose data and nodes are rejected.
 """
 
 from __future__ import annotations

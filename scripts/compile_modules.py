@@ -66,7 +66,16 @@ versions of Python and the libraries, so they could fail an installation.
 
 GROUPS = {
     "consensus": ("raft/*.py", "node/**/*.py", "operations/encoding.py"),
-    "locks": ("types.py", "state/*.py", "state/journal/*.py", "state/views/*.py"),
+    "locks": (
+        "types.py",
+        "state/*.py",
+        "state/components/*.py",
+        "state/containers/*.py",
+        "state/journal/*.py",
+        "state/locks/*.py",
+        "state/snapshots/*.py",
+        "state/views/*.py",
+    ),
     "elements": ("state/redis/*.py", "redis/strings.py"),
     "scripts": (
         "script/arguments.py",

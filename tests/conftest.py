@@ -50,8 +50,8 @@ def _short_gc_pauses() -> Iterator[None]:
 def _no_pending_cancellations() -> Iterator[None]:
     """Stop the client's background retries to a test's server, whose port a later test may use."""
     yield
-    if threads := sys.modules.get("resplock.client.threads"):
-        from resplock.client.abandoned import PendingCancellations
+    if threads := sys.modules.get("resplock.client.runtime.threads"):
+        from resplock.client.protocol.abandoned import PendingCancellations
 
         for shared in list(threads.current_threads().shared.values()):
             if PendingCancellations in shared:

@@ -15,17 +15,10 @@
 
 Shared modules:
 
-    connection.py     options for connecting to a node, with urls.py, target.py and client_certificates.py
-    cluster_client.py sending commands to all nodes, and pausing client writes
     options.py        options for the server's settings
-    parameters.py     parameter types, and options for secrets
-    units.py          durations and sizes with units
-    usage.py          sections in --help, `-h`, and suggestions for typos
     settings_file.py  the TOML configuration file
-    secret_files.py   reading passwords from files
-    sources.py        where a setting's value came from, for error messages
-    messages.py       best-effort progress messages
-    prctl.py          Linux prctl(2) calls
+    cluster_client.py sending commands to all nodes, and pausing client writes
+    common/           what all commands share, including those of the client-only package
 """
 
 from __future__ import annotations
@@ -39,9 +32,9 @@ from typing import Any
 import click
 
 from resplock import __version__, build
-from resplock.cli.parameters import CONTEXT
-from resplock.cli.sources import SourceNamingGroup, drop_service_link_vars
-from resplock.cli.usage import did_you_mean, resolve_dash_h
+from resplock.cli.common.parameters import CONTEXT
+from resplock.cli.common.sources import SourceNamingGroup, drop_service_link_vars
+from resplock.cli.common.usage import did_you_mean, resolve_dash_h
 
 __all__ = ["main"]
 

@@ -16,10 +16,11 @@ from typing import IO, Any
 
 import click
 
-from resplock.cli import options, parameters
-from resplock.cli.connection import connection_options
-from resplock.cli.target import Target
-from resplock.cli.usage import SectionedCommand
+from resplock.cli import options
+from resplock.cli.common import parameters
+from resplock.cli.common.connection import connection_options
+from resplock.cli.common.target import Target
+from resplock.cli.common.usage import SectionedCommand
 from resplock.errors import ResplockError
 
 _STDOUT = 1

@@ -9,9 +9,9 @@ from typing import Any
 
 import click
 
-from resplock.cli import parameters
-from resplock.cli.target import Target
-from resplock.cli.units import Duration
+from resplock.cli.common import parameters
+from resplock.cli.common.target import Target
+from resplock.cli.common.units import Duration
 from resplock.errors import ConfigError
 
 

@@ -15,9 +15,10 @@ from typing import Any
 import click
 
 from resplock.addresses import Address, ClusterNode, join_host, parse_address
-from resplock.cli import options, sources
+from resplock.cli import options
 from resplock.cli.certs import DevCertificates
-from resplock.cli.parameters import ExpandedPath, with_options
+from resplock.cli.common import sources
+from resplock.cli.common.parameters import ExpandedPath, with_options
 from resplock.cli.supervisor import Supervisor
 from resplock.errors import ConfigError, ResplockError
 
@@ -108,7 +109,7 @@ def _check_cluster_size(data_dir: Path, members: list[ClusterNode]) -> None:
     Counting directories is not enough: a removed node may still have one, and a wiped node has none. A node
     that is waiting to be added does not know the cluster's size. Raises ConfigError or StorageError.
     """
-    from resplock.server.bootstrap import read_cluster  # slow import; skip for --help
+    from resplock.server.membership.bootstrap import read_cluster  # slow import; skip for --help
 
     files = {number: read_cluster(data_dir / f"n{number}") for number in range(1, _NODES_MAX + 1)}
     sizes = {number: file.size for number, file in files.items() if file and file.size}

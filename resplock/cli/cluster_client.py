@@ -19,7 +19,7 @@ from types import FrameType
 from typing import Any
 
 from resplock.addresses import split_host
-from resplock.cli.target import Target
+from resplock.cli.common.target import Target
 
 _CONNECT_TIMEOUT_S = 2.0
 _REPLY_TIMEOUT_S = 5.0

@@ -13,10 +13,10 @@ import msgspec
 
 from resplock.cli import options
 from resplock.cli.cluster_client import ClusterClient, NodeClient, Unavailable, exit_on_signals
-from resplock.cli.connection import connection_options
-from resplock.cli.target import Target
-from resplock.cli.units import Duration
-from resplock.cli.usage import SectionedCommand
+from resplock.cli.common.connection import connection_options
+from resplock.cli.common.target import Target
+from resplock.cli.common.units import Duration
+from resplock.cli.common.usage import SectionedCommand
 
 if TYPE_CHECKING:
     from resplock.cli.snapshot_diff import Difference

@@ -10,10 +10,10 @@ import click
 
 from resplock import installation
 from resplock.addresses import connectable_host, join_host
-from resplock.cli import parameters
-from resplock.cli.connection import console_connection_options
-from resplock.cli.target import Target
-from resplock.cli.usage import SectionedCommand
+from resplock.cli.common import parameters
+from resplock.cli.common.connection import console_connection_options
+from resplock.cli.common.target import Target
+from resplock.cli.common.usage import SectionedCommand
 
 if TYPE_CHECKING:
     from resplock.console.nodes import Node

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import cast
 
-from resplock.cli.target import Target, is_denied
+from resplock.cli.common.target import Target, is_denied
 from resplock.cluster_status import NodeStatus, StatusUnavailable
 
 _TIMEOUT_S = 2.0

@@ -15,11 +15,11 @@ import msgspec
 
 from resplock import limits
 from resplock.addresses import check_node_id, parse_address, parse_cluster
-from resplock.cli import secret_files, sources
-from resplock.cli.parameters import CONTEXT, ExpandedPath, Keyword, Option, secret_file
+from resplock.cli.common import secret_files, sources
+from resplock.cli.common.parameters import CONTEXT, ExpandedPath, Keyword, Option, secret_file
+from resplock.cli.common.units import Duration, Size
+from resplock.cli.common.usage import SectionedCommand, SectionOption
 from resplock.cli.settings_file import read_file
-from resplock.cli.units import Duration, Size
-from resplock.cli.usage import SectionedCommand, SectionOption
 from resplock.config import Settings
 from resplock.errors import ConfigError
 from resplock.limits import MEMORY_LIMIT_BYTES_MAX

@@ -15,10 +15,10 @@ import click
 from resplock.addresses import split_host
 from resplock.cli import options
 from resplock.cli.cluster_client import NodeClient, Unavailable
-from resplock.cli.connection import connection_options
-from resplock.cli.target import Target
-from resplock.cli.units import Duration
-from resplock.cli.usage import SectionedCommand
+from resplock.cli.common.connection import connection_options
+from resplock.cli.common.target import Target
+from resplock.cli.common.units import Duration
+from resplock.cli.common.usage import SectionedCommand
 from resplock.cluster_status import NodeStatus
 
 _REPLY_TIMEOUT_S = 10.0

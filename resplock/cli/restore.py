@@ -7,7 +7,8 @@ from pathlib import Path
 
 import click
 
-from resplock.cli import options, parameters
+from resplock.cli import options
+from resplock.cli.common import parameters
 from resplock.errors import ResplockError
 from resplock.types import NodeId
 
@@ -59,8 +60,8 @@ def restore(
     file, or the data directory of a stopped node; choose the node with the highest applied index. Never start
     the old cluster again, because both clusters would grant the same locks.
     """
+    from resplock.server.membership.restore import restore_into
     from resplock.server.reporting import logs
-    from resplock.server.restore import restore_into
 
     if is_empty is (source is not None):
         raise click.UsageError("Specify either SOURCE or --empty.")

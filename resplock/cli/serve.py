@@ -8,11 +8,12 @@ from typing import Any
 import click
 
 from resplock.addresses import Address
-from resplock.cli import options, sources
-from resplock.cli.parameters import with_options
+from resplock.cli import options
+from resplock.cli.common import sources
+from resplock.cli.common.parameters import with_options
 from resplock.config import Settings, resolve_settings
 from resplock.errors import ConfigError, ResplockError
-from resplock.server.cluster_list import read_list
+from resplock.server.membership.cluster_list import read_list
 
 _ARGUMENTS_KEY = f"{__name__}.arguments"
 
@@ -92,7 +93,7 @@ def _stored_address(settings: Settings) -> Address | None:
     """Return the address in the data directory of a node that may start although it is not listed."""
     if not settings.auto_join or settings.own_address is not None:
         return None
-    from resplock.server.bootstrap import stored_address  # slow import
+    from resplock.server.membership.bootstrap import stored_address  # slow import
 
     return stored_address(settings.data_dir)
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from resplock.cli.usage import did_you_mean
+from resplock.cli.common.usage import did_you_mean
 from resplock.errors import ConfigError
 from resplock.text_files import CURLY_QUOTES, decode
 

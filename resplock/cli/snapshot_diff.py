@@ -14,8 +14,14 @@ from typing import Any, TypeAlias
 import msgspec
 
 from resplock.resp.quoting import readable, truncate
-from resplock.state.chunks import TITLES, Chunk, CollectionsChunk, LocksChunk, chunk_decoder
-from resplock.state.records import CollectionPart, Element, Lock, Mode
+from resplock.state.components.records import CollectionPart, Element, Lock, Mode
+from resplock.state.snapshots.chunks import (
+    TITLES,
+    Chunk,
+    CollectionsChunk,
+    LocksChunk,
+    chunk_decoder,
+)
 from resplock.types import LockName, hash_slot, key_of
 
 DIFFERENCES_MAX = 10_000

@@ -12,10 +12,10 @@ import click
 
 from resplock.addresses import split_host
 from resplock.cli import options
-from resplock.cli.connection import connection_options
+from resplock.cli.common.connection import connection_options
+from resplock.cli.common.target import Target
+from resplock.cli.common.usage import SectionedCommand
 from resplock.cli.node_query import query_status
-from resplock.cli.target import Target
-from resplock.cli.usage import SectionedCommand
 from resplock.cluster_status import (
     ClusterStatus,
     NodeRow,

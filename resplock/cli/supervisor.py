@@ -17,11 +17,11 @@ from typing import Any
 
 from resplock.addresses import ClusterNode
 from resplock.cli.certs import DevCertificates
-from resplock.cli.messages import flush_streams, open_streams, print_line
+from resplock.cli.common.messages import flush_streams, open_streams, print_line
+from resplock.cli.common.prctl import set_parent_death_signal
+from resplock.cli.common.sources import ENVIRONMENT_PREFIX
+from resplock.cli.common.target import Target
 from resplock.cli.node_query import query_status
-from resplock.cli.prctl import set_parent_death_signal
-from resplock.cli.sources import ENVIRONMENT_PREFIX
-from resplock.cli.target import Target
 from resplock.cluster_status import StatusUnavailable
 
 _LEADER_POLL_INTERVAL_S = 0.05

@@ -6,12 +6,12 @@ import sys
 from collections.abc import AsyncIterator, Coroutine, Iterator
 from typing import Any, Generic, NamedTuple, TypeVar
 
-from resplock.client.commands import Fields, Name, Target, text
-from resplock.client.effects import Args, Disconnect, PushConnection, Receive, Sleep, Steps
 from resplock.client.lock_base import LockBase
 from resplock.client.locks import AsyncLockBase, SyncLock
-from resplock.client.options import Duration, LockOptions
-from resplock.client.retries import BACKOFF_MAX_S, COMMAND_ERRORS
+from resplock.client.protocol.commands import Fields, Name, Target, text
+from resplock.client.protocol.effects import Args, Disconnect, PushConnection, Receive, Sleep, Steps
+from resplock.client.protocol.options import Duration, LockOptions
+from resplock.client.protocol.retries import BACKOFF_MAX_S, COMMAND_ERRORS
 
 if sys.version_info >= (3, 11):  # used only in annotations, which are not evaluated
     from typing import Unpack

@@ -17,25 +17,31 @@ from typing import Any, Generic, Literal, Protocol, TypeVar
 
 from redis.exceptions import LockError, LockNotOwnedError
 
-from resplock.client.abandoned import Cancellation, PendingCancellations
-from resplock.client.acquisition import (
+from resplock.client.call_sites import CallSite, calling_frame
+from resplock.client.ownership import Attempt, Caller, HoldRecord, HoldRegistry
+from resplock.client.process import PerProcess
+from resplock.client.protocol.abandoned import Cancellation, PendingCancellations
+from resplock.client.protocol.acquisition import (
     Acquisition,
     DeadlockError,
     Grant,
     LockTimeoutError,
     timeout_error,
 )
-from resplock.client.call_sites import CallSite, calling_frame
-from resplock.client.commands import AnyTarget, Fields, fields, parse_lock_info, with_options
-from resplock.client.contention import ContendedCallback, ContentionMonitor
-from resplock.client.effects import Dependencies, Mutex, PushConnection, Steps, clock
-from resplock.client.hold import Hold
-from resplock.client.loss_listener import LossListener
-from resplock.client.options import TTL_MAX_S, Duration, ParsedOptions, to_seconds
-from resplock.client.ownership import Attempt, Caller, HoldRecord, HoldRegistry
-from resplock.client.process import PerProcess
-from resplock.client.renewal import HoldRules, HoldTimer, Scheduler
-from resplock.client.retries import send_with_retries
+from resplock.client.protocol.commands import (
+    AnyTarget,
+    Fields,
+    fields,
+    parse_lock_info,
+    with_options,
+)
+from resplock.client.protocol.contention import ContendedCallback, ContentionMonitor
+from resplock.client.protocol.effects import Dependencies, Mutex, PushConnection, Steps, clock
+from resplock.client.protocol.hold import Hold
+from resplock.client.protocol.loss_listener import LossListener
+from resplock.client.protocol.options import TTL_MAX_S, Duration, ParsedOptions, to_seconds
+from resplock.client.protocol.renewal import HoldRules, HoldTimer, Scheduler
+from resplock.client.protocol.retries import send_with_retries
 
 logger = logging.getLogger("resplock.client")
 

@@ -8,11 +8,11 @@ from functools import partial
 from types import TracebackType
 from typing import Any, Generic, Literal, TypeVar
 
-from resplock.client.async_runtime import AsyncLost, AsyncRuntime
-from resplock.client.commands import AnyTarget, MultiTarget, Name, Target
 from resplock.client.lock_base import LockBase
-from resplock.client.options import Duration, LockOptions, parse_options
-from resplock.client.sync_runtime import Lost, SyncRuntime
+from resplock.client.protocol.commands import AnyTarget, MultiTarget, Name, Target
+from resplock.client.protocol.options import Duration, LockOptions, parse_options
+from resplock.client.runtime.async_runtime import AsyncLost, AsyncRuntime
+from resplock.client.runtime.sync_runtime import Lost, SyncRuntime
 
 if sys.version_info >= (3, 11):  # used only in annotations, which are not evaluated
     from typing import Self, Unpack

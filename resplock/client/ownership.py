@@ -28,9 +28,9 @@ from types import FrameType
 from typing import Any, Generic, TypeVar, Union
 
 from resplock.client.call_sites import CallSite, stack
-from resplock.client.commands import Fields
-from resplock.client.hold import Hold
 from resplock.client.process import process_key
+from resplock.client.protocol.commands import Fields
+from resplock.client.protocol.hold import Hold
 
 LostT = TypeVar("LostT")
 Caller = Union[threading.Thread, "asyncio.Task[Any]"]

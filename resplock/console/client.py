@@ -23,7 +23,7 @@ from redis.exceptions import (
 )
 
 from resplock import limits
-from resplock.client.retries import ErrorKind, classify
+from resplock.client.protocol.retries import ErrorKind, classify
 from resplock.console.nodes import Node, Nodes
 
 Argument: TypeAlias = str | bytes | int

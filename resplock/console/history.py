@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from resplock.client import history
+from resplock.client.protocol import history
 from resplock.console.client import Client, Rejected, Unreachable
 from resplock.console.key_ids import encode_key
 from resplock.console.locks import to_glob

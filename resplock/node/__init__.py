@@ -40,43 +40,35 @@ its entry is committed, and gets its result from `Applier.apply`.
 Raft messages may be lost, duplicated and reordered. Between `link_up` and `link_down`, each `NodeMessage`
 arrives in order and at most once.
 
-    node.py                  Node: creates the other parts, routes events, and switches the state machine
+The node and its roles:
+
     turn.py                  TurnDriver: the order of a turn's steps; TurnIO: the I/O that they need
-    applier.py               applying committed entries, and routing their outcomes
-    replay.py                applying entries without clients; leaving out skipped commands
-    snapshots.py             when to take a snapshot; sending and receiving one
+    node.py                  Node: creates the other parts, routes events, and switches the state machine
     leader.py                the leader's role: proposing batches
     forwarder.py             the follower's role: forwarding requests to the leader
-    admission.py             rejecting commands that an older member could not apply
-    client_requests.py       the queues that hold requests until they are answered
-    memory_limits.py         logging the voters' memory limits
-    backlog.py               commands that are not yet proposed or forwarded
-    batches.py               the commands of one log entry, with their clients
-    pipeline.py              in-flight batches
-    forwarded_outcomes.py    recovering the outcomes of forwarded batches from the local log
-    senders.py               the client identities that are logged with a batch
-    contended_fast_path.py   rejecting contended acquires without a log entry
-    reads.py                 linearizable reads (ReadIndex)
-    waiters.py               clients that are blocked on a lock, list or sorted set
-    disconnects.py           logging client disconnects
-    item_reports.py          logging the delivery of items from blocking pops
-    failure_detector.py      detecting nodes that have exited or hang
-    peers.py                 links to peers, and their forwarded requests
-    messages.py              peer messages other than Raft's
+    applier.py               applying committed entries, and routing their outcomes
+    snapshots.py             when to take a snapshot; sending and receiving one
+    log_retention.py         delaying log compaction for lagging members
     pending_user_changes.py  ACL user changes that are logged but not yet applied
     users_file.py            submitting this node's users file
-    membership.py            adding, replacing and promoting members
+    memory_limits.py         logging the voters' memory limits
     initial_token.py         starting a new cluster's fencing tokens from the wall clock
-    leader_priority.py       moving leadership to the voter with the highest priority
-    reachability.py          which followers can reach each other
-    upgrade.py               raising the feature level; upgrade_status.py reports its progress
+
+Their parts. A package imports only the packages below it in this list:
+
     recovery/                consistency checks, resyncs, and skipping commands that no node can apply
-    log_retention.py         delaying log compaction for lagging members
+    requests/                a request's path from its submission to its result
+    blocking/                blocked clients, and what must be logged when they disconnect
+    cluster/                 peers, membership, leader priorities and feature levels
+
+Shared by all:
+
+    batches.py               the commands of one log entry, with their clients
+    replay.py                applying entries without clients; leaving out skipped commands
+    messages.py              peer messages other than Raft's
     admin_requests.py        operators' requests
     clock.py                 the replicated clock
     settings.py              node settings
-    proposal_counters.py     command counters by outcome
-    idempotent_set.py        making SET NX idempotent
 
 Invariants:
 

@@ -11,11 +11,11 @@ from typing import Final, NamedTuple, TypeAlias, final
 
 from resplock.errors import CommandError
 from resplock.node.batches import Batch
-from resplock.node.client_requests import ClientRequests
 from resplock.node.forwarder import Forwarder
 from resplock.node.leader import Leader
 from resplock.node.recovery import Recovery, TaintedStateError
 from resplock.node.replay import failing_commands, operations_in, record_skips
+from resplock.node.requests.client_requests import ClientRequests
 from resplock.operations import (
     InDoubt,
     LockEvent,

@@ -33,7 +33,8 @@ class Client(Protocol):
 
 FastPathRanges: TypeAlias = tuple[tuple[int, int], ...]
 """Runs of one client's consecutive operations, as (position, count), that no unresolved command of the same
-client precedes. The leader may reject them without a log entry: see `resplock.node.contended_fast_path`.
+client precedes. The leader may reject them without a log entry: see
+`resplock.node.requests.contended_fast_path`.
 """
 
 _NO_REJECTIONS: Mapping[int, Result] = MappingProxyType({})
@@ -75,7 +76,7 @@ class Batch:
         self.operations: list[Operation] = []
         self.clients: list[tuple[Client | None, int]] = []
         self.may_block = False
-        """Whether any result may be `Blocked`: see `resplock.node.waiters`."""
+        """Whether any result may be `Blocked`: see `resplock.node.blocking.waiters`."""
         self.rejections = _NO_REJECTIONS
         """The results of the operations that were rejected without a log entry, by position: see
         `contended_fast_path` and `admission`.

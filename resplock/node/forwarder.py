@@ -19,15 +19,15 @@ from resplock.node.admin_requests import (
     TransferLeadership,
     with_leader,
 )
-from resplock.node.admission import LEVEL_UNKNOWN, Admission
 from resplock.node.batches import Batch
-from resplock.node.client_requests import ClientRequests
-from resplock.node.contended_fast_path import fast_path_ranges_of
-from resplock.node.membership import PendingRequest
+from resplock.node.cluster.admission import LEVEL_UNKNOWN, Admission
+from resplock.node.cluster.membership import PendingRequest
+from resplock.node.cluster.peers import PeerLink, PeerLinks, ReplyTimeout
 from resplock.node.messages import ForwardAdminRequest, ForwardCommands, ForwardQueries
-from resplock.node.peers import PeerLink, PeerLinks, ReplyTimeout
-from resplock.node.reads import PendingQuery
-from resplock.node.senders import senders_of
+from resplock.node.requests.client_requests import ClientRequests
+from resplock.node.requests.contended_fast_path import fast_path_ranges_of
+from resplock.node.requests.reads import PendingQuery
+from resplock.node.requests.senders import senders_of
 from resplock.node.settings import NodeSettings
 from resplock.operations import (
     Busy,

@@ -10,16 +10,14 @@ from typing import assert_never, final
 
 from resplock import levels, limits
 from resplock.node.admin_requests import CheckConsistency, SkipCommand, with_leader
-from resplock.node.admission import Admission
-from resplock.node.backlog import keep_local_commands
 from resplock.node.batches import Batch
-from resplock.node.client_requests import ClientRequests
 from resplock.node.clock import ReplicatedClock
-from resplock.node.contended_fast_path import ContendedFastPath
-from resplock.node.failure_detector import FailureDetector
-from resplock.node.forwarded_outcomes import origins_of
-from resplock.node.leader_priority import PriorityPolicy
-from resplock.node.membership import MembershipManager, PendingRequest
+from resplock.node.cluster.admission import Admission
+from resplock.node.cluster.failure_detector import FailureDetector
+from resplock.node.cluster.leader_priority import PriorityPolicy
+from resplock.node.cluster.membership import MembershipManager, PendingRequest
+from resplock.node.cluster.peers import PeerLink, PeerLinks, RemoteBatch, RemoteClient, RemoteReads
+from resplock.node.cluster.upgrade import Upgrade
 from resplock.node.messages import (
     AclOutdated,
     ForwardAdminRequest,
@@ -27,11 +25,13 @@ from resplock.node.messages import (
     ForwardQueries,
     NotProposed,
 )
-from resplock.node.peers import PeerLink, PeerLinks, RemoteBatch, RemoteClient, RemoteReads
 from resplock.node.pending_user_changes import changes_users, unapplied_changes
 from resplock.node.recovery import Recovery
-from resplock.node.senders import senders_of
-from resplock.node.upgrade import Upgrade
+from resplock.node.requests.backlog import keep_local_commands
+from resplock.node.requests.client_requests import ClientRequests
+from resplock.node.requests.contended_fast_path import ContendedFastPath
+from resplock.node.requests.forwarded_outcomes import origins_of
+from resplock.node.requests.senders import senders_of
 from resplock.operations import AddRejections, Busy, SetUnixOffset, encode_batch
 from resplock.raft.core import RaftCore
 from resplock.state.table import LockTable

@@ -18,12 +18,12 @@ from __future__ import annotations
 from typing import final
 
 from resplock import levels, limits
-from resplock.node.backlog import Backlog
+from resplock.node.cluster.peers import PeerLink, PeerLinks
 from resplock.node.messages import MemoryLimit
-from resplock.node.peers import PeerLink, PeerLinks
+from resplock.node.requests.backlog import Backlog
 from resplock.operations import Exec, NodeMemoryLimit, SetMemoryLimits
 from resplock.raft.core import RaftCore
-from resplock.state.memory import MemoryMeter
+from resplock.state.components.memory import MemoryMeter
 from resplock.types import NodeId
 
 

@@ -29,7 +29,7 @@ from resplock.limits import (
 from resplock.node.admin_requests import AdminRequest
 from resplock.operations import Answer, NodeFailure, Operation, Query, Result, Senders
 from resplock.raft.messages import PeerError
-from resplock.state.digests import BUCKETS
+from resplock.state.snapshots.digests import BUCKETS
 from resplock.types import LockName, Natural, NodeId
 
 
@@ -44,7 +44,7 @@ class ForwardCommands(_LeaderRequest, frozen=True, gc=False, array_like=True, ta
     """Asks the leader of `term` to propose these operations, in order.
 
     The leader may reject operations in `fast_path_ranges`, given as (position, count), without a log entry:
-    see `resplock.node.contended_fast_path`.
+    see `resplock.node.requests.contended_fast_path`.
     """
 
     operations: Annotated[list[Operation], Meta(min_length=1, max_length=BATCH_COMMANDS_MAX)]
@@ -128,7 +128,7 @@ class PinLeadership(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=
 class SurveyRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=23):
     """Asks a follower to probe its peers, and to send a `PeerReached` for each reply.
 
-    Only for nodes that support level RELEASE_0_6. See `resplock.node.reachability`.
+    Only for nodes that support level RELEASE_0_6. See `resplock.node.cluster.reachability`.
     """
 
     serial: Natural
@@ -165,7 +165,7 @@ class DigestRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=
     serial: Natural
     barrier_ms: Natural
     buckets: Annotated[tuple[Natural, ...], Meta(max_length=BUCKETS)] = ()
-    """The buckets whose keys the reply must list; see `resplock.state.digests`."""
+    """The buckets whose keys the reply must list; see `resplock.state.snapshots.digests`."""
 
 
 class DigestReply(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=10):

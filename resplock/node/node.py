@@ -13,16 +13,17 @@ from typing import NamedTuple, final
 from resplock import levels, limits
 from resplock.errors import CommandError
 from resplock.node.admin_requests import AdminRequest, TransferLeadership
-from resplock.node.admission import Admission
 from resplock.node.applier import Applier
-from resplock.node.backlog import RULES_CHANGED, unchanged
 from resplock.node.batches import Client, Replies
-from resplock.node.client_requests import ClientRequests
+from resplock.node.cluster.admission import Admission
+from resplock.node.cluster.leader_priority import PriorityPolicy
+from resplock.node.cluster.membership import PendingRequest
+from resplock.node.cluster.peers import PeerLinks
+from resplock.node.cluster.reachability import PROBE_SERIAL_MIN
+from resplock.node.cluster.upgrade import Upgrade
 from resplock.node.forwarder import Forwarder
 from resplock.node.initial_token import propose_floor
 from resplock.node.leader import Leader
-from resplock.node.leader_priority import PriorityPolicy
-from resplock.node.membership import PendingRequest
 from resplock.node.memory_limits import MemoryLimitTracker
 from resplock.node.messages import (
     AclOutdated,
@@ -44,14 +45,13 @@ from resplock.node.messages import (
     SurveyRequest,
     unpack,
 )
-from resplock.node.peers import PeerLinks
 from resplock.node.pending_user_changes import latest_users
-from resplock.node.proposal_counters import ProposalCounters
-from resplock.node.reachability import PROBE_SERIAL_MIN
 from resplock.node.recovery import Recovery, StateRebuild
+from resplock.node.requests.backlog import RULES_CHANGED, unchanged
+from resplock.node.requests.client_requests import ClientRequests
+from resplock.node.requests.proposal_counters import ProposalCounters
 from resplock.node.settings import NodeSettings
 from resplock.node.snapshots import SnapshotManager
-from resplock.node.upgrade import Upgrade
 from resplock.operations import (
     Acquire,
     AcquireAll,
@@ -75,7 +75,7 @@ from resplock.raft.entries import (
 )
 from resplock.raft.messages import AppendReply, Heartbeat, HeartbeatReply, Message
 from resplock.raft.ready import Ready
-from resplock.state.grants import names_of
+from resplock.state.locks.grants import names_of
 from resplock.state.table import LockTable
 from resplock.state.users import Users
 from resplock.types import NodeId, TimestampMs

@@ -22,7 +22,7 @@ class NodeSettings(msgspec.Struct, frozen=True):
     retry_safe_prefix: bytes = b""
     """The key prefix under which `SET NX` is idempotent (see `idempotent_set`); empty to disable."""
     leader_priority: int = limits.LEADER_PRIORITY_DEFAULT
-    """The initial `--leader-priority`; see `resplock.node.leader_priority`."""
+    """The initial `--leader-priority`; see `resplock.node.cluster.leader_priority`."""
     newest_level: int = levels.NEWEST
     """The newest feature level that this node supports."""
     upgrade_after_ms: int = 0

@@ -10,8 +10,8 @@ state would diverge. Each addition therefore declares its level where it is defi
         request: Annotated[bytes, Since(levels.RELEASE_0_6, "LOCK.CANCEL with REQUEST")] = b""
 
 A request needs the highest level of its type, of its fields that differ from their defaults, and of the
-structs nested in it. `resplock.node.admission` keeps it out of the log until the cluster has that level.
-The declarations do not affect the encoding. tests/releases/test_log_format.py fails if one is missing.
+structs nested in it. `resplock.node.cluster.admission` keeps it out of the log until the cluster has that
+level. The declarations do not affect the encoding. tests/releases/test_log_format.py fails if one is missing.
 """
 
 from __future__ import annotations

@@ -4,36 +4,29 @@ I/O layer; `resplock.node` makes all decisions. A command passes from `clients` 
 with `disk`. The reply returns through `clients`.
 
     app          starts the server from its data directory, and shuts it down gracefully
-    bootstrap    determines which cluster a node belongs to
     engine       runs each turn (event loop iteration): collect, write, sync, apply, reply
     clients/     client connections: parsing, replies, transactions, subscriptions
     handlers/    handlers of node-local commands, which bypass the log
     disk/        the Raft log, snapshots and the data directory
     peers/       connections to the other nodes
+    membership/  forming, joining and restoring a cluster
+    recovery/    hashes, resyncs and rebuilds the state machine
     tls/         TLS for client and peer connections
     history/     the lock history: ended holds and waits, in SQLite
     monitoring/  metrics and health checks over HTTP
     reporting/   logging, the slow log, latencies and error counts
 
-    formation            the rules by which empty nodes form a cluster, or find theirs (pure)
-    auto_join            the rules by which listed nodes join without an operator (pure)
-    join_rounds          runs the probes for `auto_join`
-    cluster_list         reads --cluster-file
-    client_ports         the plaintext and TLS client ports
-    peer_port            the rules for choosing the peer port
-    topology             the cluster as clients see it: its leader and members
-    recovery/            hashes, resyncs and rebuilds the state machine
-    health               whether the node can serve, and advice for the operator
-    membership_conflict  detects that another cluster lists this node as a member
-    preflight            preflight checks for `serve --check`
-    ack_watermarks       persists what peers have acknowledged, to detect stale disks
-    lease_promise        persists the duration of the node's leader lease promise
-    datadir_watcher      takes a node out of service after its data directory was deleted
-    restore              creates a data directory from another one, or from a snapshot
-    reload               reloads settings on SIGHUP
-    users_file           reads and watches the users file
-    clocks               monotonic and wall-clock time
-    heap                 garbage collector and allocator settings; loading and freeing copies of the state
-    memory_limit         the default for maxmemory, and warnings about the limit
-    watchdog             exits the process if the event loop hangs
+    client_ports     the plaintext and TLS client ports
+    topology         the cluster as clients see it: its leader and members
+    health           whether the node can serve, and advice for the operator
+    preflight        preflight checks for `serve --check`
+    ack_watermarks   persists what peers have acknowledged, to detect stale disks
+    lease_promise    persists the duration of the node's leader lease promise
+    datadir_watcher  takes a node out of service after its data directory was deleted
+    reload           reloads settings on SIGHUP
+    users_file       reads and watches the users file
+    clocks           monotonic and wall-clock time
+    heap             garbage collector and allocator settings; loading and freeing copies of the state
+    memory_limit     the default for maxmemory, and warnings about the limit
+    watchdog         exits the process if the event loop hangs
 """

@@ -29,12 +29,10 @@ from resplock.node.messages import decode, encode
 from resplock.raft.config import UNCOMMITTED_BYTES_MAX, RaftConfig
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Configuration, HardState, Member
-from resplock.server import bootstrap, peer_port
 from resplock.server.ack_watermarks import AckWatermarkStore
-from resplock.server.auto_join import AutoJoin, unlisted_reason
 from resplock.server.client_ports import ClientPorts, bind_ports
 from resplock.server.clients import acl_changes
-from resplock.server.clients.leader_events import LeaderEvents
+from resplock.server.clients.messaging.leader_events import LeaderEvents
 from resplock.server.clients.registry import Clients
 from resplock.server.datadir_watcher import DataDirectoryWatcher
 from resplock.server.disk import snapshot_files
@@ -43,15 +41,17 @@ from resplock.server.disk.budget import DiskBudget, size_warnings
 from resplock.server.disk.datadir import DataDirectory
 from resplock.server.disk.log import Log
 from resplock.server.engine import Engine
-from resplock.server.formation import ClusterFile, has_clock_tokens
 from resplock.server.handlers import LocalHandlers, ServerContext
 from resplock.server.handlers.memory import resident_bytes
 from resplock.server.health import DataPaths
 from resplock.server.heap import collect_and_freeze, share_one_arena
 from resplock.server.history.lifecycle import History
-from resplock.server.join_rounds import ListSource, run_rounds
 from resplock.server.lease_promise import LeasePromise
-from resplock.server.membership_conflict import MembershipConflictDetector
+from resplock.server.membership import bootstrap, peer_port
+from resplock.server.membership.auto_join import AutoJoin, unlisted_reason
+from resplock.server.membership.formation import ClusterFile, has_clock_tokens
+from resplock.server.membership.join_rounds import ListSource, run_rounds
+from resplock.server.membership.membership_conflict import MembershipConflictDetector
 from resplock.server.memory_limit import set_limit, settle_withheld_limit
 from resplock.server.peers import Identity, Peers
 from resplock.server.peers.tasks import raise_task_error

@@ -21,7 +21,6 @@ from resplock.config import Settings
 from resplock.errors import ConfigError, DirectoryInUse, ResplockError
 from resplock.node.messages import decode, encode
 from resplock.raft.entries import Member
-from resplock.server import bootstrap, peer_port
 from resplock.server.client_ports import bind_ports
 from resplock.server.disk import datadir
 from resplock.server.disk.budget import (
@@ -31,7 +30,8 @@ from resplock.server.disk.budget import (
     size_warnings,
 )
 from resplock.server.disk.space import INODES_MIN, disk_space
-from resplock.server.formation import ClusterFile
+from resplock.server.membership import bootstrap, peer_port
+from resplock.server.membership.formation import ClusterFile
 from resplock.server.memory_limit import configured_limit
 from resplock.server.peers import Hello, Identity, Peers, Unreachable
 from resplock.server.peers.handshake import ConnectionKind, clock_skew_ms, hello

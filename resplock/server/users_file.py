@@ -21,8 +21,8 @@ from resplock.errors import ConfigError
 from resplock.node.users_file import UsersFileProposer
 from resplock.operations import LoadUsersFile
 from resplock.resp.access import COMMAND_CATALOG, SCRIPT_CALLABLE_COMMANDS
-from resplock.server.clients.auth import Authenticator
-from resplock.server.clients.startup_gate import UsersFileWait
+from resplock.server.clients.access_control.auth import Authenticator
+from resplock.server.clients.access_control.startup_gate import UsersFileWait
 from resplock.server.clocks import now_ms
 from resplock.server.engine import Engine
 from resplock.text_files import decode

@@ -27,16 +27,16 @@ from resplock.operations import (
     SetString,
 )
 from resplock.script import Dialect, Program
-from resplock.state.backoff import MeanHoldTimes
-from resplock.state.collections import Collection, Collections
-from resplock.state.multimap import ClientMultiMap, MultiMap
-from resplock.state.queues import WaitQueues
-from resplock.state.records import CooldownHold, Hold, Lock, QueueEntry
-from resplock.state.script_cache import ScriptCache
-from resplock.state.slotmap import SlotMap
+from resplock.state.components.backoff import MeanHoldTimes
+from resplock.state.components.collections import Collection, Collections
+from resplock.state.components.queues import WaitQueues
+from resplock.state.components.records import CooldownHold, Hold, Lock, QueueEntry
+from resplock.state.components.script_cache import ScriptCache
+from resplock.state.components.totals import Totals
+from resplock.state.containers.multimap import ClientMultiMap, MultiMap
+from resplock.state.containers.slotmap import SlotMap
 from resplock.state.store import Slot
 from resplock.state.table import LockTable
-from resplock.state.totals import Totals
 from resplock.state.undo import Savepoint
 from resplock.types import LockName, TimestampMs
 

@@ -36,10 +36,10 @@ from resplock import operations as ops
 from resplock.script import script_sha1
 from resplock.script.shebang import ALLOW_OOM
 from resplock.state import undo
-from resplock.state.collections import Collection, CollectionUndoLog
-from resplock.state.grants import names_of
-from resplock.state.memory import COLLECTION_OVERHEAD, LIST_ITEM_OVERHEAD, OUT_OF_MEMORY
-from resplock.state.records import Element, Lock, Mode
+from resplock.state.components.collections import Collection, CollectionUndoLog
+from resplock.state.components.memory import COLLECTION_OVERHEAD, LIST_ITEM_OVERHEAD, OUT_OF_MEMORY
+from resplock.state.components.records import Element, Lock, Mode
+from resplock.state.locks.grants import names_of
 from resplock.state.store import Store, lock_bytes
 from resplock.types import LockName
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, assert_never
 
 from resplock import operations as ops
-from resplock.state import backoff
-from resplock.state.hold_index import find_version
-from resplock.state.records import Mode
+from resplock.state.components import backoff
+from resplock.state.components.hold_index import find_version
+from resplock.state.components.records import Mode
 from resplock.state.redis import data_types, keyspace, lcs, scripts, strings
 from resplock.state.views import lock_list
 from resplock.state.views.lock_info import lock_info

@@ -1,7 +1,7 @@
 """The data of the state machine, and the mutations that keep its indexes consistent.
 
 Pure and deterministic. `table.LockTable` extends `Store` with the operations. The longer rules are in
-`grants`, `acquire`, `handover`, `releases`, `disconnects` and `deadlocks`, which modify the store only
+`grants`, `acquire`, `handoffs`, `releases`, `disconnects` and `deadlocks`, which modify the store only
 through the methods below.
 
 Invariants (verified by `check`, which tests and the simulator call):
@@ -31,19 +31,17 @@ from resplock.operations import (
     PublishedMessage,
     WaitEnded,
 )
-from resplock.state.backoff import MeanHoldTimes
-from resplock.state.blocked_pops import BlockedPops
-from resplock.state.collections import Collections
-from resplock.state.hold_index import (
+from resplock.state.components.backoff import MeanHoldTimes
+from resplock.state.components.blocked_pops import BlockedPops
+from resplock.state.components.collections import Collections
+from resplock.state.components.hold_index import (
     HoldIndex,
     earliest_end_ms,
     memory_bytes,
     without_shared_blocks,
 )
-from resplock.state.interning import IntegerInterner, Interner
-from resplock.state.journal.journal import Journal
-from resplock.state.libraries import Libraries
-from resplock.state.memory import (
+from resplock.state.components.libraries import Libraries
+from resplock.state.components.memory import (
     HOLD_OVERHEAD,
     KEY_OVERHEAD,
     MemoryMeter,
@@ -51,10 +49,9 @@ from resplock.state.memory import (
     reply_bytes,
     waiter_bytes,
 )
-from resplock.state.multimap import ClientMultiMap, HoldKey, MultiMap
-from resplock.state.queues import WaitQueues, sort_key
-from resplock.state.rates import Rates
-from resplock.state.records import (
+from resplock.state.components.queues import WaitQueues, sort_key
+from resplock.state.components.rates import Rates
+from resplock.state.components.records import (
     FREE_LOCK,
     NO_EXTRA,
     CooldownHold,
@@ -72,13 +69,16 @@ from resplock.state.records import (
     without_holds,
     without_repeatable_release,
 )
-from resplock.state.reply_cache import ReplyCache
-from resplock.state.script_cache import ScriptCache
-from resplock.state.script_clock import ScriptClock
-from resplock.state.slotmap import SlotMap
-from resplock.state.sorted_slots import SMALL_SLOT_MAX, SortedSlots
-from resplock.state.timers import Timers
-from resplock.state.totals import Totals
+from resplock.state.components.reply_cache import ReplyCache
+from resplock.state.components.script_cache import ScriptCache
+from resplock.state.components.script_clock import ScriptClock
+from resplock.state.components.sorted_slots import SMALL_SLOT_MAX, SortedSlots
+from resplock.state.components.totals import Totals
+from resplock.state.containers.interning import IntegerInterner, Interner
+from resplock.state.containers.multimap import ClientMultiMap, HoldKey, MultiMap
+from resplock.state.containers.slotmap import SlotMap
+from resplock.state.containers.timers import Timers
+from resplock.state.journal.journal import Journal
 from resplock.state.undo import Savepoint, UndoLog, create_savepoint
 from resplock.state.users import Users
 from resplock.types import LockName, TimestampMs

@@ -29,11 +29,21 @@ from resplock.operations import (
     Renew,
     Renewed,
 )
-from resplock.state import acquire, cancellation, disconnects, oom, releases, users
-from resplock.state.collections import MODES
-from resplock.state.grants import NO_OPTIONS, can_be_granted, confirm_hold, extend, names_of
-from resplock.state.handover import promote_deferred
-from resplock.state.records import CachedReply, Hold, Lock, Mode, confirmed, plain_lock, renewed
+from resplock.state import oom, users
+from resplock.state.components.collections import MODES
+from resplock.state.components.records import (
+    CachedReply,
+    Hold,
+    Lock,
+    Mode,
+    confirmed,
+    plain_lock,
+    renewed,
+)
+from resplock.state.containers.run_sort import IncrementalSort
+from resplock.state.locks import acquire, cancellation, disconnects, releases
+from resplock.state.locks.grants import NO_OPTIONS, can_be_granted, confirm_hold, extend, names_of
+from resplock.state.locks.handoffs import promote_deferred
 from resplock.state.redis import (
     blocking_pops,
     data_types,
@@ -43,7 +53,6 @@ from resplock.state.redis import (
     strings,
     transactions,
 )
-from resplock.state.run_sort import IncrementalSort
 from resplock.state.store import Slot, Store
 from resplock.types import LockName, NodeId, key_of
 
@@ -892,7 +901,7 @@ _LOCK_OPERATIONS: Final = get_args(ops.LockOperation | ops.QueueOperation)
 _COMPOUND_OPERATIONS: Final = frozenset(
     {ops.Eval, ops.FCall, ops.Exec, *strings.MULTI_KEY_OPERATIONS, *keyspace.HANDLERS}
 )
-"""Operations that can write to a key after they have freed a lock. They defer handoffs; see `handover`."""
+"""Operations that can write to a key after they have freed a lock. They defer handoffs; see `handoffs`."""
 _EXPENSIVE_OPERATIONS: Final = frozenset(
     {
         KeepAlive,

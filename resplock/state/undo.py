@@ -17,17 +17,17 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from resplock.operations import Answer
-from resplock.state.backoff import MeanHoldTimes
-from resplock.state.collections import CollectionUndoLog
-from resplock.state.memory import reply_bytes
-from resplock.state.records import CachedReply, Lock, QueueEntry
-from resplock.state.reply_cache import ReplyCache, request_key
-from resplock.state.script_clock import ScriptClock
-from resplock.state.slotmap import SlotMap
+from resplock.state.components.backoff import MeanHoldTimes
+from resplock.state.components.collections import CollectionUndoLog
+from resplock.state.components.memory import reply_bytes
+from resplock.state.components.records import CachedReply, Lock, QueueEntry
+from resplock.state.components.reply_cache import ReplyCache, request_key
+from resplock.state.components.script_clock import ScriptClock
+from resplock.state.containers.slotmap import SlotMap
 from resplock.types import LockName
 
 if TYPE_CHECKING:
-    from resplock.state.libraries import Libraries
+    from resplock.state.components.libraries import Libraries
     from resplock.state.store import Store
 
 

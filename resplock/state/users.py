@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from resplock import limits
 from resplock.acl.permissions import Permissions
 from resplock.operations import AclDelUser, AclSetUser, Done, LoadUsersFile, Numbers, Rejected, User
-from resplock.state.records import CommittedUsersFile
+from resplock.state.components.records import CommittedUsersFile
 
 if TYPE_CHECKING:
     from resplock.state.store import Store

@@ -140,7 +140,7 @@ def _execute(request: list[Any], nodes: dict[str, BaseProcess]) -> int | None:
 def _serve(arguments: list[str], log: str) -> None:
     """Run a node in a fork of the launcher."""
     from resplock import cli
-    from resplock.cli.prctl import set_parent_death_signal
+    from resplock.cli.common.prctl import set_parent_death_signal
 
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     set_parent_death_signal()

@@ -13,13 +13,13 @@ import pytest
 from click.testing import CliRunner
 from cryptography.hazmat.primitives import serialization
 
-from resplock.cli.connection import (
+from resplock.cli.common.connection import (
     connection_options,
     console_connection_options,
     lock_connection_options,
 )
+from resplock.cli.common.target import Target
 from resplock.cli.dev_certificates import make_certificates
-from resplock.cli.target import Target
 
 ADMIN, LOCK, CONSOLE = connection_options, lock_connection_options, console_connection_options
 Decorator = Callable[..., Any]

@@ -16,11 +16,11 @@ import redis
 from click.testing import CliRunner, Result
 
 from resplock.cli import main
+from resplock.cli.common.target import Target
 from resplock.cli.history.output import break_command
 from resplock.cli.history.table import text_width
-from resplock.cli.target import Target
-from resplock.client import history
-from resplock.client.history import Filter, Hold
+from resplock.client.protocol import history
+from resplock.client.protocol.history import Filter, Hold
 
 DAY_MS = 1_772_323_200_000  # 2026-03-01T00:00Z
 HOSTILE = b"a\x1b]0;x\x07\n\xff\xe2\x80\xae\xc2\x9b\x7f\\ b"

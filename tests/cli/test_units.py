@@ -10,8 +10,8 @@ import click
 import pytest
 
 from resplock.cli import main
+from resplock.cli.common.units import Duration, Seconds, Size
 from resplock.cli.serve import serve
-from resplock.cli.units import Duration, Seconds, Size
 
 
 @pytest.mark.parametrize(

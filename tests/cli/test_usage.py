@@ -9,10 +9,10 @@ import pytest
 from click.testing import CliRunner, Result
 
 from resplock.cli import main
+from resplock.cli.common.usage import resolve_dash_h
 from resplock.cli.run import run
 from resplock.cli.serve import serve
 from resplock.cli.status import status
-from resplock.cli.usage import resolve_dash_h
 
 
 def invoke(line: str) -> Result:

@@ -19,14 +19,22 @@ from typing import Any
 
 from redis import exceptions
 
-from resplock.client.abandoned import PendingCancellations
-from resplock.client.commands import AnyTarget, Target
-from resplock.client.effects import Args, Dependencies, Disconnect, LockMutex, Receive, Send, Sleep
-from resplock.client.hold import LostBase
 from resplock.client.lock_base import LockBase
-from resplock.client.loss_listener import LossListener
-from resplock.client.options import LockSettings, parse_options
 from resplock.client.ownership import HoldRegistry
+from resplock.client.protocol.abandoned import PendingCancellations
+from resplock.client.protocol.commands import AnyTarget, Target
+from resplock.client.protocol.effects import (
+    Args,
+    Dependencies,
+    Disconnect,
+    LockMutex,
+    Receive,
+    Send,
+    Sleep,
+)
+from resplock.client.protocol.hold import LostBase
+from resplock.client.protocol.loss_listener import LossListener
+from resplock.client.protocol.options import LockSettings, parse_options
 
 VERSION = 7
 

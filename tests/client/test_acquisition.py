@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 from redis import exceptions
 
-from resplock.client import DeadlockError, abandoned
-from resplock.client.retries import Unsent
+from resplock.client import DeadlockError
+from resplock.client.protocol import abandoned
+from resplock.client.protocol.retries import Unsent
 from tests.client.fakes import (
     DISCONNECTED,
     IN_DOUBT,

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 import resplock
-from resplock.client.cancellation import cancelable
+from resplock.client.runtime.cancellation import cancelable
 from tests.client.programs import Program
 from tests.framework.process import ServerProcess
 from tests.framework.waiting import DEADLINE_S

@@ -14,7 +14,7 @@ import redis.asyncio.sentinel
 import redis.cluster
 import redis.sentinel
 
-from resplock.client.connectors import async_connector_for
+from resplock.client.runtime.connectors import async_connector_for
 from tests.client.programs import Program, maybe_await
 from tests.framework.cluster import Cluster, ClusterNode, paused
 from tests.framework.fixtures import MakeCluster

@@ -10,9 +10,10 @@ import pytest
 import redis
 from redis.exceptions import MaxConnectionsError
 
-from resplock.client import acquisition, congestion
-from resplock.client.connectors import connector_for
-from resplock.client.naming import default_name
+from resplock.client.protocol import acquisition
+from resplock.client.runtime import congestion
+from resplock.client.runtime.connectors import connector_for
+from resplock.client.runtime.naming import default_name
 from tests.client.programs import Program, maybe_await
 from tests.framework.process import ServerProcess
 

@@ -10,8 +10,14 @@ import redis.asyncio
 from redis.exceptions import ConnectionError, MovedError
 
 import resplock
-from resplock.client.connectors import connector_for, encode_command, new_connector
-from resplock.client.retries import AdvisedBackoff, ErrorKind, RetryBackoff, Unsent, classify
+from resplock.client.protocol.retries import (
+    AdvisedBackoff,
+    ErrorKind,
+    RetryBackoff,
+    Unsent,
+    classify,
+)
+from resplock.client.runtime.connectors import connector_for, encode_command, new_connector
 from tests.client.fakes import (
     DISCONNECTED,
     IN_DOUBT,

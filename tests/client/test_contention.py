@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from redis.exceptions import NoPermissionError
 
-from resplock.client.commands import MultiTarget
+from resplock.client.protocol.commands import MultiTarget
 from tests.client.fakes import DISCONNECTED, FakeLock, FakeRuntime, granted
 from tests.client.programs import Program
 from tests.framework.process import ServerProcess

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 import redis
 
-from resplock.client.connectors import connector_for
-from resplock.client.discovery import REFRESH_INTERVAL_S, MemberList
+from resplock.client.protocol.discovery import REFRESH_INTERVAL_S, MemberList
+from resplock.client.runtime.connectors import connector_for
 from tests.client.fakes import DISCONNECTED
 from tests.client.programs import Program
 from tests.framework.cluster import Cluster

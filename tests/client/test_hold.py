@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from resplock.client.hold import Hold, margin_s
+from resplock.client.protocol.hold import Hold, margin_s
 from tests.client.fakes import FakeRuntime
 
 

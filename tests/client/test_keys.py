@@ -18,7 +18,7 @@ from uuid import UUID
 
 import pytest
 
-from resplock.client.keys import compile_key
+from resplock.client.decorator.keys import compile_key
 
 
 class Order:

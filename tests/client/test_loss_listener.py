@@ -11,8 +11,8 @@ import pytest
 import redis
 
 import resplock
-from resplock.client import loss_listener
-from resplock.client.commands import MultiTarget
+from resplock.client.protocol import loss_listener
+from resplock.client.protocol.commands import MultiTarget
 from tests.client.fakes import (
     DISCONNECTED,
     NO_LEADER,

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import redis
 
-from resplock.client import naming
+from resplock.client.runtime import naming
 from tests.client.programs import Program, maybe_await
 from tests.client.proxy import proxy
 from tests.client.test_cluster import CONNECT, Connect

@@ -9,7 +9,7 @@ import pytest
 import redis
 
 import resplock
-from resplock.client.options import parse_options
+from resplock.client.protocol.options import parse_options
 from tests.client.fakes import FakeLock, FakeRuntime, granted
 
 

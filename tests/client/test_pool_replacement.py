@@ -9,7 +9,7 @@ import pytest
 import redis
 
 import resplock
-from resplock.client.connectors import connector_for
+from resplock.client.runtime.connectors import connector_for
 from tests.client.fakes import DISCONNECTED
 from tests.client.programs import Program, maybe_await
 from tests.framework.process import ServerProcess

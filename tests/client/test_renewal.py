@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 from redis import exceptions
 
-from resplock.client.commands import MultiTarget
-from resplock.client.hold import margin_s
-from resplock.client.retries import Unsent
+from resplock.client.protocol.commands import MultiTarget
+from resplock.client.protocol.hold import margin_s
+from resplock.client.protocol.retries import Unsent
 from tests.client.fakes import (
     DISCONNECTED,
     IN_DOUBT,

@@ -13,10 +13,10 @@ import pytest
 import redis
 
 import resplock
-from resplock.client import sync_runtime
-from resplock.client.effects import clock as now
 from resplock.client.lock_base import new_id
-from resplock.client.threads import TimerThread, WorkerPool, current_threads
+from resplock.client.protocol.effects import clock as now
+from resplock.client.runtime import sync_runtime
+from resplock.client.runtime.threads import TimerThread, WorkerPool, current_threads
 from tests.framework.process import ServerProcess
 from tests.framework.waiting import DEADLINE_S, eventually
 

@@ -14,7 +14,7 @@ import redis
 from redis.exceptions import LockError
 
 import resplock
-from resplock.client import acquisition
+from resplock.client.protocol import acquisition
 from tests.client.programs import Program, maybe_await
 from tests.framework.fixtures import MakeServer
 from tests.framework.process import ServerProcess

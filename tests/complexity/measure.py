@@ -25,7 +25,7 @@ from typing import NamedTuple
 import structlog
 
 from resplock.resp.commands import COMMANDS, Command, find
-from resplock.state.frozen_table import FrozenTable
+from resplock.state.snapshots.frozen_table import FrozenTable
 from tests.complexity.cases import FIXED_SIZE, WORKLOADS, Workload
 from tests.complexity.server import Server, Words
 

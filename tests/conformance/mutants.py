@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import redis.asyncio
 
 import resplock
-from resplock.client import abandoned, hold, loss_listener, retries
+from resplock.client.protocol import abandoned, hold, loss_listener, retries
 from tests.conformance.drivers.asyncio import driver
 from tests.conformance.drivers.python.client import LACKS
 

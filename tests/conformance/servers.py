@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 from unittest import mock
 
-from resplock.server import restore
+from resplock.server.membership import restore
 from tests.conformance.driver import TIMEOUT_S
 from tests.framework import certificates
 from tests.framework.cluster import Cluster, ClusterNode

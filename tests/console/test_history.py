@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from resplock.client.history import Filter
+from resplock.client.protocol.history import Filter
 from resplock.console import history
 from resplock.console.client import Rejected, Unreachable
 from resplock.console.history import RECORDS_MAX, TimeRange

@@ -33,9 +33,9 @@ from resplock.operations import (
 )
 from resplock.redis import unsupported
 from resplock.state import queries
-from resplock.state.digests import TableDigest
 from resplock.state.dry_run import DryRun, is_dry_run_candidate, is_likely_rejected
 from resplock.state.snapshots import TableSnapshot, restore
+from resplock.state.snapshots.digests import TableDigest
 from resplock.state.table import LockTable
 from resplock.types import TimestampMs, lock_name
 from tests.differential.calls import KEYS_OF_LIBRARIES, scripts

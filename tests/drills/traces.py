@@ -12,8 +12,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from resplock.server.disk import snapshot_files
-from resplock.state.chunks import CollectionsChunk, LocksChunk, chunk_decoder
-from resplock.state.records import CollectionRecord, Lock, Mode
+from resplock.state.components.records import CollectionRecord, Lock, Mode
+from resplock.state.snapshots.chunks import CollectionsChunk, LocksChunk, chunk_decoder
 from resplock.types import key_of
 from tests.framework.process import ServerProcess
 

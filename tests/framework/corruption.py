@@ -9,7 +9,7 @@ import msgspec
 
 from resplock.server.disk import snapshot_files
 from resplock.server.disk.snapshot_files import SnapshotWriter
-from resplock.state.chunks import CollectionsChunk, chunk_decoder
+from resplock.state.snapshots.chunks import CollectionsChunk, chunk_decoder
 from tests.framework.process import ServerProcess
 from tests.framework.write_ahead_log import flip_bit, newest_file, truncate_half
 

@@ -7,7 +7,7 @@ import pytest
 from resplock import levels
 from resplock.errors import CommandError
 from resplock.node.admin_requests import RaiseLevel
-from resplock.node.admission import LEVEL_UNKNOWN
+from resplock.node.cluster.admission import LEVEL_UNKNOWN
 from resplock.node.messages import ForwardCommands
 from resplock.operations import (
     AcquireExtended,

@@ -12,7 +12,7 @@ from resplock.node.admin_requests import CheckConsistency, TransferLeadership
 from resplock.node.messages import DigestReply, DigestRequest
 from resplock.node.recovery.consistency_check import CheckResult
 from resplock.operations import Bulk, ListPush, SetString
-from resplock.state import digests
+from resplock.state.snapshots import digests
 from resplock.types import NodeId
 from tests.node.servers import Caller, Server, Trio, acquire, name
 

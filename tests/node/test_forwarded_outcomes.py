@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from resplock.node import NodeSettings
-from resplock.node.forwarded_outcomes import OVERTAKEN
 from resplock.node.forwarder import Forwarder
+from resplock.node.requests.forwarded_outcomes import OVERTAKEN
 from resplock.operations import (
     GetLock,
     Granted,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from resplock.node.batches import Batch
-from resplock.node.idempotent_set import mark_repeatable
-from resplock.node.peers import RemoteBatch
+from resplock.node.cluster.peers import RemoteBatch
+from resplock.node.requests.idempotent_set import mark_repeatable
 from resplock.operations import Del, Exec, Operation, SetString
 from resplock.types import lock_name
 from tests.node.servers import Caller

@@ -22,7 +22,7 @@ from resplock.operations import (
     ReportDeliveries,
     WaitEnded,
 )
-from resplock.state.blocked_pops import Delivery
+from resplock.state.components.blocked_pops import Delivery
 from tests.node.servers import name
 from tests.node.test_waiters import INCARNATION, N1, N2, NOW_MS, ONE, TWO, FakeClient, Fixture
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from resplock import limits
+from resplock.node.cluster.peers import PeerLink, RemoteBatch, RemoteReads, ReplyTimeout
 from resplock.node.messages import NodeMessage, NotProposed, Results
-from resplock.node.peers import PeerLink, RemoteBatch, RemoteReads, ReplyTimeout
 from resplock.operations import Done, Granted
 from resplock.types import NodeId
 

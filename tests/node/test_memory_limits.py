@@ -10,7 +10,7 @@ from resplock.node.admin_requests import AdminRequest, RaiseLevel, RemoveServer
 from resplock.node.messages import MemoryLimit, decode, encode
 from resplock.operations import Done, Exec, Granted, Operation, SetMemoryLimits, SetRange, SetString
 from resplock.raft.messages import PeerError
-from resplock.state.memory import OUT_OF_MEMORY
+from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.types import NodeId, lock_name
 from tests.node.servers import Caller, Server, Trio, acquire, led_by_n1
 

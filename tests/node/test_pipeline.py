@@ -8,12 +8,12 @@ from typing import cast
 
 import pytest
 
-from resplock.node.backlog import Backlog
 from resplock.node.batches import Batch, Client, Replies
-from resplock.node.disconnects import Disconnects
-from resplock.node.pipeline import Pipeline
+from resplock.node.blocking.disconnects import Disconnects
+from resplock.node.blocking.waiters import Waiters
 from resplock.node.replay import NO_OP
-from resplock.node.waiters import Waiters
+from resplock.node.requests.backlog import Backlog
+from resplock.node.requests.pipeline import Pipeline
 from resplock.operations import (
     AcquireOptions,
     Bulk,

@@ -9,7 +9,7 @@ import pytest
 from resplock import limits
 from resplock.errors import CommandError
 from resplock.node.batches import Client, Replies
-from resplock.node.reads import Reads, evaluate
+from resplock.node.requests.reads import Reads, evaluate
 from resplock.operations import (
     Acquire,
     CheckFencingToken,
@@ -314,7 +314,7 @@ def test_internal_error_fails_only_that_query(monkeypatch: pytest.MonkeyPatch) -
 
     server = Server().lead()
     server.do(acquire("a"))
-    monkeypatch.setattr("resplock.node.reads.queries.evaluate", fail)
+    monkeypatch.setattr("resplock.node.requests.reads.queries.evaluate", fail)
     for found in (server.look(GetLock(name("a"))), server.node.query_stale(GetLock(name("a")))):
         assert isinstance(found, CommandError)
         assert found.text == "internal error (this is a bug, please report it): KeyError: 'a fault'"

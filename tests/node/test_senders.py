@@ -5,7 +5,7 @@ from __future__ import annotations
 from resplock import levels
 from resplock.node.batches import Batch
 from resplock.node.messages import ForwardCommands
-from resplock.node.senders import senders_of
+from resplock.node.requests.senders import senders_of
 from resplock.operations import Busy, Senders, decode_batch_with_senders
 from resplock.raft.entries import EntryKind
 from resplock.types import NodeId

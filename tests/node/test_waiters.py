@@ -9,10 +9,10 @@ import pytest
 
 from resplock import limits
 from resplock.node.batches import Batch, Client, Replies
-from resplock.node.disconnects import Disconnects
-from resplock.node.failure_detector import FailureDetector
-from resplock.node.peers import PeerLink, RemoteBatch
-from resplock.node.waiters import Waiters
+from resplock.node.blocking.disconnects import Disconnects
+from resplock.node.blocking.waiters import Waiters
+from resplock.node.cluster.failure_detector import FailureDetector
+from resplock.node.cluster.peers import PeerLink, RemoteBatch
 from resplock.operations import (
     Acquire,
     AcquireAll,
@@ -33,8 +33,8 @@ from resplock.operations import (
     WaitEnded,
     encode_batch,
 )
-from resplock.state.blocked_pops import BlockedPops
-from resplock.state.memory import MemoryMeter
+from resplock.state.components.blocked_pops import BlockedPops
+from resplock.state.components.memory import MemoryMeter
 from resplock.types import LockName, NodeId
 from tests.node.servers import name
 

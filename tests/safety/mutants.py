@@ -16,7 +16,7 @@ from resplock.raft import replication
 from resplock.server import clocks
 from resplock.server.disk.rocks import Rocks
 from resplock.server.disk.vote_and_mark import MarkFile
-from resplock.state.reply_cache import ReplyCache
+from resplock.state.components.reply_cache import ReplyCache
 from resplock.state.store import Store
 
 _ROOT = Path(__file__).parents[2]

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from resplock.raft.config import TAIL_BYTES_MAX
-from resplock.server.bootstrap import find_quarantine
+from resplock.server.membership.bootstrap import find_quarantine
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.histories.cluster_load import ClusterLoad, holds_at
 from tests.framework.histories.history import State, Violation

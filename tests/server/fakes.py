@@ -31,11 +31,11 @@ from resplock.errors import CommandError
 from resplock.limits import OUTPUT_PAUSE_BYTES
 from resplock.node import Client, NodeSettings
 from resplock.node.admin_requests import AdminRequest
-from resplock.node.leader_priority import PriorityPolicy
+from resplock.node.cluster.leader_priority import PriorityPolicy
+from resplock.node.cluster.peers import PeerLinks
+from resplock.node.cluster.upgrade import Upgrade
 from resplock.node.memory_limits import MemoryLimitTracker
-from resplock.node.peers import PeerLinks
-from resplock.node.proposal_counters import ProposalCounters
-from resplock.node.upgrade import Upgrade
+from resplock.node.requests.proposal_counters import ProposalCounters
 from resplock.operations import (
     Acquire,
     AcquireAll,

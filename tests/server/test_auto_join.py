@@ -14,11 +14,11 @@ from resplock.errors import ConfigError, StorageError
 from resplock.raft import configurations
 from resplock.raft.configurations import ChangeRejection, blocked_ids, validate_change
 from resplock.raft.entries import Configuration, Entry, EntryKind, HardState, Member
-from resplock.server.auto_join import AutoJoin
-from resplock.server.cluster_list import read_list
 from resplock.server.disk import datadir
 from resplock.server.disk.datadir import DataDirectory
-from resplock.server.formation import ClusterFile, Formation, listed_member
+from resplock.server.membership.auto_join import AutoJoin
+from resplock.server.membership.cluster_list import read_list
+from resplock.server.membership.formation import ClusterFile, Formation, listed_member
 from resplock.server.peers import Hello, Identity, handshake
 from resplock.server.peers.handshake import ConnectionKind, JoinReport
 from resplock.server.topology import Topology

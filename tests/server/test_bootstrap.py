@@ -19,11 +19,11 @@ from resplock.addresses import parse_address, parse_cluster
 from resplock.config import Settings
 from resplock.errors import ConfigError, CorruptLog, StorageError, UnsupportedFormat
 from resplock.raft.entries import Configuration, Entry, EntryKind, HardState, Member
-from resplock.server import bootstrap
 from resplock.server.disk.datadir import DataDirectory
 from resplock.server.disk.log import Log
 from resplock.server.disk.vote_and_mark import MarkFile
-from resplock.server.formation import ClusterFile, decide, new_cluster
+from resplock.server.membership import bootstrap
+from resplock.server.membership.formation import ClusterFile, decide, new_cluster
 from resplock.server.peers import Hello, Identity, Peers, Unreachable, handshake
 from resplock.server.peers.handshake import ConnectionKind
 from resplock.types import NodeId

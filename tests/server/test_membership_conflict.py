@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from resplock.errors import StorageError
 from resplock.raft.entries import Member
-from resplock.server.membership_conflict import MembershipConflictDetector
+from resplock.server.membership.membership_conflict import MembershipConflictDetector
 from resplock.server.peers import Hello, Identity, Unreachable
 from resplock.server.peers.handshake import ConnectionKind, WireMember, to_wire_member
 from resplock.types import NodeId

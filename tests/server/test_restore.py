@@ -16,9 +16,9 @@ from resplock.limits import RESTORE_CLOCK_SKEW_MS_MAX, RESTORE_VERSION_GAP
 from resplock.node.replay import replay
 from resplock.operations import Acquire, Answer, RaiseTokenFloor, SetUnixOffset, encode_batch
 from resplock.raft.entries import Entry, EntryKind, SkippedRange, skip
-from resplock.server import restore as restore_module
 from resplock.server.disk import snapshot_files
 from resplock.server.disk.rocks import Rocks
+from resplock.server.membership import restore as restore_module
 from resplock.state import snapshots
 from resplock.state.table import LockTable
 from resplock.types import Index, NodeId, Term, TimestampMs, lock_name

@@ -7,8 +7,8 @@ from typing import Any
 
 from resplock.config import Settings
 from resplock.raft.entries import Configuration, Member
-from resplock.server.clients.leader_events import LeaderEvents
-from resplock.server.clients.pubsub import PubSub
+from resplock.server.clients.messaging.leader_events import LeaderEvents
+from resplock.server.clients.messaging.pubsub import PubSub
 from resplock.server.topology import ClusterView, Topology
 from resplock.types import NodeId
 

@@ -9,7 +9,7 @@ import pytest
 from resplock import limits
 from resplock import operations as ops
 from resplock.script import script_sha1
-from resplock.state.memory import OUT_OF_MEMORY
+from resplock.state.components.memory import OUT_OF_MEMORY
 from tests.sim.checkers.model_check import ModelChecker
 from tests.sim.environment.world import Violation
 from tests.sim.knobs import Knobs

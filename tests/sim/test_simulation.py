@@ -11,7 +11,7 @@ from dataclasses import replace
 
 import pytest
 
-from resplock.node.backlog import RULES_CHANGED
+from resplock.node.requests.backlog import RULES_CHANGED
 from resplock.operations import Eval, ScriptReply
 from resplock.types import LockName
 from tests.sim import campaign

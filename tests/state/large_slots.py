@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from resplock.state import sorted_slots, store
+from resplock.state import store
+from resplock.state.components import sorted_slots
 from resplock.state.views import lock_list
 
 

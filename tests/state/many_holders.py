@@ -35,9 +35,9 @@ from resplock.operations import (
     Renew,
 )
 from resplock.state import queries, undo
-from resplock.state.digests import TableDigest
 from resplock.state.dry_run import DryRun
 from resplock.state.snapshots import TableSnapshot, restore
+from resplock.state.snapshots.digests import TableDigest
 from resplock.state.table import LockTable
 from resplock.types import NodeId, lock_name
 

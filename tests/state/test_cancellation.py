@@ -8,8 +8,8 @@ from resplock import levels, limits
 from resplock import operations as ops
 from resplock.operations import Acquire, AcquireAll, AcquireOptions, Cancel, Cancelled, Granted
 from resplock.state import snapshots
-from resplock.state.cancellation import CANCELLED, REQUEST_REUSED
-from resplock.state.memory import OUT_OF_MEMORY
+from resplock.state.components.memory import OUT_OF_MEMORY
+from resplock.state.locks.cancellation import CANCELLED, REQUEST_REUSED
 from resplock.types import NodeId
 from tests.state.test_waiting import A, B, State, wait
 from tests.state.twin import image

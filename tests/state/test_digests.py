@@ -11,9 +11,9 @@ import pytest
 from resplock import levels, limits
 from resplock.operations import Operation
 from resplock.resp.commands import find
-from resplock.state.digests import BUCKETS, TableDigest, canonical_form
-from resplock.state.records import Element, Hold, Lock, TotalsRecord
+from resplock.state.components.records import Element, Hold, Lock, TotalsRecord
 from resplock.state.snapshots import restore
+from resplock.state.snapshots.digests import BUCKETS, TableDigest, canonical_form
 from resplock.state.table import LockTable
 from resplock.types import LockName, lock_name
 from tests.releases.commands import Commands

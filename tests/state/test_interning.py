@@ -7,8 +7,8 @@ import sys
 import pytest
 
 from resplock.operations import Acquire, Del, SetString
-from resplock.state.interning import DEFAULT_CAPACITY, Interner
-from resplock.state.records import Hold
+from resplock.state.components.records import Hold
+from resplock.state.containers.interning import DEFAULT_CAPACITY, Interner
 from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.table import LockTable
 from resplock.types import LockName, lock_name

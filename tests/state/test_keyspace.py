@@ -32,7 +32,8 @@ from resplock.operations import (
     Values,
     WrongType,
 )
-from resplock.state import queries, sorted_slots
+from resplock.state import queries
+from resplock.state.components import sorted_slots
 from resplock.state.table import LockTable
 from resplock.types import LockName, lock_name
 from tests.state.large_slots import index_small_slots

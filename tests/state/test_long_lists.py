@@ -11,9 +11,14 @@ from resplock import levels, limits
 from resplock import operations as ops
 from resplock.cli.snapshot_diff import SnapshotDiff
 from resplock.errors import CorruptSnapshot
-from resplock.state.collections import LIST_FULL, LIST_TOO_LONG, RANGE_TOO_LONG, Collection
-from resplock.state.digests import TableDigest
+from resplock.state.components.collections import (
+    LIST_FULL,
+    LIST_TOO_LONG,
+    RANGE_TOO_LONG,
+    Collection,
+)
 from resplock.state.snapshots import TableSnapshot, restore
+from resplock.state.snapshots.digests import TableDigest
 from resplock.state.table import LockTable
 from tests.state.test_blocking_pops import A, B, State, client
 from tests.state.twin import image

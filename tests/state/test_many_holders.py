@@ -13,7 +13,7 @@ import pytest
 from resplock import compiled, levels, limits
 from resplock.operations import Acquire, AcquireOptions, ListLocks, LockPage, Release, Renew
 from resplock.state import queries, undo
-from resplock.state.digests import TableDigest
+from resplock.state.snapshots.digests import TableDigest
 from resplock.types import lock_name
 from tests.state.many_holders import (
     HOUR_MS,

@@ -12,7 +12,7 @@ import pytest
 from resplock import levels, limits
 from resplock import operations as ops
 from resplock.state import oom, snapshots
-from resplock.state.memory import OUT_OF_MEMORY
+from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId, lock_name
 from tests.releases.commands import Commands, scripts_in

@@ -14,7 +14,7 @@ from redis.lock import Lock
 
 from resplock import operations as ops
 from resplock.resp.commands import find
-from resplock.state.memory import OUT_OF_MEMORY
+from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.state.redis import native_hashes, native_read_locks, native_strings
 from resplock.state.redis.native import NATIVE_BY_SHAPE
 from resplock.types import lock_name

@@ -9,7 +9,7 @@ import pytest
 
 from resplock import levels, limits
 from resplock import operations as ops
-from resplock.state.memory import OUT_OF_MEMORY
+from resplock.state.components.memory import OUT_OF_MEMORY
 from tests.state.test_memory_limit import RESERVE, limit_to
 from tests.state.test_memory_limit_libraries import LIBRARIES, Server, run
 

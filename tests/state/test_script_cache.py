@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from resplock.script import script_sha1
-from resplock.state.script_cache import ScriptCache
+from resplock.state.components.script_cache import ScriptCache
 
 A, B = b"return 1", b"return 2"
 

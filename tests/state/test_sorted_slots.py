@@ -10,8 +10,9 @@ import pytest
 
 from resplock import levels
 from resplock import operations as ops
-from resplock.state import queries, snapshots, sorted_slots, undo
-from resplock.state.slotmap import SlotMap
+from resplock.state import queries, snapshots, undo
+from resplock.state.components import sorted_slots
+from resplock.state.containers.slotmap import SlotMap
 from resplock.state.table import LockTable
 from resplock.types import LockName, hash_slot, lock_name
 from tests.state.large_slots import index_small_slots

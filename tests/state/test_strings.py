@@ -54,7 +54,7 @@ from resplock.operations import (
 from resplock.redis.payloads import STRING, decode_payload
 from resplock.redis.strings import GRAMMARS
 from resplock.state import queries, snapshots
-from resplock.state.records import Hold
+from resplock.state.components.records import Hold
 from resplock.state.redis import strings
 from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId

@@ -28,10 +28,10 @@ from resplock.operations import (
     ZAdd,
     ZRemRangeByRank,
 )
-from resplock.state import run_sort
-from resplock.state.multimap import MultiMap
+from resplock.state.containers import run_sort
+from resplock.state.containers.multimap import MultiMap
+from resplock.state.containers.timers import Timers
 from resplock.state.table import LockTable
-from resplock.state.timers import Timers
 from resplock.types import LockName, hash_slot, lock_name
 
 A, B = lock_name(0, b"a"), lock_name(0, b"b")

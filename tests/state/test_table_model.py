@@ -37,8 +37,8 @@ from resplock.operations import (
     encode_batch,
 )
 from resplock.state import snapshots
+from resplock.state.components.records import SnapshotHeader
 from resplock.state.dry_run import DryRun, is_dry_run_candidate, is_likely_rejected
-from resplock.state.records import SnapshotHeader
 from resplock.state.snapshots import TableSnapshot
 from resplock.state.store import Store
 from resplock.state.table import LockTable

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from resplock.state.records import TotalsRecord
-from resplock.state.totals import Totals
+from resplock.state.components.records import TotalsRecord
+from resplock.state.components.totals import Totals
 
 
 def test_every_record_field_is_restored_and_saved() -> None:

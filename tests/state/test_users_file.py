@@ -17,7 +17,7 @@ from resplock.operations import (
     User,
 )
 from resplock.state import snapshots
-from resplock.state.digests import TableDigest
+from resplock.state.snapshots.digests import TableDigest
 from resplock.state.table import LockTable
 from tests.node.servers import image
 

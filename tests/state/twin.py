@@ -44,7 +44,7 @@ from resplock.operations import (
     Watched,
 )
 from resplock.state import queries, snapshots
-from resplock.state.records import DEFAULT_TERMS, FREE_LOCK
+from resplock.state.components.records import DEFAULT_TERMS, FREE_LOCK
 from resplock.state.snapshots import TableSnapshot
 from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId, lock_name

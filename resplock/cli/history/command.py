@@ -18,17 +18,17 @@ from redis.exceptions import MovedError, NoPermissionError
 from redis.retry import Retry
 
 from resplock import limits
-from resplock.cli.connection import connection_options
+from resplock.cli.common.connection import connection_options
+from resplock.cli.common.parameters import CONTEXT
+from resplock.cli.common.target import Target
+from resplock.cli.common.units import Seconds
+from resplock.cli.common.usage import SectionedCommand
 from resplock.cli.history.output import Output
 from resplock.cli.history.report import Inquiry, QueryError, Report
 from resplock.cli.history.times import Span, parse_time
-from resplock.cli.parameters import CONTEXT
-from resplock.cli.target import Target
-from resplock.cli.units import Seconds
-from resplock.cli.usage import SectionedCommand
-from resplock.client.effects import Args
-from resplock.client.history import Filter
-from resplock.client.retries import ErrorKind, classify
+from resplock.client.protocol.effects import Args
+from resplock.client.protocol.history import Filter
+from resplock.client.protocol.retries import ErrorKind, classify
 
 _CONNECT_TIMEOUT_S = 5.0
 _REPLY_TIMEOUT_S = 30.0

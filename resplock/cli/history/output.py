@@ -12,12 +12,20 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
+from resplock.cli.common.target import Target
 from resplock.cli.history.report import OpenHold, Report
 from resplock.cli.history.table import INDENT, Row, table, wrap, wrap_command
 from resplock.cli.history.times import format_time, zone_name
-from resplock.cli.target import Target
-from resplock.client import history
-from resplock.client.history import Contention, Filter, Gap, Hold, Overlap, Wait, format_duration
+from resplock.client.protocol import history
+from resplock.client.protocol.history import (
+    Contention,
+    Filter,
+    Gap,
+    Hold,
+    Overlap,
+    Wait,
+    format_duration,
+)
 
 _OWNER_BYTES_MAX = 128
 _BLOCKERS_SHOWN = 3

@@ -12,10 +12,19 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from resplock import glob
-from resplock.client import history
-from resplock.client.commands import Fields, parse_lock_info, text
-from resplock.client.effects import Args
-from resplock.client.history import Contention, Filter, Gap, Hold, Overlap, Record, Search, Wait
+from resplock.client.protocol import history
+from resplock.client.protocol.commands import Fields, parse_lock_info, text
+from resplock.client.protocol.effects import Args
+from resplock.client.protocol.history import (
+    Contention,
+    Filter,
+    Gap,
+    Hold,
+    Overlap,
+    Record,
+    Search,
+    Wait,
+)
 
 Execute = Callable[[Args], Any]
 """Sends a command and returns its reply. Raises QueryError."""

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import click
 
-from resplock.cli.units import duration_ms
+from resplock.cli.common.units import duration_ms
 
 _DAY = timedelta(days=1)
 _TIME = re.compile(

@@ -10,13 +10,13 @@ from typing import Any
 import click
 
 from resplock import limits
-from resplock.cli import parameters
-from resplock.cli.connection import lock_connection_options
-from resplock.cli.messages import open_streams
+from resplock.cli.common import parameters
+from resplock.cli.common.connection import lock_connection_options
+from resplock.cli.common.messages import open_streams
+from resplock.cli.common.target import Target
+from resplock.cli.common.units import Seconds
+from resplock.cli.common.usage import SectionedCommand
 from resplock.cli.run.signals import BlockedSignals
-from resplock.cli.target import Target
-from resplock.cli.units import Seconds
-from resplock.cli.usage import SectionedCommand
 
 _RETRY_TIMEOUT_S = 5.0
 """How long to retry while there is no reachable server or no leader."""
@@ -210,7 +210,8 @@ def run(
 
     from resplock.cli.run.once_marker import OnceMarker
     from resplock.cli.run.runner import Runner, RunOptions
-    from resplock.client import Lock, Semaphore, naming
+    from resplock.client import Lock, Semaphore
+    from resplock.client.runtime import naming
 
     naming.name_after(command[0])
     retry = Retry(NoBackoff(), 0)

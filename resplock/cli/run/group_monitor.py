@@ -21,7 +21,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from resplock.cli.prctl import set_process_name
+from resplock.cli.common.prctl import set_process_name
 from resplock.cli.run import launch, procfs
 from resplock.cli.run.signals import TERMINATING, take_pending
 

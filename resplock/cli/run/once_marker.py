@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import Any
 
 from resplock.client.lock_base import DEFAULT_DEPENDENCIES
-from resplock.client.retries import send_with_retries
-from resplock.client.sync_runtime import SyncRuntime
+from resplock.client.protocol.retries import send_with_retries
+from resplock.client.runtime.sync_runtime import SyncRuntime
 
 
 class OnceMarker:

@@ -17,7 +17,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import NoReturn
 
-from resplock.cli.prctl import become_subreaper, set_parent_death_signal
+from resplock.cli.common.prctl import become_subreaper, set_parent_death_signal
 from resplock.cli.run import launch, procfs
 from resplock.cli.run.group_monitor import GroupMonitor
 from resplock.cli.run.signals import BlockedSignals

@@ -33,15 +33,15 @@ from typing import NamedTuple, TypeVar
 from redis import AuthenticationError, RedisError
 from redis.exceptions import LockNotOwnedError
 
-from resplock.cli.messages import flush_streams, print_line
+from resplock.cli.common.messages import flush_streams, print_line
 from resplock.cli.run import launch
 from resplock.cli.run.once_marker import OnceMarker
 from resplock.cli.run.process_tree import ProcessTree
 from resplock.cli.run.signal_forwarder import SignalForwarder
 from resplock.cli.run.signals import BlockedSignals, Interrupted, take_default_action
 from resplock.client import Lock, Lost, Semaphore
-from resplock.client.effects import clock
-from resplock.client.retries import is_node_error
+from resplock.client.protocol.effects import clock
+from resplock.client.protocol.retries import is_node_error
 
 Result = TypeVar("Result")
 

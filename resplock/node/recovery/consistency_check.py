@@ -23,15 +23,15 @@ from resplock import limits
 from resplock.errors import CommandError
 from resplock.node.admin_requests import AdminRequest, CheckConsistency
 from resplock.node.batches import Replies
-from resplock.node.membership import PendingRequest
+from resplock.node.cluster.membership import PendingRequest
+from resplock.node.cluster.peers import PeerLink, PeerLinks
+from resplock.node.cluster.upgrade_status import join_ids
 from resplock.node.messages import CheckVerdict, DigestReply, DigestRequest
-from resplock.node.peers import PeerLink, PeerLinks
 from resplock.node.recovery.state_hasher import StateHasher
-from resplock.node.upgrade_status import join_ids
 from resplock.operations import Bulk, Result
 from resplock.raft.core import RaftCore
-from resplock.state import digests
-from resplock.state.digests import DIGEST_BYTES
+from resplock.state.snapshots import digests
+from resplock.state.snapshots.digests import DIGEST_BYTES
 from resplock.types import LockName, NodeId
 
 _UNLOGGED_MAX = 16

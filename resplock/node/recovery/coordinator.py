@@ -9,8 +9,9 @@ from typing import final
 
 from resplock import limits
 from resplock.node.admin_requests import CheckConsistency, SkipCommand
-from resplock.node.client_requests import ClientRequests
-from resplock.node.membership import PendingRequest
+from resplock.node.cluster.membership import PendingRequest
+from resplock.node.cluster.peers import PeerLink, PeerLinks
+from resplock.node.cluster.upgrade import Upgrade
 from resplock.node.messages import (
     CheckVerdict,
     DigestReply,
@@ -18,7 +19,6 @@ from resplock.node.messages import (
     ResyncCancel,
     ResyncRequest,
 )
-from resplock.node.peers import PeerLink, PeerLinks
 from resplock.node.recovery.apply_barriers import ApplyBarriers
 from resplock.node.recovery.consistency_check import ConsistencyChecker
 from resplock.node.recovery.poison_entries import PoisonEntrySkipper
@@ -27,8 +27,8 @@ from resplock.node.recovery.resync import ResyncScheduler
 from resplock.node.recovery.state_hasher import StateHasher
 from resplock.node.recovery.state_health import StateHealth
 from resplock.node.recovery.taint import SnapshotTaint, find_taint
+from resplock.node.requests.client_requests import ClientRequests
 from resplock.node.settings import NodeSettings
-from resplock.node.upgrade import Upgrade
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import (
     Entry,

@@ -25,12 +25,12 @@ from resplock import levels, limits
 from resplock.errors import CommandError
 from resplock.node.admin_requests import SkipCommand
 from resplock.node.batches import Replies
-from resplock.node.membership import PendingRequest
+from resplock.node.cluster.membership import PendingRequest
+from resplock.node.cluster.peers import PeerLink, PeerLinks
+from resplock.node.cluster.upgrade import Upgrade
+from resplock.node.cluster.upgrade_status import join_ids
 from resplock.node.messages import ApplyFailure, ResyncRequest
-from resplock.node.peers import PeerLink, PeerLinks
 from resplock.node.recovery.state_health import StateHealth
-from resplock.node.upgrade import Upgrade
-from resplock.node.upgrade_status import join_ids
 from resplock.operations import Done
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Configuration, SkippedRange

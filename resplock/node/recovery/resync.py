@@ -15,9 +15,9 @@ from typing import final
 
 from resplock import limits
 from resplock.node.admin_requests import CheckConsistency
-from resplock.node.membership import PendingRequest
+from resplock.node.cluster.membership import PendingRequest
+from resplock.node.cluster.peers import PeerLinks
 from resplock.node.messages import CheckVerdict, ResyncRequest
-from resplock.node.peers import PeerLinks
 from resplock.node.recovery.apply_barriers import ApplyBarriers
 from resplock.node.recovery.consistency_check import CheckResult, ConsistencyChecker
 from resplock.node.recovery.state_health import StateHealth

@@ -12,8 +12,8 @@ from resplock.node.messages import DigestReply, DigestRequest
 from resplock.node.recovery.apply_barriers import ApplyBarriers
 from resplock.node.recovery.state_health import StateHealth
 from resplock.raft.core import RaftCore
-from resplock.state import digests
-from resplock.state.digests import DIGEST_BYTES, TableDigest
+from resplock.state.snapshots import digests
+from resplock.state.snapshots.digests import DIGEST_BYTES, TableDigest
 from resplock.state.table import LockTable
 
 _BARRIER = "digest"

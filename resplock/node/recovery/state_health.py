@@ -28,13 +28,13 @@ from typing import final
 from msgspec.structs import replace
 
 from resplock import limits
+from resplock.node.blocking.waiters import Waiters
+from resplock.node.cluster.peers import PeerLink, PeerLinks
 from resplock.node.messages import ApplyFailure, CheckVerdict, ResyncCancel, ResyncRequest
-from resplock.node.peers import PeerLink, PeerLinks
-from resplock.node.pipeline import Pipeline
-from resplock.node.reads import Reads
 from resplock.node.recovery.apply_barriers import ApplyBarriers
 from resplock.node.recovery.taint import TaintedStateError
-from resplock.node.waiters import Waiters
+from resplock.node.requests.pipeline import Pipeline
+from resplock.node.requests.reads import Reads
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Entry, SkippedRange, SnapshotMeta
 from resplock.types import NodeId, Term

@@ -18,19 +18,9 @@ I/O layer. A module imports only the modules below it in this list:
     output                reply encoding and buffering
     attachments           holds and queue entries that end with their connection
     registry_interface    the registry's interface to a connection
-    startup_gate          restricts clients until a restarted node has the current ACL users
-    auth                  ACL users and authentication
-    access                per-user permission and limit checks
+    access_control/       authentication, permissions and per-user limits
+    messaging/            what the server pushes: messages, lock events and MONITOR output
     binders               binder lookup for the fast path
-    user_quotas           per-user quotas on locks and waiters
-    rate_limit            per-second rate limiter
-
-    publish               PUBLISH and SPUBLISH
-    liveness              CLIENT ALIVE
-    lock_events           keyspace notifications and lock events
-    leader_events         Sentinel failover notifications
-    pubsub                subscriptions and message delivery
-    monitors              MONITOR
     traffic               network byte counters
     pause                 CLIENT PAUSE
     turn_budget           the time that all clients share per event loop iteration

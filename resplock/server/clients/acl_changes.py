@@ -17,7 +17,7 @@ from resplock.operations import Operation, User
 from resplock.resp.access import COMMAND_CATALOG
 from resplock.resp.commands import find
 from resplock.resp.parser import Parser
-from resplock.server.clients.access import DEFAULT_USER, Access
+from resplock.server.clients.access_control.access import DEFAULT_USER, Access
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.registry import Clients
 from resplock.types import key_of

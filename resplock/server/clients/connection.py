@@ -63,7 +63,7 @@ from resplock.resp.commands import Command, Flag, Group, Route, find
 from resplock.resp.oversized import Oversized
 from resplock.resp.parser import Parser
 from resplock.resp.values import ErrorValue, Push
-from resplock.server.clients.access import Access
+from resplock.server.clients.access_control.access import Access
 from resplock.server.clients.attachments import Attachment
 from resplock.server.clients.fast_path import FastPath
 from resplock.server.clients.lifecycle import ConnectionState

@@ -16,14 +16,14 @@ from resplock.operations import Exec, FlushDb, KeepAlive, Operation, Publish, Qu
 from resplock.resp.commands import BoundCommand, Command, Flag, LocalCall, Route
 from resplock.resp.redaction import redact
 from resplock.server.clients import transaction_commands
+from resplock.server.clients.access_control.startup_gate import StartupGate
 from resplock.server.clients.busy_key import check_busy_key
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.feature_gate import check_command, check_query
 from resplock.server.clients.flush import FlushJob
-from resplock.server.clients.publish import PublishRequest
-from resplock.server.clients.pubsub import PubSub
+from resplock.server.clients.messaging.publish import PublishRequest
+from resplock.server.clients.messaging.pubsub import PubSub
 from resplock.server.clients.slow_queue import SlowQueue
-from resplock.server.clients.startup_gate import StartupGate
 from resplock.server.clocks import now_ms
 from resplock.server.engine import Engine
 from resplock.server.reporting import audit

@@ -12,7 +12,7 @@ from typing import Any, final
 
 from resplock.operations import Operation, Query
 from resplock.resp.repeated_command import RepeatedCommand, cache_template
-from resplock.server.clients.access import Access
+from resplock.server.clients.access_control.access import Access
 from resplock.types import key_of
 
 

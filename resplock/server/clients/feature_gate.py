@@ -51,7 +51,7 @@ def check_command(engine: Engine, command: Command) -> None:
 def check_query(engine: Engine, name: str, query: Query) -> None:
     """Raise CommandError if a query's options require a higher feature level.
 
-    `resplock.node.admission` does the same for operations.
+    `resplock.node.cluster.admission` does the same for operations.
     """
     current = engine.node.core.configuration.level
     if current < levels.NEWEST and (level := required_level(query).level) > current:

@@ -11,8 +11,8 @@ from typing import Final
 
 from resplock import operations as ops
 from resplock.limits import SCAN_COUNT_MAX
-from resplock.node.backlog import RULES_CHANGED
 from resplock.node.batches import Client
+from resplock.node.requests.backlog import RULES_CHANGED
 from resplock.server.engine import Engine
 from resplock.types import LockName
 

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 
 from resplock import limits
-from resplock.node.backlog import RULES_CHANGED
+from resplock.node.requests.backlog import RULES_CHANGED
 from resplock.operations import KeepAlive, Query, Result
 from resplock.server.clients.connection import Connection
 from resplock.server.engine import Engine

@@ -28,7 +28,7 @@ from resplock.operations import (
 )
 from resplock.resp.commands import BoundCommand, Command, LocalCall, Route
 from resplock.resp.replies import ENCODERS, encode, encode_error
-from resplock.server.clients.access import Access
+from resplock.server.clients.access_control.access import Access
 from resplock.server.clients.output import Output
 from resplock.types import LockName
 

@@ -6,17 +6,17 @@ I/O layer.
       lock                 locked by the running process; contains its PID
       identity             format, node ID, UUID and (since format 2) feature level; written last, so the
                            directory is complete if this file exists
-      cluster  users       (resplock.server.bootstrap)
+      cluster  users       (resplock.server.membership.bootstrap)
       marks  stale         (resplock.server.ack_watermarks)
       log/  snapshots/     (resplock.server.disk.log)
       differences/         (resplock.server.recovery.differences)
       history/             (resplock.server.history)
       unapplied            (resplock.server.recovery.rebuild)
       promise              (resplock.server.lease_promise)
-      claimed              (resplock.server.membership_conflict)
+      claimed              (resplock.server.membership.membership_conflict)
       discard              present while the data of a removed server is being deleted
       ballast              (resplock.server.disk.ballast)
-      damaged-N/           quarantined data (resplock.server.bootstrap)
+      damaged-N/           quarantined data (resplock.server.membership.bootstrap)
 
 The UUID distinguishes a server from one that was started under the same ID after its data was deleted. A
 directory without an identity is initialized only if nothing in it could be another node's data.

@@ -29,7 +29,7 @@ from resplock.resp.commands import find
 from resplock.resp.quoting import verbatim
 from resplock.resp.validation import parse_integer
 from resplock.resp.values import RespSet
-from resplock.server.clients.access import DEFAULT_USER, Access
+from resplock.server.clients.access_control.access import DEFAULT_USER, Access
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import REPLIES_LATER
 from resplock.server.clocks import unix_ms

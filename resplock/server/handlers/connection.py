@@ -7,7 +7,7 @@ from typing import Any
 from resplock.errors import CommandError
 from resplock.resp.binder import LocalCall
 from resplock.resp.values import RespSet, SimpleString
-from resplock.server.clients.access import DEFAULT_USER
+from resplock.server.clients.access_control.access import DEFAULT_USER
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import NO_REPLY
 from resplock.server.clients.pause import PauseMode

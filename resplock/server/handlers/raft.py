@@ -16,7 +16,7 @@ from resplock.node.admin_requests import (
     SkipCommand,
     TransferLeadership,
 )
-from resplock.node.admission import LEVEL_UNKNOWN
+from resplock.node.cluster.admission import LEVEL_UNKNOWN
 from resplock.raft.configurations import blocked_ids
 from resplock.raft.entries import Member
 from resplock.raft.status import PeerStatus

@@ -21,9 +21,9 @@ from resplock.server.history.filters import owner_patterns, row_filter
 from resplock.server.history.rows import Answer, HoldRow, Progress, Query
 from resplock.server.history.worker import Batch, Worker
 from resplock.server.reporting.throttled_warnings import ThrottledWarnings
+from resplock.state.components.records import Mode
 from resplock.state.journal.journal import Journal
 from resplock.state.journal.records import EVERYTHING, EndedHold, Gap
-from resplock.state.records import Mode
 from resplock.types import lock_name
 
 _FLUSH_INTERVAL_MS: Final = 1_000

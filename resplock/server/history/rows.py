@@ -12,9 +12,9 @@ from typing import Final, Literal
 import msgspec
 
 from resplock.operations import pack_sender, unpack_sender
+from resplock.state.components.records import Hold, Mode
 from resplock.state.journal.owners import CLEAR_BYTES_MAX, mask
 from resplock.state.journal.records import MINUTE_MS, Contention, EndedHold, EndedWait, Gap, Holder
-from resplock.state.records import Hold, Mode
 from resplock.types import lock_name
 
 FOREVER: Final = 2**63 - 1

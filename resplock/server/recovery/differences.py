@@ -16,7 +16,7 @@ from resplock import limits
 from resplock.resp.quoting import readable
 from resplock.server.disk.files import create_file, make_directory, storage_errors, sync_directory
 from resplock.server.disk.space import disk_space
-from resplock.state.diff import diff_tables
+from resplock.state.snapshots.diff import diff_tables
 from resplock.state.table import LockTable
 
 _SUFFIX = ".jsonl"

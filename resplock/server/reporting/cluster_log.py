@@ -10,7 +10,7 @@ from typing import assert_never
 
 import structlog
 
-from resplock.node.leader_priority import Handover
+from resplock.node.cluster.leader_priority import Handover
 from resplock.raft.core import RaftCore
 from resplock.raft.events import (
     CaughtUp,

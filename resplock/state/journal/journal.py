@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from resplock import limits
 from resplock import operations as ops
+from resplock.state.components.records import FREE_LOCK, Element, Hold, Lock, Mode, QueueEntry
 from resplock.state.journal.budgets import PatternDrops, PatternLimiter, pattern_hash
 from resplock.state.journal.clients import may_share_pool
 from resplock.state.journal.losses import Losses
@@ -37,7 +38,6 @@ from resplock.state.journal.records import (
 )
 from resplock.state.journal.sampling import Drops, DurationSampler, GapLog, Histogram
 from resplock.state.journal.waits import WaitTracker
-from resplock.state.records import FREE_LOCK, Element, Hold, Lock, Mode, QueueEntry
 from resplock.types import LockName
 
 if TYPE_CHECKING:

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from typing import Final, final
 
+from resplock.state.components.records import Hold, Mode
 from resplock.state.journal.budgets import PatternDrops, in_fair_order, pattern_hash
 from resplock.state.journal.owners import mask
 from resplock.state.journal.records import LOST, MINUTE_MS, EndedHold, record_bytes
-from resplock.state.records import Hold, Mode
 from resplock.types import LockName
 
 WATCHED_MS: Final = 60 * MINUTE_MS

@@ -10,8 +10,8 @@ from __future__ import annotations
 import hashlib
 from typing import TYPE_CHECKING, Final, final
 
+from resplock.state.components.records import Hold, Lock, Mode
 from resplock.state.journal.records import Holder
-from resplock.state.records import Hold, Lock, Mode
 
 if TYPE_CHECKING:
     from resplock.state.store import Store

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from resplock.state.records import Hold, Mode
+from resplock.state.components.records import Hold, Mode
 from resplock.types import LockName
 
 MINUTE_MS: Final = 60_000

@@ -12,11 +12,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, final
 
+from resplock.state.components.records import FREE_LOCK, Lock, Mode, QueueEntry
 from resplock.state.journal.clients import service_of
 from resplock.state.journal.owners import CLEAR_BYTES_MAX, KnownOwners
 from resplock.state.journal.records import MINUTE_MS, RANKING, WAITS, Contention, EndedWait, Holder
 from resplock.state.journal.sampling import Drops, DurationSampler, GapLog, Histogram
-from resplock.state.records import FREE_LOCK, Lock, Mode, QueueEntry
 from resplock.types import LockName
 
 if TYPE_CHECKING:

@@ -30,10 +30,10 @@ from msgspec.structs import replace
 
 from resplock import limits
 from resplock import operations as ops
-from resplock.state.blocked_pops import BlockedPop, Delivery
-from resplock.state.collections import Collection
-from resplock.state.memory import OUT_OF_MEMORY, wait_bytes
-from resplock.state.records import Mode
+from resplock.state.components.blocked_pops import BlockedPop, Delivery
+from resplock.state.components.collections import Collection
+from resplock.state.components.memory import OUT_OF_MEMORY, wait_bytes
+from resplock.state.components.records import Mode
 from resplock.state.redis import elements, lists, multi_pops, strings
 from resplock.state.redis.strings import DONE, NULL_ARRAY, NULL_BULK
 from resplock.state.store import Store, clamp_deadline

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from resplock import operations as ops
-from resplock.state import releases
+from resplock.state.locks import releases
 from resplock.state.redis import (
     blocking_pops,
     element_scans,

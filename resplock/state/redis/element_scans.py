@@ -13,7 +13,7 @@ from typing import Any, Final
 from resplock import glob, limits
 from resplock.operations import Answer, ElementPage, ScanElements, WrongType
 from resplock.script.values import format_shortest
-from resplock.state.records import Mode
+from resplock.state.components.records import Mode
 from resplock.state.redis import elements
 from resplock.state.store import Store
 

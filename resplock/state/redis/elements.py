@@ -18,9 +18,16 @@ from resplock.limits import (
     SCRIPT_REMOVAL_STEPS,
     VALUES_BYTES_MAX,
 )
-from resplock.state import releases
-from resplock.state.collections import ELEMENT_BYTES, MODES, Collection, size_error
-from resplock.state.records import NO_EXTRA, Element, Lock, Mode, new_hold, with_oldest_element
+from resplock.state.components.collections import ELEMENT_BYTES, MODES, Collection, size_error
+from resplock.state.components.records import (
+    NO_EXTRA,
+    Element,
+    Lock,
+    Mode,
+    new_hold,
+    with_oldest_element,
+)
+from resplock.state.locks import releases
 from resplock.state.redis.strings import ELEMENTS_PER_KEY, ONE, WRONG_TYPE, ZERO, delete_key
 from resplock.state.store import Store
 from resplock.types import LockName

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from resplock.state import releases
-from resplock.state.records import Mode
+from resplock.state.components.records import Mode
+from resplock.state.locks import releases
 from resplock.state.store import Store
 from resplock.types import LockName
 

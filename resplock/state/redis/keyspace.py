@@ -18,10 +18,10 @@ from resplock import glob, limits
 from resplock import operations as ops
 from resplock.errors import CommandError
 from resplock.redis.strings import parse_int64
-from resplock.state.collections import Collection
-from resplock.state.records import Hold, Lock
+from resplock.state.components.collections import Collection
+from resplock.state.components.records import Hold, Lock
+from resplock.state.components.sorted_slots import POSITION_BITS
 from resplock.state.redis import strings
-from resplock.state.sorted_slots import POSITION_BITS
 from resplock.state.store import Store
 from resplock.types import DB_PREFIXES, LockName, key_of
 

@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 from resplock.errors import LimitExceeded
 from resplock.limits import LCS_CELLS_MAX
 from resplock.operations import Bulk, Lcs, LcsMatches, Number, WrongType
-from resplock.state.records import Hold
+from resplock.state.components.records import Hold
 from resplock.state.redis.strings import string_hold
 from resplock.state.store import Store
 

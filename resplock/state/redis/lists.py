@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from resplock import levels, limits
 from resplock import operations as ops
-from resplock.state.collections import (
+from resplock.state.components.collections import (
     ELEMENT_BYTES,
     LIST_FULL,
     LIST_TOO_LONG,

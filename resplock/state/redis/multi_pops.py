@@ -9,8 +9,8 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from resplock.operations import Answer, LMPop, PoppedItems, PoppedScores, WrongType, ZMPop
-from resplock.state.collections import Collection
-from resplock.state.records import Mode
+from resplock.state.components.collections import Collection
+from resplock.state.components.records import Mode
 from resplock.state.redis import elements, lists, sorted_sets
 from resplock.state.redis.strings import NULL_ARRAY
 from resplock.state.store import Store

@@ -14,9 +14,9 @@ from resplock.errors import CommandError
 from resplock.operations import Eval, HIncrBy, Number, Publish, ScriptReply
 from resplock.redis.data_types import GRAMMARS as WITH_COLLECTIONS
 from resplock.redis.strings import GRAMMARS
-from resplock.state import releases
-from resplock.state.collections import Collection
-from resplock.state.records import NO_EXTRA, Element, Lock, Mode, new_hold, plain_lock
+from resplock.state.components.collections import Collection
+from resplock.state.components.records import NO_EXTRA, Element, Lock, Mode, new_hold, plain_lock
+from resplock.state.locks import releases
 from resplock.state.redis import hashes, pubsub, strings
 from resplock.state.redis.native_strings import NativeScript
 from resplock.state.store import Slot, Store

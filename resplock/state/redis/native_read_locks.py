@@ -15,8 +15,8 @@ from resplock import operations as ops
 from resplock.errors import CommandError
 from resplock.redis.pubsub import GRAMMARS as PUBLISHING
 from resplock.redis.strings import GRAMMARS
-from resplock.state import releases
-from resplock.state.records import Mode
+from resplock.state.components.records import Mode
+from resplock.state.locks import releases
 from resplock.state.redis import elements, hashes, pubsub, strings
 from resplock.state.store import Store
 from resplock.types import LockName, key_of

@@ -12,8 +12,8 @@ from resplock.errors import CommandError
 from resplock.operations import Del, Eval, Expire, GetTtl, Number, ScriptReply
 from resplock.redis.strings import GRAMMARS
 from resplock.script.values import format_17_digits, to_number
-from resplock.state import releases
-from resplock.state.records import Mode
+from resplock.state.components.records import Mode
+from resplock.state.locks import releases
 from resplock.state.redis import strings
 from resplock.state.store import Store
 from resplock.types import LockName, key_of

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from resplock import operations as ops
 from resplock.limits import ELEMENTS_MAX, INTEGER_MAX
-from resplock.state.collections import Collection
+from resplock.state.components.collections import Collection
 from resplock.state.redis import elements
 from resplock.state.redis.strings import NULL_BULK
 from resplock.state.store import Store

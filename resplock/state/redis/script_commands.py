@@ -30,11 +30,12 @@ from resplock.redis.unsupported import (
 )
 from resplock.script import ErrorReply, Reply, Run, StatusReply
 from resplock.script.errors import BudgetExceeded
-from resplock.state import collections, releases
+from resplock.state.components import collections
+from resplock.state.components.script_clock import ScriptClock
+from resplock.state.locks import releases
 from resplock.state.redis import data_types, elements, lcs, pubsub, random_elements, sets, strings
 from resplock.state.redis import sorting as element_sorting
 from resplock.state.redis.script_replies import to_script_reply
-from resplock.state.script_clock import ScriptClock
 from resplock.state.store import Store
 from resplock.types import LockName, key_of
 

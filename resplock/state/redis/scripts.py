@@ -27,9 +27,9 @@ from resplock.script import (
 )
 from resplock.script.shebang import NO_WRITES
 from resplock.state import undo
-from resplock.state.libraries import Libraries
-from resplock.state.memory import OUT_OF_MEMORY
-from resplock.state.records import Mode
+from resplock.state.components.libraries import Libraries
+from resplock.state.components.memory import OUT_OF_MEMORY
+from resplock.state.components.records import Mode
 from resplock.state.redis import elements
 from resplock.state.redis.native import ACTIONS, NATIVE_BY_SHAPE
 from resplock.state.redis.script_commands import ScriptContext, steps_for_elements

@@ -11,8 +11,8 @@ from typing import Any, Final, TypeAlias
 
 from resplock import limits
 from resplock import operations as ops
-from resplock.state.collections import Collection, ElementValues
-from resplock.state.records import Mode
+from resplock.state.components.collections import Collection, ElementValues
+from resplock.state.components.records import Mode
 from resplock.state.redis import elements
 from resplock.state.redis.strings import ONE, WRONG_TYPE, ZERO, store_elements
 from resplock.state.store import Store

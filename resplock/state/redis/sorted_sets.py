@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
 from resplock import operations as ops
-from resplock.state.collections import Collection, ElementValues
+from resplock.state.components.collections import Collection, ElementValues
 from resplock.state.redis import elements
 from resplock.state.redis.strings import NULL_ARRAY, store_elements
 from resplock.state.store import Store

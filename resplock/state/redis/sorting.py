@@ -15,9 +15,9 @@ from resplock.limits import SORT_LOOKUPS_MAX
 from resplock.operations import Answer, Rejected, Sort, SortRo, Values, WrongType
 from resplock.redis.sorted_sets import parse_decimal_score
 from resplock.redis.sorting import SELF_PATTERN, parse_pattern
-from resplock.state import releases
-from resplock.state.collections import LIST_TOO_LONG, Collection
-from resplock.state.records import Mode
+from resplock.state.components.collections import LIST_TOO_LONG, Collection
+from resplock.state.components.records import Mode
+from resplock.state.locks import releases
 from resplock.state.redis import elements
 from resplock.state.redis.strings import ELEMENTS_PER_KEY, WRONG_TYPE, store_items
 from resplock.state.store import Store

@@ -36,8 +36,7 @@ from resplock.limits import (
 )
 from resplock.redis.payloads import STRING, STRING_TOO_LONG_ERROR, encode_payload
 from resplock.redis.strings import DECIMAL_CONTEXT, NOT_FINITE_ERROR, parse_decimal, parse_int64
-from resplock.state import releases
-from resplock.state.collections import (
+from resplock.state.components.collections import (
     ELEMENT_BYTES,
     LIST_TOO_LONG,
     MODES,
@@ -47,9 +46,7 @@ from resplock.state.collections import (
     size_error,
     size_of,
 )
-from resplock.state.grants import NO_OPTIONS, is_free_for
-from resplock.state.handover import promote, unqueue
-from resplock.state.records import (
+from resplock.state.components.records import (
     FREE_LOCK,
     NO_EXTRA,
     CooldownHold,
@@ -62,6 +59,9 @@ from resplock.state.records import (
     renewed,
     with_hold,
 )
+from resplock.state.locks import releases
+from resplock.state.locks.grants import NO_OPTIONS, is_free_for
+from resplock.state.locks.handoffs import promote, unqueue
 from resplock.state.redis import fencing_tokens
 from resplock.state.store import Slot, Store, clamp_deadline
 from resplock.types import LockName

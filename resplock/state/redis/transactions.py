@@ -33,8 +33,9 @@ from msgspec.structs import replace
 from resplock import limits
 from resplock import operations as ops
 from resplock.errors import CommandError
-from resplock.state import queries, releases, undo
-from resplock.state.memory import OUT_OF_MEMORY
+from resplock.state import queries, undo
+from resplock.state.components.memory import OUT_OF_MEMORY
+from resplock.state.locks import releases
 from resplock.state.redis import data_types, elements, sorting
 from resplock.state.store import Store
 from resplock.types import LockName

@@ -12,8 +12,8 @@ from typing import Final
 
 from resplock import limits
 from resplock.operations import HoldInfo, LockInfo
-from resplock.state.collections import Collection
-from resplock.state.records import Hold, Mode
+from resplock.state.components.collections import Collection
+from resplock.state.components.records import Hold, Mode
 from resplock.state.redis.strings import TYPES
 from resplock.state.store import Store
 from resplock.state.views.holder_client import NO_CLIENT, ClientDetails, client_details

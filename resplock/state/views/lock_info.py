@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from resplock import limits
 from resplock.operations import HoldInfo, LockInfo, Metadata, WaiterInfo
-from resplock.state.records import DEFAULT_TERMS, Hold, Lock, Mode, mode_of
+from resplock.state.components.records import DEFAULT_TERMS, Hold, Lock, Mode, mode_of
 from resplock.state.redis.strings import TYPES
 from resplock.state.store import Store
 from resplock.state.views.element_info import element_info

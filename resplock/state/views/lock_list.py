@@ -16,8 +16,8 @@ import msgspec
 from resplock import glob, levels, limits
 from resplock.errors import CommandError
 from resplock.operations import ListLocks, LockInfo, LockPage
-from resplock.state.records import Hold, Lock
-from resplock.state.sorted_slots import position_of
+from resplock.state.components.records import Hold, Lock
+from resplock.state.components.sorted_slots import position_of
 from resplock.state.store import Store
 from resplock.state.views.lock_info import lock_info, reply_bytes
 from resplock.state.views.plain_data import is_plain_data

@@ -13,8 +13,8 @@ import re
 from itertools import islice
 from typing import Final
 
-from resplock.state.collections import Collection
-from resplock.state.records import Lock, Mode
+from resplock.state.components.collections import Collection
+from resplock.state.components.records import Lock, Mode
 from resplock.state.store import Store
 from resplock.types import LockName, key_of
 

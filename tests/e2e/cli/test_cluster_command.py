@@ -19,8 +19,8 @@ import redis
 from redis.cluster import RedisCluster
 from redis.sentinel import Sentinel
 
+from resplock.cli.common.target import Target
 from resplock.cli.node_query import query_status
-from resplock.cli.target import Target
 from resplock.cluster_status import StatusUnavailable
 from tests.framework.process import COMMAND, ProcessResult, environment, run
 from tests.framework.tools import find_tool

@@ -7,7 +7,7 @@ import socket
 
 import pytest
 
-from resplock.server.bootstrap import read_cluster
+from resplock.server.membership.bootstrap import read_cluster
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.corruption import write_ahead_log
 from tests.framework.fixtures import MakeCluster

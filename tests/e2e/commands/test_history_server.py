@@ -11,8 +11,8 @@ import pytest
 import redis
 
 import resplock
-from resplock.client import history as client_history
-from resplock.client.history import Filter, Search
+from resplock.client.protocol import history as client_history
+from resplock.client.protocol.history import Filter, Search
 from tests.framework import certificates
 from tests.framework.fixtures import MakeCluster, MakeServer
 from tests.framework.monitoring import scrape

@@ -28,7 +28,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 import resplock
-from resplock.client.naming import default_name
+from resplock.client.runtime.naming import default_name
 from tests.client.programs import Program
 from tests.framework import certificates
 from tests.framework.certificates import Certificates

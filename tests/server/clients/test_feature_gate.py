@@ -8,8 +8,8 @@ import pytest
 
 from resplock import levels
 from resplock.errors import CommandError
-from resplock.node.upgrade import Upgrade
-from resplock.node.upgrade_status import UpgradeStatus
+from resplock.node.cluster.upgrade import Upgrade
+from resplock.node.cluster.upgrade_status import UpgradeStatus
 from resplock.operations import Eval, FunctionLoad, ScriptReply
 from resplock.resp.commands import find
 from resplock.server.clients.feature_gate import check_query, explain_script_error

@@ -8,8 +8,8 @@ import pytest
 
 from resplock import limits
 from resplock.errors import CommandError
-from resplock.node.backlog import RULES_CHANGED
 from resplock.node.batches import Client
+from resplock.node.requests.backlog import RULES_CHANGED
 from resplock.operations import (
     Acquire,
     Busy,

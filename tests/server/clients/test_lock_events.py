@@ -22,8 +22,8 @@ from resplock.resp.events import (
     LOCK_PREFIX,
     format_event,
 )
-from resplock.server.clients.lock_events import LockEvents
-from resplock.server.clients.pubsub import PubSub
+from resplock.server.clients.messaging.lock_events import LockEvents
+from resplock.server.clients.messaging.pubsub import PubSub
 from resplock.types import key_of, lock_name
 from tests.framework.redis_process import RedisProcess
 from tests.framework.replies import parse_replies

@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 
 from resplock import limits
 from resplock.errors import CommandError
-from resplock.server.clients.pubsub import Outbox, PubSub
+from resplock.server.clients.messaging.pubsub import Outbox, PubSub
 from tests.framework.replies import parse_replies
 from tests.server.fakes import FakeServer, ask
 

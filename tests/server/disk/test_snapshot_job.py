@@ -19,7 +19,7 @@ from resplock.raft.entries import SnapshotMeta
 from resplock.server.disk import snapshot_files, snapshot_job
 from resplock.server.disk.snapshot_files import SnapshotWriter
 from resplock.server.disk.snapshot_job import SnapshotJob, SnapshotTaken
-from resplock.state.records import Hold, HoldTerms, Lock, Mode
+from resplock.state.components.records import Hold, HoldTerms, Lock, Mode
 from resplock.state.snapshots import TableSnapshot, restore
 from resplock.types import Index, LockName, NodeId, lock_name
 from tests.node.servers import Server

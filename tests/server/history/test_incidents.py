@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from resplock import operations as ops
-from resplock.client import history
+from resplock.client.protocol import history
 from resplock.resp.commands import find
 from resplock.server.clocks import unix_ms
 from resplock.server.history.merge import merge

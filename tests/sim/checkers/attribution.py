@@ -11,7 +11,7 @@ from collections.abc import Callable
 from resplock import levels
 from resplock.operations import Exec, KeepAlive, Operation, pack_sender, unpack_sender
 from resplock.operations.transactions import keys_read_by
-from resplock.state.records import Hold
+from resplock.state.components.records import Hold
 from resplock.state.table import LockTable
 from resplock.types import LockName
 from tests.sim.checkers.entry import AppliedEntry

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 
 from resplock.operations import Break, Broken, Eval, LockEvent, PublishedMessage, ScriptReply
-from resplock.state.records import Element
+from resplock.state.components.records import Element
 from resplock.state.table import LockTable
 from resplock.types import LockName, key_of
 from tests.sim.checkers.entry import AppliedEntry

@@ -55,7 +55,7 @@ from resplock.operations import (
     TimedOut,
     WrongType,
 )
-from resplock.state.memory import OUT_OF_MEMORY
+from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.types import LockName
 from tests.sim.checkers.linearizable import EXCLUSIVE, NEVER, Kind, Step, is_linearizable
 from tests.sim.environment.world import MS, Violation

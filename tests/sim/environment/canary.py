@@ -6,7 +6,7 @@ restored the key. In runs with such faults, every state machine starts with the 
 
 from __future__ import annotations
 
-from resplock.state.records import Hold, plain_lock
+from resplock.state.components.records import Hold, plain_lock
 from resplock.state.table import LockTable
 from resplock.types import LockName, lock_name
 

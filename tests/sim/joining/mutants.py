@@ -16,8 +16,8 @@ from resplock.limits import RESTORE_VERSION_GAP
 from resplock.node import Node
 from resplock.raft import configurations
 from resplock.raft.entries import Configuration
-from resplock.server import formation, restore
-from resplock.server.auto_join import AutoJoin
+from resplock.server.membership import formation, restore
+from resplock.server.membership.auto_join import AutoJoin
 from resplock.server.peers import Hello
 from tests.sim.joining.scenario import Deployment
 from tests.sim.mutants.mutation import Mutation, Patch, edit_source

@@ -15,9 +15,15 @@ from msgspec.structs import replace
 
 from resplock.addresses import Address, ClusterNode
 from resplock.raft.entries import Configuration, HardState, Member, SnapshotMeta
-from resplock.server import restore as restore_module
-from resplock.server.auto_join import AutoJoin
-from resplock.server.formation import ClusterFile, Formation, Replies, listed_member, new_cluster
+from resplock.server.membership import restore as restore_module
+from resplock.server.membership.auto_join import AutoJoin
+from resplock.server.membership.formation import (
+    ClusterFile,
+    Formation,
+    Replies,
+    listed_member,
+    new_cluster,
+)
 from resplock.server.peers.handshake import (
     ConnectionKind,
     Hello,

@@ -7,16 +7,16 @@ from typing import Any
 from msgspec.structs import replace
 
 from resplock.acl.permissions import Permissions
-from resplock.node.backlog import Backlog
 from resplock.node.batches import Batch
+from resplock.node.cluster.peers import RemoteBatch
 from resplock.node.leader import Leader
-from resplock.node.peers import RemoteBatch
-from resplock.node.pipeline import Pipeline
+from resplock.node.requests.backlog import Backlog
+from resplock.node.requests.pipeline import Pipeline
 from resplock.node.users_file import UsersFileProposer
 from resplock.operations import AclSetUser
 from resplock.script import StatusReply
 from resplock.state import users
-from resplock.state.records import CommittedUsersFile
+from resplock.state.components.records import CommittedUsersFile
 from resplock.state.redis.script_commands import ScriptContext
 from resplock.state.table import LockTable
 from resplock.state.users import Users

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from resplock.node.disconnects import Disconnects
-from resplock.node.item_reports import ItemReports
-from resplock.node.waiters import Waiters
+from resplock.node.blocking.disconnects import Disconnects
+from resplock.node.blocking.item_reports import ItemReports
+from resplock.node.blocking.waiters import Waiters
 from resplock.operations import ReportDeliveries, WaitEnded
 from resplock.state import undo
-from resplock.state.blocked_pops import BlockedPops
-from resplock.state.collections import Collection
+from resplock.state.components.blocked_pops import BlockedPops
+from resplock.state.components.collections import Collection
 from resplock.state.redis import blocking_pops
 from resplock.state.table import LockTable
 from tests.sim.environment.world import MS

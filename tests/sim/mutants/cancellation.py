@@ -6,10 +6,10 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from resplock.node import admission
+from resplock.node.cluster import admission
 from resplock.operations import Cancelled, type_level
-from resplock.state import cancellation, grants
-from resplock.state.reply_cache import ReplyCache
+from resplock.state.components.reply_cache import ReplyCache
+from resplock.state.locks import cancellation, grants
 from tests.sim.environment.world import S
 from tests.sim.mutants.mutation import QUEUES, Patch, mutant_with, mutate_restored
 

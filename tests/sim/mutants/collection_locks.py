@@ -7,11 +7,11 @@ from typing import Any
 from msgspec.structs import replace
 
 from resplock.node.batches import Batch
-from resplock.node.pipeline import Pipeline
+from resplock.node.requests.pipeline import Pipeline
 from resplock.operations import Eval, HasElements, KeepAlive, Number, Publish
 from resplock.script import Program
-from resplock.state.collections import Collection, Collections
-from resplock.state.records import Element, Mode
+from resplock.state.components.collections import Collection, Collections
+from resplock.state.components.records import Element, Mode
 from resplock.state.redis import data_types, elements, native_hashes, pubsub, scripts, strings
 from resplock.state.redis.native import NATIVE_BY_SHAPE
 from resplock.state.store import Store

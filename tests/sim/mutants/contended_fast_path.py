@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from resplock.node import contended_fast_path
 from resplock.node.batches import Batch, FastPathRanges
-from resplock.node.pipeline import Pipeline
+from resplock.node.requests import contended_fast_path
+from resplock.node.requests.pipeline import Pipeline
 from resplock.operations import Answer
 from resplock.raft.core import RaftCore
 from resplock.state.dry_run import DryRun

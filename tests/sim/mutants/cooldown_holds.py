@@ -8,8 +8,9 @@ from typing import Any
 from msgspec.structs import replace
 
 from resplock.operations import Answer, Break, Release
-from resplock.state import grants, records, releases
-from resplock.state.records import CooldownHold, Hold, HoldTerms, Lock
+from resplock.state.components import records
+from resplock.state.components.records import CooldownHold, Hold, HoldTerms, Lock
+from resplock.state.locks import grants, releases
 from resplock.state.redis import strings
 from resplock.state.store import Store
 from resplock.state.table import LockTable

@@ -9,14 +9,14 @@ from msgspec.structs import replace
 
 from resplock.node.applier import Applier
 from resplock.node.clock import ReplicatedClock
+from resplock.node.cluster.peers import PeerLink
 from resplock.node.forwarder import Forwarder
 from resplock.node.leader import Leader
 from resplock.node.log_retention import LogRetention
 from resplock.node.messages import ForwardCommands
 from resplock.node.node import Node
-from resplock.node.peers import PeerLink
-from resplock.node.pipeline import Pipeline
-from resplock.node.reads import evaluate
+from resplock.node.requests.pipeline import Pipeline
+from resplock.node.requests.reads import evaluate
 from resplock.node.snapshots import SnapshotManager
 from resplock.operations import Acquire, Granted, InDoubt, NoLeader, Release
 from resplock.raft import configurations, elections, follower, proposals, replication, stale_disk
@@ -36,13 +36,14 @@ from resplock.raft.progress import Progress
 from resplock.raft.reads import ReadQueue
 from resplock.raft.replica import Replica
 from resplock.raft.roles import Role
-from resplock.state import releases, table
-from resplock.state.multimap import MultiMap
-from resplock.state.records import Hold, Lock
-from resplock.state.reply_cache import ReplyCache
+from resplock.state import table
+from resplock.state.components.records import Hold, Lock
+from resplock.state.components.reply_cache import ReplyCache
+from resplock.state.containers.multimap import MultiMap
+from resplock.state.containers.timers import Timers
+from resplock.state.locks import releases
 from resplock.state.store import Store
 from resplock.state.table import LockTable
-from resplock.state.timers import Timers
 from resplock.types import Index, LockName
 from tests.sim.environment.world import MS, S
 from tests.sim.knobs import Knobs

@@ -8,10 +8,10 @@ from typing import Any
 from msgspec.structs import replace
 
 from resplock import levels
-from resplock.node.admission import Admission
 from resplock.node.applier import Applier
+from resplock.node.cluster.admission import Admission
+from resplock.node.cluster.upgrade import Upgrade
 from resplock.node.node import Node
-from resplock.node.upgrade import Upgrade
 from resplock.raft import configurations
 from resplock.raft.entries import Configuration
 from resplock.script import Program, dialects

@@ -7,10 +7,11 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from resplock.node import leader, pipeline
+from resplock.node import leader
 from resplock.node.batches import Batch
-from resplock.node.forwarded_outcomes import origins_of, resolve
-from resplock.node.pipeline import Pipeline
+from resplock.node.requests import pipeline
+from resplock.node.requests.forwarded_outcomes import origins_of, resolve
+from resplock.node.requests.pipeline import Pipeline
 from resplock.operations import RecordOrigins
 from tests.sim.environment.world import MS, S
 from tests.sim.mutants.mutation import ACL_USERS, BUSY, Patch, mutant_with

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from resplock.state.hold_index import HoldIndex
+from resplock.state.components.hold_index import HoldIndex
 from resplock.state.store import Store
 from tests.sim.mutants.mutation import QUEUES, Patch, mutant_with
 

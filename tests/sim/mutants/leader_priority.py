@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from resplock.node.leader_priority import PriorityPolicy
+from resplock.node.cluster.leader_priority import PriorityPolicy
+from resplock.node.cluster.reachability import Prober, Survey
 from resplock.node.messages import SurveyRequest
 from resplock.node.node import Node
-from resplock.node.reachability import Prober, Survey
 from tests.sim.environment.world import MS, S
 from tests.sim.mutants.mutation import Patch, mutant_with
 

@@ -13,18 +13,10 @@ from msgspec.structs import replace
 
 from resplock import limits
 from resplock.operations import Blocked, Granted
-from resplock.state import (
-    acquire,
-    deadlocks,
-    disconnects,
-    grants,
-    handover,
-    queues,
-    releases,
-    snapshots,
-    table,
-)
-from resplock.state.records import Hold
+from resplock.state import snapshots, table
+from resplock.state.components import queues
+from resplock.state.components.records import Hold
+from resplock.state.locks import acquire, deadlocks, disconnects, grants, handoffs, releases
 from resplock.state.store import Store
 from tests.sim.environment.world import MS
 from tests.sim.mutants.mutation import QUEUES, Patch, mutant_with
@@ -51,7 +43,7 @@ def patch_everywhere(patch: Patch, original: Any, changed: Any) -> None:
 def without_promotion(patch: Patch, module: Any, function: str) -> None:
     """Patch a function so that it promotes no waiters."""
     original = getattr(module, function)
-    promote = handover.promote
+    promote = handoffs.promote
 
     def changed(*arguments: Any) -> Any:
         with pytest.MonkeyPatch.context() as inner:
@@ -277,7 +269,7 @@ def disconnected_waiter_with_request_loses_position(patch: Patch) -> None:
     """A waiter that reconnects with its REQUEST goes to the end of the queue."""
 
     def part(store, waiter, index):
-        handover.unqueue_and_promote(store, waiter, "disconnected", index)
+        handoffs.unqueue_and_promote(store, waiter, "disconnected", index)
 
     patch.setattr(disconnects, "detach_waiter", part)
 
@@ -285,7 +277,7 @@ def disconnected_waiter_with_request_loses_position(patch: Patch) -> None:
 @mutant_with(**INTERRUPTED_WAITS)
 def grace_period_restarts_at_grant(patch: Patch) -> None:
     """A disconnected waiter's grace period restarts at its grant, which keeps the lock from others."""
-    original = handover.hand_over
+    original = handoffs.hand_over
 
     def hand_over(store, waiter, index):
         if waiter.grace_deadline_ms:
@@ -294,7 +286,7 @@ def grace_period_restarts_at_grant(patch: Patch) -> None:
             waiter = later
         original(store, waiter, index)
 
-    patch.setattr(handover, "hand_over", hand_over)
+    patch.setattr(handoffs, "hand_over", hand_over)
 
 
 @mutant_with(**INTERRUPTED_WAITS)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from types import SimpleNamespace
 
 from resplock import levels
-from resplock.state.collections import Collection
+from resplock.state.components.collections import Collection
 from resplock.state.redis import lists
 from tests.sim.environment.world import MS, S
 from tests.sim.mutants.mutation import Patch, mutant_with

@@ -10,11 +10,11 @@ from resplock import operations as ops
 from resplock.node import memory_limits
 from resplock.node.memory_limits import MemoryLimitTracker
 from resplock.state import oom, undo
-from resplock.state.collections import Collections
-from resplock.state.memory import MemoryMeter, waiter_bytes
-from resplock.state.memory_limits import NO_LIMITS
-from resplock.state.queues import WaitQueues
-from resplock.state.records import QueueEntry
+from resplock.state.components.collections import Collections
+from resplock.state.components.memory import MemoryMeter, waiter_bytes
+from resplock.state.components.memory_limits import NO_LIMITS
+from resplock.state.components.queues import WaitQueues
+from resplock.state.components.records import QueueEntry
 from resplock.state.table import LockTable
 from tests.sim.environment.world import MS, S
 from tests.sim.mutants.mutation import QUEUES, Patch, mutant_with, mutate_restored

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from resplock.state.components.script_cache import ScriptCache
 from resplock.state.redis import scripts
-from resplock.state.script_cache import ScriptCache
 from tests.sim.environment.world import S
 from tests.sim.mutants.mutation import Patch, mutant_with
 

@@ -28,11 +28,12 @@ from resplock.operations import (
     SetString,
 )
 from resplock.script import Reply
-from resplock.state import grants, releases, table
+from resplock.state import table
+from resplock.state.components.records import Hold, Lock
+from resplock.state.components.script_clock import ScriptClock
 from resplock.state.dry_run import DryRun
-from resplock.state.records import Hold, Lock
+from resplock.state.locks import grants, releases
 from resplock.state.redis import scripts, strings, transactions
-from resplock.state.script_clock import ScriptClock
 from resplock.state.store import Store
 from resplock.state.table import LockTable
 from resplock.types import LockName

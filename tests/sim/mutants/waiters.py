@@ -8,17 +8,18 @@ from typing import Any
 from msgspec.structs import replace
 
 from resplock.node.batches import Batch
-from resplock.node.disconnects import Disconnects
-from resplock.node.failure_detector import FailureDetector
+from resplock.node.blocking.disconnects import Disconnects
+from resplock.node.blocking.waiters import Waiters
+from resplock.node.cluster.failure_detector import FailureDetector
 from resplock.node.leader import Leader
-from resplock.node.waiters import Waiters
 from resplock.operations import AcquireOptions, Disconnect, Operation, RevokeUndelivered, Unblocked
-from resplock.state import acquire, disconnects, grants, handover, queues, releases
-from resplock.state.queues import WaitQueue, WaitQueues
-from resplock.state.records import CooldownHold, Hold, Lock, QueueEntry
+from resplock.state.components import queues
+from resplock.state.components.queues import WaitQueue, WaitQueues
+from resplock.state.components.records import CooldownHold, Hold, Lock, QueueEntry
+from resplock.state.containers.timers import Timers
+from resplock.state.locks import acquire, disconnects, grants, handoffs, releases
 from resplock.state.store import Store
 from resplock.state.table import LockTable
-from resplock.state.timers import Timers
 from resplock.types import LockName
 from tests.sim.environment.world import MS
 from tests.sim.mutants.mutation import QUEUES, Patch, mutant_with, mutate_restored
@@ -101,20 +102,20 @@ def readers_overtake_waiting_writer(patch: Patch) -> None:
 def canceled_waiter_promotes_no_successor(patch: Patch) -> None:
     """I4: the next waiter is not promoted when the first one leaves the queue."""
     patch.setattr(
-        handover,
+        handoffs,
         "unqueue_and_promote",
-        lambda store, waiter, reason, index: handover.end_wait(
+        lambda store, waiter, reason, index: handoffs.end_wait(
             store, waiter, Unblocked(reason), reason.encode(), index
         ),
     )
-    patch.setattr(acquire, "unqueue_and_promote", handover.unqueue_and_promote)
-    patch.setattr(disconnects, "unqueue_and_promote", handover.unqueue_and_promote)
+    patch.setattr(acquire, "unqueue_and_promote", handoffs.unqueue_and_promote)
+    patch.setattr(disconnects, "unqueue_and_promote", handoffs.unqueue_and_promote)
 
 
 @mutant_with(**QUEUES)
 def release_promotes_only_one_reader(patch: Patch) -> None:
     """I4: only the first of several readers at the head of the queue is granted the lock."""
-    real = handover.promote
+    real = handoffs.promote
 
     def promote(store: Store, names: Any, index: int, before_ms: int) -> bytes | None:
         done: list[QueueEntry] = []
@@ -126,10 +127,10 @@ def release_promotes_only_one_reader(patch: Patch) -> None:
             return True
 
         with patch.context() as inner:
-            inner.setattr(handover, "can_be_granted", is_up)
+            inner.setattr(handoffs, "can_be_granted", is_up)
             return real(store, names, index, before_ms)
 
-    for module in (handover, releases, acquire, disconnects):
+    for module in (handoffs, releases, acquire, disconnects):
         patch.setattr(module, "promote", promote)
 
 
@@ -163,12 +164,12 @@ def semaphore_counts_holds_instead_of_permits(patch: Patch) -> None:
 @mutant_with(**QUEUES | {"several": 0.5})
 def waiting_macquire_gets_only_first_lock(patch: Patch) -> None:
     """A waiting MACQUIRE is granted only its first lock, but reports all of them."""
-    real = handover.grant
+    real = handoffs.grant
 
     def grant(store: Store, names: Sequence[LockName], *arguments: Any, **options: Any) -> Any:
         return real(store, names[:1], *arguments, **options)
 
-    patch.setattr(handover, "grant", grant)
+    patch.setattr(handoffs, "grant", grant)
 
 
 @mutant_with(**QUEUES | {"several": 0.5})
@@ -183,7 +184,7 @@ def waiting_macquire_checks_only_first_lock(patch: Patch) -> None:
             return real(store, waiter)
         return not lock.holds and not lock.delayed_until_ms
 
-    patch.setattr(handover, "can_be_granted", is_up)
+    patch.setattr(handoffs, "can_be_granted", is_up)
 
 
 @mutant_with(**QUEUES | {"delays": 0.8, "kinds": ("exclusive",)})
@@ -307,7 +308,7 @@ def waits_time_out_by_local_clock(patch: Patch) -> None:
 @mutant_with(**QUEUES | {"disturbs": 0.7, "requests": 0.9, "faults": KILLS})
 def wait_result_is_not_cached(patch: Patch) -> None:
     """I9: a retry with the same REQUEST after a failover is executed again."""
-    patch.setattr(handover, "cache_reply", lambda store, waiter, outcome, index: None)
+    patch.setattr(handoffs, "cache_reply", lambda store, waiter, outcome, index: None)
 
 
 @mutant_with(**QUEUES | {"disturbs": 0.7, "requests": 0.9})
@@ -338,12 +339,12 @@ def grant_to_disconnected_client_is_kept(patch: Patch) -> None:
 @mutant_with(**QUEUES | {"disturbs": 0.9, "requests": 0.9, "delay": 5 * MS})
 def unclaimed_grant_is_never_released(patch: Patch) -> None:
     """H9: a grant to a disconnected client's REQUEST is never released, even if it stays unclaimed."""
-    real = handover.grant
+    real = handoffs.grant
 
     def grant(*arguments: Any, claim_deadline_ms: int = 0, **options: Any) -> Any:
         return real(*arguments, claim_deadline_ms=0, **options)
 
-    patch.setattr(handover, "grant", grant)
+    patch.setattr(handoffs, "grant", grant)
 
 
 @mutant_with(**QUIET | {"vanishes": 0.4, "node_gone_ms": 8_000, "faults": CHANGES})
@@ -388,11 +389,11 @@ def _tells_of_disconnects(operations: Sequence[Operation]) -> bool:
 @mutant_with(**QUEUES)
 def promoted_waiter_is_attributed_to_releaser(patch: Patch) -> None:
     """I22: a promoted waiter's hold is attributed to the client that freed the lock."""
-    real = handover.grant
+    real = handoffs.grant
 
     def grant(
         store: Store, names: Sequence[LockName], waiter: QueueEntry, *more: Any, **named: Any
     ) -> Any:
         return real(store, names, replace(waiter, sender=store.sender), *more, **named)
 
-    patch.setattr(handover, "grant", grant)
+    patch.setattr(handoffs, "grant", grant)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from resplock import levels, limits
 from resplock.operations import Bulk, ListPop, ListPush, Number, Operation, Rejected, Values
-from resplock.state import collections
+from resplock.state.components import collections
 from resplock.state.table import LockTable
 from resplock.types import lock_name
 from tests.sim.checkers.entry import AppliedEntry

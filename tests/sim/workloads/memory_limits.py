@@ -20,8 +20,8 @@ from resplock import operations as ops
 from resplock.node.messages import MemoryLimit, NodeMessage
 from resplock.operations.transactions import keys_read_by
 from resplock.script import script_sha1
-from resplock.state.memory import OUT_OF_MEMORY, reply_bytes
-from resplock.state.releases import expire_overdue_together
+from resplock.state.components.memory import OUT_OF_MEMORY, reply_bytes
+from resplock.state.locks.releases import expire_overdue_together
 from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId, lock_name
 from tests.sim.checkers.entry import AppliedEntry

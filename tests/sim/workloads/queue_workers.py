@@ -27,7 +27,7 @@ from resplock.operations import (
     WaitEnded,
     ZAdd,
 )
-from resplock.state.disconnects import clients_of_gone_node
+from resplock.state.locks.disconnects import clients_of_gone_node
 from resplock.state.table import LockTable
 from resplock.types import LockName, lock_name
 from tests.sim.checkers.entry import AppliedEntry

@@ -1,0 +1,135 @@
+"""Reject a result of a `locked` function whose code would run after the lock is released.
+
+The check is on the result, not on the function: a decorator can hide a generator function behind a plain one,
+and a decorator that consumes the generator is safe.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import contextlib
+import inspect
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterator
+from functools import partial
+from types import (
+    AsyncGeneratorType,
+    CodeType,
+    CoroutineType,
+    FunctionType,
+    GeneratorType,
+    MethodType,
+)
+from typing import Any
+
+from resplock.client.decorator.references import is_a, reachable
+
+_RESUMABLE_FLAGS = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
+_PREFIXES = {GeneratorType: "gi", CoroutineType: "cr", AsyncGeneratorType: "ag"}
+_ADAPTERS = (map, filter, zip, enumerate, contextlib._GeneratorContextManagerBase)
+_OBJECTS_MAX = 200
+_WIDTH_MAX = 50
+_LAYERS_MAX = 100
+
+_GENERATOR_ADVICE = "use a with block inside the generator, or return a list"
+_COROUTINE_ADVICE = "apply locked directly to the async def, and await the result inside it"
+
+
+class ResultCheck:
+    """Checks the results of one decorated function."""
+
+    def __init__(self, function: Callable[..., Any], *, is_async: bool) -> None:
+        self._is_async = is_async
+        self._name = getattr(function, "__qualname__", "the decorated function")
+        self._bodies = _resumable_bodies(function)
+        if is_async:  # its own coroutine is awaited under the lock
+            self._bodies.discard(getattr(function, "__code__", None))
+
+    def __call__(self, result: Any) -> None:
+        """Raise TypeError if `result` has code left to run, after preventing that code from running."""
+        deferred = self._find(result)
+        if deferred is None:
+            return
+        if is_a(deferred, (Generator, AsyncGenerator)):
+            kind, advice = "a generator", _GENERATOR_ADVICE
+        else:
+            kind, advice = "a coroutine or another awaitable", _COROUTINE_ADVICE
+        if deferred is not result:
+            kind = f"a {type(result).__name__} that wraps {kind}"
+        if is_a(result, (asyncio.Future, concurrent.futures.Future)):
+            result.cancel()
+        elif is_a(deferred, (Generator, Coroutine)):
+            deferred.close()
+        raise TypeError(f"{self._name} returned {kind}, which would run without the lock; {advice}")
+
+    def _find(self, result: Any) -> Any:
+        """Return the unfinished generator or awaitable that `result` is or wraps, or None."""
+        if type(result) in _PREFIXES:
+            return result if _unfinished_code(result) else None
+        if is_a(result, (Generator, AsyncGenerator, Coroutine)) or self._is_pending(result):
+            return result
+        if type(result).__module__ == "contextlib" and hasattr(result, "thing"):
+            return self._find(result.thing)  # `closing` or `aclosing`
+        # An adapter runs whatever it wraps. Any other object may be data that happens to have a generator,
+        # such as a database cursor, so it counts only if the generator is the decorated function's body.
+        is_adapter = is_a(result, _ADAPTERS) or type(result).__module__ == "itertools"
+        if is_adapter or self._bodies:
+            for each in reachable([result], limit=_OBJECTS_MAX, width=_WIDTH_MAX):
+                code = _unfinished_code(each)
+                if code is not None and (is_adapter or code in self._bodies):
+                    return each
+        return None
+
+    def _is_pending(self, result: Any) -> bool:
+        """Return whether `result` is an awaitable that stands for the function's work."""
+        if not hasattr(type(result), "__await__"):
+            return False
+        if is_a(result, asyncio.Future):
+            # An `async def` may hand out a background task that it started, as it may start any other.
+            return not (result.done() or self._is_async)
+        if not self._is_async:
+            return True
+        # ORM models and connections can be awaitable too. Unlike a deferred call, they have an API.
+        return all(name.startswith("_") for name in dir(type(result)))
+
+
+def _resumable_bodies(function: Callable[..., Any]) -> set[CodeType | None]:
+    """Return the code of the generator and coroutine functions that `function` is or wraps."""
+    candidates = []
+    for layer in layers(function):
+        candidates.append(layer)
+        if is_a(layer, FunctionType):
+            may_forward = bool(layer.__code__.co_flags & inspect.CO_VARARGS)
+        else:
+            may_forward = not is_a(layer, (partial, MethodType))
+        if (
+            may_forward
+        ):  # without `functools.wraps`, only a closure or an attribute leads to the function
+            candidates.extend(reachable([layer], limit=_WIDTH_MAX, width=_WIDTH_MAX))
+    codes = (each.__code__ for each in candidates if is_a(each, FunctionType))
+    return {each for each in codes if each.co_flags & _RESUMABLE_FLAGS}
+
+
+def layers(function: Any) -> Iterator[Any]:
+    """Yield `function` and the callables that it wraps, outermost first."""
+    for _ in range(_LAYERS_MAX):
+        yield function
+        if is_a(function, partial):
+            function = function.func
+        elif is_a(function, MethodType):
+            function = function.__func__
+        elif hasattr(function, "__wrapped__"):
+            function = function.__wrapped__
+        elif is_a(type(function).__call__, FunctionType):
+            function = type(function).__call__
+        else:
+            return
+
+
+def _unfinished_code(value: Any) -> CodeType | None:
+    """Return the code of a generator or coroutine that can still be resumed. Otherwise, return None."""
+    prefix = _PREFIXES.get(type(value))
+    if prefix is None or getattr(value, f"{prefix}_frame") is None:
+        return None
+    code: CodeType = getattr(value, f"{prefix}_code")
+    return code

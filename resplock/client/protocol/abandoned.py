@@ -1,0 +1,113 @@
+"""Cancel an abandoned acquire, which the server may have queued, may have granted, or may receive later.
+
+Pure: see `effects`. LOCK.CANCEL with REQUEST covers all three cases. It affects only that request, so it is
+safe to send at any later time. If no server replies, `PendingCancellations` keeps sending it in the
+background: a frozen node may execute the acquire when it resumes, and no client would release that lock.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from redis.exceptions import OutOfMemoryError
+
+from resplock import limits
+from resplock.client.protocol.commands import Name
+from resplock.client.protocol.effects import Args, Dependencies, Send, Sleep, Steps
+from resplock.client.protocol.retries import COMMAND_ERRORS, RetryBackoff, is_node_error
+
+_TIMEOUT_S = 1.0
+"""The reply timeout of each command. It bounds the delay for the caller that abandons the attempt."""
+RETRY_S = limits.REPLY_CACHE_TTL_MS / 1000
+"""How long a cancellation is retried. After that, the server no longer remembers a granted request."""
+PENDING_MAX = 10_000
+"""The number of cancellations that one client retries. Further locks are left to expire."""
+
+
+class Cancellation(NamedTuple):
+    """An abandoned acquire of the locks `names`."""
+
+    names: Sequence[Name]
+    owner: bytes
+    request: str
+
+    def steps(self, *, was_queued: bool) -> Steps[bool]:
+        """Try once to cancel the acquire, and return whether a server handled the cancellation.
+
+        A server that rejects the command, as it does below feature level 16, gets the older commands instead.
+        They cannot stop an acquire that arrives later, and they are never retried, because a delayed
+        LOCK.RELEASE could release a later hold of the same owner.
+        """
+        error = yield from _try(self.command)
+        if error is None or isinstance(error, OutOfMemoryError):  # OOM: there was nothing to undo
+            return True
+        if is_node_error(error):
+            return False
+        commands: list[Args] = [("LOCK.CANCEL", self.names[0], self.owner)] if was_queued else []
+        for args in commands + [("LOCK.RELEASE", name, self.owner) for name in self.names]:
+            error = yield from _try(args)
+            if error is not None and is_node_error(error):
+                break
+        return True
+
+    @property
+    def command(self) -> Args:
+        return ("LOCK.CANCEL", self.names[0], self.owner, "REQUEST", self.request)
+
+
+def _try(args: Args) -> Steps[Exception | None]:
+    """Send a command once, and return its error, if any."""
+    try:
+        yield Send(args, _TIMEOUT_S)
+    except COMMAND_ERRORS as error:
+        return error
+    return None
+
+
+class PendingCancellations:
+    """The cancellations of one client that no server has replied to. `add` and `clear` are thread-safe."""
+
+    def __init__(self) -> None:
+        self._pending: deque[tuple[Cancellation, float]] = deque()
+        """Each cancellation with the time at which its retries stop. It stays queued while it is sent."""
+        self._is_retrying = False
+        self._mutex = threading.Lock()
+
+    def add(self, cancellation: Cancellation, now: float) -> bool:
+        """Queue a cancellation. Return whether the caller must start `retry`."""
+        with self._mutex:
+            if len(self._pending) < PENDING_MAX:
+                self._pending.append((cancellation, now + RETRY_S))
+            must_start, self._is_retrying = not self._is_retrying, True
+            return must_start
+
+    def clear(self) -> None:
+        """Give up all queued cancellations."""
+        with self._mutex:
+            self._pending.clear()
+
+    def retry(self, dependencies: Dependencies) -> Steps[None]:
+        """Send the queued cancellations in order, until none is left."""
+        backoff = RetryBackoff(dependencies.rng)
+        handled: Cancellation | None = None
+        try:
+            while (cancellation := self._next(handled, dependencies.clock())) is not None:
+                error = yield from _try(cancellation.command)
+                if error is not None and is_node_error(error):
+                    yield Sleep(backoff.next_s(dependencies.clock()))
+                else:
+                    handled = cancellation
+        except BaseException:  # the task was canceled, so the next `add` must start another one
+            self._is_retrying = False
+            raise
+
+    def _next(self, handled: Cancellation | None, now: float) -> Cancellation | None:
+        """Drop `handled` and the expired cancellations, and return the oldest one that is left."""
+        with self._mutex:
+            while self._pending and (self._pending[0][0] is handled or self._pending[0][1] <= now):
+                self._pending.popleft()
+            self._is_retrying = bool(self._pending)
+            return self._pending[0][0] if self._pending else None

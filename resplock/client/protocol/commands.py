@@ -1,0 +1,101 @@
+"""Build the LOCK.* commands for one key or several, and parse their replies. Pure."""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple, Union
+
+from resplock.client.protocol.effects import Args
+
+Name = Union[str, bytes]
+Fields = dict[str, Any]
+
+
+class Target(NamedTuple):
+    """A single key to lock.
+
+    options: additional LOCK.ACQUIRE arguments, such as SHARED or LIMIT.
+    is_shared: whether other owners may hold the lock concurrently.
+    """
+
+    name: Name
+    options: Args = ()
+    is_shared: bool = False
+
+    @property
+    def names(self) -> tuple[Name, ...]:
+        """The keys to lock."""
+        return (self.name,)
+
+    @property
+    def title(self) -> str:
+        """The key as text, for messages."""
+        return self.name if type(self.name) is str else text(self.name)
+
+    def acquire(self, arguments: Args) -> Args:
+        """Return the LOCK.ACQUIRE command."""
+        return ("LOCK.ACQUIRE", self.name, *arguments, *self.options)
+
+
+class MultiTarget(NamedTuple):
+    """Several keys to lock atomically, with one fencing token."""
+
+    names: tuple[Name, ...]
+    options: Args = ()
+    is_shared: bool = False
+
+    @property
+    def title(self) -> str:
+        """The keys as text, for messages."""
+        return ", ".join(map(text, self.names))
+
+    def acquire(self, arguments: Args) -> Args:
+        """Return the LOCK.MACQUIRE command."""
+        return ("LOCK.MACQUIRE", len(self.names), *self.names, *arguments, *self.options)
+
+
+AnyTarget = Union[Target, MultiTarget]
+
+
+def with_options(target: AnyTarget, args: Args) -> AnyTarget:
+    """Return a copy of the target with `args` appended to its options."""
+    return target._replace(options=(*target.options, *args))
+
+
+def renew(name: Name, token: bytes, version: int, ttl_ms: int) -> Args:
+    """Return the LOCK.RENEW command that sets the TTL of a hold on one key."""
+    return ("LOCK.RENEW", name, token, "VERSION", version, "TTL", ttl_ms)
+
+
+def release(name: Name, token: bytes, version: int) -> Args:
+    """Return the LOCK.RELEASE command for one key."""
+    return ("LOCK.RELEASE", name, token, "VERSION", version)
+
+
+def fields(reply: Any) -> Fields:
+    """Convert a map reply to a dict with str keys, regardless of redis-py's settings.
+
+    RESP3 yields a dict and RESP2 a flat list, with field names as bytes or str. Of the values, only `status`
+    is decoded; owners are left unchanged.
+    """
+    pairs = reply.items() if type(reply) is dict else zip(reply[::2], reply[1::2])
+    found = {
+        name.decode("utf-8", "replace") if type(name) is bytes else name: value
+        for name, value in pairs
+    }
+    if type(status := found.get("status")) is bytes:
+        found["status"] = status.decode()
+    return found
+
+
+def parse_lock_info(reply: Any) -> Fields:
+    """Convert a LOCK.GET reply like `fields`, including its nested holders and metadata."""
+    found = fields(reply)
+    found["metadata"] = fields(found["metadata"])
+    if "holders" in found:
+        found["holders"] = [parse_lock_info(holder) for holder in found["holders"]]
+    return found
+
+
+def text(word: Any) -> str:
+    """Convert a reply value to str."""
+    return word.decode(errors="replace") if isinstance(word, bytes) else str(word)

@@ -1,0 +1,94 @@
+"""Report to a holder that other clients are waiting for its lock. Pure: see `effects`.
+
+The grant includes the number of waiters. LOCK.RENEW does not, so the monitor polls with LOCK.GET at the pace
+of the renewals. It runs separately from them, and so can never delay one.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Callable
+
+from resplock.client.protocol.commands import Name, fields
+from resplock.client.protocol.effects import REPLY_TIMEOUT_S, Send, Steps
+from resplock.client.protocol.hold import Hold
+from resplock.client.protocol.renewal import Cancellable, Scheduler
+from resplock.client.protocol.retries import COMMAND_ERRORS, ErrorKind, classify, unwrap
+
+logger = logging.getLogger("resplock.client")
+
+ContendedCallback = Callable[[int], object]
+
+
+class ContentionMonitor:
+    """Polls the queue of one hold, and notifies each callback once per period of contention. Thread-safe."""
+
+    def __init__(
+        self,
+        hold: Hold,
+        names: tuple[Name, ...],
+        scheduler: Scheduler,
+        callbacks: list[ContendedCallback],
+    ) -> None:
+        """Create a stopped monitor. `callbacks` is the lock's own list, which may still grow."""
+        self._hold = hold
+        self._names = names
+        self._scheduler = scheduler
+        self._callbacks = callbacks
+        self._notified = 0
+        """How many of the callbacks were notified since the queue was last seen empty."""
+        self._mutex = threading.RLock()
+        self._pending: Cancellable | None = None
+        """The timer of the next poll, or the poll in progress."""
+        self._is_denied = False
+
+    def start(self) -> None:
+        """Notify new callbacks of any known waiters, and start polling unless it has started."""
+        with self._mutex:
+            self._notify()
+            if self._pending is None:
+                self._schedule()
+
+    def stop(self) -> None:
+        """Cancel the next poll. Call this after the hold has ended."""
+        with self._mutex:
+            if self._pending is not None:
+                self._pending.cancel()
+
+    def _schedule(self) -> None:
+        with self._mutex:
+            if not self._is_denied and self._hold.is_held:
+                when = self._scheduler.clock() + self._hold.check_interval_s
+                self._pending = self._scheduler.call_at(when, self._start_poll)
+
+    def _start_poll(self) -> None:
+        with self._mutex:
+            if self._hold.is_held:
+                self._pending = self._scheduler.start(self._poll(), self._schedule)
+
+    def _poll(self) -> Steps[None]:
+        """Read the length of the longest queue. After a transient error, wait for the next poll."""
+        waiters = 0
+        try:
+            for name in self._names:
+                reply = yield Send(("LOCK.GET", name), REPLY_TIMEOUT_S)
+                waiters = max(waiters, 0 if reply is None else int(fields(reply)["waiter_count"]))
+        except COMMAND_ERRORS as error:
+            if classify(error) is ErrorKind.FINAL:
+                self._is_denied = True
+                logger.warning(
+                    "cannot check lock %r for waiters: %s", self._hold.title, unwrap(error)
+                )
+            return
+        with self._mutex:
+            self._hold.waiters = waiters
+            self._notify()
+
+    def _notify(self) -> None:
+        if not self._hold.waiters:
+            self._notified = 0
+        elif self._hold.is_held:
+            callbacks = self._callbacks[self._notified :]
+            self._notified += len(callbacks)
+            self._scheduler.run_callbacks(callbacks, self._hold.waiters)

@@ -1,0 +1,81 @@
+"""Discover a cluster's other nodes from one node, on a best-effort basis. Pure.
+
+When the list is due for a refresh, CLUSTER NODES replaces the PING that precedes a command.
+
+Invariant: a lock command is sent to a discovered address only after the node at that address has identified
+itself as a member. Behind NAT or a tunnel, an advertised address may lead to an unrelated server, which would
+grant a lock that another client holds.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Any
+
+from redis.exceptions import ConnectionError, ResponseError
+
+from resplock.client.protocol.commands import text
+
+Address = tuple[str, int]
+
+REFRESH_INTERVAL_S = 60.0
+
+
+class MemberList:
+    """The members of the cluster that a client's configured node belongs to."""
+
+    def __init__(self, configured: Address) -> None:
+        self._configured = configured
+        self._configured_id: str | None = None
+        self._addresses: dict[str, Address] = {}
+        """The client address of each member, by node ID. IDs are unique across clusters."""
+        self._refresh_at = -math.inf
+
+    @property
+    def others(self) -> list[Address]:
+        """The addresses of all members except the configured node."""
+        return [
+            address
+            for node_id, address in self._addresses.items()
+            if node_id != self._configured_id and address != self._configured
+        ]
+
+    def is_due(self, now: float) -> bool:
+        """Return whether the next command must be preceded by CLUSTER NODES."""
+        return now >= self._refresh_at
+
+    def invalidate(self) -> None:
+        """Require a refresh, because the next command may go to another node."""
+        if self._refresh_at < math.inf:
+            self._refresh_at = -math.inf
+
+    def update(self, source: Address, reply: Any, now: float) -> None:
+        """Record the reply or error reply to CLUSTER NODES from the node at `source`.
+
+        Raises ConnectionError if `source` is a discovered address and did not identify itself as a member.
+        """
+        own_id, addresses = (None, {}) if isinstance(reply, ResponseError) else _parse(reply)
+        if source in self.others and own_id not in self._addresses:
+            host, port = source
+            raise ConnectionError(f"the server at {host}:{port} is not a member of the cluster")
+        if own_id is None and not self._addresses:
+            self._refresh_at = math.inf  # asking again would only fill the server's ACL log
+            return
+        if own_id is not None:
+            self._addresses = addresses
+            if source == self._configured:
+                self._configured_id = own_id
+        self._refresh_at = now + REFRESH_INTERVAL_S
+
+
+def _parse(reply: Any) -> tuple[str | None, dict[str, Address]]:
+    """Return the replying node's ID and all members' addresses, from lines like `id host:port@port flags`."""
+    own_id, addresses = None, {}
+    for line in text(reply).removeprefix("txt:").splitlines():
+        node_id, endpoint, flags, *_ = (*line.split(), "", "", "")
+        host, _colon, port = endpoint.partition("@")[0].rpartition(":")
+        if "myself" in flags.split(","):
+            own_id = node_id
+        if host and port.isdecimal() and int(port):
+            addresses[node_id] = (host.strip("[]"), int(port))
+    return own_id, addresses

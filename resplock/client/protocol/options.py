@@ -1,0 +1,214 @@
+"""Define and validate the keyword arguments that all lock types accept."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from datetime import timedelta
+from functools import lru_cache
+from typing import Any, NamedTuple, TypedDict, Union
+
+from resplock import limits
+from resplock.client.protocol.effects import Arg, Args
+
+Duration = Union[float, timedelta]
+"""A number of seconds, or a timedelta."""
+
+RETRY_TIMEOUT_S = 10.0
+TTL_MAX_S = limits.TTL_MS_MAX // 1000
+"""The server's limit on a TTL, a lock-delay and a minimum hold time."""
+
+
+class LockOptions(TypedDict, total=False):
+    """The keyword arguments that all lock types accept. A duration is a number of seconds or a timedelta.
+
+    Attributes:
+        blocking: Whether `acquire` waits for the lock. Default: True.
+        blocking_timeout: The maximum time to wait. Default: None (no limit).
+        auto_renew: Whether to renew the lock until it is released. Default: True.
+        queue: Whether to wait in the server's queue. If False, the client polls with the backoff that the
+            server advises, and does not tie up a connection between attempts. Default: True.
+        priority: The priority in the queue. Higher values go first, and equal values are served in order of
+            arrival. Default: 0.
+        delay: The lock-delay: how long the lock stays unavailable after it is lost rather than released.
+            Default: 0.
+        at_least: The minimum hold time: how long after the grant the lock stays unavailable, even if it is
+            released sooner. Default: 0.
+        metadata: Fields to store with the lock. LOCK.LIST META searches them.
+        retry_timeout: How long to retry while there is no connection or no leader, before raising the error.
+            Default: 10.
+        discover_nodes: Whether to ask the server for the cluster's other nodes, and fail over to them. Once
+            enabled, this applies to all locks of the client. Default: False.
+        thread_local: Whether each thread sees only its own acquisition, as in redis-py. Default: True.
+        raise_on_release_error: Whether leaving the `with` block raises an exception if the lock was lost.
+            If False, the loss is logged instead. Default: True.
+        timeout: redis-py's name for `ttl`. Overrides `ttl` if given.
+        sleep: The maximum delay between attempts if `queue` is False. Default: None (as the server advises).
+        patience: The former name of `retry_timeout`.
+    """
+
+    blocking: bool
+    blocking_timeout: Duration | None
+    auto_renew: bool
+    queue: bool
+    priority: int
+    delay: Duration
+    at_least: Duration
+    metadata: Mapping[str, str | int]
+    retry_timeout: Duration
+    discover_nodes: bool
+    thread_local: bool
+    raise_on_release_error: bool
+    timeout: Duration | None
+    sleep: Duration | None
+    patience: Duration
+
+
+_BOOL = ("a bool", (bool,))
+_SECONDS = ("a number of seconds or a timedelta", (int, float, timedelta))
+_SECONDS_OR_NONE = ("a number of seconds, a timedelta or None", (*_SECONDS[1], type(None)))
+_TYPES: dict[str, tuple[str, tuple[type, ...]]] = {
+    "ttl": _SECONDS_OR_NONE,
+    "blocking": _BOOL,
+    "blocking_timeout": _SECONDS_OR_NONE,
+    "auto_renew": _BOOL,
+    "queue": _BOOL,
+    "priority": ("an int", (int,)),
+    "delay": _SECONDS,
+    "at_least": _SECONDS,
+    "metadata": ("a mapping from str to str or int", (Mapping,)),
+    "retry_timeout": _SECONDS,
+    "patience": _SECONDS,
+    "discover_nodes": _BOOL,
+    "thread_local": _BOOL,
+    "raise_on_release_error": _BOOL,
+    "timeout": _SECONDS_OR_NONE,
+    "sleep": _SECONDS_OR_NONE,
+}
+"""For each argument, its type as shown in error messages and the classes for `isinstance`."""
+
+
+class ParsedOptions(NamedTuple):
+    """The validated arguments of a lock. `args` are the options to append to the acquire command."""
+
+    settings: LockSettings
+    args: Args
+    thread_local: bool
+    raise_on_release_error: bool
+    discover_nodes: bool
+
+
+def to_seconds(duration: Duration) -> float:
+    """Convert a duration to seconds."""
+    return duration.total_seconds() if isinstance(duration, timedelta) else duration
+
+
+def to_seconds_or_none(duration: Duration | None) -> float | None:
+    """Convert an optional duration to seconds."""
+    return None if duration is None else to_seconds(duration)
+
+
+def parse_options(ttl: Duration | None, options: LockOptions) -> ParsedOptions:
+    """Validate a lock's arguments and fill in the defaults. Raises TypeError or ValueError."""
+    return (
+        _parse(ttl, options) if options or type(ttl) not in (int, float) else _parse_ttl_only(ttl)
+    )
+
+
+@lru_cache
+def _parse_ttl_only(ttl: float) -> ParsedOptions:
+    """Parse the common case of a TTL without options. Cached, because applications create many locks."""
+    return _parse(ttl, {})
+
+
+def _parse(ttl: Duration | None, options: LockOptions) -> ParsedOptions:
+    if unknown := options.keys() - LockOptions.__annotations__.keys():
+        raise TypeError(f"unknown lock option {min(unknown)!r}")
+    for name, value in {"ttl": ttl, **options}.items():
+        _check_type(name, value)
+    if "patience" in options and "retry_timeout" in options:
+        raise TypeError("patience is the former name of retry_timeout; specify only one of them")
+    seconds = to_seconds_or_none(options.get("timeout", ttl))
+    if seconds is not None and not 0 < seconds < math.inf:
+        raise ValueError(f"ttl must be a positive number of seconds, or None, got {seconds!r}")
+    _check_range("ttl", seconds or 0.0)
+    retry_timeout = options.get("retry_timeout", options.get("patience", RETRY_TIMEOUT_S))
+    settings = LockSettings(
+        ttl_s=seconds or 0.0,
+        blocking=options.get("blocking", True),
+        blocking_timeout=to_seconds_or_none(options.get("blocking_timeout")),
+        renews=options.get("auto_renew", True),
+        queues=options.get("queue", True),
+        poll_interval_max_s=to_seconds_or_none(options.get("sleep")),
+        retry_timeout_s=to_seconds(retry_timeout),
+    )
+    return ParsedOptions(
+        settings,
+        _option_args(options),
+        options.get("thread_local", True),
+        options.get("raise_on_release_error", True),
+        options.get("discover_nodes", False),
+    )
+
+
+def _check_range(name: str, seconds: float) -> float:
+    """Return `seconds` if the server accepts it. The server's own error would be in milliseconds."""
+    if not 0 <= seconds <= TTL_MAX_S:
+        raise ValueError(
+            f"{name} is in seconds and must be between 0 and {TTL_MAX_S} (24 hours), got {seconds!r}"
+        )
+    return seconds
+
+
+def _check_type(name: str, value: Any) -> None:
+    expected, types = _TYPES[name]
+    is_valid = _is_one_of(value, types)
+    if is_valid and name == "metadata":
+        is_valid = all(
+            isinstance(field, str) and _is_one_of(content, (str, int))
+            for field, content in value.items()
+        )
+    if not is_valid:
+        raise TypeError(f"{name} must be {expected}, got {value!r}")
+
+
+def _is_one_of(value: Any, types: tuple[type, ...]) -> bool:
+    """Return whether `value` has one of `types`. A bool does not count as a number."""
+    return isinstance(value, types) and (bool in types or not isinstance(value, bool))
+
+
+def _option_args(options: LockOptions) -> Args:
+    args: list[Arg] = []
+    if priority := options.get("priority", 0):
+        args += ["PRIORITY", priority]
+    if delay := _check_range("delay", to_seconds(options.get("delay", 0.0))):
+        args += ["DELAY", round(delay * 1000)]
+    if at_least := _check_range("at_least", to_seconds(options.get("at_least", 0.0))):
+        args += ["ATLEAST", round(at_least * 1000)]
+    if metadata := options.get("metadata", {}):
+        args += ["META", len(metadata)]
+        args += [word for pair in metadata.items() for word in pair]
+    return tuple(args)
+
+
+class LockSettings(NamedTuple):
+    """The settings of one lock. Durations are in seconds.
+
+    ttl_s: 0 if the lock does not expire.
+    blocking_timeout: None for no limit.
+    poll_interval_max_s: the maximum delay between polling attempts, or None to follow the server's advice.
+    retry_timeout_s: how long to retry without a connection or a leader before raising the error.
+    """
+
+    ttl_s: float
+    blocking: bool
+    blocking_timeout: float | None
+    renews: bool
+    queues: bool
+    poll_interval_max_s: float | None
+    retry_timeout_s: float
+
+    @property
+    def ttl_ms(self) -> int:
+        """The TTL to send in commands: at least 1 ms, or 0 if the lock does not expire."""
+        return max(round(self.ttl_s * 1000), 1) if self.ttl_s else 0

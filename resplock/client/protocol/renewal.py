@@ -1,0 +1,305 @@
+"""Renew, extend and release a hold, and schedule its renewals.
+
+Pure: see `effects`. Every command includes the hold's owner and fencing token, so a delayed or duplicated
+command never affects another hold.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+from collections.abc import Callable, Sequence
+from typing import Any, Protocol
+
+from redis.exceptions import LockNotOwnedError
+
+from resplock.client.protocol.commands import AnyTarget, release, renew
+from resplock.client.protocol.effects import (
+    REPLY_TIMEOUT_S,
+    Dependencies,
+    LockMutex,
+    Send,
+    Sleep,
+    Steps,
+)
+from resplock.client.protocol.hold import Hold
+from resplock.client.protocol.options import LockSettings
+from resplock.client.protocol.retries import (
+    COMMAND_ERRORS,
+    ErrorKind,
+    RetryBackoff,
+    classify,
+    is_node_error,
+    unwrap,
+)
+
+_ATTEMPT_FRACTION = 1 / 6
+"""The fraction of the TTL that one renewal attempt may take, which leaves time for retries."""
+_BACKOFF_FRACTION = 1 / 12
+_ATTEMPT_MIN_S = 0.05
+_CLEANUP_TIMEOUT_S = 1.0
+"""The reply timeout for releasing a hold that is already lost."""
+
+_WATCH_DELAY_S = 0.5
+"""The delay before a hold is watched for loss. A shorter hold costs only its acquire and release."""
+
+
+class HoldRules:
+    """The rules (effect generators) that send LOCK.RENEW and LOCK.RELEASE for one lock's holds."""
+
+    def __init__(
+        self, target: AnyTarget, settings: LockSettings, dependencies: Dependencies
+    ) -> None:
+        self._target = target
+        self._settings = settings
+        self._dependencies = dependencies
+        self._clock = dependencies.clock
+
+    # --- renewal ---------------------------------------------------------------------------------
+
+    def renew(self, hold: Hold) -> Steps[None]:
+        """Renew the hold to its full TTL, without ever shortening it. Retry after any error until the hold is
+        renewed or lost.
+        """
+        yield from self._set_ttl(hold, lambda: max(hold.ttl_s, hold.remaining_s))
+
+    def extend(self, hold: Hold, seconds: float, *, replaces: bool) -> Steps[None]:
+        """Add `seconds` to the hold's guaranteed remaining time, or replace that time.
+
+        Raises LockNotOwnedError if the hold is lost, and redis-py's exception if the command is invalid.
+        """
+        error = yield from self._set_ttl(
+            hold, lambda: seconds if replaces else hold.remaining_s + seconds, is_final=_is_final
+        )
+        if error is not None:
+            raise error
+        if not hold.is_held:
+            text = f"Cannot extend a lock that's no longer owned: {hold.reason}"
+            raise LockNotOwnedError(text, lock_name=hold.title)
+
+    def _set_ttl(
+        self,
+        hold: Hold,
+        ttl: Callable[[], float],
+        is_final: Callable[[Exception], bool] = lambda _: False,
+    ) -> Steps[Exception | None]:
+        """Retry until the TTL is set, the hold is lost, or an error is final. Return the final error."""
+        backoff = RetryBackoff(self._dependencies.rng, max_s=hold.ttl_s * _BACKOFF_FRACTION)
+        while hold.is_held:
+            yield LockMutex(hold.mutex)
+            try:
+                error = yield from self._try_to_set_ttl(hold, ttl())
+            finally:
+                hold.mutex.release()
+            if error is None or is_final(error):
+                return error
+            delay_s = backoff.next_s(self._clock())
+            if delay_s >= hold.remaining_s:
+                hold.lose(f"it could not be renewed in time: {error}")
+                break
+            yield Sleep(delay_s)
+        return None
+
+    def _try_to_set_ttl(self, hold: Hold, ttl_s: float) -> Steps[Exception | None]:
+        """Send LOCK.RENEW for each key. Return the error, or None if the hold was renewed or lost."""
+        if not hold.is_held:
+            return None
+        sent_at, ttl_ms = self._clock(), max(round(ttl_s * 1000), 1)
+        timeout_s = min(max(hold.ttl_s * _ATTEMPT_FRACTION, _ATTEMPT_MIN_S), REPLY_TIMEOUT_S)
+        on_reply = hold.renewal_in_doubt(sent_at, ttl_ms / 1000)  # persists if this is canceled
+        first, *_ = self._target.names
+        for name in self._target.names:
+            try:
+                yield Send(renew(name, hold.token, hold.version, ttl_ms), timeout_s)
+            except COMMAND_ERRORS as error:
+                kind = classify(error)
+                if kind is ErrorKind.HOLD_GONE:
+                    hold.lose(str(error))
+                    return None
+                if kind is not ErrorKind.IN_DOUBT and name == first:
+                    on_reply()  # no key was renewed
+                return unwrap(error)
+        on_reply()
+        hold.renewed(sent_at, ttl_ms / 1000)
+        return None
+
+    # --- release ---------------------------------------------------------------------------------
+
+    def release(self, hold: Hold) -> Steps[None]:
+        """Release the hold. Raises LockNotOwnedError if it was lost.
+
+        After any other error or an interruption, the server may still have the hold. The hold is no longer
+        renewed, and the release can be retried.
+        """
+        if hold.is_lost:
+            yield from self._release_lost(hold, retry_s=_CLEANUP_TIMEOUT_S)
+            raise _not_owned(hold.title, hold.reason)
+        may_be_released = hold.is_ended
+        hold.end()
+        gone: Exception | None = None
+        try:
+            for name in self._target.names:
+                command = Send(release(name, hold.token, hold.version), REPLY_TIMEOUT_S)
+                gone = (yield from self._release_one(command, hold, may_be_released)) or gone
+        except (*COMMAND_ERRORS, GeneratorExit):
+            raise
+        except BaseException:
+            yield from self._release_lost(hold, retry_s=0)
+            raise
+        if gone is not None:
+            raise _not_owned(hold.title, str(gone)) from gone
+
+    def _release_one(self, command: Send, hold: Hold, in_doubt: bool) -> Steps[Exception | None]:
+        """Release one key. Return the server's error if the hold was already gone.
+
+        With `in_doubt`, an earlier attempt may have released the key, so a missing hold counts as success.
+        """
+        backoff: RetryBackoff | None = None
+        while True:
+            try:
+                yield command
+            except COMMAND_ERRORS as error:
+                kind = classify(error)
+                if kind is ErrorKind.HOLD_GONE:
+                    return None if in_doubt else error
+                if kind not in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT):
+                    raise unwrap(error) from None
+                in_doubt = in_doubt or kind is ErrorKind.IN_DOUBT
+                backoff = backoff or self._new_backoff()
+                delay_s = backoff.next_s(self._clock())
+                if delay_s >= hold.remaining_s:
+                    raise unwrap(error) from None
+                yield Sleep(delay_s)
+            else:
+                return None
+
+    def _new_backoff(self) -> RetryBackoff:
+        return RetryBackoff(self._dependencies.rng, retry_timeout_s=self._settings.retry_timeout_s)
+
+    def _release_lost(self, hold: Hold, retry_s: float) -> Steps[None]:
+        """Release a lost hold on a best-effort basis, because the server may still have it.
+
+        The attempt also tells the lock history how long the holder kept running. A holder that was paused
+        may not know that its node is down, so the next nodes are tried for `retry_s`.
+        """
+        clock, backoff = self._dependencies.clock, RetryBackoff(self._dependencies.rng)
+        names, deadline = list(self._target.names), clock() + retry_s
+        while names:
+            try:
+                yield Send(release(names[0], hold.token, hold.version), _CLEANUP_TIMEOUT_S)
+            except COMMAND_ERRORS as error:
+                if classify(error) is not ErrorKind.HOLD_GONE:
+                    delay_s = backoff.next_s(clock())
+                    if not is_node_error(error) or clock() + delay_s >= deadline:
+                        return
+                    yield Sleep(delay_s)
+                    continue
+            del names[0]
+
+
+def _is_final(error: Exception) -> bool:
+    return classify(error) is ErrorKind.FINAL
+
+
+def _not_owned(title: str, reason: str | None) -> LockNotOwnedError:
+    return LockNotOwnedError(
+        f"Cannot release a lock that's no longer owned: {reason}", lock_name=title
+    )
+
+
+class Cancellable(Protocol):
+    """The handle that `Scheduler.call_at` and `Scheduler.start` return."""
+
+    def cancel(self) -> object: ...
+
+
+class Scheduler(Protocol):
+    """Runs timers and background work. `Runtime` extends this protocol."""
+
+    def clock(self) -> float:
+        """Return the monotonic time in seconds."""
+
+    def call_at(self, when: float, action: Callable[[], None]) -> Cancellable:
+        """Call `action`, which must not block, at the clock time `when`."""
+
+    def start(self, steps: Steps[Any], then: Callable[[], None]) -> Cancellable:
+        """Run a rule in the background, and then call `then` unless the rule was canceled."""
+
+    def run_callbacks(self, callbacks: Sequence[Callable[[Any], object]], argument: Any) -> None:
+        """Call the application's callbacks with `argument`, without blocking the caller."""
+
+
+class HoldTimer:
+    """Schedules a hold's renewals, the check of its deadline, and the start of loss notifications.
+
+    A single timer is set for the earliest of these events. Thread-safe.
+    """
+
+    def __init__(
+        self,
+        hold: Hold,
+        scheduler: Scheduler,
+        renew: Callable[[Hold], Steps[None]] | None,
+        listen: Callable[[Hold], None],
+    ) -> None:
+        """Start the timer. `renew` is None if automatic renewal is off."""
+        self._hold = hold
+        self._scheduler = scheduler
+        self._renew = renew
+        self._listen = listen
+        self._listen_at = scheduler.clock() + _WATCH_DELAY_S
+        self._mutex = threading.RLock()
+        self._renewal: Cancellable | None = None
+        self._timer: Cancellable | None = None
+        first_at = hold.deadline if renew is None else hold.renew_at
+        with self._mutex:
+            self._timer = scheduler.call_at(min(first_at, self._listen_at), self._check)
+
+    def reset(self) -> None:
+        """Reschedule the timer after the deadline moved earlier."""
+        with self._mutex:
+            self._set_timer()
+
+    def stop(self) -> None:
+        """Cancel the timer and any renewal in progress."""
+        with self._mutex:
+            for each in (self._timer, self._renewal):
+                if each is not None:
+                    each.cancel()
+
+    def _set_timer(self) -> None:
+        hold = self._hold
+        if self._timer is not None:
+            self._timer.cancel()
+        if not hold.is_held:
+            return
+        is_next = self._renew is not None and self._renewal is None
+        when = min(hold.renew_at if is_next else math.inf, hold.deadline, self._listen_at)
+        if when < math.inf:
+            self._timer = self._scheduler.call_at(when, self._check)
+
+    def _check(self) -> None:
+        """Handle the timer: renew the hold, start listening for its loss, or detect a missed deadline."""
+        with self._mutex:
+            try:
+                self._start_renewal_if_due()
+                self._start_listening_if_due()
+            finally:
+                self._set_timer()
+
+    def _start_renewal_if_due(self) -> None:
+        hold = self._hold
+        if self._renew is None or self._renewal is not None or not hold.is_held:
+            return
+        if hold.renew_at <= self._scheduler.clock():
+            self._renewal = self._scheduler.start(self._renew(hold), self._renewed)
+
+    def _start_listening_if_due(self) -> None:
+        if self._listen_at <= self._scheduler.clock() and self._hold.is_held:
+            self._listen_at = math.inf
+            self._listen(self._hold)
+
+    def _renewed(self) -> None:
+        with self._mutex:
+            self._renewal = None
+            self._set_timer()

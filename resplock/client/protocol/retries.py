@@ -1,0 +1,222 @@
+"""Classify command errors, and compute the backoff between retries.
+
+Pure; randomness is injected. redis-py maps some error codes to exception classes, and leaves the others in
+the message.
+"""
+
+from __future__ import annotations
+
+import math
+import random
+from collections.abc import Mapping
+from enum import Enum, auto
+from typing import Any
+
+from redis import exceptions
+
+from resplock.client.protocol.effects import REPLY_TIMEOUT_S, Args, Dependencies, Send, Sleep, Steps
+
+# --- errors --------------------------------------------------------------------------------------
+
+_NOT_EXECUTED = frozenset(
+    {"CLUSTERDOWN", "LOADING", "BUSY", "NOQUORUM", "MASTERDOWN", "TRYAGAIN", "READONLY", "MOVED"}
+)
+_HOLD_GONE = frozenset({"NOTHELD", "NOTOWNER", "STALE"})
+_IN_EVERY_RELEASE = frozenset({"LOCK.ACQUIRE", "LOCK.GET"})
+
+
+class Unsent(Exception):
+    """The command was not sent, because of `error`."""
+
+    def __init__(self, error: Exception) -> None:
+        super().__init__(str(error))
+        self.error = error
+
+
+COMMAND_ERRORS = (Unsent, exceptions.RedisError, OSError)
+"""The exceptions that sending a command can raise."""
+
+
+class ErrorKind(Enum):
+    """What an error implies about the outcome of its command."""
+
+    NOT_EXECUTED = auto()
+    """The command was not executed, and can be retried."""
+    IN_DOUBT = auto()
+    """The command may have been executed, and can be retried only if it is idempotent."""
+    HOLD_GONE = auto()
+    """The command referred to a hold that has ended."""
+    QUEUE_FULL = auto()
+    """The lock's queue is full. The command can be retried as a new request."""
+    UNBLOCKED = auto()
+    """An operator ended the wait with CLIENT UNBLOCK."""
+    DEADLOCK = auto()
+    """Waiting would create a cycle of owners that wait for each other."""
+    FINAL = auto()
+    """The command is invalid or not permitted, or the server is out of memory. It is not retried."""
+
+
+_BY_CODE = {
+    **dict.fromkeys(_NOT_EXECUTED, ErrorKind.NOT_EXECUTED),
+    **dict.fromkeys(_HOLD_GONE, ErrorKind.HOLD_GONE),
+    "INDOUBT": ErrorKind.IN_DOUBT,
+    "QUEUEFULL": ErrorKind.QUEUE_FULL,
+    "UNBLOCKED": ErrorKind.UNBLOCKED,
+    "DEADLOCK": ErrorKind.DEADLOCK,
+}
+_BY_CLASS: tuple[tuple[tuple[type[Exception], ...], ErrorKind], ...] = (
+    ((exceptions.AuthenticationError, exceptions.AuthorizationError), ErrorKind.FINAL),
+    ((exceptions.BusyLoadingError,), ErrorKind.NOT_EXECUTED),
+    ((exceptions.ConnectionError, exceptions.TimeoutError, OSError), ErrorKind.IN_DOUBT),
+    (
+        (
+            exceptions.ClusterDownError,
+            exceptions.MovedError,
+            exceptions.TryAgainError,
+            exceptions.MasterDownError,
+            exceptions.ReadOnlyError,
+        ),
+        ErrorKind.NOT_EXECUTED,
+    ),
+)
+"""The first match wins: the classes in the first two rows are subclasses of ConnectionError."""
+
+
+def classify(error: Exception) -> ErrorKind:
+    """Classify an error by what it implies about its command."""
+    if isinstance(error, Unsent):
+        is_final = classify(error.error) is ErrorKind.FINAL
+        return ErrorKind.FINAL if is_final else ErrorKind.NOT_EXECUTED
+    for classes, kind in _BY_CLASS:
+        if isinstance(error, classes):
+            return kind
+    if isinstance(error, exceptions.ResponseError):
+        return _BY_CODE.get(_error_code(error), ErrorKind.FINAL)
+    return ErrorKind.FINAL
+
+
+def _error_code(error: Exception) -> str:
+    """Return the code (first word) of an error reply. redis-py keeps it if it has no class for the code."""
+    return str(error).partition(" ")[0]
+
+
+def unwrap(error: Exception) -> Exception:
+    """Return the exception to raise to the application, unwrapping `Unsent`."""
+    return error.error if isinstance(error, Unsent) else error
+
+
+def is_node_error(error: Exception) -> bool:
+    """Return whether the error reply is specific to the node, so that another node might succeed."""
+    return classify(error) in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT)
+
+
+def is_wait_timeout(error: Exception, command: Send) -> bool:
+    """Return whether the error is a read timeout of a waiting command, which is not a node failure."""
+    return command.waits and isinstance(error, exceptions.TimeoutError)
+
+
+def reply_timeout_error(
+    command: object, timeout_s: float, node: str | None = None
+) -> exceptions.TimeoutError:
+    """Return the exception for a reply timeout. `node` is the server's address, if known."""
+    source = f" from {node}" if node else ""
+    return exceptions.TimeoutError(f"no reply to {command}{source} within {timeout_s:g} s")
+
+
+def explain(error: Exception, command: Send, node: str) -> None:
+    """Add the likely cause to the message of an error reply from `node`. The exception keeps its class."""
+    name = str(command.args[0])
+    if isinstance(error, exceptions.OutOfMemoryError):
+        cause = f"the server at {node} has reached its memory limit and rejected {name}"
+        error.args = (f"{cause}; free some memory or raise maxmemory (OOM {error})",)
+    elif name.startswith("LOCK.") and str(error).startswith("unknown command"):
+        cause = "is not a resplock server"
+        if name not in _IN_EVERY_RELEASE:
+            cause += ", or is too old"
+        error.args = (
+            f"the server at {node} {cause}: unknown command {name} (resplock's default port is 7379)",
+        )
+
+
+# --- backoff -------------------------------------------------------------------------------------
+
+BACKOFF_INITIAL_S = 0.02
+BACKOFF_MAX_S = 1.0
+"""The maximum backoff while there is no leader or no server. An election takes at most about 1 s."""
+_BACKOFF_MULTIPLIER = 2.0
+_BACKOFF_JITTER = 0.5
+
+
+class RetryBackoff:
+    """Exponential backoff with jitter, for retries while no server is available."""
+
+    def __init__(
+        self, rng: random.Random, *, retry_timeout_s: float = math.inf, max_s: float = BACKOFF_MAX_S
+    ) -> None:
+        """Retry for `retry_timeout_s` after the first error, with delays of at most `max_s`."""
+        self._rng = rng
+        self._retry_timeout_s = retry_timeout_s
+        self._max_s = max_s
+        self.reset()
+
+    def reset(self) -> None:
+        """Reset the backoff and the retry timeout, after a server has responded."""
+        self._next_s = BACKOFF_INITIAL_S
+        self._deadline = math.inf
+
+    def next_s(self, now: float) -> float:
+        """Return the delay after an error at `now`, or infinity if it would outlast the retry timeout."""
+        self._deadline = min(self._deadline, now + self._retry_timeout_s)
+        delay_s = min(self._next_s, self._max_s)
+        self._next_s = delay_s * _BACKOFF_MULTIPLIER
+        delay_s *= 1 - _BACKOFF_JITTER * self._rng.random()
+        return delay_s if now + delay_s < self._deadline else math.inf
+
+
+class AdvisedBackoff:
+    """The backoff for polling a held lock, as the server advises in each `held` reply.
+
+    The first pause is `retry_after_ms`, and later pauses grow exponentially. Jitter keeps clients from
+    retrying in lockstep.
+    """
+
+    def __init__(self, rng: random.Random, max_s: float | None = None) -> None:
+        """Cap each pause at `max_s`, if given."""
+        self._rng = rng
+        self._max_s = max_s
+        self._last_s = 0.0
+
+    def next_s(self, rejection: Mapping[str, Any]) -> float:
+        """Return the next pause, given the fields of a `held` reply."""
+        if not self._last_s:
+            delay_s = max(int(rejection["retry_after_ms"]), 1) / 1000
+            self._last_s = int(rejection["backoff_initial_ms"]) / 1000
+        else:
+            delay_s = self._last_s
+            longest_s = int(rejection["backoff_max_ms"]) / 1000
+            self._last_s = min(delay_s * float(rejection["backoff_multiplier"]), longest_s)
+        jitter = float(rejection["backoff_jitter"])
+        delay_s *= 1 + jitter * (2 * self._rng.random() - 1)
+        return delay_s if self._max_s is None else min(delay_s, self._max_s)
+
+
+# --- idempotent commands -------------------------------------------------------------------------
+
+
+def send_with_retries(args: Args, dependencies: Dependencies, retry_timeout_s: float) -> Steps[Any]:
+    """Send an idempotent command and return its reply.
+
+    Retries for `retry_timeout_s` while no server is available. Raises redis-py's exception after that, or
+    if the server rejects the command.
+    """
+    backoff = RetryBackoff(dependencies.rng, retry_timeout_s=retry_timeout_s)
+    while True:
+        try:
+            return (yield Send(args, REPLY_TIMEOUT_S))
+        except COMMAND_ERRORS as error:
+            if classify(error) not in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT):
+                raise unwrap(error) from None
+            delay_s = backoff.next_s(dependencies.clock())
+            if delay_s == math.inf:
+                raise unwrap(error) from None
+            yield Sleep(delay_s)

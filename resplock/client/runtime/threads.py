@@ -1,0 +1,275 @@
+"""The background threads of the sync runtime: one timer thread and a pool of workers per process.
+
+gevent and eventlet replace threads with greenlets by patching the standard library, possibly after this
+module was imported or used. A primitive from before the patch would block all greenlets. The client therefore
+looks up each primitive when it needs one (`threading.Lock()`, never `from threading import Lock`), and starts
+a new set of threads after a patch.
+"""
+
+from __future__ import annotations
+
+import heapq
+import itertools
+import logging
+import queue
+import threading
+import time
+import weakref
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from resplock.client import uwsgi
+from resplock.client.process import PerProcess, process_key
+from resplock.client.protocol.effects import clock
+from resplock.client.protocol.loss_listener import LossListener
+
+logger = logging.getLogger("resplock.client")
+
+_QUIESCE_TIMEOUT_S = 10.0
+"""How long to wait for the threads to exit or block. One may be waiting for a reply."""
+_QUIESCE_POLL_S = 0.001
+
+
+class Threads:
+    """The background threads of one process. Each thread starts when it is first needed."""
+
+    def __init__(self) -> None:
+        self.key = _threads_key()
+        self.timers = TimerThread(self)
+        self.workers = WorkerPool(owner=self)
+        self.shared: weakref.WeakKeyDictionary[Any, dict[Any, Any]] = weakref.WeakKeyDictionary()
+        """The objects that the locks of a client share, by client and class."""
+        self._running: set[threading.Thread] = set()
+        """The threads that were started in a uWSGI master."""
+        self._has_started = False
+
+    def record_start(self, thread: threading.Thread) -> None:
+        """Record that a timer or worker thread was started."""
+        if not self._has_started:
+            self._has_started = True
+            uwsgi.warn_if_threads_are_disabled()
+        if uwsgi.is_master():
+            self._running -= {each for each in list(self._running) if not each.is_alive()}
+            self._running.add(thread)
+
+    def quiesce(self) -> None:
+        """Prepare a uWSGI master for a fork: stop idle threads, and wait for the timer thread to block."""
+        if _this_thread.owner is self:
+            return
+        deadline = clock() + _QUIESCE_TIMEOUT_S
+        self._join_if_idle(deadline)
+        # Poll, because a thread that signaled an event would still need the GIL afterward.
+        while self.timers.is_runnable and clock() < deadline:
+            time.sleep(_QUIESCE_POLL_S)
+
+    def _join_if_idle(self, deadline: float) -> None:
+        """Wait for all threads to exit, unless a hold still needs them."""
+        listeners = [shared.get(LossListener) for shared in list(self.shared.values())]
+        if any(each is not None and each.is_watching for each in listeners):
+            return
+        self.timers.stop_if_idle()
+        for thread in list(self._running):
+            # An action that was running may add a timer, which cancels the stop.
+            while self.timers.is_stopping and thread.is_alive() and clock() < deadline:
+                thread.join(_QUIESCE_POLL_S)
+
+
+def _threads_key() -> tuple[int, object]:
+    """Return a value that changes with a fork, and when gevent or eventlet patches the threading module."""
+    return process_key(), threading.Lock
+
+
+class _ThisThread(threading.local):
+    owner: Threads | None = None
+    """In a background thread, the `Threads` that started it."""
+
+
+_threads = PerProcess(Threads, _threads_key)
+_this_thread = _ThisThread()
+
+
+def current_threads() -> Threads:
+    """Return the threads that run the caller's timers and background work."""
+    return _unpatched_threads() or _threads.get()
+
+
+def is_unpatched_thread() -> bool:
+    """Return whether the caller is a native background thread from before gevent or eventlet patched.
+
+    Such a thread keeps renewing the holds from before the patch. It has its own event loop, so it cannot
+    share greenlets or sockets with the application.
+    """
+    return _unpatched_threads() is not None
+
+
+def _unpatched_threads() -> Threads | None:
+    owner = _this_thread.owner
+    if owner is None or owner.key[0] != process_key() or owner.key[1] is threading.Lock:
+        return None
+    return owner
+
+
+def start_daemon(
+    name: str, work: Callable[[], object], owner: Threads | None = None
+) -> threading.Thread:
+    """Run `work` in a new daemon thread, and return the thread."""
+
+    def run() -> None:
+        if owner is not None:
+            _this_thread.owner = owner
+        work()
+
+    thread = threading.Thread(target=run, name=name, daemon=True)
+    thread.start()
+    if owner is not None:
+        owner.record_start(thread)
+    return thread
+
+
+class WorkerPool:
+    """A pool of background threads. Idle threads are reused, so many renewals need few threads."""
+
+    def __init__(self, idle_s: float = 10.0, owner: Threads | None = None) -> None:
+        """Create an empty pool whose threads exit after `idle_s` seconds without work."""
+        self._idle_s = idle_s
+        self._owner = owner
+        self._mutex = threading.Lock()
+        self._idle: list[queue.Queue[Callable[[], object]]] = []
+        """The work queues of the idle threads, used as a stack."""
+
+    def __len__(self) -> int:
+        """Return the number of idle threads."""
+        return len(self._idle)
+
+    def start(self, work: Callable[[], object]) -> None:
+        """Run `work` in an idle thread, or in a new thread if none is idle."""
+        with self._mutex:
+            if self._idle:
+                self._idle.pop().put(work)
+                return
+        start_daemon("resplock-background", partial(self._run, [work]), self._owner)
+
+    def _run(self, first: list[Callable[[], object]]) -> None:
+        work = first.pop()  # the thread keeps its arguments until it exits
+        # Not a SimpleQueue, which eventlet does not patch.
+        inbox: queue.Queue[Callable[[], object]] = queue.Queue()
+        while True:
+            work()
+            del work  # drop the reference to the renewed hold
+            if uwsgi.is_master():
+                return
+            with self._mutex:
+                self._idle.append(inbox)
+            try:
+                work = inbox.get(timeout=self._idle_s)
+            except queue.Empty:
+                with self._mutex:
+                    # After a patch, the exit of a native thread raises a KeyError inside `threading`.
+                    if inbox in self._idle and not is_unpatched_thread():
+                        self._idle.remove(inbox)
+                        return
+                work = inbox.get()  # unless unpatched, work was assigned just as the wait timed out
+
+
+class Timer:
+    """A scheduled action that can be canceled."""
+
+    __slots__ = ("action",)
+
+    def __init__(self, action: Callable[[], None]) -> None:
+        self.action: Callable[[], None] | None = action
+        """The action, or None once it has run or been canceled."""
+
+    def cancel(self) -> None:
+        """Cancel the action if it has not run yet."""
+        self.action = None
+
+
+class TimerThread:
+    """A single thread that runs the actions of all timers when they are due."""
+
+    _SWEEP_SIZE_MIN = 256
+    """The minimum heap size at which `add` removes canceled timers. It repeats when the size doubles."""
+
+    def __init__(self, owner: Threads | None = None) -> None:
+        self._owner = owner
+        self._is_running = self._is_blocked = self.is_stopping = False
+        self._heap: list[tuple[float, int, Timer]] = []
+        self._sequence = itertools.count()
+        self._mutex = threading.RLock()
+        """Acquired directly: Ctrl-C inside the Condition's `__enter__` or `__exit__` could leave it
+        locked."""
+        self._changed = threading.Condition(self._mutex)
+        self._sweep_at_size = self._SWEEP_SIZE_MIN
+
+    def __len__(self) -> int:
+        """Return the number of timers in the heap, including canceled ones."""
+        return len(self._heap)
+
+    @property
+    def is_runnable(self) -> bool:
+        """Whether the thread was started or woken, and has not yet blocked or exited."""
+        return self._is_running and not self._is_blocked
+
+    def add(self, when: float, action: Callable[[], None]) -> Timer:
+        """Schedule `action` for the clock time `when`."""
+        timer = Timer(action)
+        with self._mutex:
+            if len(self._heap) >= self._sweep_at_size:
+                self._sweep()
+            # Notify first. After Ctrl-C between the two steps, an unnoticed timer at the top of the heap
+            # would keep all later timers from waking the thread.
+            if not self._heap or when < self._heap[0][0]:
+                self._wake()
+            heapq.heappush(self._heap, (when, next(self._sequence), timer))
+            self.is_stopping = False
+            if not self._is_running:
+                start_daemon("resplock-timers", self._run, self._owner)
+                self._is_running = True
+        return timer
+
+    def stop_if_idle(self) -> None:
+        """Let the thread exit if no timer is pending. `add` restarts it."""
+        with self._mutex:
+            self._sweep()
+            self.is_stopping = not self._heap
+            if self.is_stopping:
+                self._wake()
+
+    def _wake(self) -> None:
+        self._changed.notify()
+        self._is_blocked = False
+
+    def _sweep(self) -> None:
+        """Remove the canceled timers."""
+        heap = [each for each in self._heap if each[2].action is not None]
+        heapq.heapify(heap)
+        self._heap = heap
+        self._sweep_at_size = max(self._SWEEP_SIZE_MIN, 2 * len(self._heap))
+
+    def _run(self) -> None:
+        while (action := self._next_action()) is not None:
+            try:
+                action()
+            except Exception:
+                logger.exception("unexpected error in a lock timer")
+            del action  # drop the reference to its hold
+
+    def _next_action(self) -> Callable[[], None] | None:
+        """Wait until a timer is due, and return its action. Return None if the thread must exit."""
+        with self._mutex:
+            while not self.is_stopping:
+                now = clock()
+                if self._heap and self._heap[0][0] <= now:
+                    timer = heapq.heappop(self._heap)[2]
+                    action, timer.action = timer.action, None
+                    if action is not None:
+                        return action
+                    self._sweep()  # avoids a wakeup for each of many short holds
+                    continue
+                self._is_blocked = True
+                self._changed.wait(self._heap[0][0] - now if self._heap else None)
+                self._is_blocked = False
+            self._is_running = False
+            return None

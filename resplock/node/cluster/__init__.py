@@ -1,0 +1,12 @@
+"""A node's view of the other members, and the leader's policies for changing the cluster.
+
+Pure. These modules decide which changes to ask of Raft; `resplock.raft` makes the changes safe.
+
+    peers.py             links to peers, and their forwarded requests
+    failure_detector.py  detecting nodes that have exited or hang
+    reachability.py      which followers can reach each other
+    membership.py        adding, replacing and promoting members
+    leader_priority.py   moving leadership to the voter with the highest priority
+    upgrade.py           raising the feature level; upgrade_status.py reports its progress
+    admission.py         rejecting commands that an older member could not apply
+"""

@@ -1,0 +1,397 @@
+"""Moves leadership to the healthy, caught-up voter with the highest `--leader-priority`.
+
+Pure. Elections ignore priorities: biased timeouts would slow down failover, and a node that never campaigns
+blocks the cluster when only it has the newest entries. Instead, the winner hands over with a leadership
+transfer (thesis 3.10). Each node announces its priority and its health to its peers, so nothing is logged.
+No message is sent until some node has a priority other than the default.
+
+Invariants:
+
+- A handover goes to a voter with a strictly higher priority, so handovers cannot form a cycle.
+- The target has been connected, eligible and caught up without interruption for its probation. Each failed
+  handover and each short tenure doubles the probation, so a node that crashes in a loop stops being chosen.
+  Every node tracks this, because any of them may be the next leader.
+- The target reaches every member that the leader reaches, learners included, because a node that cannot
+  reach the leader cannot serve its clients. Reaching equally many members is not enough. The evidence is a
+  survey (`resplock.node.cluster.reachability`) that is at most two check intervals old, and newer than the
+  last priority change.
+- A 0.5.0 leader runs no surveys, so a node tells it that it is eligible only while it reaches every voter.
+- Leadership that an operator has placed stays pinned for `limits.LEADER_PIN_MS`, or until a priority changes.
+- A peer that does not support level RELEASE_0_5 is sent nothing, and has the default priority.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final, NamedTuple, final
+
+from resplock import levels, limits
+from resplock.node.cluster.peers import PeerLink, PeerLinks
+from resplock.node.cluster.reachability import Prober, Survey
+from resplock.node.messages import LeaderPriority, PinLeadership
+from resplock.raft.core import RaftCore
+from resplock.raft.progress import PeerState, Progress
+from resplock.raft.replication import is_reachable
+from resplock.types import NodeId
+
+_UNLOGGED_MAX: Final = 16
+_SETBACKS_MAX: Final = 16
+"""More than enough doublings to reach the longest probation."""
+
+
+class Handover(NamedTuple):
+    """A leadership transfer that this node started because the target has a higher priority."""
+
+    target: NodeId
+    target_priority: int
+    own_priority: int
+
+
+@final
+class PeerRecord:
+    """What this node knows about a peer as a potential leader. It outlives the peer's links."""
+
+    __slots__ = (
+        "is_eligible",
+        "priority",
+        "ready_since_ms",
+        "setback_at_ms",
+        "setbacks",
+        "unreached",
+    )
+
+    def __init__(self) -> None:
+        self.priority: int = limits.LEADER_PRIORITY_DEFAULT
+        self.is_eligible = False
+        """Whether the peer's current process has announced that it can lead. An older peer always can.
+
+        A link reset does not clear this: the peer may have noticed the reset, and announced again, first.
+        """
+        self.ready_since_ms: int | None = None
+        """On the leader, since when the peer has been eligible and caught up; None if it is not."""
+        self.setbacks = 0
+        """The number of recent failed handovers and short tenures."""
+        self.setback_at_ms = 0
+        """The local time of the last failed handover or short tenure."""
+        self.unreached: list[NodeId] = []
+        """On the leader, the members that it reaches, but that the peer did not in the last survey."""
+
+
+@final
+class PriorityPolicy:
+    """Announces this node's priority, and decides when the leader hands over."""
+
+    def __init__(
+        self, core: RaftCore, peers: PeerLinks, priority: int, election_timeout_ms: int
+    ) -> None:
+        self._core = core
+        self._peers = peers
+        self._check_interval_ms = election_timeout_ms
+        self.own = LeaderPriority(priority, False)
+        """This node's latest announcement."""
+        self.is_active: bool = priority != limits.LEADER_PRIORITY_DEFAULT
+        """Whether any node is known to have used priorities. Until then, `tick` need not be called."""
+        self.is_stopping = False
+        """Whether this node is shutting down."""
+        self._records: dict[NodeId, PeerRecord] = {}
+        self.survey = Survey(peers)
+        self.prober = Prober(peers)
+        self._reaches_all_voters = False
+        """Whether every voter replied to the last probe. Only tracked while the leader runs 0.5.0."""
+        self._now_ms = 0
+        self._next_apply_check_ms = 0
+        self._apply_target = 0
+        self._keeps_up = True
+        """Whether this node has applied, within one check interval, everything that was committed."""
+        self._next_check_ms = 0
+        self._checked_term = 0
+        self._checked_commit = 0
+        """The commit index at the previous check. A peer that has reached it counts as caught up."""
+        self._tenant: NodeId | None = None
+        """The most recent leader, or the target of the handover in progress."""
+        self._tenure_start_ms = 0
+        self._tenure_end_ms = 0
+        self._pinned_term = 0
+        self._pinned_until_ms = 0
+        self.unlogged: deque[Handover] = deque(maxlen=_UNLOGGED_MAX)
+        """The handovers that the runtime has not logged yet. When it is full, the oldest is dropped."""
+
+    # --- announcements ---------------------------------------------------------------------------
+
+    def set_priority(self, priority: int) -> None:
+        """Change this node's priority."""
+        if priority != self.own.priority:
+            self.is_active = True
+            self._on_priority_change()
+            self._announce(LeaderPriority(priority, self.own.is_eligible))
+
+    def _on_priority_change(self) -> None:
+        """End the pin. Also require new probes, because the operator may be reacting to a broken link."""
+        self._pinned_term = 0
+        self.survey.discard()
+        self.prober.reached.clear()
+        self._set_reaches_all_voters(reaches_all=False)
+
+    def mark_stopping(self) -> None:
+        """Stop being a target, because this node is shutting down."""
+        self.is_stopping = True
+        self._announce(LeaderPriority(self.own.priority, False))
+
+    def _announce(self, own: LeaderPriority) -> None:
+        self.own = own
+        for link in self._peers.links.values():
+            self._announce_to(link)
+
+    def _announce_to(self, link: PeerLink) -> None:
+        may_be_chosen = link.level >= levels.RELEASE_0_6 or self._reaches_all_voters
+        self.send(link, LeaderPriority(self.own.priority, self.own.is_eligible and may_be_chosen))
+
+    def _set_reaches_all_voters(self, *, reaches_all: bool) -> None:
+        if reaches_all != self._reaches_all_voters:
+            self._reaches_all_voters = reaches_all
+            self._announce(self.own)
+
+    def _probe_under_old_leader(self) -> None:
+        """Check this node's own links if the leader runs 0.5.0, which would hand over without a survey."""
+        leader, core = self._peers.leader(), self._core
+        if leader is None or leader.level != levels.RELEASE_0_5:
+            self._set_reaches_all_voters(reaches_all=False)
+            return
+        reached = self.prober.reached
+        self._set_reaches_all_voters(
+            reaches_all=all(id == core.id or id in reached for id in core.membership.voter_ids)
+        )
+        self.prober.probe()
+
+    def send(self, link: PeerLink, message: LeaderPriority | PinLeadership) -> None:
+        """Send a message, unless priorities are unused or the peer could not decode it."""
+        if self.is_active and link.level >= levels.RELEASE_0_5:
+            link.send(message)
+
+    def on_link_up(self, link: PeerLink, has_restarted: bool) -> None:
+        record = self._records.setdefault(link.peer, PeerRecord())
+        if has_restarted:
+            record.is_eligible = False
+        if link.level < levels.RELEASE_0_5:
+            record.priority, record.is_eligible = limits.LEADER_PRIORITY_DEFAULT, True
+        self._announce_to(link)
+
+    def on_link_down(self, peer: NodeId) -> None:
+        self._records[peer].ready_since_ms = None
+
+    def on_announcement(self, peer: NodeId, message: LeaderPriority) -> None:
+        """Record a peer's announcement. A new priority is an operator's decision, and ends any delay."""
+        record = self._records[peer]
+        if message.priority != record.priority:
+            record.priority, record.setbacks = message.priority, 0
+            self._on_priority_change()
+        record.is_eligible = message.is_eligible
+        if not message.is_eligible:
+            record.ready_since_ms = None
+        if not self.is_active:
+            self.is_active = True
+            self._announce(self.own)
+
+    # --- operators' transfers --------------------------------------------------------------------
+
+    def best_successor(self) -> NodeId | None:
+        """Return the target for a transfer that names none; None to leave the choice to the core."""
+        if self._checked_term != self._core.term:
+            return None
+        ranked: list[tuple[int, bool, int, int, NodeId]] = []
+        for peer in self._core.voting_peers:
+            record = self._records.get(peer.id)
+            if record is not None and record.ready_since_ms is not None:
+                is_trusted = not record.setbacks or self._has_served_probation(record)
+                if self.is_caught_up(peer):
+                    reach = -len(record.unreached)
+                    ranked.append((reach, is_trusted, record.priority, peer.match_index, peer.id))
+        return max(ranked)[4] if ranked else None
+
+    def on_transfer_requested(self, id: NodeId | None) -> None:
+        """Pin the current leader if a local client has named it, because such a request is not forwarded."""
+        link = self._peers.leader()
+        if link is not None and link.peer == id:
+            self.send(link, PinLeadership(self._core.term))
+
+    def pin_leader(self) -> None:
+        """Pin leadership where an operator wants it: on the transferee if there is one, otherwise here."""
+        core = self._core
+        if core.transferee is None:
+            self.pin(core.term)
+        elif core.transferee in self._peers.links:
+            self.send(self._peers.links[core.transferee], PinLeadership(core.term + 1))
+
+    def pin(self, term: int) -> None:
+        """Start no handover for a while if this node is the leader of `term`."""
+        if self.is_active:
+            self._pinned_term, self._pinned_until_ms = term, self._now_ms + limits.LEADER_PIN_MS
+
+    def is_pinned(self) -> bool:
+        return self._pinned_term == self._core.term and self._now_ms < self._pinned_until_ms
+
+    # --- handovers -------------------------------------------------------------------------------
+
+    def tick(self, now_ms: int, is_healthy: bool, has_admin_requests: bool) -> None:
+        """Announce changes, track tenures, and hand over if that is due.
+
+        is_healthy: whether this node's state and log are fit for a leader.
+        has_admin_requests: whether an operator's request is in progress, which a handover would disturb.
+        """
+        self._now_ms = now_ms
+        core = self._core
+        if now_ms >= self._next_apply_check_ms:
+            # A momentary backlog is normal under load, and must not restart this node's probation.
+            self._next_apply_check_ms = now_ms + self._check_interval_ms
+            self._keeps_up = core.applied_index >= self._apply_target
+            self._apply_target = core.commit_index
+            self._probe_under_old_leader()
+        is_eligible = is_healthy and self._keeps_up and not self.is_stopping
+        if is_eligible != self.own.is_eligible:
+            self._announce(LeaderPriority(self.own.priority, is_eligible))
+        if core.is_transferring:
+            return
+        self._track_tenure()
+        if not core.is_leader or core.commit_index < core.term_start:
+            return
+        if now_ms >= self._next_check_ms:
+            if now_ms >= self._next_check_ms + self._check_interval_ms:
+                self.survey.discard()  # this node was stalled or not the leader, so the results are stale
+            self._next_check_ms = now_ms + self._check_interval_ms
+            self._check_peers()
+            self.survey.start()
+            # A degraded or stopping leader has its own way to choose a successor.
+            if not (core.is_degraded or self.is_stopping or has_admin_requests or self.is_pinned()):
+                self._hand_over()
+            self._checked_commit = core.commit_index
+
+    def _track_tenure(self) -> None:
+        """Notice a change of leader, and extend the previous leader's probation if its tenure was short."""
+        leader = self._core.leader_id
+        if leader is None:
+            return
+        if leader != self._tenant:
+            record = None if self._tenant is None else self._records.get(self._tenant)
+            if record is not None:
+                if self._tenure_end_ms - self._tenure_start_ms >= limits.LEADER_TENURE_MS_MIN:
+                    record.setbacks = 0
+                elif self.priority_of(leader) <= record.priority:  # otherwise it was right to yield
+                    self.back_off(record)
+            self._tenant, self._tenure_start_ms = leader, self._now_ms
+        self._tenure_end_ms = self._now_ms
+
+    def back_off(self, record: PeerRecord) -> None:
+        """Double a peer's probation, and restart it."""
+        record.setbacks = min(record.setbacks + 1, _SETBACKS_MAX)
+        record.setback_at_ms, record.ready_since_ms = self._now_ms, None
+
+    def _check_peers(self) -> None:
+        """Start or interrupt the probation of each peer."""
+        core = self._core
+        is_new_term = self._checked_term != core.term
+        if is_new_term:
+            self._checked_term, self._checked_commit = core.term, core.term_start
+        for id, record in self._records.items():
+            if self._now_ms - record.setback_at_ms >= limits.LEADER_BACKOFF_RESET_MS:
+                record.setbacks = 0
+            peer = core.progress.get(id)
+            unreached = self.unreached_by(id)
+            # One late reply from a third node only postpones the handover by one check.
+            is_cut_off = bool(unreached and record.unreached)
+            record.unreached = unreached
+            if peer is None or not (record.is_eligible and self.is_caught_up(peer)):
+                record.ready_since_ms = None
+            elif record.ready_since_ms is None or is_new_term or is_cut_off:
+                record.ready_since_ms = self._now_ms
+
+    def unreached_by(self, id: NodeId) -> list[NodeId]:
+        """Return the members that this node reaches, but whose link to `id` the survey has not confirmed."""
+        return [
+            peer.id
+            for peer in self._core.progress.values()
+            if peer.id != id
+            and is_reachable(self._core, peer)
+            and not self.survey.is_confirmed(id, peer.id)
+        ]
+
+    def is_caught_up(self, peer: Progress) -> bool:
+        """Return whether a peer responds, and has everything that was committed at the previous check.
+
+        PROBE counts: in an idle cluster, a follower stays in that state after a link reset.
+        """
+        return (
+            peer.state is not PeerState.SNAPSHOT
+            and not peer.is_verifying_match
+            and peer.match_index >= self._checked_commit
+            and is_reachable(self._core, peer)
+        )
+
+    def priority_of(self, id: NodeId) -> int:
+        """Return the last known priority of a node."""
+        if id == self._core.id:
+            return self.own.priority
+        record = self._records.get(id)
+        return limits.LEADER_PRIORITY_DEFAULT if record is None else record.priority
+
+    def outranks(self, priority: int) -> bool:
+        """Return whether a voter with this priority should lead instead of this node."""
+        return priority > self.own.priority
+
+    def probation_ms(self, record: PeerRecord) -> int:
+        """Return how long a peer must have been ready before this node hands over to it."""
+        base_ms = (
+            limits.LEADER_PROBATION_MS if self.own.priority else limits.LEADER_PROBATION_MS_MIN
+        )
+        return min(base_ms << record.setbacks, limits.LEADER_PROBATION_MS_MAX)
+
+    def _has_served_probation(self, record: PeerRecord) -> bool:
+        since_ms = record.ready_since_ms
+        return since_ms is not None and self._now_ms - since_ms >= self.probation_ms(record)
+
+    def _hand_over(self) -> None:
+        """Transfer leadership to the best voter that outranks this node, and is fit to lead."""
+        core = self._core
+        ranked: list[tuple[int, int, NodeId]] = []
+        for peer in core.voting_peers:
+            record = self._records.get(peer.id)
+            if record is not None and self.outranks(record.priority):
+                if self._has_served_probation(record) and not record.unreached:
+                    ranked.append((record.priority, peer.match_index, peer.id))
+        if not ranked or core.membership.index > core.commit_index:
+            return
+        priority, _, target = max(ranked)
+        if core.transfer(target) is None:
+            # The tenure starts now, so a failed handover counts as a short one.
+            self._tenant = target
+            self._tenure_start_ms = self._tenure_end_ms = self._now_ms
+            self.unlogged.append(Handover(target, priority, self.own.priority))
+
+    def status(self) -> str | None:
+        """Return why this node leads although a voter outranks it; None if that is not the case."""
+        core = self._core
+        ranked = [(self.priority_of(peer.id), peer.id) for peer in core.voting_peers]
+        if not (core.is_leader and ranked and self.outranks(max(ranked)[0])):
+            return None
+        id = max(ranked)[1]
+        record = self._records.get(id) or PeerRecord()
+        if self.is_pinned():
+            seconds = _seconds(self._pinned_until_ms - self._now_ms)
+            reason = f"an operator's transfer keeps leadership on {core.id} for another {seconds} s"
+        elif record.ready_since_ms is None or self._checked_term != core.term:
+            reason = "it is down, unhealthy or not caught up"
+        elif record.unreached:
+            other = record.unreached[0]
+            if self.survey.can_confirm(id, other):
+                reason = f"it has not confirmed that it can reach {', '.join(record.unreached)}"
+            else:
+                reason = f"its link to {other} cannot be checked until one of them is upgraded"
+        else:
+            seconds = _seconds(record.ready_since_ms + self.probation_ms(record) - self._now_ms)
+            reason = f"it must stay healthy for another {seconds} s"
+            if record.setbacks:
+                reason += ", because it recently lost leadership or failed to take over"
+        return f"{id} has a higher leader priority than {core.id}, but {reason}"
+
+
+def _seconds(duration_ms: int) -> int:
+    return max((duration_ms + 999) // 1000, 1)

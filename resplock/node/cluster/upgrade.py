@@ -1,0 +1,152 @@
+"""Decides when to raise the feature level after a rolling upgrade.
+
+Pure; the leader makes the decision. Each peer announces the newest level that it supports in its handshake.
+That applies only to its current process, so a node that is down blocks the raise: it might come back with its
+old release. Once all members support a newer level, the leader waits for `NodeSettings.upgrade_after_ms`,
+during which a rollback is still possible, or for an operator's `RaiseLevel`. It then raises the level
+permanently, with a configuration change.
+
+A new cluster starts at the first level and has no upgrade to roll back. Its leader immediately raises
+the level to the newest one that all members support, even if some of them run an older release.
+"""
+
+from __future__ import annotations
+
+from typing import final
+
+from resplock import levels
+from resplock.node.cluster.upgrade_status import UpgradeStatus
+from resplock.raft.core import RaftCore
+from resplock.types import NodeId
+
+
+@final
+class Upgrade:
+    """Tracks the levels that connected peers support, and since when all members support a newer one."""
+
+    __slots__ = (
+        "_after_ms",
+        "_core",
+        "_is_founder",
+        "_lowest_seen",
+        "_now_ms",
+        "_ready_since_ms",
+        "newest",
+        "peer_levels",
+        "releases",
+    )
+
+    def __init__(self, core: RaftCore, newest: int, after_ms: int) -> None:
+        """newest: the newest level that this node supports.
+        after_ms: how long all members must have supported a level before it is raised; negative to wait for
+        an operator.
+        """
+        self._core = core
+        self.newest = newest
+        self._after_ms = after_ms
+        self._is_founder = False
+        self._lowest_seen = newest
+        """The lowest of the newest levels that this process and its peers have ever announced."""
+        self.peer_levels: dict[NodeId, int] = {}
+        self.releases: dict[NodeId, str] = {}
+        """The release of each connected peer; empty for 0.3.0 and older."""
+        self._now_ms = 0
+        self._ready_since_ms: int | None = None
+
+    def skip_delay(self) -> None:
+        """Record that this process has formed the cluster, so that the first raise has no delay."""
+        self._is_founder = True
+
+    @property
+    def _is_new_cluster(self) -> bool:
+        """Whether this process has formed the cluster, and the level is not yet that of its oldest release.
+
+        `initial_token` raises the level partway, without waiting for members that are down.
+        """
+        level = self._core.configuration.level
+        return self._is_founder and (level == levels.FIRST or level < self._lowest_seen)
+
+    @property
+    def is_immediate(self) -> bool:
+        """Whether the level rises as soon as all members support it."""
+        return self._after_ms == 0 or self._is_new_cluster
+
+    def on_link_up(self, peer: NodeId, level: int, release: str) -> None:
+        """Record a connected peer's newest supported level and its release."""
+        self.peer_levels[peer] = level
+        self._lowest_seen = min(self._lowest_seen, level)
+        self.releases[peer] = release
+
+    def on_link_down(self, peer: NodeId) -> None:
+        """Forget a disconnected peer's level, because it may come back with a different release."""
+        self.peer_levels.pop(peer, None)
+        self.releases.pop(peer, None)
+
+    @property
+    def common_level(self) -> int:
+        """The newest level that all members support; 0 while any member is disconnected."""
+        common = min([self.newest, *[self.peer_levels.get(id, 0) for id in self.peers()]])
+        return levels.highest_known_up_to(common)
+
+    def poll(self, now_ms: int) -> bool:
+        """Return whether the leader must raise the level to `common_level` now. Must be called on
+        every tick.
+        """
+        self._now_ms = now_ms
+        is_ready = self.common_level > self._core.configuration.level
+        if self._is_new_cluster:
+            return is_ready
+        if self._outdated_members():
+            self._ready_since_ms = None
+        elif is_ready and self._ready_since_ms is None:
+            self._ready_since_ms = now_ms
+        since_ms = self._ready_since_ms
+        return is_ready and since_ms is not None and 0 <= self._after_ms <= now_ms - since_ms
+
+    def legacy_members(self) -> tuple[NodeId, ...]:
+        """Return the other members that may run 0.3.0 or older, which includes all disconnected ones."""
+        return tuple([id for id in self.peers() if not self.releases.get(id)])
+
+    def level_required_message(self, feature: str, level: int) -> str:
+        """Return the error text for a feature, `feature`, that needs a higher level than the current one."""
+        progress = self.progress()
+        if progress is None:
+            reason = "`resplock status` shows which nodes run an older release"
+        elif progress.is_blocked or self._core.is_leader:
+            reason = str(progress)
+        else:
+            reason = "all nodes support it, and `resplock status` shows when it takes effect"
+        return f"{feature} needs feature level {level}: {reason}"
+
+    def stop(self) -> None:
+        """Reset the delay after a loss of leadership."""
+        self._ready_since_ms = None
+
+    def status(self) -> UpgradeStatus | None:
+        """Return what the next level is waiting for; None if there is none or this node is not the leader."""
+        return self.progress() if self._core.is_leader else None
+
+    def progress(self) -> UpgradeStatus | None:
+        """Return what the next level is waiting for, as far as this node knows; None if there is none.
+
+        Only the leader knows the remaining delay.
+        """
+        if self.newest <= self._core.configuration.level:
+            return None
+        disconnected = tuple([id for id in self.peers() if id not in self.peer_levels])
+        wait_ms = None
+        if self._is_new_cluster:
+            wait_ms = 0
+        elif self._after_ms >= 0 and self._ready_since_ms is not None:
+            wait_ms = max(self._ready_since_ms + self._after_ms - self._now_ms, 0)
+        return UpgradeStatus(self.newest, disconnected, self._outdated_members(), wait_ms)
+
+    def _outdated_members(self) -> tuple[NodeId, ...]:
+        """Return the connected members that do not support the newest level."""
+        return tuple(id for id in self.peers() if 0 < self.peer_levels.get(id, 0) < self.newest)
+
+    def peers(self) -> list[NodeId]:
+        """Return the other members, learners included, sorted."""
+        configuration = self._core.configuration
+        members = configuration.voters + configuration.learners
+        return sorted([member.id for member in members if member.id != self._core.id])

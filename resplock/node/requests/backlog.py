@@ -1,0 +1,207 @@
+"""Queues the commands and operator requests that are submitted but not yet proposed or forwarded.
+
+Pure. Invariants:
+
+- Each client's commands leave the backlog in submission order. Returned commands, which were certainly not
+  proposed, are requeued ahead of newer ones. No command leaves while the outcome of commands sent to a
+  previous leader is unknown.
+- Once a client's disconnect is logged, the client gains no waiter and no ONCLOSE hold. This matters when its
+  earlier commands were lost on a broken link and are returned after the disconnect.
+- All queued commands are permitted by the ACL rules as of `acl_index`. Permissions are checked before
+  submission, and again whenever the rules change or commands are returned; commands that are no longer
+  permitted are rejected. Some commands, such as scripts, are instead tagged with their user and checked when
+  they are applied.
+- A leader proposes nothing while another node may have applied a user change that the leader has not
+  (`acl_barrier`). Any node that has applied a user change may acknowledge it, and a follower can be ahead
+  of the leader in applying.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final, final
+
+from resplock import limits
+from resplock.node.batches import Batch, Client
+from resplock.node.blocking.disconnects import Disconnects
+from resplock.node.cluster.membership import PendingRequest
+from resplock.node.cluster.peers import RemoteBatch, RemoteClient
+from resplock.node.replay import NO_OP
+from resplock.node.requests.idempotent_set import mark_repeatable
+from resplock.node.requests.pipeline import Pipeline
+from resplock.operations import Busy, ClientId, Operation, Result
+from resplock.raft.core import RaftCore
+
+RULES_CHANGED: Final = Busy("the user's ACL rules changed while the command was queued")
+
+
+def _never(_: Client) -> int:
+    return 0
+
+
+def unchanged(_: Client, operation: Operation) -> Operation:
+    """Return the operation unchanged."""
+    return operation
+
+
+@final
+class Backlog:
+    """One node's queue of submitted commands and operator requests."""
+
+    __slots__ = (
+        "_apply_current_rules",
+        "_disconnects",
+        "_retry_safe_prefix",
+        "_rules_changed_at",
+        "acl_barrier",
+        "acl_index",
+        "batch",
+        "core",
+        "pipeline",
+        "requests",
+    )
+
+    def __init__(
+        self,
+        core: RaftCore,
+        pipeline: Pipeline,
+        retry_safe_prefix: bytes,
+        disconnects: Disconnects,
+    ) -> None:
+        """retry_safe_prefix: see `NodeSettings`."""
+        self.core = core
+        self.pipeline = pipeline
+        self._retry_safe_prefix = retry_safe_prefix
+        self._disconnects = disconnects
+        self.batch = Batch()
+        """The commands submitted since the last `take_batch`."""
+        self.requests: list[PendingRequest] = []
+        """The queued operator requests."""
+        self.acl_index = 0
+        """The log index of the last user change for which `on_acl_change` was called."""
+        self._rules_changed_at: Callable[[Client], int] = _never
+        self._apply_current_rules: Callable[[Client, Operation], Operation] = unchanged
+        self.acl_barrier = 0
+        """The log index that a leader must apply before it proposes commands or starts reads, because the log
+        up to there may contain a user change that another node has acknowledged."""
+
+    @property
+    def awaits_acl_barrier(self) -> bool:
+        """Whether this leader has yet to apply a user change that may have been acknowledged."""
+        return self.acl_barrier > self.core.applied_index
+
+    def can_dispatch(self) -> bool:
+        """Return whether commands may be proposed or forwarded now.
+
+        Commands are held back while the outcome of commands sent to a previous leader is unknown, and while
+        earlier commands are being returned. On a leader, they are also held back while the core accepts no
+        proposals, and until `acl_barrier` is applied.
+        """
+        core, pipeline = self.core, self.pipeline
+        if pipeline.returned:  # returned since the last `requeue_returned`
+            return False
+        if pipeline and (pipeline.is_returning or pipeline.view != (core.leader_id, core.term)):
+            return False
+        if not core.is_leader:
+            return True
+        return not (core.is_busy or core.is_transferring or self.awaits_acl_barrier)
+
+    def take_batch(self) -> Batch:
+        """Remove and return the commands to propose or forward now."""
+        batch, self.batch = self.batch, Batch()
+        batch.acl_index = self.acl_index
+        if self._retry_safe_prefix:
+            mark_repeatable(batch, self._retry_safe_prefix)
+        return batch
+
+    def requeue_returned(self) -> None:
+        """Requeue the commands that were certainly not proposed, ahead of all newer ones."""
+        if not self.pipeline.returned:
+            return
+        returned, self.pipeline.returned = self.pipeline.returned, []
+        requeued = keep_local_commands([self.reject_unauthorized(batch) for batch in returned])
+        requeued.operations = [
+            NO_OP if _client_of(operation) in self._disconnects else operation
+            for operation in requeued.operations
+        ]
+        for client, operations in self.batch.by_client():
+            requeued.add(client, operations)
+        requeued.may_block = requeued.may_block or self.batch.may_block
+        self.batch = requeued
+
+    def enforce_limit(self) -> None:
+        """Reject all queued commands if there are more than `PROPOSALS_QUEUED_MAX`."""
+        if len(self.batch.operations) > limits.PROPOSALS_QUEUED_MAX:
+            self.reject_all(Busy("too many commands are waiting to be proposed"))
+
+    def reject_all(self, result: Result) -> None:
+        """Reject all queued commands with `result`, including those returned by the pipeline."""
+        self.requeue_returned()
+        if self.batch.clients:
+            rejected, self.batch = self.batch, Batch()
+            self.pipeline.reject(rejected, result)
+
+    def on_acl_change(
+        self,
+        rules_changed_at: Callable[[Client], int],
+        apply_current_rules: Callable[[Client, Operation], Operation],
+        acl_index: int,
+    ) -> None:
+        """Reject the commands that were checked against outdated ACL rules; see `Node.on_acl_change`.
+
+        Forwarded batches that were checked against outdated rules are sent back to their nodes.
+        """
+        self._rules_changed_at, self._apply_current_rules = rules_changed_at, apply_current_rules
+        self.requeue_returned()
+        self.batch.acl_index, self.acl_index = self.acl_index, acl_index
+        self.batch = self.reject_unauthorized(self.batch)
+        self.reject_outdated_forwards()
+
+    def reject_unauthorized(self, batch: Batch) -> Batch:
+        """Reject the commands of clients whose ACL rules have changed since the batch was checked. Return the
+        remaining commands.
+        """
+        kept, rejected = Batch(), Batch()
+        kept.may_block = batch.may_block
+        for client, operations in batch.by_client():
+            if client is not None:
+                if self._rules_changed_at(client) > batch.acl_index:
+                    rejected.add(client, operations)
+                    continue
+                operations = [self._apply_current_rules(client, each) for each in operations]
+            kept.add(client, operations)
+        if rejected.clients:
+            self.pipeline.reply_in_order(rejected, rejected.fill_results(RULES_CHANGED))
+        return kept
+
+    def reject_outdated_forwards(self) -> None:
+        """Send back the forwarded batches that were checked against ACL rules older than `acl_index`."""
+        kept = Batch()
+        kept.may_block = self.batch.may_block
+        for client, operations in self.batch.by_client():
+            if not (isinstance(client, RemoteBatch) and client.reject_if_outdated(self.acl_index)):
+                kept.add(client, operations)
+        self.batch = kept
+
+
+def _client_of(operation: Operation) -> ClientId | None:
+    """Return the client whose disconnect ends the operation's wait or hold, or None."""
+    source = getattr(operation, "options", None) or operation
+    client: ClientId | None = getattr(source, "client", None)
+    return client
+
+
+def keep_local_commands(batches: Sequence[Batch]) -> Batch:
+    """Return the commands of local clients, and tell peers to resend their batches to the next leader.
+
+    The node's internal commands are dropped, because they belong to a term that has ended.
+    """
+    own = Batch()
+    own.may_block = any(batch.may_block for batch in batches)
+    for batch in batches:
+        for client, operations in batch.by_client():
+            if isinstance(client, RemoteClient):
+                client.reject()
+            elif client is not None:
+                own.add(client, operations)
+    return own

@@ -1,0 +1,189 @@
+"""The fast path for contended locks: the leader rejects a failing acquire without a log entry.
+
+Pure. A "try" is a command that changes nothing if it finds the lock held, such as LOCK.ACQUIRE or SET NX, or
+a script that finds nothing to do. A failing try is really a read, so the leader computes its result with a
+dry run on the applied state, provided that:
+
+- The leader has applied every entry whose outcome any client may know (`RaftCore.has_applied_committed`).
+- None of the try's locks has an overdue deadline by the current replicated time.
+- The try is a "leading try": its client has no earlier unresolved command that may modify the state, because
+  a client's commands take effect in order. Only a follower knows this about its own clients, so it marks
+  their leading tries in `ForwardCommands.fast_path_ranges`.
+- A quorum confirms the leadership afterward. A batch that is rejected entirely gets its own ReadIndex round.
+  For any other batch, the rejections are sent when its entry is applied, which proves the same: a log with an
+  entry of this term, appended after the rejection, cannot contain anything that a later leader committed
+  before the rejection.
+
+All other tries are proposed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import final
+
+from resplock import limits
+from resplock.node.batches import Batch, FastPathRanges
+from resplock.node.cluster.peers import RemoteBatch
+from resplock.node.requests.pipeline import Pipeline
+from resplock.node.requests.reads import Reads
+from resplock.operations import Answer
+from resplock.raft.core import RaftCore
+from resplock.state.dry_run import DRY_RUN_OPERATIONS, DryRun, is_likely_rejected
+from resplock.state.table import LockTable
+from resplock.types import TimestampMs
+
+
+@final
+class ContendedFastPath:
+    """Rejects tries on the leader, and counts the rejections that the replicated totals still lack."""
+
+    __slots__ = (
+        "_contended_ms",
+        "_core",
+        "_counted_ms",
+        "_dry_run",
+        "_last_total",
+        "_pipeline",
+        "_reads",
+        "_table",
+        "uncounted",
+    )
+
+    def __init__(self, core: RaftCore, pipeline: Pipeline, reads: Reads, table: LockTable) -> None:
+        self._core = core
+        self._pipeline = pipeline
+        self._reads = reads
+        self.uncounted = 0
+        """The number of tries rejected since the last `take_uncounted`."""
+        self._counted_ms = 0
+        self._last_total = 0
+        self._contended_ms = 0
+        """The replicated time of the last known rejection, with or without a log entry."""
+        self._table = table
+        self._dry_run = DryRun(table)
+
+    def set_table(self, table: LockTable) -> None:
+        """Switch to a new state machine."""
+        self._dry_run.break_cycles()
+        self._table = table
+        self._dry_run = DryRun(table)
+
+    def reject(self, batch: Batch, stamp_ms: TimestampMs) -> bool:
+        """Reject the leading tries of a batch that would change nothing.
+
+        Return whether the whole batch was rejected, so that there is nothing to propose.
+        """
+        core = self._core
+        if not core.has_applied_committed or not self._is_worthwhile(batch, stamp_ms):
+            return False
+        ranges = fast_path_ranges_of(batch, self._pipeline, self._table)
+        if not ranges:
+            return False
+        batch.rejections = dry_run_rejections(batch, ranges, self._dry_run, stamp_ms)
+        if len(batch.rejections) < len(batch.operations):
+            return False
+        read_id = self._reads.confirm_leadership(core)
+        if not read_id:
+            batch.rejections = {}
+            return False
+        self.count_rejections()
+        self._pipeline.add_fast_rejected(batch, core.id, core.term, read_id)
+        return True
+
+    def count_rejections(self) -> None:
+        """Count the last batch's rejections, once it is certain that they will be used."""
+        self.uncounted += self._dry_run.totals.refusals
+
+    def take_uncounted(self, stamp_ms: TimestampMs) -> int:
+        """Return the number of rejections to add to the replicated totals now. It is 0 until
+        `REJECTIONS_LOG_INTERVAL_MS` has passed since the last report.
+
+        Rejections that are still unreported when the leader fails are never counted.
+        """
+        if stamp_ms - self._counted_ms < limits.REJECTIONS_LOG_INTERVAL_MS:
+            return 0
+        uncounted, self.uncounted, self._counted_ms = self.uncounted, 0, stamp_ms
+        return uncounted
+
+    def _is_worthwhile(self, batch: Batch, stamp_ms: TimestampMs) -> bool:
+        """Return whether a search for tries is likely to pay off; see `limits.DRY_RUN_ALWAYS_BATCH_MAX`."""
+        rejections = self._table.totals.refusals + self.uncounted
+        if rejections != self._last_total:
+            self._last_total, self._contended_ms = rejections, stamp_ms
+        if len(batch.operations) <= limits.DRY_RUN_ALWAYS_BATCH_MAX:
+            return True
+        return stamp_ms - self._contended_ms < limits.CONTENDED_MS
+
+
+def fast_path_ranges_of(batch: Batch, pipeline: Pipeline, table: LockTable) -> FastPathRanges:
+    """Return the leading tries of a batch, except those that a quick check expects to succeed."""
+    candidates: list[tuple[int, int, int]] = []  # (share, first operation, count)
+    ranges: list[tuple[int, int]] = []
+    start = 0
+    operations = batch.operations
+    for share, (client, count) in enumerate(batch.clients):
+        operation = operations[start]
+        if type(client) is RemoteBatch:
+            if client.fast_path_ranges:
+                ranges += _within_share(client.fast_path_ranges, start, count)
+        elif type(operation) in DRY_RUN_OPERATIONS and is_likely_rejected(table, operation):
+            candidates.append((share, start, count))
+        start += count
+    if candidates:
+        ranges += without_earlier_writes(batch, pipeline, candidates)
+    return tuple(ranges)
+
+
+def _within_share(ranges: FastPathRanges, start: int, count: int) -> FastPathRanges:
+    """Convert a peer's `ranges` to positions in the batch, where its `count` commands begin at `start`."""
+    return tuple((start + at, number) for at, number in ranges if at + number <= count)
+
+
+def without_earlier_writes(
+    batch: Batch, pipeline: Pipeline, shares: Sequence[tuple[int, int, int]]
+) -> FastPathRanges:
+    """Return (position, count) for each share whose client has no earlier unresolved command."""
+    writing = pipeline.writing_clients
+    firsts = {client: share for share, (client, _) in reversed(list(enumerate(batch.clients)))}
+    return tuple(
+        (start, count)
+        for share, start, count in shares
+        if firsts[client := batch.clients[share][0]] == share and client not in writing
+    )
+
+
+def _senders_by_position(batch: Batch) -> list[bytes]:
+    """Return the sender of each operation, so that the lock history can name a client that polls."""
+    senders: list[bytes] = []
+    for client, count in batch.clients:
+        if type(client) is RemoteBatch and client.senders is not None:
+            senders += client.senders.per_operation()
+        elif count == 1:
+            senders.append(b"" if client is None else client.sender)
+        else:
+            senders += [b"" if client is None else client.sender] * count
+    return senders
+
+
+def dry_run_rejections(
+    batch: Batch, ranges: FastPathRanges, dry_run: DryRun, stamp_ms: TimestampMs
+) -> Mapping[int, Answer]:
+    """Return the results of the leading tries that change nothing, by position in the batch.
+
+    For each client, the dry run stops at the first command that may modify the state.
+    """
+    dry_run.start_entry(stamp_ms)
+    answers: dict[int, Answer] = {}
+    senders = _senders_by_position(batch)
+    for start, count in ranges:
+        for position in range(start, start + count):
+            dry_run.sender = senders[position]
+            try:
+                answer = dry_run.try_apply(batch.operations[position])
+            except Exception:  # noqa: BLE001 - the error recurs when the command is applied: see `recovery.state_health`
+                answer = None
+            if answer is None:
+                break
+            answers[position] = answer
+    return answers

@@ -1,0 +1,360 @@
+"""Tracks in-flight batches, proposed or forwarded, until their outcome is known.
+
+Pure. A batch is resolved when its entry is applied or when the leader replies. A forwarded batch without a
+reply is resolved from the local log (see `outcomes`). If none of this happens in time, its result is
+`InDoubt`. To "return" a batch is to hand it back to the `Backlog` for resubmission.
+
+Invariants:
+
+- Results are delivered in the order in which the batches were added.
+- All batches belong to one view, which is a leader and its term. Until they are resolved, nothing is proposed
+  or forwarded in another view, so a client's commands cannot overtake each other.
+- A batch that was rejected entirely has no entry. Its rejections are confirmed by a ReadIndex round, or by
+  applying any entry that was proposed later (see `resplock.node.requests.contended_fast_path`).
+- A batch is returned only if it certainly never takes effect: its entry was overwritten, or its leader
+  reports that it was not proposed.
+- In that case, no later batch of the view takes effect either: the later entries cannot be in the log, and a
+  deposed leader accepts no more batches. So all later batches are returned too, and each client's commands
+  are resubmitted in order. Only after a broken link can later messages reach a leader that earlier ones did
+  not; `outcomes` preserves the order in that case.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from itertools import islice, takewhile
+from typing import Final, final
+
+from resplock.node.batches import Batch, Client, Replies
+from resplock.node.blocking.waiters import Waiters
+from resplock.node.requests.forwarded_outcomes import outcomes_of, resolve
+from resplock.node.requests.proposal_counters import ProposalCounters
+from resplock.operations import BatchOrigin, InDoubt, Result
+from resplock.raft.entries import Entry
+from resplock.types import Index, NodeId, Term
+
+_NOT_FOUND: Final = -1
+
+
+@final
+class Pipeline:
+    """The unresolved batches of one node."""
+
+    __slots__ = (
+        "_replies",
+        "_waiters",
+        "batches",
+        "commands",
+        "counters",
+        "is_returning",
+        "returned",
+    )
+
+    def __init__(self, replies: Replies, waiters: Waiters) -> None:
+        """replies: receives all results except those of commands that block, which go to `waiters`."""
+        self.batches: list[Batch] = []
+        self._replies = replies
+        self._waiters = waiters
+        self.counters = ProposalCounters()
+        self.commands = 0
+        """The number of commands in the pipeline."""
+        self.returned: list[Batch] = []
+        """The batches that are ready for resubmission, in order."""
+        self.is_returning = False
+        """Whether some batches will be returned once the earlier ones are resolved. Until then, no newer
+        command may be proposed or forwarded, because it would take effect first.
+        """
+
+    def __bool__(self) -> bool:
+        return bool(self.batches)
+
+    @property
+    def view(self) -> tuple[NodeId | None, Term]:
+        """The leader and term of all batches in the pipeline, which must not be empty."""
+        return self.batches[0].leader_id, self.batches[0].term
+
+    @property
+    def serial(self) -> int:
+        """The serial number of the message that forwarded the oldest batch; 0 if there is none."""
+        return self.batches[0].serial if self.batches else 0
+
+    @property
+    def writing_clients(self) -> set[Client | None]:
+        """The clients with unresolved commands that may modify the state. Their next commands must not be
+        evaluated before those.
+        """
+        return {
+            client for batch in self.batches if not batch.read_id for client, _ in batch.clients
+        }
+
+    def has_operation(self, kind: type) -> bool:
+        """Return whether an operation of this type is unresolved."""
+        return any(batch.has_operation(kind) for batch in self.batches)
+
+    # --- adding -----------------------------------------------------------------------------------
+
+    def add_proposed(self, batch: Batch, leader_id: NodeId, entry: Entry) -> None:
+        """Add a batch that this node has appended to the log as `entry`."""
+        batch.leader_id, batch.term, batch.first = leader_id, Term(entry.term), Index(entry.first)
+        self._add(batch)
+
+    def add_forwarded(
+        self,
+        batch: Batch,
+        leader_id: NodeId,
+        term: Term,
+        serial: int,
+        *,
+        is_origin_logged: bool = False,
+    ) -> None:
+        """Add a batch that was sent to the leader of `term` in the message `serial`.
+
+        is_origin_logged: see `Batch`.
+        """
+        batch.leader_id, batch.term, batch.serial = leader_id, term, serial
+        batch.is_origin_logged = is_origin_logged
+        self._add(batch)
+
+    def add_fast_rejected(self, batch: Batch, leader_id: NodeId, term: Term, read_id: int) -> None:
+        """Add a batch that this leader rejected entirely, pending the ReadIndex round `read_id`."""
+        batch.leader_id, batch.term, batch.read_id = leader_id, term, read_id
+        self._add(batch)
+
+    def reject(self, batch: Batch, result: Result) -> None:
+        """Reject a batch with `result`, along with the earlier batches that were about to be returned."""
+        for earlier in self.batches:
+            if earlier.is_returned:
+                earlier.is_returned = False
+                earlier.results = earlier.fill_results(result)
+        self.is_returning = False
+        self.reply_in_order(batch, batch.fill_results(result))
+
+    def reply_in_order(self, batch: Batch, results: Sequence[Result]) -> None:
+        """Add a batch that is not proposed, so that its results follow those of all earlier batches."""
+        batch.results = results
+        if self.batches:
+            batch.leader_id, batch.term = self.view
+        self._add(batch)
+        self.flush_resolved()
+
+    def _add(self, batch: Batch) -> None:
+        self.batches.append(batch)
+        self.commands += len(batch.operations)
+        self.counters.added += len(batch.operations)
+
+    # --- resolving --------------------------------------------------------------------------------
+
+    def take(self, entry: Entry) -> Batch | None:
+        """Return the batch that this node proposed as `entry`, which is being applied, or None.
+
+        If another entry has overwritten the oldest batch's entry, all batches are returned for resubmission.
+        An entry of a later term resolves the forwarded batches. The pipeline must not be empty.
+        """
+        batch = self.batches[0]
+        if batch.serial:
+            if entry.term > batch.term and batch.is_origin_logged:
+                self._resolve(len(self.batches))
+            return None
+        if batch.read_id:
+            batch = next((each for each in self.batches if each.first), batch)
+        if not 0 < batch.first <= entry.last:
+            return None
+        if batch.first == entry.first and batch.term == entry.term:
+            if batch is not self.batches[0]:
+                self._confirm_rejections(takewhile(lambda each: each is not batch, self.batches))
+            return batch
+        self.return_from(0)
+        return None
+
+    def on_applied(self, batch: Batch, results: Sequence[Result]) -> None:
+        """Deliver the results of a batch whose entry has just been applied, unless it is already resolved.
+
+        A long entry takes several turns, and its batch can time out with `InDoubt` in between.
+        """
+        if self.batches[0] is not batch:
+            return
+        self.pop()
+        self._deliver(batch, results, is_applied=True)
+        self.counters.successful += len(results)
+        if self.batches:
+            self.flush_resolved()
+
+    def on_read_confirmed(self, read_id: int) -> None:
+        """Deliver the rejections for which the ReadIndex round `read_id` has confirmed the leadership."""
+        self._confirm_rejections([batch for batch in self.batches if batch.read_id == read_id != 0])
+
+    def on_reads_lost(self) -> None:
+        """Resubmit the rejected batches at the end of the pipeline, whose ReadIndex rounds were lost with the
+        leadership.
+
+        Other rejected batches are confirmed by a later entry, or resubmitted with it.
+        """
+        count = 0
+        for batch in reversed(self.batches):
+            if batch.first or batch.serial:
+                break
+            count += 1
+        if count:
+            self.return_from(len(self.batches) - count)
+
+    def on_leader_reply(self, serial: int, results: Sequence[Result]) -> None:
+        """Handle the leader's reply to a forwarded batch. Replies come in order, so any missing earlier reply
+        was lost.
+        """
+        position = self.position_of(serial)
+        if position == _NOT_FOUND:
+            return
+        batch = self.batches[position]
+        batch.has_leader_reply = True
+        if batch.results is None and not batch.is_returned:
+            fits = len(results) == len(batch.logged)
+            batch.results = (
+                batch.merge_rejections(results) if fits else batch.fill_results(InDoubt())
+            )
+        if position:
+            self._on_replies_lost(position)
+        self.flush_resolved()
+
+    def on_origin_applied(self, origin: BatchOrigin, outcomes: Sequence[Result]) -> None:
+        """Record the outcomes of a forwarded batch from its entry, which this node is applying.
+
+        outcomes: the outcomes of the whole entry.
+        """
+        position = self.position_of(origin.serial)
+        if position == _NOT_FOUND:
+            return
+        batch = self.batches[position]
+        batch.is_applied = True
+        if batch.results is None and not batch.is_returned:
+            results = outcomes_of(batch, origin, outcomes)
+            if origin.rejected_positions:
+                batch.partial_outcomes = results
+            elif position == 0:
+                self.on_applied(batch, results)
+                return
+            else:
+                batch.results = results
+        if batch.has_leader_reply and position:
+            self._on_replies_lost(position)
+            self.flush_resolved()
+
+    def _on_replies_lost(self, position: int) -> None:
+        """Handle the lost replies to the batches before `position`.
+
+        If the batch at `position` is applied, the log has settled their outcomes. Otherwise, the batches that
+        the log will not identify get `InDoubt`.
+        """
+        if self.batches[position].is_applied:
+            self._resolve(position)
+            return
+        for earlier in islice(self.batches, position):
+            if earlier.results is None and not earlier.is_origin_logged and not earlier.is_returned:
+                earlier.results = earlier.fill_results(InDoubt())
+
+    def _resolve(self, count: int) -> None:
+        """Resolve the oldest `count` batches, whose outcomes are final; see `outcomes`."""
+        batches = self.batches
+        self.batches = [*resolve(batches[:count], batches[count:]), *batches[count:]]
+        self.flush_resolved()
+
+    def position_of(self, serial: int) -> int:
+        """Return the position of the forwarded batch with this serial number, or `_NOT_FOUND`."""
+        for position, batch in enumerate(self.batches):
+            if batch.serial == serial != 0:
+                return position
+        return _NOT_FOUND
+
+    def on_not_proposed(self, serial: int) -> Batch | None:
+        """Resubmit a forwarded batch that the leader did not propose, and all later ones.
+
+        Return that batch, or None if it was already resolved.
+        """
+        batch = self.find(serial)
+        if batch is not None:
+            self.return_from(self.batches.index(batch))
+        return batch
+
+    def mark_in_doubt(self, *, except_origin_logged: bool = False) -> None:
+        """Resolve all pending batches as `InDoubt`, because their outcome will not be known in time.
+
+        except_origin_logged: keep waiting for the batches whose outcome the local log will show.
+        """
+        for batch in self.batches:
+            if batch.results is None and not batch.is_returned:
+                if not (except_origin_logged and batch.is_origin_logged):
+                    batch.results = batch.partial_outcomes or batch.fill_results(InDoubt())
+        self.flush_resolved()
+
+    def on_state_diverged(self) -> None:
+        """Stop using outcomes from the local state. Only the leader can resolve forwarded batches now.
+
+        Unconfirmed rejections that this node made as the leader become `InDoubt`. They must not be
+        resubmitted, because this node may remain the leader, and peers would resend their later commands to
+        it too.
+        """
+        for batch in self.batches:
+            batch.is_origin_logged = False
+            if batch.read_id and batch.results is None and not batch.is_returned:
+                batch.results = batch.fill_results(InDoubt())
+        self.flush_resolved()
+
+    def mark_in_doubt_through(self, index: Index) -> None:
+        """Resolve the batches with entries up to `index` as `InDoubt`, because a snapshot covers them and
+        does not show their outcomes. Only the leader can resolve forwarded batches now.
+        """
+        for batch in self.batches:
+            batch.is_origin_logged = False
+        for batch in self.batches:
+            if 0 < batch.first <= index and batch.results is None:
+                batch.results = batch.fill_results(InDoubt())
+        self.flush_resolved()
+
+    def _confirm_rejections(self, batches: Iterable[Batch]) -> None:
+        for batch in batches:
+            if batch.results is None and not batch.is_returned:
+                batch.results = batch.merge_rejections(())
+        self.flush_resolved()
+
+    def find(self, serial: int) -> Batch | None:
+        """Return the forwarded batch with this serial number, or None if it is already resolved."""
+        position = self.position_of(serial)
+        if position != _NOT_FOUND:
+            batch = self.batches[position]
+            if batch.results is None and not batch.is_returned:
+                return batch
+        return None
+
+    def return_from(self, position: int) -> None:
+        """Resubmit all batches from `position` on, including rejected ones. None of them takes effect."""
+        for batch in islice(self.batches, position, None):
+            batch.is_returned = True
+            batch.results = None
+        self.is_returning = True
+        self.flush_resolved()
+
+    def flush_resolved(self) -> None:
+        """Remove the resolved batches at the front, and deliver their results or resubmit them."""
+        while self.batches:
+            batch = self.batches[0]
+            if batch.is_returned:
+                self._return_to_backlog(batch)
+            elif batch.results is not None:
+                self._deliver(batch, batch.results, is_applied=False)
+                self.counters.record(batch.results)
+            else:
+                return
+            self.pop()
+
+    def _deliver(self, batch: Batch, results: Sequence[Result], *, is_applied: bool) -> None:
+        if batch.may_block:
+            self._replies.extend(self._waiters.route_results(batch, results, is_applied=is_applied))
+        else:
+            self._replies.extend(batch.replies(results))
+
+    def _return_to_backlog(self, batch: Batch) -> None:
+        self.returned.append(batch)
+        self.is_returning = False
+        self.counters.returned += len(batch.operations)
+
+    def pop(self) -> None:
+        self.commands -= len(self.batches.pop(0).operations)

@@ -1,0 +1,282 @@
+"""Per-user ACL permission and limit checks for this node's connections.
+
+I/O layer, but does no I/O. All connections of a user share one `Access`, which is replaced when the user
+changes, so commands need no user lookup. A user with full access and no limits skips all checks. For most
+other users, the fast path checks the command with one dict lookup and the key with one function call.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from hmac import compare_digest
+from itertools import islice
+from typing import Final
+
+from msgspec.structs import replace
+
+from resplock import levels, limits
+from resplock.acl.permissions import Denial, Permissions
+from resplock.acl.rules import FULL_ACCESS, password_hash
+from resplock.errors import CommandError
+from resplock.node import Node
+from resplock.operations import (
+    Eval,
+    Exec,
+    FCall,
+    GetLock,
+    KeepAlive,
+    Keys,
+    ListLocks,
+    Operation,
+    Query,
+    Scan,
+    Sort,
+    SortRo,
+    User,
+)
+from resplock.redis import sorting
+from resplock.resp.access import COMMAND_CATALOG, accessed_channels, accessed_keys
+from resplock.resp.commands import COMMANDS, BoundCommand, Command, Group, LocalCall, Route
+from resplock.resp.flags import Flag
+from resplock.resp.keys import KeySpec
+from resplock.server.clients.access_control.rate_limit import RateLimit
+from resplock.server.clients.access_control.user_quotas import UserQuotas
+from resplock.server.clients.binders import QUERY_BINDERS, WRITE_BINDERS, Binders
+from resplock.state.table import LockTable
+from resplock.types import LockName, key_of, lock_name
+
+DEFAULT_USER: Final = b"default"
+"""The user of clients that have not authenticated as another user."""
+
+_CHECKED_AT_APPLY: Final = (Eval, FCall, KeepAlive)
+"""Operations whose keys are not known in advance, so permissions are checked when they are applied."""
+_CARRY_USER_NAME: Final = (*_CHECKED_AT_APPLY, ListLocks, Keys, Scan)
+_ONE_KEY: Final = (KeySpec(1),)
+
+
+class Access:
+    """One user's permissions and limits, shared by all of the user's connections."""
+
+    __slots__ = (
+        "_quotas",
+        "_rate_limit",
+        "acl_index",
+        "has_full_access",
+        "is_unrestricted",
+        "level",
+        "may_use_key",
+        "permissions",
+        "query_binders",
+        "user",
+        "write_binders",
+    )
+
+    def __init__(
+        self, user: User, previous: Access | None = None, level: int = levels.FIRST
+    ) -> None:
+        """previous: the user's previous `Access`, if this node has one.
+        level: the cluster's feature level.
+        """
+        self.user = user
+        self.level = level
+        self.acl_index = user.changed_at
+        """The log index of the last change to the user's permissions or limits. Passwords do not count."""
+        if previous is not None and _has_same_permissions(user, previous.user):
+            self.acl_index = previous.acl_index
+        self.permissions = Permissions(user)
+        self.has_full_access = self.permissions.has_full_access
+        """Whether the user may call every command on every key and channel."""
+        bounds = user.quotas
+        has_limits = bool(bounds.commands or bounds.locks or bounds.waiters)
+        self.is_unrestricted = self.has_full_access and not has_limits
+        """Whether all checks can be skipped: the user has full access and no command, lock or waiter
+        limit."""
+        self.write_binders: Binders = WRITE_BINDERS[level]
+        """The write commands that may take the fast path, if `may_use_key` allows their first argument."""
+        self.query_binders: Binders = QUERY_BINDERS[level]
+        self.may_use_key: Callable[[bytes], bool] | None = None
+        """Tests whether the fast path may use a key; None if all keys are allowed."""
+        self._rate_limit = RateLimit(bounds.commands)
+        self._quotas = (
+            UserQuotas(bounds.locks, bounds.waiters) if bounds.locks or bounds.waiters else None
+        )
+        if has_limits:
+            self.query_binders, self.write_binders = {}, {}
+        elif not self.has_full_access:
+            self.query_binders = {}
+            self.may_use_key = self.permissions.key_predicate or _deny_all
+            self.write_binders = self._allowed_write_binders()
+
+    def _allowed_write_binders(self) -> Binders:
+        return {
+            name: bind
+            for name, bind in WRITE_BINDERS[self.level].items()
+            if (command := COMMANDS[name.upper()]).key_specs == _ONE_KEY
+            if command.group is not Group.SCRIPTING
+            if not self.permissions.denial(COMMAND_CATALOG[command.full_name], [name], (), ())
+        }
+
+    def count_command(
+        self,
+        timestamp_ms: int,
+        connection_id: int,
+        command: Command,
+        argv: list[bytes],
+        db: int,
+        table: LockTable,
+    ) -> None:
+        """Count a command against the user's per-second rate limit. Raises BUSY if the limit is exceeded.
+
+        Writes to existing locks, and the commands that clients send to prepare for them, have an extra
+        allowance. Otherwise a flood of other commands could keep the user from renewing or releasing locks.
+        """
+        limit = self.user.quotas.commands
+        if not limit or self._rate_limit.try_acquire(timestamp_ms):
+            return
+        if _is_preparatory(command) and self._rate_limit.use_connection_allowance(connection_id):
+            return
+        if command.route is Route.LOG:
+            names = [lock_name(db, use.key) for use in accessed_keys(command, argv)]
+            if command.name == "LOCK.KEEPALIVE" and command.matches_arity(argv):
+                # Charge one of the owner's locks on behalf of all of them.
+                names = list(islice(table.owners.unordered_members(argv[1]), 1))
+            elif command.group is Group.SCRIPTING:
+                names = _in_any_database(table, names)
+            if None not in map(table.locks.get, names) and self._rate_limit.use_lock_allowance(
+                names
+            ):
+                return
+        raise _limit_error(self.user, f"{limit} commands per second per node")
+
+    def denial(self, command: Command, argv: list[bytes]) -> Denial | None:
+        """Return the reason why the user may not run a command, or None if the command is allowed."""
+        if self.has_full_access:
+            return None
+        subject = COMMAND_CATALOG[command.full_name]
+        return self.permissions.denial(
+            subject,
+            argv[len(command.words) - 1 :],
+            accessed_keys(command, argv),
+            accessed_channels(command, argv),
+        )
+
+    def admit(self, bound: BoundCommand, node: Node) -> BoundCommand:
+        """Enforce the user's lock and waiter quotas, and return the command adapted to the user's
+        permissions.
+
+        Raises BUSY if a quota would be exceeded, or CommandError as `_apply_permissions` does.
+        """
+        if self._quotas is not None and not isinstance(bound, LocalCall | Query):
+            if exceeded := self._quotas.reserve(node, bound):
+                raise _limit_error(self.user, exceeded)
+        return self._apply_permissions(bound)
+
+    def _apply_permissions(self, bound: BoundCommand) -> BoundCommand:
+        """Return the command with the user's name if its keys are not known in advance.
+
+        Also hides client addresses from users who may not see them. Raises CommandError for a SORT that
+        requires read access to all keys, unless the user has that access.
+        """
+        if self.has_full_access:
+            return bound
+        if isinstance(bound, Sort | SortRo) and (denied := sorting.acl_error(bound)):
+            command = COMMAND_CATALOG["sort" if isinstance(bound, Sort) else "sort_ro"]
+            if not self.permissions.may_read_all(command):
+                raise CommandError(denied)
+        if isinstance(bound, GetLock | ListLocks) and self.hides_addresses:
+            bound = replace(bound, hides_addresses=True)
+        return replace(bound, user=self.user.name) if isinstance(bound, _CARRY_USER_NAME) else bound
+
+    def still_allows(self, previous: Access, command: Command, argv: list[bytes]) -> bool:
+        """Return whether a command that was admitted under the `previous` permissions is still
+        valid as is.
+        """
+        if self.denial(command, argv) is not None:
+            return False
+        try:
+            bound = command.bind(argv, 0)
+        except CommandError:
+            return True  # already rejected by the binder
+        try:
+            before, after = previous._apply_permissions(bound), self._apply_permissions(bound)
+        except CommandError:
+            return False
+        # These operations are checked against the permissions at their own log index; see `with_user`.
+        if isinstance(before, _CHECKED_AT_APPLY) and isinstance(after, _CHECKED_AT_APPLY):
+            after = replace(after, user=before.user)
+        return before == after
+
+    def with_user(self, operation: Operation) -> Operation:
+        """Add the user's name to an operation that was bound under earlier permissions, if it now needs an
+        apply-time check. Operations that were bound with full access carry no user name.
+        """
+        if self.has_full_access:
+            return operation
+        if isinstance(operation, Exec):
+            return replace(operation, steps=tuple(map(self.with_user, operation.steps)))
+        if isinstance(operation, _CHECKED_AT_APPLY) and not operation.user:
+            return replace(operation, user=self.user.name)
+        return operation
+
+    @property
+    def hides_addresses(self) -> bool:
+        """Whether client addresses must be hidden from the user, who may not call CLIENT LIST."""
+        return (
+            self.permissions.denial(COMMAND_CATALOG["client|list"], [b"LIST"], (), ()) is not None
+        )
+
+    def may_see(self, key: bytes) -> bool:
+        """Return whether the user may see a key and its events."""
+        return self.has_full_access or self.permissions.may_read(key)
+
+
+def _is_preparatory(command: Command) -> bool:
+    """Return whether lock libraries may need a command before they can renew or release a lock."""
+    if command.group is Group.CONNECTION:
+        return Flag.ADMIN not in command.flags
+    return command.full_name in ("lock.watch", "script|load")
+
+
+def _in_any_database(table: LockTable, names: list[LockName]) -> list[LockName]:
+    """Return a script's keys in a database that has all of them, if any, since scripts can call SELECT."""
+    if None not in map(table.locks.get, names):
+        return names
+    for db in range(limits.DATABASES):
+        if all(table.locks.get(lock_name(db, key_of(name))) is not None for name in names):
+            return [lock_name(db, key_of(name)) for name in names]
+    return names
+
+
+def _has_same_permissions(user: User, other: User) -> bool:
+    return (user.selectors, user.quotas) == (other.selectors, other.quotas)
+
+
+def check_connection_limit(user: User, count: int) -> None:
+    """Raise BUSY if `count` existing connections to this node already reach the user's limit."""
+    limit = user.quotas.connections
+    if limit and count >= limit:
+        raise _limit_error(user, f"{limit} connections per node")
+
+
+def _limit_error(user: User, limit: str) -> CommandError:
+    name = user.name.decode(errors="surrogateescape")
+    return CommandError(
+        f"user '{name}' is limited to {limit}; the command was not executed", "BUSY"
+    )
+
+
+def _deny_all(_: bytes) -> bool:
+    return False
+
+
+def default_user(password: str) -> User:
+    """Return the `default` user as defined by the `requirepass` setting."""
+    hashes = (password_hash(password.encode(errors="surrogateescape")),) if password else ()
+    return User(DEFAULT_USER, True, not password, hashes, (FULL_ACCESS,))
+
+
+def has_password(user: User, password: bytes) -> bool:
+    """Return whether the user is enabled and accepts this password."""
+    hashed = password_hash(password)
+    matches = [compare_digest(hashed, each) for each in user.passwords]
+    return user.is_enabled and (user.is_nopass or any(matches))

@@ -1,0 +1,135 @@
+"""ACL user lookup and authentication for this node's clients.
+
+I/O layer, but does no I/O. Users are stored in the replicated state machine, so all nodes have the same ones.
+Until a command or a users file defines `default`, the `requirepass` setting does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import structlog
+
+from resplock import levels
+from resplock.errors import CommandError
+from resplock.operations import User
+from resplock.server.clients.access_control.access import (
+    DEFAULT_USER,
+    Access,
+    default_user,
+    has_password,
+)
+from resplock.server.reporting.acl_log import AclLog
+from resplock.state.users import Users
+
+logger = structlog.get_logger()
+
+
+class Authenticator:
+    """This node's view of the ACL users, with a cached `Access` for each."""
+
+    def __init__(
+        self, users: Callable[[], Users], password: str, *, has_users_file: bool = False
+    ) -> None:
+        """users: returns the users in the state machine.
+        password: the `requirepass` setting.
+        has_users_file: whether `users_file` is set. Without a password, `default` then starts disabled.
+        """
+        self._has_users_file = has_users_file
+        self._current_users = users
+        self.last_known: Users | None = None
+        """The users to fall back on until a restarted node has caught up; otherwise None."""
+        self._password = password
+        self._accesses: dict[bytes, Access] = {}
+        self.acl_log = AclLog()
+        self.level = levels.FIRST
+        """The feature level of the cluster."""
+        self.default = Access(self._initial_default())
+        """The permissions of the `default` user."""
+
+    def _users(self) -> Users:
+        return self._current_users() if self.last_known is None else self.last_known
+
+    def _initial_default(self) -> User:
+        """Return the `default` user that applies while the state machine has none."""
+        if self._has_users_file and not self._password:
+            return User(DEFAULT_USER)
+        return default_user(self._password)
+
+    @property
+    def has_replicated_default(self) -> bool:
+        """Whether ACL SETUSER or a users file has defined `default`, which overrides `requirepass`."""
+        return self._users().get(DEFAULT_USER) is not None
+
+    @property
+    def is_default_undefined(self) -> bool:
+        """Whether neither `requirepass` nor the current state machine defines `default`."""
+        return not self._password and self._current_users().get(DEFAULT_USER) is None
+
+    def use_current_users(self) -> None:
+        """Switch to the current users. Clients whose user has changed meanwhile must authenticate again."""
+        if self.last_known is not None:
+            known, self.last_known = self.last_known, None
+            self._users().removed.update(user.name for user in known.all())
+
+    @property
+    def allows_anonymous(self) -> bool:
+        """Whether clients need no password."""
+        user = self.default.user
+        return user.is_enabled and user.is_nopass
+
+    def get(self, name: bytes) -> User | None:
+        """Return a user, or None."""
+        found = self._users().get(name)
+        return self._initial_default() if found is None and name == DEFAULT_USER else found
+
+    def all(self) -> list[User]:
+        """Return all users, sorted by name."""
+        users = {user.name: user for user in self._users().all()}
+        users.setdefault(DEFAULT_USER, self._initial_default())
+        return [users[name] for name in sorted(users)]
+
+    def access(self, user: User) -> Access:
+        """Return a user's `Access`, which all of the user's connections share."""
+        cached = self._accesses.get(user.name)
+        if cached is None or cached.user != user or cached.level != self.level:
+            cached = self._accesses[user.name] = Access(user, cached, self.level)
+        return cached
+
+    def authenticate(self, name: bytes, password: bytes) -> Access:
+        """Verify a password and return the user's `Access`. Raises WRONGPASS."""
+        user = self.get(name)
+        if user is None or not has_password(user, password):
+            raise CommandError("invalid username-password pair or user is disabled.", "WRONGPASS")
+        return self.access(user)
+
+    def take_removed(self) -> set[bytes]:
+        """Return the names of the users deleted since the last call, even if they have been recreated."""
+        users = self._users()
+        removed, users.removed = users.removed, set()
+        return removed
+
+    def set_password(self, password: str) -> None:
+        """Apply a new `requirepass` value."""
+        self._password = password
+        self.refresh()
+
+    def refresh(self) -> None:
+        """Drop the cached permissions of deleted users, and reload the `default` user."""
+        users = self._users()
+        self._accesses = {
+            name: access for name, access in self._accesses.items() if self.get(name) is not None
+        }
+        user = self.get(DEFAULT_USER)
+        assert user is not None, "the user `default` cannot be deleted"
+        self.default = self.access(user)
+        if (
+            users.get(DEFAULT_USER)
+            and self._password
+            and not has_password(user, self._password.encode(errors="surrogateescape"))
+        ):
+            source = "the users file" if users.is_from_file(DEFAULT_USER) else "ACL SETUSER"
+            logger.warning(
+                f"requirepass is not a valid password for the default user: {source} has modified that "
+                "user and takes precedence"
+            )

@@ -1,0 +1,70 @@
+"""CLIENT ALIVE: closes a connection if its client goes silent or its owner loses a lock.
+
+I/O layer, but does no I/O. This lets a client treat a connection as a lock. Otherwise, a load balancer may
+drop an idle connection without notifying either side, and a client without push messages learns of a lost
+lock only by polling.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from resplock.server.clients.messaging.lock_events import LockEvents
+from resplock.server.clients.messaging.pubsub import Subscriber
+
+_RESP3: Final = 3
+
+
+class LivenessWatch:
+    """One client's CLIENT ALIVE registration. Subscribes to an owner's lost holds on the client's behalf."""
+
+    __slots__ = ("_client", "timeout_ms")
+
+    protocol_version = _RESP3
+    is_tls = False
+
+    def __init__(self, client: Subscriber, timeout_ms: int) -> None:
+        """timeout_ms: the longest time that the client may stay silent; 0 for no limit."""
+        self._client = client
+        self.timeout_ms = timeout_ms
+
+    def may_see(self, key: bytes) -> bool:
+        """Return whether the client may see a key and its events."""
+        return self._client.may_see(key)
+
+    def push(self, _: bytes) -> None:
+        """Close the connection, because the owner has lost a lock."""
+        self._client.disconnect("the CLIENT ALIVE owner lost a lock")
+
+    def disconnect(self, reason: str) -> None:
+        """Close the connection, because a lost lock may have gone unreported."""
+        self._client.disconnect(reason)
+
+
+class LivenessWatches:
+    """The CLIENT ALIVE registrations of this node's clients."""
+
+    def __init__(self, lock_events: LockEvents) -> None:
+        self._lock_events = lock_events
+        self._watches: dict[Subscriber, LivenessWatch] = {}
+
+    def register(self, client: Subscriber, timeout_ms: int, owner: bytes | None) -> None:
+        """Register a client, replacing any earlier registration. Raises BUSY if too many owners are watched.
+
+        owner: if given, the connection is also closed when this owner loses a lock.
+        """
+        watch = LivenessWatch(client, timeout_ms)
+        if owner is not None:
+            self._lock_events.watch_owners(watch, [owner])
+        self.unregister(client)
+        self._watches[client] = watch
+
+    def unregister(self, client: Subscriber) -> None:
+        """Cancel a client's registration."""
+        if (watch := self._watches.pop(client, None)) is not None:
+            self._lock_events.remove(watch)
+
+    def has_timed_out(self, client: Subscriber, idle_ms: int) -> bool:
+        """Return whether `idle_ms` of silence exceeds the client's limit."""
+        watch = self._watches.get(client)
+        return watch is not None and 0 < watch.timeout_ms < idle_ms

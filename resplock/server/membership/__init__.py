@@ -1,0 +1,13 @@
+"""How a node comes to belong to a cluster: by forming one, joining one, or being restored from a backup.
+
+Changes to the members of a running cluster go through the log; see `resplock.node.cluster.membership`.
+
+    bootstrap            determines which cluster a node belongs to
+    formation            the rules by which empty nodes form a cluster, or find theirs (pure)
+    auto_join            the rules by which listed nodes join without an operator (pure)
+    join_rounds          runs the probes for `auto_join`
+    cluster_list         reads --cluster-file
+    peer_port            the rules for choosing the peer port
+    membership_conflict  detects that another cluster lists this node as a member
+    restore              creates a data directory from another one, or from a snapshot
+"""

@@ -1,0 +1,362 @@
+"""The rules of --auto-join, by which the nodes in the --cluster list join a cluster without an operator.
+
+Pure. The runtime (`cluster_list` or the simulator) works in rounds: it probes the nodes that `start_round`
+returns, and passes their replies to `finish_round`. Nodes learn about each other only from the replies to
+their own probes. What a node does with them depends on its situation:
+
+- The only member of a cluster that has never grown, such as a restored node, verifies that no listed node
+  belongs to another cluster.
+- The leader adds the nodes in its own list that ask to join, and records that a removed ID is no longer
+  listed.
+- A node without a leader finds out why it is not a member, and whether it may start over.
+
+Invariants:
+
+- No member is removed, and a new member starts as a learner.
+- A removed ID is added again only after every member has had a list without it.
+- A restored node serves only after all listed nodes were empty or in its cluster at one instant.
+- A node discards its data only after its removal is committed.
+"""
+
+from __future__ import annotations
+
+from resplock import levels
+from resplock.addresses import ClusterNode
+from resplock.node import Node, NotReadyReason
+from resplock.raft import configurations
+from resplock.raft.configurations import blocked_ids, member_ids, tombstone
+from resplock.raft.entries import Configuration, Member
+from resplock.server.membership.formation import (
+    Replies,
+    add_command,
+    address_of,
+    endpoint,
+    has_clock_tokens,
+    listed_member,
+    probe_problem,
+)
+from resplock.server.peers.handshake import (
+    REPORTED_TOMBSTONES_MAX,
+    Hello,
+    JoinReport,
+    Rejection,
+    RejectionCode,
+)
+
+VERIFICATION_STATES = ("verifying", "conflict", "unlisted")
+"""The values of `Node.not_ready_reason` that this module sets, and may therefore clear."""
+_CONTACTING = "contacting the other nodes"
+
+
+class AutoJoin:
+    """One node's part in automatic joining. If it is disabled, the node only answers probes."""
+
+    def __init__(
+        self,
+        node: Node,
+        me: Member,
+        listed: tuple[ClusterNode, ...],
+        *,
+        is_enabled: bool,
+        clock_tokens: bool = False,
+    ) -> None:
+        """clock_tokens: whether this node was started with `--initial-token clock`."""
+        self._node = node
+        self._me = me
+        self._is_enabled = is_enabled
+        self._clock_tokens = clock_tokens
+        self.listed = listed
+        """The --cluster list. It may be replaced between rounds."""
+        self.cluster_id = ""
+        self.must_discard_data = False
+        """Whether this server was removed and is listed again, so that it must restart with an empty disk."""
+        self._is_verified = True
+        self._previous_servers: list[str] | None = None
+        """The servers that the previous round of the verification found, if it found no problem."""
+        self._base = Configuration()
+        """The configuration at the start of the current round."""
+        self._members: list[Hello] = []
+        """The last round's replies from this node's cluster, if it had no leader."""
+        self._strangers: list[str] = []
+        """The listed nodes that replied from another cluster in the last round."""
+
+    def start(self, cluster_id: str) -> None:
+        """Start working in a cluster. Call this before the node serves clients or accepts links."""
+        self.cluster_id = cluster_id
+        self._node.has_clock_tokens = has_clock_tokens(cluster_id)
+        if self._is_enabled and self._is_alone:
+            self._is_verified = False
+            self._verify({node.id: "no reply yet" for node in self._others})
+
+    @property
+    def is_listed(self) -> bool:
+        """Whether this node is in its own list."""
+        return any(node.id == self._me.id for node in self.listed)
+
+    @property
+    def may_change_address(self) -> bool:
+        """Whether no peer depends on this node's address, and it serves no clients."""
+        return not (self.cluster_id and self._is_verified)
+
+    @property
+    def _others(self) -> list[ClusterNode]:
+        return [node for node in self.listed if node.id != self._me.id]
+
+    @property
+    def _is_alone(self) -> bool:
+        """Whether this node is the only member that its cluster has ever had."""
+        core = self._node.core
+        return core.is_sole_voter and not (
+            core.configuration.learners or core.configuration.removed
+        )
+
+    def answer_probe(self, prober: Hello) -> JoinReport | Rejection:
+        """Return this node's report for a probe's reply, or the reason to reject the probe."""
+        is_forming = not (self.cluster_id or prober.cluster_id) and prober.initial
+        if is_forming and self._clock_tokens and prober.level < levels.RELEASE_0_6:
+            # That release ignores the report, so it would form a cluster whose tokens start at 1.
+            return Rejection(
+                RejectionCode.VERSION,
+                f"{self._me.id} was started with --initial-token clock, which needs 0.6.0 on all nodes",
+            )
+        committed = self._node.applier.applied_configuration
+        return JoinReport(
+            listed=tuple(listed_member(node).id for node in self.listed),
+            asks_to_join=self._is_enabled and self.is_listed,
+            is_verifying=not self._is_verified,
+            clock_tokens=self._clock_tokens,
+            tombstones=configurations.tombstones_of(committed, prober.server.id)[
+                -REPORTED_TOMBSTONES_MAX:
+            ],
+        )
+
+    # --- rounds ----------------------------------------------------------------------------------
+
+    def start_round(self) -> list[Member]:
+        """Return the nodes to probe. The list is empty in a cluster that needs no change."""
+        core = self._node.core
+        self._base = configuration = core.configuration
+        if not (self._is_enabled and self.cluster_id):
+            return []
+        if not self._is_verified or core.leader_id is None or core.is_removed:
+            return [listed_member(node) for node in self._others]
+        if not core.is_leader:
+            return []
+        targets = [listed_member(node) for node in self._addable(configuration)]
+        if self._unlisted_ids(configuration):
+            members = configuration.voters + configuration.learners
+            targets += [member for member in members if member.id != self._me.id]
+        return targets
+
+    def finish_round(self, replies: Replies) -> None:
+        """Act on the result of every probe that `start_round` asked for."""
+        if not (self._is_enabled and self.cluster_id):
+            return
+        hellos = {
+            id: reply
+            for id, reply in replies.items()
+            if isinstance(reply, Hello) and reply.server.id == id
+        }
+        in_cluster = {id: each for id, each in hellos.items() if each.cluster_id == self.cluster_id}
+        self._strangers = self._foreign(replies)
+        if self._is_alone and (not self.is_listed or self._strangers):
+            self._is_verified = False
+        if not self._is_verified:
+            self._verify(replies)
+        else:
+            self._set_state(None)
+        change = None
+        if self._node.core.is_leader and self._node.not_ready_reason is None:
+            change = self._addition(in_cluster) or self._unlisting(in_cluster)
+        self._node.suggest_configuration(self._base, change)
+        self._members = list(in_cluster.values())
+        self.must_discard_data = self.is_listed and any(map(self._invites_back, self._members))
+
+    # --- on the leader ---------------------------------------------------------------------------
+
+    def _addable(self, configuration: Configuration) -> list[ClusterNode]:
+        """Return the listed nodes that are not members, and whose IDs are not blocked."""
+        excluded = member_ids(configuration.voters + configuration.learners)
+        excluded += blocked_ids(configuration)
+        return [node for node in self._others if node.id not in excluded]
+
+    def _addition(self, replies: dict[str, Hello]) -> Configuration | None:
+        """Return the configuration with the first listed node that asks to join, if there is one."""
+        for node in self._addable(self._base):
+            reply = replies.get(node.id)
+            if (
+                reply is not None
+                and reply.join is not None
+                and reply.join.asks_to_join
+                and reply.level >= self._base.level
+                and endpoint(reply.member) == endpoint(listed_member(node))
+                and tombstone(reply.member) not in self._base.removed
+            ):
+                return configurations.with_learner(self._base, reply.member)
+        return None
+
+    def _unlisted_ids(self, configuration: Configuration) -> list[str]:
+        """Return the blocked IDs that are not in this node's list."""
+        listed = [node.id for node in self.listed]
+        return [id for id in blocked_ids(configuration) if id not in listed]
+
+    def _unlisting(self, replies: dict[str, Hello]) -> Configuration | None:
+        """Return the configuration that unblocks the first removed ID that no member lists, if there is one.
+
+        The leader's own list is not enough: while a shorter list is being rolled out, the next leader may
+        still have the longer one, and would undo the removal.
+        """
+        listed: set[str] = set()
+        for member in self._base.voters + self._base.learners:
+            if member.id == self._me.id:
+                continue
+            reply = replies.get(member.id)
+            if reply is None or reply.join is None:
+                return None
+            listed.update(reply.join.listed)
+        for id in self._unlisted_ids(self._base):
+            if id not in listed:
+                return configurations.with_unlisted(self._base, id)
+        return None
+
+    # --- on a node that is alone -----------------------------------------------------------------
+
+    def _foreign(self, replies: Replies) -> list[str]:
+        """Return the listed nodes that belong to another cluster."""
+        return [
+            node.id
+            for node in self._others
+            if isinstance(reply := replies.get(node.id), Hello)
+            and reply.cluster_id not in ("", self.cluster_id)
+        ]
+
+    def _verify(self, replies: Replies) -> None:
+        """Serve once two successive rounds find the same servers, all empty or in this cluster.
+
+        `Formation` explains why one round is not enough.
+        """
+        reason = self._objection(replies)
+        servers = None
+        if reason is None:
+            servers = [
+                tombstone(each.member) for each in replies.values() if isinstance(each, Hello)
+            ]
+            self._is_verified = not self._others or servers == self._previous_servers
+            reason = None if self._is_verified else self._verifying(_CONTACTING)
+        self._previous_servers = None if self._is_verified else servers
+        self._set_state(reason)
+
+    def _set_state(self, reason: NotReadyReason | None) -> None:
+        current = self._node.not_ready_reason
+        if current is None or current.state in VERIFICATION_STATES:
+            self._node.not_ready_reason = reason
+
+    def _objection(self, replies: Replies) -> NotReadyReason | None:
+        """Return why the replies do not rule out another cluster, or None if they do."""
+        if not self.is_listed:
+            return unlisted_reason(self._me)
+        if foreign := self._foreign(replies):
+            return self._conflict(foreign)
+        problems = [self._problem(node, replies.get(node.id, _CONTACTING)) for node in self._others]
+        return self._verifying("; ".join(filter(None, problems))) if any(problems) else None
+
+    def _problem(self, node: ClusterNode, reply: Hello | str) -> str:
+        """Return why a listed node could still be, or become, a member of another cluster."""
+        if problem := probe_problem(node, reply):
+            return problem
+        assert isinstance(reply, Hello)
+        if reply.cluster_id:
+            return ""
+        if not reply.empty:
+            return f"{node.id} has data, but has not reported its cluster yet"
+        # An empty node forms no cluster as long as it has to ask this one.
+        if endpoint(self._me) not in map(endpoint, reply.initial_members):
+            return f"{node.id} does not list {self._me.id}={address_of(self._me)}"
+        return ""
+
+    def _conflict(self, foreign: list[str]) -> NotReadyReason:
+        me, names = self._me.id, " and ".join(foreign)
+        return NotReadyReason(
+            "conflict",
+            f"{me} is not in the cluster that includes {names}",
+            f"keep only one cluster: to keep the data of {me}, stop {names}, and start again with "
+            f"empty data directories; otherwise, do that with {me}, and do not restore it again",
+        )
+
+    def _verifying(self, problems: str) -> NotReadyReason:
+        return NotReadyReason(
+            "verifying",
+            f"{self._me.id} was restored or has run alone, and waits until every listed node is empty or "
+            f"in its cluster: {problems}",
+            "start all nodes in the --cluster list with empty data directories, or take the missing "
+            "ones off the list",
+        )
+
+    # --- on a node that is not a voter -----------------------------------------------------------
+
+    def _invites_back(self, reply: Hello) -> bool:
+        """Return whether a member reports that this server was removed, unlisted, and listed again."""
+        report, me = reply.join, self._me
+        if report is None or tombstone(me) not in report.tombstones:
+            return False
+        is_replaced = any(member.id == me.id for member in reply.members)
+        return me.id in report.listed and not is_replaced and not _is_blocked(report)
+
+    def waiting_reason(self) -> NotReadyReason | None:
+        """Return why this node is not a voter of the listed cluster; None if it is, or --auto-join is off."""
+        if not (self._is_enabled and self.cluster_id):
+            return None
+        core, me = self._node.core, self._me
+        reports = {each.server.id: each.join for each in self._members if each.join is not None}
+        if core.is_removed or any(tombstone(me) in each.tombstones for each in reports.values()):
+            return NotReadyReason(
+                "removed",
+                "this node was removed from the cluster",
+                f"stop it. It discards its data and joins again once {me.id} has been taken off the "
+                "--cluster list of all members and is listed again. Alternatively, start it with an empty "
+                f"data directory and call {add_command(me)}",
+            )
+        if self._strangers and not self._members and core.leader_id is None:
+            return self._conflict(self._strangers)  # such as a volume from an earlier installation
+        if core.is_voter:
+            return None
+        if core.leader_id is not None:
+            return NotReadyReason("joining", "this node is catching up with the leader", "")
+        if not self.is_listed:
+            return unlisted_reason(me)
+        if any(
+            each.join is not None
+            and _is_blocked(each.join)
+            and all(member.id != me.id for member in each.members)
+            for each in self._members
+        ):
+            return NotReadyReason(
+                "joining",
+                f"{me.id} was removed from the cluster, so it is not added again automatically",
+                f"call {add_command(me)} on a member, or take {me.id} off the --cluster list of all "
+                "members and list it again",
+            )
+        missing = [id for id, report in reports.items() if me.id not in report.listed]
+        return NotReadyReason(
+            "joining",
+            "waiting for the leader to add this node"
+            + (f", which is not listed on {' and '.join(missing)}" if missing else ""),
+            f"the leader needs --auto-join and {me.id}={address_of(me)} in its --cluster list; "
+            f"alternatively, call {add_command(me)}. If a majority of the nodes has lost its data, there "
+            "is no leader: see docs/runbooks.md#a-majority-has-lost-data",
+        )
+
+
+def unlisted_reason(me: Member) -> NotReadyReason:
+    """Return the state of a node that is neither a member nor in its own list."""
+    return NotReadyReason(
+        "unlisted",
+        f"{me.id} is not in its own --cluster list, so it does not join the cluster",
+        f"add {me.id}={address_of(me)} to the list of all nodes (with Helm, raise the chart's "
+        "`replicas`), or stop this node",
+    )
+
+
+def _is_blocked(report: JoinReport) -> bool:
+    """Return whether the prober's ID was removed, and has not been unlisted since."""
+    return bool(blocked_ids(Configuration(removed=report.tombstones)))

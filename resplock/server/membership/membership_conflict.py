@@ -1,0 +1,178 @@
+"""Detect that another cluster lists this standalone node as a member (a "claim").
+
+I/O layer. A node that has lost both its disk and the settings that name its peers bootstraps a new cluster,
+and would grant locks that the real cluster has already granted. But the real members still connect to it. A
+standalone node therefore inspects their handshakes and probes the sender. If the reply lists this node as a
+member, the node rejects commands until an operator decides which side is right. The claim persists across
+restarts.
+
+With TLS, the probed server must present the same certificate as the sender. A client, whose certificate is
+not valid for servers, therefore cannot halt a node, even by pointing it to another cluster.
+
+Two kinds of node are exempt: a restored node, whose old cluster may still exist, and a node that was started
+with --alone.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from pathlib import Path
+
+import msgspec
+import structlog
+
+from resplock.addresses import split_host
+from resplock.errors import StorageError
+from resplock.node import Node, NotReadyReason
+from resplock.server.disk.files import replace_file, storage_errors
+from resplock.server.membership.auto_join import VERIFICATION_STATES
+from resplock.server.peers import Hello, Peers, Unreachable
+from resplock.server.tls.certificates import Certificate
+
+logger = structlog.get_logger()
+
+_FILE = _STATE = "claimed"
+_RESTORED_TOKEN_MIN = 1_500_000_000_000_000
+"""Fencing tokens at or above this value identify a restored cluster, whose tokens start at the Unix time in
+microseconds. Apart from those formed with `--initial-token clock`, no other cluster can reach it.
+"""
+
+_CHECKS_MAX = 8
+_CHECK_INTERVAL_S = 1.0
+
+
+class MembershipClaim(msgspec.Struct, frozen=True):
+    """The cluster and peer that list this node as a member, as stored in the data directory."""
+
+    cluster_id: str
+    node: str
+    client_address: str
+    peer_address: str
+
+
+class MembershipConflictDetector:
+    """Verifies and persists claims by other clusters."""
+
+    def __init__(
+        self, directory: Path, node: Node, peers: Peers, fatal: Callable[[Exception], None]
+    ) -> None:
+        self._path = directory / _FILE
+        self._node = node
+        self._peers = peers
+        self._fatal = fatal
+        self._checking: dict[MembershipClaim, asyncio.Task[None]] = {}
+        self._displaced: NotReadyReason | None = None
+        """The node's state before the claim, which applies again if the claim ends."""
+        self.confirmed = asyncio.Event()
+        """Set once a claim has been confirmed."""
+
+    @property
+    def _is_exempt(self) -> bool:
+        core = self._node.core
+        is_standalone = core.is_sole_voter and not core.configuration.learners
+        has_high_tokens = self._node.table.last_version >= _RESTORED_TOKEN_MIN
+        return not is_standalone or (has_high_tokens and not self._node.has_clock_tokens)
+
+    @property
+    def _is_claimed(self) -> bool:
+        return (
+            self._node.not_ready_reason is not None and self._node.not_ready_reason.state == _STATE
+        )
+
+    def load(self) -> None:
+        """Load the claim from the previous run. It stays valid until its cluster removes this node."""
+        if self._is_exempt:
+            return
+        with storage_errors(self._path, "read the membership claim"):
+            if not self._path.exists():
+                return
+            data = self._path.read_bytes()
+        try:
+            claim = msgspec.json.decode(data, type=MembershipClaim)
+        except msgspec.MsgspecError as error:
+            raise StorageError(
+                f"{self._path}: is corrupt: {error}. Another cluster lists this node as a member. If "
+                "this node has the correct data, start it with --alone"
+            ) from error
+        self._accept(claim)
+        self._schedule_check(claim)
+
+    def clear(self) -> None:
+        """Delete the persisted claim, because an operator has overridden it or it no longer applies."""
+        self._path.unlink(missing_ok=True)
+
+    def on_handshake(self, handshake: Hello, certificate: Certificate | None = None) -> None:
+        """Check a handshake that another cluster has addressed to this node.
+
+        certificate: the sender's certificate, or None without TLS.
+        """
+        server = handshake.server
+        if not self._is_exempt and handshake.cluster_id:
+            self._schedule_check(
+                MembershipClaim(
+                    handshake.cluster_id, server.id, server.client_address, server.peer_address
+                ),
+                certificate,
+            )
+
+    def _schedule_check(
+        self, claim: MembershipClaim, certificate: Certificate | None = None
+    ) -> None:
+        """Start verifying a claim, unless it was checked in the last second or too many others were."""
+        if claim in self._checking or len(self._checking) >= _CHECKS_MAX:
+            return
+        loop = asyncio.get_running_loop()
+        task = self._checking[claim] = loop.create_task(self._check(claim, certificate))
+
+        def schedule_removal(_: asyncio.Task[None]) -> None:
+            loop.call_later(_CHECK_INTERVAL_S, self._checking.pop, claim)
+
+        task.add_done_callback(schedule_removal)
+
+    async def _check(self, claim: MembershipClaim, certificate: Certificate | None) -> None:
+        """Probe the claimant, and accept or clear the claim according to the member list in its reply."""
+        try:
+            host, port = split_host(claim.peer_address)
+            reply = await self._peers.probe(host, port, claim.node, certificate)
+        except (Unreachable, ValueError):
+            return
+        if reply.cluster_id != claim.cluster_id:
+            return
+        me = self._peers.identity.member
+        members = reply.members or reply.initial
+        if any(member.id == me.id and member.uuid != me.uuid for member in members):
+            self._accept(claim)
+        elif reply.members and self._is_claimed:
+            logger.info(
+                "the other cluster no longer lists this node as a member", cluster=claim.cluster_id
+            )
+            self.clear()
+            self._node.not_ready_reason = self._displaced
+
+    def _accept(self, claim: MembershipClaim) -> None:
+        current = self._node.not_ready_reason
+        # A verification covers only the listed nodes, so it must not hide a claim by another one.
+        if current is not None and current.state not in VERIFICATION_STATES:
+            return
+        self._displaced = current
+        me = self._peers.identity.member
+        self._node.not_ready_reason = NotReadyReason(
+            _STATE,
+            f"{claim.node} at {claim.client_address} lists {me.id} as a member of its cluster, whose "
+            f"locks are not on this node: {me.id} may have lost its disk",
+            f"stop {me.id}, empty its data directory, and start it with --join {claim.client_address}; "
+            "or, if this node has the correct data, start it with --alone",
+        )
+        self.confirmed.set()
+        logger.error(
+            "rejecting commands, because another cluster lists this node as a member",
+            cluster=claim.cluster_id,
+            peer=claim.node,
+            address=claim.client_address,
+        )
+        try:
+            with storage_errors(self._path, "write the membership claim"):
+                replace_file(self._path, msgspec.json.encode(claim) + b"\n")
+        except StorageError as error:
+            self._fatal(error)

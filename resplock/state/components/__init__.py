@@ -1,0 +1,22 @@
+"""The records, indexes, caches and counters that `Store` consists of.
+
+Pure. No component imports the store. Modules marked "derived" hold state that is not stored in snapshots.
+
+    records.py        the immutable records of locks, holds and waiters
+    hold_index.py     an index by owner and expiry, for locks with many holds
+    queues.py         the wait queue of each lock (derived, except for the waiter records)
+    collections.py    the elements of hashes, sets, sorted sets and lists
+    blocked_pops.py   clients blocked in BLPOP and similar commands, and their pending deliveries
+    sorted_slots.py   the names of each hash slot in order, for LOCK.LIST and SCAN (derived)
+    reply_cache.py    cached replies that make REQUEST IDs idempotent
+
+    script_cache.py   the script cache, keyed by SHA1
+    script_clock.py   the clock that scripts read with TIME
+    libraries.py      Redis function libraries
+
+    memory.py         the estimate of the memory that the data uses
+    memory_limits.py  the record of the voters' memory limits
+    backoff.py        mean hold times, and retry advice based on them
+    totals.py         the cumulative counters
+    rates.py          acquisitions and releases per second (derived)
+"""

@@ -1,0 +1,192 @@
+"""The estimate of the memory that the data uses, and the thresholds that follow from the memory limit.
+
+Pure and deterministic. `oom` enforces the limit.
+
+Resident memory cannot serve as the measure: it differs between replicas, and CPython seldom returns freed
+memory. Each record is instead charged a fixed overhead plus the length of its strings. The overheads were
+measured with `python -m bench.memory`. State with a small fixed bound, such as users, scripts and watched
+keys, is not counted.
+
+Invariant: `MemoryMeter.used_bytes` is a function of the replicated records alone, so it is equal on all
+replicas, in both builds, and after a snapshot restore (verified by `LockTable.check`). From feature level
+RELEASE_0_5 on, `apply` depends on it, so changing an overhead needs a new level.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, final
+
+from resplock import limits
+from resplock.operations import Metadata, NodeMemoryLimit, Rejected
+from resplock.state.components.memory_limits import NO_LIMITS, MemoryLimits
+from resplock.types import LockName
+
+if TYPE_CHECKING:
+    from resplock.state.components.records import CachedReply, Hold, QueueEntry
+
+KEY_OVERHEAD: Final = 240
+"""A key's record, its entry in its hash slot, and its timer."""
+HOLD_OVERHEAD: Final = 320
+"""A hold or a cooldown hold, and its entry in the owner index."""
+TERMS_OVERHEAD: Final = 300
+"""The options of a hold (`HoldTerms`), and its entry in the ONCLOSE index."""
+METADATA_PAIR_OVERHEAD: Final = 160
+COLLECTION_OVERHEAD: Final = 450
+"""An empty hash, set, sorted set or list, in addition to its key."""
+ELEMENT_OVERHEAD: Final = 200
+"""A field of a hash or a member of a set, in addition to `Collection.size_bytes`. Likewise the next two."""
+SCORED_ELEMENT_OVERHEAD: Final = 260
+LIST_ITEM_OVERHEAD: Final = 40
+WAITER_OVERHEAD: Final = 700
+"""A waiter, a blocked pop or a pending delivery. It covers the cached reply that a waiter may leave."""
+QUEUE_OVERHEAD: Final = 670
+"""Charged for each key that a waiter names. It covers the key's queue, and the hold that replaces it."""
+CACHED_REPLY_OVERHEAD: Final = 700
+STRING_OVERHEAD: Final = 48
+"""A further string in a record, such as the second key of a LOCK.MACQUIRE."""
+
+OUT_OF_MEMORY: Final = Rejected("command not allowed when used memory > 'maxmemory'.", "OOM")
+"""Redis's error."""
+
+_UNLIMITED: Final = 1 << 60
+"""More than any estimate, and small enough for an unboxed integer in the compiled build."""
+
+
+def _metadata_bytes(metadata: Metadata) -> int:
+    total = 0
+    for field, value in metadata:
+        total += METADATA_PAIR_OVERHEAD + len(field) + len(value)
+    return total
+
+
+def hold_bytes(hold: Hold) -> int:
+    """Return the estimated size of a hold."""
+    size = HOLD_OVERHEAD + len(hold.owner) + _metadata_bytes(hold.metadata)
+    return size if hold.terms is None else size + TERMS_OVERHEAD
+
+
+def wait_bytes(names: tuple[LockName, ...]) -> int:
+    """Return the estimated size of a wait for these keys, without any owner and metadata."""
+    size = WAITER_OVERHEAD
+    for name in names:
+        size += QUEUE_OVERHEAD + len(name)
+    return size
+
+
+def waiter_bytes(waiter: QueueEntry) -> int:
+    """Return the estimated size of a waiter.
+
+    It is at least the size of the holds and the cached reply that the waiter may become, so that ending a
+    wait never grows the data.
+    """
+    names, owner_bytes = waiter.names, len(waiter.owner)
+    size = wait_bytes(names) + (owner_bytes + _metadata_bytes(waiter.metadata)) * len(names)
+    return size + 2 * (owner_bytes + len(waiter.request)) if waiter.request else size
+
+
+def reply_bytes(cached: CachedReply) -> int:
+    """Return the estimated size of a cached reply. Its key in the cache repeats the owner and the ID."""
+    size = CACHED_REPLY_OVERHEAD + 2 * (len(cached.owner) + len(cached.request)) + len(cached.name)
+    for name in cached.other_names:
+        size += STRING_OVERHEAD + len(name)
+    return size
+
+
+@final
+class MemoryMeter:
+    """The estimate and the limit. All parts of one state machine share one instance.
+
+    The thresholds are derived from `limits`, so that the hot path can compare `used_bytes` with them
+    directly. Without a limit, no estimate reaches them.
+    """
+
+    __slots__ = (
+        "_pressure_bytes",
+        "_reserve_bytes",
+        "guard_bytes",
+        "limits",
+        "overshoot_bytes",
+        "threshold_bytes",
+        "used_bytes",
+    )
+
+    def __init__(self) -> None:
+        self.used_bytes = 0
+        self.limits = NO_LIMITS
+        self.threshold_bytes = _UNLIMITED
+        """The enforced limit."""
+        self.overshoot_bytes = _UNLIMITED
+        """The most that a command may grow the data to if it starts below the limit: half of the reserve."""
+        self.guard_bytes = _UNLIMITED
+        """The size from which a single command could exceed `overshoot_bytes`; at most the limit."""
+        self._pressure_bytes = _UNLIMITED
+        self._reserve_bytes = 0
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the data has reached the limit."""
+        return self.used_bytes >= self.threshold_bytes
+
+    @property
+    def limit_bytes(self) -> int:
+        """The enforced limit; 0 if there is none."""
+        return 0 if self.threshold_bytes == _UNLIMITED else self.threshold_bytes
+
+    @property
+    def reply_lead_ms(self) -> int:
+        """How long before their deadlines cached replies expire now, to make room for data."""
+        if self.used_bytes < self._pressure_bytes:
+            return 0
+        return max(limits.REPLY_CACHE_TTL_MS - limits.REPLY_CACHE_TTL_MS_MIN, 0)
+
+    def restore(self, restored: MemoryLimits) -> None:
+        """Take over the limits from a snapshot."""
+        self.limits = restored
+        enforced = restored.enforced
+        if enforced is None:
+            self.threshold_bytes = self.overshoot_bytes = _UNLIMITED
+            self.guard_bytes = self._pressure_bytes = _UNLIMITED
+            self._reserve_bytes = 0
+            return
+        limit_bytes = self.threshold_bytes = enforced.limit_bytes
+        self._reserve_bytes = max(
+            limit_bytes // limits.MEMORY_RESERVE_DIVISOR, limits.MEMORY_RESERVE_BYTES_MIN
+        )
+        self.overshoot_bytes = limit_bytes + self._reserve_bytes // 2
+        self.guard_bytes = min(self.overshoot_bytes - limits.COMMAND_GROWTH_BYTES_MAX, limit_bytes)
+        self._pressure_bytes = limit_bytes // 100 * limits.MEMORY_PRESSURE_PERCENT
+
+    def set_limits(self, voters: tuple[NodeMemoryLimit, ...]) -> None:
+        """Replace the limits of all voters."""
+        before, before_bytes = self.limits, self.threshold_bytes
+        counted = [voter.node for voter in before.voters if voter.node not in before.exempt]
+        exceeded = [v.node for v in voters if v.is_default and v.limit_bytes <= self.used_bytes]
+        exempt = tuple([node for node in exceeded if node not in counted])
+        self.restore(MemoryLimits(voters, exempt, before.ceiling_bytes))
+        if self.threshold_bytes != before_bytes:
+            self.limits = MemoryLimits(voters, exempt, self._fresh_ceiling_bytes())
+
+    def has_overshot(self, before_bytes: int, buffered_bytes: int) -> bool:
+        """Return whether a command that started below the limit, at `before_bytes`, has added too much.
+
+        buffered_bytes: what the command will still add when its savepoint is released.
+        """
+        is_over = self.used_bytes + buffered_bytes > self.overshoot_bytes
+        return is_over and before_bytes < self.threshold_bytes
+
+    def settle_ceiling(self) -> int:
+        """Return the ceiling, after lowering it if data above the limit has been freed."""
+        current, ceiling_bytes = self.limits, self._fresh_ceiling_bytes()
+        if ceiling_bytes < current.ceiling_bytes:
+            self.limits = MemoryLimits(current.voters, current.exempt, ceiling_bytes)
+        return self.limits.ceiling_bytes
+
+    @property
+    def release_reserve_bytes(self) -> int:
+        """The part of the reserve, just below the ceiling, that is only for commands that free a lock."""
+        return self._reserve_bytes - self._reserve_bytes // 2
+
+    def _fresh_ceiling_bytes(self) -> int:
+        """Return the limit plus the reserve. Data that already exceeds a new limit gets a reserve too."""
+        limit_bytes = self.limit_bytes
+        return max(limit_bytes, self.used_bytes) + self._reserve_bytes if limit_bytes else 0

@@ -1,0 +1,732 @@
+"""The records that make up the state machine.
+
+Pure. All records except `EntryTime` are immutable: an update replaces the record. They also
+define the snapshot format, so a new field must be appended, with a default that preserves the old behavior.
+
+All lock types share one model: a set of holds (one per owner) and a queue of waiters (`queues.py`).
+
+The layout minimizes memory per lock:
+
+- Rarely used properties live in separate records: `HoldTerms` for a hold, and `LockExtra` for a lock.
+- `gc=False` hides the records from the garbage collector. This is safe because no record can be part of a
+  reference cycle.
+- Equal integers share one object: the timestamps of a log entry (`EntryTime`), and the deadline of a hold and
+  its lock. Compiled modules allocate a new object for each integer that they pass on, so holds are built
+  here, by `new_hold` and `renewed`. The exception is `LockTable.grant`, which is on the hot path.
+  `interning.py` interns integers and owners across locks.
+"""
+
+from __future__ import annotations
+
+import enum
+from array import array
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Annotated, TypeAlias
+
+import msgspec
+from msgspec import Meta
+from msgspec.structs import replace
+
+from resplock import limits
+from resplock.limits import INTEGER_MAX, OWNER_BYTES_MAX, OWNER_QUOTED_BYTES_MAX
+from resplock.operations import AcquireOptions, Answer, ClientId, Metadata
+from resplock.state.components import hold_index, memory
+from resplock.state.components.hold_index import earliest_end_ms
+from resplock.types import LockName, Natural, TimestampMs
+
+UnixMs: TypeAlias = Annotated[int, Meta(ge=-INTEGER_MAX, le=INTEGER_MAX)]
+
+
+class EntryTime(msgspec.Struct, gc=False):
+    """A log entry's time, on the replicated clock (for expiry) and as Unix time (for display)."""
+
+    clock_ms: int
+    unix_ms: int
+
+
+class Mode(enum.IntEnum):
+    """The type of a lock's current holds, or the data type of a collection key."""
+
+    EXCLUSIVE = 0
+    SHARED = 1
+    SEMAPHORE = 2
+    HASH = 3
+    """This and all later modes are collections; see `resplock.state.components.collections`."""
+    SET = 4
+    SORTED_SET = 5
+    LIST = 6
+
+
+def mode_of(options: AcquireOptions) -> Mode:
+    """Return the lock mode that these options request."""
+    if options.shared:
+        return Mode.SHARED
+    return Mode.SEMAPHORE if options.limit else Mode.EXCLUSIVE
+
+
+class HoldTerms(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """The rarely used properties of a hold. A hold with only default values has no `HoldTerms`.
+
+    - `permits`: the number of semaphore permits that the hold uses.
+    - `reentry_count`: the number of releases that it takes to end the hold.
+    - `delay_ms`: the lock-delay, which applies if the hold ends without a release by its owner.
+    - `client`: the connection whose close ends the hold (ONCLOSE RELEASE), or None.
+    - `is_unconfirmed`: the hold was granted to a blocking command, and its owner has sent no command since.
+    - `claim_deadline_ms`: the claim deadline. The hold ends then unless its owner sends a command first; 0
+      for none.
+    - `ticket`: the log index of the command that waited for the hold; 0 if none or unknown.
+    - `at_least_ms`: the minimum hold time, which keeps other owners out even if the hold ends sooner.
+    - `semaphore_slot`: the hold's semaphore slot, unique within the lock; None without SLOT.
+    """
+
+    permits: Natural = 1
+    reentry_count: Natural = 1
+    delay_ms: Natural = 0
+    client: ClientId | None = None
+    is_unconfirmed: bool = False
+    claim_deadline_ms: Natural = 0
+    ticket: Natural = 0
+    at_least_ms: Natural = 0
+    semaphore_slot: Natural | None = None
+
+
+DEFAULT_TERMS = HoldTerms()
+"""The default terms, which apply when `Hold.terms` is None."""
+
+
+def confirmed(terms: HoldTerms) -> HoldTerms | None:
+    """Return the terms of a hold after its owner has confirmed the grant by sending a command."""
+    return terms_or_none(replace(terms, is_unconfirmed=False, claim_deadline_ms=0, ticket=0))
+
+
+def terms_or_none(terms: HoldTerms) -> HoldTerms | None:
+    """Return the terms, or None if they are all defaults."""
+    return None if terms == DEFAULT_TERMS else terms
+
+
+class Hold(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """One owner's claim on a lock. `version` is its fencing token.
+
+    `deadline_ms` (0 for no expiry) and `acquired_ms` are on the replicated clock. `acquired_at` and
+    `modified_at` are Unix milliseconds, computed with the offset at that time. `sender` is the client that
+    acquired the hold or last renewed it as its owner (see `operations.senders`). These last three fields are
+    for display only.
+    """
+
+    owner: bytes
+    version: Natural
+    deadline_ms: Natural
+    ttl_ms: Natural
+    acquired_ms: Natural
+    acquired_at: UnixMs
+    modified_at: UnixMs
+    metadata: Metadata = ()
+    terms: HoldTerms | None = None
+    sender: bytes = b""
+
+    @property
+    def ends_ms(self) -> int:
+        """The earlier of the TTL deadline and the claim deadline; 0 if the hold has neither."""
+        terms = self.terms
+        return (
+            self.deadline_ms
+            if terms is None
+            else earlier_deadline(self.deadline_ms, terms.claim_deadline_ms)
+        )
+
+    @property
+    def truncated_owner(self) -> bytes:
+        """The owner as shown to other clients, truncated to limits.OWNER_BYTES_MAX.
+
+        The owner of a string key is its value, which may be too large to send with every rejection.
+        """
+        return self.owner[:OWNER_BYTES_MAX]
+
+    @property
+    def owner_for_errors(self) -> bytes:
+        """A prefix of the owner, for error messages."""
+        return self.owner[:OWNER_QUOTED_BYTES_MAX]
+
+    @property
+    def permits(self) -> int:
+        """The number of semaphore permits that the hold uses."""
+        return 1 if self.terms is None else self.terms.permits
+
+    @property
+    def reentry_count(self) -> int:
+        """The number of releases that it takes to end the hold."""
+        return 1 if self.terms is None else self.terms.reentry_count
+
+    @property
+    def semaphore_slot(self) -> int | None:
+        """The hold's semaphore slot, or None."""
+        return None if self.terms is None else self.terms.semaphore_slot
+
+    @property
+    def kind(self) -> int:
+        """Always 0, because all live holds of a lock have the same kind (unlike `CooldownHold.kind`)."""
+        return 0
+
+    @property
+    def lookup_key(self) -> bytes:
+        """The key under which `hold_index.lookup` finds the hold: its owner."""
+        return self.owner
+
+    @property
+    def memory_bytes(self) -> int:
+        """The hold's estimated size; see `memory`."""
+        return memory.hold_bytes(self)
+
+
+def new_hold(
+    now: EntryTime,
+    owner: bytes,
+    version: int,
+    deadline_ms: int,
+    ttl_ms: int,
+    metadata: Metadata = (),
+    terms: HoldTerms | None = None,
+    sender: bytes = b"",
+) -> Hold:
+    """Return a hold that is granted at `now`. sender: the acquiring client (see `operations.senders`)."""
+    clock_ms, unix_ms = now.clock_ms, now.unix_ms
+    return Hold(
+        owner, version, deadline_ms, ttl_ms, clock_ms, unix_ms, unix_ms, metadata, terms, sender
+    )
+
+
+def renewed(
+    hold: Hold,
+    now: EntryTime,
+    deadline_ms: int,
+    ttl_ms: int,
+    metadata: Metadata,
+    terms: HoldTerms | None,
+    sender: bytes = b"",
+) -> Hold:
+    """Return a copy of the hold with a new deadline, TTL, metadata and terms, modified at `now`.
+
+    sender: the renewing client, if its command names the owner.
+    """
+    return Hold(
+        hold.owner,
+        hold.version,
+        deadline_ms,
+        ttl_ms,
+        hold.acquired_ms,
+        hold.acquired_at,
+        now.unix_ms,
+        metadata,
+        terms,
+        sender or hold.sender,
+    )
+
+
+def with_oldest_element(hold: Hold, owner: bytes, version: int) -> Hold:
+    """Return a collection key's hold with the name and fencing token of a new oldest element."""
+    return replace(hold, owner=owner, version=version)
+
+
+class CooldownHold(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """A hold that has ended, but is still in its lock-delay or minimum hold time.
+
+    It gives its owner no rights. Until `ends_ms`, it blocks other owners as the hold did, and keeps its
+    permits and its semaphore slot (`semaphore_slot`).
+
+    - `mode`: the mode of the original hold.
+    - `delayed_until_ms`: the end of the lock-delay; 0 for none. The owner can end it early.
+    - `min_hold_until_ms`: the end of the minimum hold time; 0 if it has passed. Only an operator can end it
+      early.
+    - `is_released`: whether a repeated release succeeds. True if the owner released the hold and has not been
+      granted the lock since (see `without_repeatable_release`).
+    """
+
+    owner: bytes
+    version: Natural
+    mode: Mode
+    permits: Natural = 1
+    semaphore_slot: Natural | None = None
+    delayed_until_ms: Natural = 0
+    min_hold_until_ms: Natural = 0
+    is_released: bool = False
+
+    @property
+    def ends_ms(self) -> int:
+        """The time at which the cooldown hold stops blocking other owners."""
+        return max(self.delayed_until_ms, self.min_hold_until_ms)
+
+    @property
+    def kind(self) -> int:
+        """The `hold_kind` of the hold that has ended."""
+        return hold_kind(self.mode, wants_slot=self.semaphore_slot is not None)
+
+    @property
+    def lookup_key(self) -> bytes:
+        """The key under which `hold_index.lookup` finds the cooldown hold."""
+        return _cooldown_key(self.owner, is_released=self.is_released)
+
+    @property
+    def memory_bytes(self) -> int:
+        """The cooldown hold's estimated size; see `memory`."""
+        return memory.HOLD_OVERHEAD + len(self.owner)
+
+
+def _cooldown_key(owner: bytes, *, is_released: bool) -> bytes:
+    """Return a lookup key that separates an owner's released holds from its other cooldown holds."""
+    return (b"+" if is_released else b"-") + owner
+
+
+def hold_kind(mode: Mode, *, wants_slot: bool) -> int:
+    """Return an integer that identifies the combination of a mode and the use of SLOT."""
+    return 2 * mode + wants_slot
+
+
+if TYPE_CHECKING:  # At run time, a long tuple is replaced by a `hold_index.HoldIndex` or an array.
+    Holds: TypeAlias = Sequence[Hold]
+    CooldownHolds: TypeAlias = Sequence[CooldownHold]
+    SemaphoreSlots: TypeAlias = Sequence[int]
+else:  # The types that msgspec decodes.
+    Holds = tuple[Hold, ...]
+    CooldownHolds = tuple[CooldownHold, ...]
+    SemaphoreSlots = tuple[Natural, ...]
+
+
+class LockExtra(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """The rarely used properties of a lock.
+
+    - `limit`, `used_permits`: a semaphore's total permits, and the permits used by live (not cooldown) holds.
+    - `delayed_until_ms`: the end of a lock-delay on the whole lock; 0 for none. Set only below feature level
+      RELEASE_0_4; later levels use cooldown holds instead.
+    - `has_waiters`: whether the lock has waiters.
+    - `cooldowns`: the cooldown holds, in the order in which they ended.
+    - `assigned_slots`: how many semaphore slots have been assigned since the lock was last free. Each slot in
+      `range(assigned_slots)` belongs to a hold or a cooldown hold, or is in `free_slots`.
+    - `free_slots`: the freed slots, least recently freed first.
+    """
+
+    limit: Natural = 0
+    used_permits: Natural = 0
+    delayed_until_ms: Natural = 0
+    has_waiters: bool = False
+    cooldowns: CooldownHolds = ()
+    assigned_slots: Natural = 0
+    free_slots: SemaphoreSlots = ()
+
+    @property
+    def cooldown_ends_ms(self) -> int:
+        """The earliest end of the lock-delay or of a cooldown hold; 0 if there is neither."""
+        if not self.cooldowns:
+            return self.delayed_until_ms
+        return earlier_deadline(self.delayed_until_ms, earliest_end_ms(self.cooldowns))
+
+
+class Lock(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """The state of one lock, except for its queue. `holds` is sorted by fencing token, oldest first.
+
+    `next_deadline_ms` is the earliest end of any hold, cooldown hold or lock-delay; 0 if nothing expires. It
+    is cached because every command needs it.
+
+    `extra` is None if and only if the lock is plain: it has one exclusive hold without `HoldTerms`, no
+    waiters and no lock-delay. Commands on plain locks take a fast path.
+    """
+
+    holds: Holds
+    next_deadline_ms: Natural
+    mode: Mode = Mode.EXCLUSIVE
+    extra: LockExtra | None = None
+
+    def hold_of(self, owner: bytes) -> Hold | None:
+        """Return the hold of this owner, or None."""
+        holds = self.holds
+        if type(holds) is hold_index.HoldIndex:
+            found: Hold | None = holds.first(owner)
+            return found
+        for hold in holds:
+            if hold.owner == owner:
+                return hold
+        return None
+
+    def cooldowns_of(self, owner: bytes, *, is_released: bool) -> list[CooldownHold]:
+        """Return this owner's cooldown holds that have this value of `is_released`, in order."""
+        return hold_index.lookup(self.cooldowns, _cooldown_key(owner, is_released=is_released))
+
+    @property
+    def limit(self) -> int:
+        """The total permits of a held semaphore; 0 for other locks."""
+        return 0 if self.extra is None else self.extra.limit
+
+    @property
+    def delayed_until_ms(self) -> int:
+        """The end of the lock-delay on the whole lock; 0 for none."""
+        return 0 if self.extra is None else self.extra.delayed_until_ms
+
+    @property
+    def cooldowns(self) -> CooldownHolds:
+        """The holds that have ended but still block other owners."""
+        return () if self.extra is None else self.extra.cooldowns
+
+    @property
+    def cooldown_ends_ms(self) -> int:
+        """The earliest end of the lock-delay or of a cooldown hold; 0 if there is neither."""
+        return 0 if self.extra is None else self.extra.cooldown_ends_ms
+
+    @property
+    def has_waiters(self) -> bool:
+        """Whether the lock has waiters."""
+        return self.extra is not None and self.extra.has_waiters
+
+
+def plain_lock(hold: Hold) -> Lock:
+    """Return a plain lock with this hold."""
+    return Lock((hold,), hold.deadline_ms)
+
+
+NO_EXTRA = LockExtra()
+FREE_LOCK = Lock((), 0, Mode.EXCLUSIVE, NO_EXTRA)
+"""A free lock. It is never stored, and serves as the starting point for updates."""
+
+
+def with_indexes(lock: Lock) -> Lock:
+    """Return a lock decoded from a snapshot, with its long tuples converted to indexes and arrays."""
+    extra = lock.extra
+    if extra is not None and (extra.cooldowns or extra.free_slots):
+        cooldowns, free = (
+            hold_index.indexed(extra.cooldowns),
+            _pack_slots(array("q", extra.free_slots)),
+        )
+        extra = replace(extra, cooldowns=cooldowns, free_slots=free)
+    return Lock(hold_index.indexed(lock.holds), lock.next_deadline_ms, lock.mode, extra)
+
+
+def with_hold(lock: Lock, hold: Hold, options: AcquireOptions) -> Lock:
+    """Return the lock with one more hold, which must be compatible. The first hold sets the mode."""
+    extra = lock.extra or NO_EXTRA
+    mode = lock.mode
+    if not lock.holds:
+        mode = mode_of(options)
+    if mode is Mode.SEMAPHORE:
+        limit = max(extra.limit, options.limit)  # the limits can differ only with SLOT
+        extra = replace(extra, limit=limit, used_permits=extra.used_permits + hold.permits)
+    if (semaphore_slot := hold.semaphore_slot) is not None:
+        extra = _with_slot_taken(extra, semaphore_slot)
+    next_ms = earlier_deadline(lock.next_deadline_ms, hold.ends_ms)
+    holds = hold_index.appended(lock.holds, (hold,)) if lock.holds else (hold,)
+    return _build_lock(holds, next_ms, mode, extra)
+
+
+def next_free_slot(lock: Lock | None, limit: int) -> int | None:
+    """Return the least recently freed semaphore slot below `limit`, or None if none is free.
+
+    Slots that have not been assigned since the lock was last free come first.
+    """
+    extra = NO_EXTRA if lock is None else lock.extra or NO_EXTRA
+    if extra.assigned_slots < limit:
+        return extra.assigned_slots
+    for semaphore_slot in extra.free_slots:
+        if semaphore_slot < limit:
+            return semaphore_slot
+    return None
+
+
+def _with_slot_taken(extra: LockExtra, semaphore_slot: int) -> LockExtra:
+    if semaphore_slot == extra.assigned_slots:
+        return replace(extra, assigned_slots=semaphore_slot + 1)
+    free = array("q", extra.free_slots)
+    free.remove(semaphore_slot)
+    return replace(extra, free_slots=_pack_slots(free))
+
+
+def _with_slots_freed(extra: LockExtra, slots: Sequence[int | None]) -> LockExtra:
+    """Return `extra` with these semaphore slots freed. None values are ignored."""
+    freed = [semaphore_slot for semaphore_slot in slots if semaphore_slot is not None]
+    if not freed:
+        return extra
+    free = array("q", extra.free_slots)
+    free.extend(freed)
+    return replace(extra, free_slots=_pack_slots(free))
+
+
+def _pack_slots(slots: array[int]) -> SemaphoreSlots:
+    """Return free slots in their stored form: a tuple if few, or an array, which copies with one memcpy.
+
+    The choice depends only on the count, so that equal locks compare equal. The array is never modified.
+    """
+    return tuple(slots) if len(slots) < limits.HOLDS_INDEXED_MIN else slots
+
+
+def without_holds(
+    lock: Lock, removed: Sequence[Hold], cooldowns: Sequence[CooldownHold] = ()
+) -> Lock:
+    """Return the lock without the holds in `removed`. Removing the last hold resets the mode and the limit.
+
+    cooldowns: the cooldown holds that the removed holds leave behind.
+    """
+    extra = lock.extra or NO_EXTRA
+    holds = hold_index.removed(lock.holds, removed)
+    if extra.assigned_slots:
+        kept = {each.semaphore_slot for each in cooldowns}
+        slots = [hold.semaphore_slot for hold in removed]
+        extra = _with_slots_freed(extra, [each for each in slots if each not in kept])
+    if cooldowns:
+        extra = replace(extra, cooldowns=hold_index.appended(extra.cooldowns, cooldowns))
+    if not holds:
+        return _without_holder(extra)
+    if lock.mode is Mode.SEMAPHORE:
+        extra = replace(
+            extra, used_permits=extra.used_permits - sum([hold.permits for hold in removed])
+        )
+    next_ms = lock.next_deadline_ms
+    if cooldowns or (next_ms and earliest_end_ms(removed) == next_ms):
+        next_ms = earlier_deadline(earliest_end_ms(holds), extra.cooldown_ends_ms)
+    return _build_lock(holds, next_ms, lock.mode, extra)
+
+
+def _without_holder(extra: LockExtra) -> Lock:
+    """Return a lock without holders. Slot numbering restarts once no cooldown hold remains."""
+    if extra.cooldowns:
+        extra = replace(extra, limit=0, used_permits=0)
+    else:
+        extra = replace(extra, limit=0, used_permits=0, assigned_slots=0, free_slots=())
+    return _build_lock((), extra.cooldown_ends_ms, Mode.EXCLUSIVE, extra)
+
+
+def with_cooldowns(lock: Lock, cooldowns: Sequence[CooldownHold]) -> Lock:
+    """Return the lock with `cooldowns`, a possibly modified subset of its cooldown holds.
+
+    The semaphore slots of the dropped cooldown holds are freed.
+    """
+    kept = {each.version for each in cooldowns}
+    removed = [each for each in lock.cooldowns if each.version not in kept]
+    return _with_remaining_cooldowns(lock, hold_index.indexed(cooldowns), removed)
+
+
+def without_due_cooldowns(lock: Lock, until_ms: int) -> Lock:
+    """Return the lock without the cooldown holds that end by `until_ms`, and with their slots freed."""
+    removed, left = hold_index.split_due(lock.cooldowns, until_ms)
+    return _with_remaining_cooldowns(lock, left, removed)
+
+
+def without_cooldown_delay(lock: Lock, cooldown: CooldownHold, now_ms: int) -> Lock:
+    """Return the lock with one cooldown hold's lock-delay ended. Its minimum hold time still applies."""
+    if cooldown.min_hold_until_ms <= now_ms:
+        return _with_remaining_cooldowns(
+            lock, hold_index.removed(lock.cooldowns, [cooldown]), [cooldown]
+        )
+    changed = replace(cooldown, delayed_until_ms=0)
+    return _with_remaining_cooldowns(
+        lock, hold_index.replaced(lock.cooldowns, cooldown, changed), []
+    )
+
+
+def _with_remaining_cooldowns(
+    lock: Lock, left: CooldownHolds, removed: Sequence[CooldownHold]
+) -> Lock:
+    extra = replace(lock.extra or NO_EXTRA, cooldowns=left)
+    extra = _with_slots_freed(extra, [each.semaphore_slot for each in removed])
+    if not lock.holds:
+        return _without_holder(extra)
+    return _build_lock(
+        lock.holds,
+        earlier_deadline(earliest_end_ms(lock.holds), extra.cooldown_ends_ms),
+        lock.mode,
+        extra,
+    )
+
+
+def with_replaced_hold(lock: Lock, old: Hold, new: Hold) -> Lock:
+    """Return the lock with hold `old` replaced by `new`, which must have the same owner and permits."""
+    holds = hold_index.replaced(lock.holds, old, new)
+    next_ms = lock.next_deadline_ms
+    if next_ms and old.ends_ms == next_ms:
+        next_ms = earlier_deadline(earliest_end_ms(holds), lock.cooldown_ends_ms)
+    else:
+        next_ms = earlier_deadline(next_ms, new.ends_ms)
+    return _build_lock(holds, next_ms, lock.mode, lock.extra or NO_EXTRA)
+
+
+def without_repeatable_release(lock: Lock, owner: bytes) -> Lock:
+    """Return the lock with none of this owner's cooldown holds marked as released.
+
+    A new grant supersedes them. If the new hold is lost, its release must not be mistaken for a repeated
+    release of an earlier one, and a lost hold may leave no record to tell the two apart.
+    """
+    extra = lock.extra or NO_EXTRA
+    released = lock.cooldowns_of(owner, is_released=True)
+    if not released:
+        return lock
+    if len(released) == 1:
+        cooldowns = hold_index.replaced(
+            extra.cooldowns, released[0], replace(released[0], is_released=False)
+        )
+    else:  # Several are possible only if they were released below feature level RELEASE_0_5.
+        cooldowns = hold_index.indexed(
+            [
+                replace(each, is_released=False) if each.owner == owner else each
+                for each in extra.cooldowns
+            ]
+        )
+    return replace(lock, extra=replace(extra, cooldowns=cooldowns))
+
+
+def with_delay(lock: Lock, until_ms: int) -> Lock:
+    """Return the lock with a lock-delay that ends at `until_ms`; 0 removes the delay."""
+    extra = replace(lock.extra or NO_EXTRA, delayed_until_ms=until_ms)
+    return _build_lock(
+        lock.holds,
+        earlier_deadline(earliest_end_ms(lock.holds), extra.cooldown_ends_ms),
+        lock.mode,
+        extra,
+    )
+
+
+def with_waiters_flag(lock: Lock, *, has_waiters: bool) -> Lock:
+    """Return the lock with its `has_waiters` flag set or cleared."""
+    extra = replace(lock.extra or NO_EXTRA, has_waiters=has_waiters)
+    return _build_lock(lock.holds, lock.next_deadline_ms, lock.mode, extra)
+
+
+def _build_lock(holds: Holds, next_ms: int, mode: Mode, extra: LockExtra) -> Lock:
+    is_plain = mode is Mode.EXCLUSIVE and len(holds) == 1 and holds[0].terms is None
+    return Lock(holds, next_ms, mode, None if is_plain and extra == NO_EXTRA else extra)
+
+
+def earlier_deadline(one_ms: int, other_ms: int) -> int:
+    """Return the earlier of two deadlines, where 0 means never."""
+    return min(one_ms, other_ms) if one_ms and other_ms else one_ms or other_ms
+
+
+class QueueEntry(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """A waiter: an owner's entry in the queue of one lock, or of several locks that it acquires atomically.
+
+    - `index`: the log index of the command that created the waiter. It identifies the waiter, and orders
+      waiters of equal priority.
+    - `deadline_ms`: when the wait times out.
+    - `ticket`: the log index of the command that is blocked on this waiter; 0 if there is none.
+    - `options.client`: the connection of the blocked command.
+    - `grace_deadline_ms`: the end of the grace period after the client disconnected; 0 if it has not
+      disconnected.
+    - `sender`: the waiting client, for display (see `operations.senders`).
+    """
+
+    index: Natural
+    names: tuple[LockName, ...]
+    owner: bytes
+    deadline_ms: Natural
+    ticket: Natural
+    ttl_ms: Natural
+    request: bytes
+    metadata: Metadata
+    options: AcquireOptions
+    enqueued_at: UnixMs
+    grace_deadline_ms: Natural = 0
+    sender: bytes = b""
+
+    @property
+    def ends_ms(self) -> int:
+        """The earlier of the wait's timeout and the end of its grace period."""
+        return earlier_deadline(self.deadline_ms, self.grace_deadline_ms)
+
+    @property
+    def ends_by_disconnect(self) -> bool:
+        """Whether the grace period after a disconnect ends before the wait times out."""
+        return 0 < self.grace_deadline_ms < self.deadline_ms
+
+    @property
+    def client(self) -> ClientId | None:
+        """The connection whose close removes this waiter, or None."""
+        options = self.options
+        return options.client if self.ticket or options.on_close else None
+
+
+class Element(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """A hash field, set member or sorted set member. `value` is the field's value or the member's score.
+
+    `sender` is the client that last set the element.
+    """
+
+    value: bytes | float
+    version: Natural
+    acquired_at: UnixMs
+    sender: bytes = b""
+
+
+class CollectionRecord(msgspec.Struct, frozen=True, array_like=True):
+    """A collection in snapshot form. A list uses `items`, and all other types use `elements`."""
+
+    name: LockName
+    mode: Mode
+    elements: list[tuple[bytes, Element]]
+    items: list[bytes]
+
+
+class CollectionPart(CollectionRecord, frozen=True, array_like=True):
+    """One of the consecutive records of a long list, added in snapshot format 4.
+
+    It is also the decoding schema for a whole `CollectionRecord`, which leaves both fields at 0.
+    """
+
+    start: Natural = 0
+    """The position of the first of `items` in the list."""
+    length: Natural = 0
+    """The length of the whole list."""
+
+
+class CachedReply(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """The cached reply to a REQUEST ID, kept until `deadline_ms`.
+
+    `index` is the log index of the command that produced the reply, and `sequence` orders the replies that
+    one command produced. `name` and `other_names` are the requested locks.
+
+    `is_revocable` is true if the request added an acquisition that LOCK.CANCEL may remove: it created the
+    hold, or incremented its reentrancy count. It is always false below feature level RELEASE_0_6.
+    """
+
+    owner: bytes
+    request: bytes
+    index: Natural
+    deadline_ms: Natural
+    name: LockName
+    outcome: Answer
+    other_names: tuple[LockName, ...] = ()
+    sequence: Natural = 0
+    is_revocable: bool = False
+
+    @property
+    def names(self) -> tuple[LockName, ...]:
+        """All requested locks."""
+        return (self.name, *self.other_names)
+
+
+class TotalsRecord(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """The values of `totals.Totals`, as snapshots store them.
+
+    INFO reports any field that is appended here. LOCK.STATS reports it only if it is also in
+    `operations.Stats` and in `resp.reply_schemas.STATS`.
+    """
+
+    acquisitions: int = 0
+    refusals: int = 0
+    releases: int = 0
+    renewals: int = 0
+    expired: int = 0
+    broken: int = 0
+    hold_mean_us: int = 0
+
+
+class CommittedUsersFile(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """The last users file that was committed. Revision 0 means none."""
+
+    revision: Natural = 0
+    path: str = ""
+    names: tuple[bytes, ...] = ()
+
+
+class SnapshotHeader(msgspec.Struct, frozen=True, array_like=True):
+    """The first chunk of a snapshot: the format version and the state machine's scalar fields."""
+
+    format: int
+    feature_level: Natural
+    clock_ms: TimestampMs
+    unix_offset_ms: int
+    last_version: Natural
+    totals: TotalsRecord

@@ -1,0 +1,10 @@
+"""General-purpose data structures, which import nothing else from the state machine.
+
+Pure.
+
+    slotmap.py    a dict partitioned by hash slot, with copy-on-write views
+    multimap.py   compact multimaps, such as locks by owner
+    timers.py     a timer wheel for expiries and timeouts
+    interning.py  interning of integers and owners, to save memory
+    run_sort.py   a merge sort in short steps
+"""

@@ -1,0 +1,12 @@
+"""The rules for acquiring, waiting for and releasing a lock.
+
+Pure. These modules have no state of their own, and modify the store only through its methods.
+
+    acquire.py       acquiring a lock, joining its queue, and canceling a wait
+    cancellation.py  canceling an acquire by its REQUEST ID
+    releases.py      ending holds: release, expiry, LOCK.BREAK and disconnect
+    disconnects.py   cleanup after disconnected clients and undelivered grants
+    handoffs.py      ending waits, and granting a lock to the next waiter
+    grants.py        compatibility rules, rejection details, and the creation of holds
+    deadlocks.py     deadlock detection in the wait-for graph
+"""

@@ -1,0 +1,131 @@
+"""Cleanup after disconnected clients: their waiters, ONCLOSE RELEASE holds and undelivered grants.
+
+Pure. A waiter without a REQUEST ID is removed immediately. A waiter with an ID stays queued, without a
+client, for a grace period of limits.WAITER_GRACE_MS. If the owner retries within that time, it keeps its
+position or claims the grant that was made in the meantime. Otherwise, the waiter is removed or the grant is
+released.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from resplock import limits
+from resplock.operations import ClientId, Granted, NodeGone, RevokeUndelivered, Unblocked
+from resplock.state.components.queues import log_index_of, sort_key
+from resplock.state.components.records import Hold, Lock, QueueEntry
+from resplock.state.locks import releases
+from resplock.state.locks.handoffs import promote, unqueue_and_promote
+from resplock.state.store import Store
+from resplock.types import LockName
+
+
+def disconnect(store: Store, clients: Iterable[ClientId], index: int) -> None:
+    """End these clients' waits and tied holds. Work beyond the entry's budget continues in later entries."""
+    waiting, tied = store.queues.by_client, store.on_close_holds
+    store.mark_disconnected([each for each in clients if waiting.count(each) or tied.count(each)])
+    clean_up_disconnected(store, index)
+
+
+def node_gone(store: Store, operation: NodeGone, index: int) -> None:
+    """Disconnect all clients of a node, except those of its current incarnation."""
+    attached = {*store.queues.by_client.keys, *store.on_close_holds.keys}
+    disconnect(store, clients_of_gone_node(attached, operation), index)
+
+
+def clients_of_gone_node(clients: Iterable[ClientId], operation: NodeGone) -> list[ClientId]:
+    """Return the subset of `clients` that a `NodeGone` disconnects, sorted."""
+    return sorted(
+        client
+        for client in clients
+        if client.node == operation.node
+        and (not operation.incarnation or client.incarnation != operation.incarnation)
+    )
+
+
+def clean_up_disconnected(store: Store, index: int) -> None:
+    """End the waits and tied holds of disconnected clients, within the `store.expiries_left` budget.
+
+    A lock that one disconnected client frees must not be granted to another. All of their waits therefore end
+    first, starting from the tail of the queues, and their holds end afterward.
+    """
+    keys = store.disconnected_waiters
+    # Stale keys differ between replicas, so they must not affect whether the budget suffices.
+    stale = 0
+    while stale < len(keys) and disconnected_waiter(store, keys[stale]) is None:
+        stale += 1
+    del keys[:stale]
+    while keys:
+        if store.expiries_left <= 0:
+            return
+        if (waiter := disconnected_waiter(store, keys.pop())) is not None:
+            store.expiries_left -= limits.WAITER_REMOVAL_COST
+            detach_waiter(store, waiter, index)
+    for client in list(store.disconnected):
+        for name, owner in store.on_close_holds.sorted_members(client):
+            if store.expiries_left <= 0:
+                return
+            releases.expire_overdue(store, name, index)
+            if store.on_close_holds.has(client, (name, owner)):
+                store.expiries_left -= limits.WAITER_REMOVAL_COST
+                releases.release_on_close(store, name, owner, index)
+        del store.disconnected[client]
+
+
+def disconnected_waiter(store: Store, key: int) -> QueueEntry | None:
+    """Return the waiter for a key in `store.disconnected_waiters`, or None if the key is stale."""
+    waiter = store.queues.entries.get(log_index_of(key))
+    if waiter is None or waiter.client not in store.disconnected:
+        return None
+    return waiter if sort_key(waiter.options.priority, waiter.index) == key else None
+
+
+def detach_waiter(store: Store, waiter: QueueEntry, index: int) -> None:
+    """Remove a disconnected client's waiter, or start its grace period if it has a REQUEST ID."""
+    if not waiter.request:
+        unqueue_and_promote(store, waiter, "disconnected", index)
+        return
+    store.unblock_with(waiter, Unblocked("disconnected"))
+    detached = replace(
+        waiter,
+        ticket=0,
+        options=replace(waiter.options, client=None),
+        grace_deadline_ms=store.clock_ms + limits.WAITER_GRACE_MS,
+    )
+    store.replace_waiter(waiter, detached)
+
+
+def revoke_undelivered(store: Store, operation: RevokeUndelivered, index: int) -> None:
+    """Revoke a grant to a waiter whose client disconnected before it received the reply."""
+    for name in operation.names:
+        releases.expire_overdue(store, name, index)
+        lock = store.locks.get(name)
+        hold = lock.hold_of(operation.owner) if lock is not None else None
+        if lock is not None and hold is not None and is_unconfirmed(hold, operation.version):
+            revoke_grant(store, name, lock, hold, operation, index)
+
+
+def is_unconfirmed(hold: Hold, version: int) -> bool:
+    """Return whether the hold has this fencing token, and its owner has sent no command since the grant."""
+    return hold.version == version and hold.terms is not None and hold.terms.is_unconfirmed
+
+
+def revoke_grant(
+    store: Store, name: LockName, lock: Lock, hold: Hold, operation: RevokeUndelivered, index: int
+) -> None:
+    """Release an undelivered grant, or give it a claim deadline if a REQUEST retry can still claim it."""
+    cached = (
+        store.reply_cache.get(operation.owner, operation.request) if operation.request else None
+    )
+    if cached is not None and isinstance(cached.outcome, Granted):
+        assert hold.terms is not None, "unconfirmed hold is missing its terms"
+        claim_deadline_ms = store.clock_ms + limits.WAITER_GRACE_MS
+        terms = replace(
+            hold.terms, is_unconfirmed=False, claim_deadline_ms=claim_deadline_ms, ticket=0
+        )
+        store.put_hold(name, lock, hold, replace(hold, terms=terms))
+        return
+    releases.end_as_released(store, name, lock, hold, b"unclaimed")
+    promote(store, (name,), index, store.clock_ms + 1)

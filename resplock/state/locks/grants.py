@@ -1,0 +1,377 @@
+"""Granting a lock: the compatibility rules, the details of a rejection, and the creation of holds.
+
+Pure. One compatibility rule, `fits`, covers all lock types. An acquire never overtakes a waiter of equal or
+higher priority, even if the lock is currently free.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from resplock import levels, limits
+from resplock.operations import (
+    Acquire,
+    AcquireAll,
+    AcquireOptions,
+    Granted,
+    GrantedWithSlot,
+    Held,
+    HeldAtHolderLimit,
+    Rejected,
+)
+from resplock.state.components.backoff import FREE_LOCK_ADVICE
+from resplock.state.components.hold_index import permits_by_kind
+from resplock.state.components.records import (
+    DEFAULT_TERMS,
+    FREE_LOCK,
+    Hold,
+    HoldTerms,
+    Lock,
+    LockExtra,
+    Mode,
+    QueueEntry,
+    hold_kind,
+    mode_of,
+    new_hold,
+    next_free_slot,
+    renewed,
+    terms_or_none,
+    with_hold,
+)
+from resplock.state.store import Store
+from resplock.types import LockName
+
+NO_OPTIONS = AcquireOptions()
+"""The default options, for an acquire that specifies none."""
+
+_WRONG_TYPE = Rejected("Operation against a key holding the wrong kind of value", "WRONGTYPE")
+
+Acquisition = Acquire | AcquireAll
+
+
+def names_of(operation: Acquisition) -> tuple[LockName, ...]:
+    """Return the locks that an operation requests, without duplicates."""
+    if isinstance(operation, Acquire):
+        return (operation.name,)
+    return tuple(dict.fromkeys(operation.names))
+
+
+# --- compatibility --------------------------------------------------------------------------------
+
+
+def fits(lock: Lock | None, options: AcquireOptions) -> bool:
+    """Return whether the lock's holds leave room for a new hold with these options.
+
+    Cooldown holds (ended holds in their lock-delay or minimum hold time) also take up room.
+    """
+    return lock is None or (not _has_max_holders(lock) and _is_compatible(lock, options))
+
+
+def _has_max_holders(lock: Lock) -> bool:
+    """Return whether the lock has reached limits.HOLDERS_PER_LOCK, counting cooldown holds."""
+    extra = lock.extra
+    return (
+        len(lock.holds) + (0 if extra is None else len(extra.cooldowns)) >= limits.HOLDERS_PER_LOCK
+    )
+
+
+def _is_compatible(lock: Lock, options: AcquireOptions) -> bool:
+    """Return whether the lock's mode, permits and slots allow one more hold with these options."""
+    if (extra := lock.extra) is not None and extra.cooldowns:
+        return _is_compatible_with_cooldowns(lock, extra, options)
+    if not lock.holds:
+        return True
+    mode = mode_of(options)
+    if mode is Mode.EXCLUSIVE or mode is not lock.mode:
+        return False
+    if mode is Mode.SHARED:
+        return True
+    assert extra is not None, "semaphore has no limit"
+    if uses_slots(lock) is not options.wants_slot:
+        return False
+    if options.wants_slot:
+        return next_free_slot(lock, options.limit) is not None
+    return extra.limit == options.limit and extra.used_permits + options.permits <= extra.limit
+
+
+def _is_compatible_with_cooldowns(lock: Lock, extra: LockExtra, options: AcquireOptions) -> bool:
+    """Implement `_is_compatible` for a lock with cooldown holds, whose kinds may differ from the
+    live holds'.
+    """
+    mode = mode_of(options)
+    if mode is Mode.EXCLUSIVE or (lock.holds and mode is not lock.mode):
+        return False
+    cooldowns, kind = (
+        permits_by_kind(extra.cooldowns),
+        hold_kind(mode, wants_slot=options.wants_slot),
+    )
+    if len(cooldowns) > 1 or kind not in cooldowns:
+        return False
+    used = extra.used_permits + cooldowns[kind]
+    if mode is Mode.SHARED:
+        return True
+    if lock.holds and uses_slots(lock) is not options.wants_slot:
+        return False
+    if options.wants_slot:
+        return next_free_slot(lock, options.limit) is not None
+    return extra.limit in (0, options.limit) and used + options.permits <= options.limit
+
+
+def uses_slots(lock: Lock) -> bool:
+    """Return whether a held lock uses semaphore slots. Either all of its holds have a slot, or none does."""
+    return lock.holds[0].semaphore_slot is not None
+
+
+def is_free_for(store: Store, name: LockName, options: AcquireOptions) -> bool:
+    """Return whether a new acquire can be granted: it fits, with no lock-delay and no waiter ahead of it."""
+    lock = store.locks.get(name)
+    if lock is None:
+        return True
+    if lock.delayed_until_ms or not fits(lock, options):
+        return False
+    if not lock.has_waiters:
+        return True
+    front = store.queues.front(name)
+    return front is None or front.options.priority < options.priority
+
+
+def can_be_granted(store: Store, waiter: QueueEntry) -> bool:
+    """Return whether a waiter is at the head of all its queues, and each of its locks can be granted."""
+    for name in waiter.names:
+        lock = store.locks.get(name)
+        if lock is None or lock.delayed_until_ms or store.queues.front(name) is not waiter:
+            return False
+        if not fits(lock, waiter.options):
+            return False
+    return True
+
+
+def conflicting_options_error(
+    lock: Lock | None, hold: Hold | None, options: AcquireOptions
+) -> Rejected | None:
+    """Return an error if the options are invalid or contradict the current holds, else None.
+
+    The queue is not considered.
+    """
+    if lock is not None and lock.mode >= Mode.HASH:
+        return _WRONG_TYPE
+    if options.limit and options.permits > options.limit:
+        return Rejected(f"PERMITS is {options.permits}, more than LIMIT, which is {options.limit}")
+    if options.wants_slot and options.limit > limits.HOLDERS_PER_LOCK:
+        return Rejected(
+            f"LIMIT is {options.limit}, and SLOT allows at most {limits.HOLDERS_PER_LOCK}"
+        )
+    if lock is None or not lock.holds:
+        return None
+    mode = mode_of(options)
+    if hold is not None and mode is not lock.mode:
+        return Rejected(f"the owner holds the lock, and its hold is {_mode_label(lock.mode)}")
+    if mode is Mode.SEMAPHORE and lock.mode is Mode.SEMAPHORE:
+        if uses_slots(lock) is not options.wants_slot:
+            has = "have numbers: ask with SLOT" if uses_slots(lock) else "have no numbers (SLOT)"
+            return Rejected(f"the holds of this semaphore {has}")
+        if not options.wants_slot and lock.limit != options.limit:
+            return Rejected(f"LIMIT is {lock.limit} while the lock is held, not {options.limit}")
+    if hold is not None and mode is Mode.SEMAPHORE and hold.permits != options.permits:
+        return Rejected(f"the owner holds {hold.permits} PERMITS, not {options.permits}")
+    return None
+
+
+def _mode_label(mode: Mode) -> str:
+    return {
+        Mode.EXCLUSIVE: "exclusive",
+        Mode.SHARED: "SHARED",
+        Mode.SEMAPHORE: "of a semaphore (LIMIT)",
+    }[mode]
+
+
+# --- rejections -----------------------------------------------------------------------------------
+
+
+def held_reply(
+    store: Store,
+    names: Sequence[LockName],
+    options: AcquireOptions,
+    waiter: QueueEntry | None = None,
+) -> Held:
+    """Build the `Held` reply, which reports what blocks these locks and when to retry.
+
+    The reply is for `waiter` if given, and otherwise for a new acquire with these options. It describes the
+    first blocked lock: its oldest hold, else the head of its queue, else its lock-delay or cooldown hold. A
+    waiter that timed out before it could be granted may have no blocker.
+    """
+    for name in names:
+        lock = store.locks.get(name)
+        if lock is None:
+            continue
+        if waiter is not None:
+            ahead = store.queues.position(name, waiter)
+        else:
+            ahead = store.queues.count_ahead(name, options.priority)
+        if ahead or lock.delayed_until_ms or not fits(lock, options):
+            return _held_reply_for_lock(store, name, lock, options, ahead)
+    return Held(None, 0, 0, count_waiters(store, names), FREE_LOCK_ADVICE)
+
+
+def _held_reply_for_lock(
+    store: Store, name: LockName, lock: Lock, options: AcquireOptions, ahead: int
+) -> Held:
+    now_ms = store.clock_ms
+    owner, version = None, 0
+    if lock.holds and not fits(lock, options):
+        hold = lock.holds[0]
+        owner, version, left_ms = (
+            hold.truncated_owner,
+            hold.version,
+            store.remaining_ms(hold, now_ms),
+        )
+    elif ahead and (front := store.queues.front(name)) is not None:
+        owner, left_ms = front.owner, max(front.ends_ms - now_ms, 1)
+    else:
+        left_ms = max(lock.cooldown_ends_ms - now_ms, 1)
+    advice = store.hold_times.advice(name, lock, ahead, now_ms, left_ms)
+    waiters = store.queues.count(name)
+    if store.feature_level >= levels.RELEASE_0_5 and _has_max_holders(lock):
+        if _is_compatible(lock, options):
+            return HeldAtHolderLimit(
+                owner, version, left_ms, waiters, advice, limits.HOLDERS_PER_LOCK
+            )
+    return Held(owner, version, left_ms, waiters, advice)
+
+
+# --- grants --------------------------------------------------------------------------------------
+
+
+def grant(
+    store: Store,
+    names: Sequence[LockName],
+    operation: Acquisition | QueueEntry,
+    index: int,
+    *,
+    ticket: int = 0,
+    claim_deadline_ms: int = 0,
+) -> Granted:
+    """Grant these locks to an acquire or a waiter, all with one fencing token. They must be grantable.
+
+    ticket: the log index of a blocking command, whose client may disconnect before the reply; otherwise 0.
+    claim_deadline_ms: the deadline by which the owner must claim the hold; 0 for none.
+    """
+    options = operation.options or NO_OPTIONS
+    ttl_ms = operation.ttl_ms
+    version = store.next_version(index)
+    semaphore_slot = (
+        next_free_slot(store.locks.get(names[0]), options.limit) if options.wants_slot else None
+    )
+    terms = _new_terms(options, ticket, claim_deadline_ms, semaphore_slot)
+    deadline_ms = store.deadline_after(ttl_ms)
+    sender = operation.sender if isinstance(operation, QueueEntry) else store.sender
+    hold = new_hold(
+        store.now, operation.owner, version, deadline_ms, ttl_ms, operation.metadata, terms, sender
+    )
+    for name in names:
+        lock = store.locks.get(name)
+        store.add_hold(name, lock, with_hold(lock or FREE_LOCK, hold, options), hold)
+    return _granted_reply(hold, ttl_ms, count_waiters(store, names))
+
+
+def _granted_reply(hold: Hold, ttl_ms: int, waiters: int) -> Granted:
+    """Build the success reply for this hold."""
+    if (semaphore_slot := hold.semaphore_slot) is not None:
+        return GrantedWithSlot(hold.version, ttl_ms, waiters, semaphore_slot)
+    return Granted(hold.version, ttl_ms, waiters)
+
+
+def count_waiters(store: Store, names: Sequence[LockName]) -> int:
+    """Return the total length of these locks' queues."""
+    return sum(store.queues.count(name) for name in names)
+
+
+def _new_terms(
+    options: AcquireOptions, ticket: int, claim_deadline_ms: int, semaphore_slot: int | None
+) -> HoldTerms | None:
+    return terms_or_none(
+        HoldTerms(
+            permits=options.permits if options.limit else 1,
+            delay_ms=options.delay_ms,
+            client=options.client if options.on_close else None,
+            is_unconfirmed=ticket > 0,
+            claim_deadline_ms=claim_deadline_ms,
+            ticket=ticket,
+            at_least_ms=options.at_least_ms,
+            semaphore_slot=semaphore_slot,
+        )
+    )
+
+
+def extend(
+    store: Store,
+    name: LockName,
+    lock: Lock,
+    hold: Hold,
+    operation: Acquisition,
+) -> Granted:
+    """Extend a hold whose owner acquires the lock again. Keep its fencing token, and never shorten it."""
+    ttl_ms, options = operation.ttl_ms, operation.options or NO_OPTIONS
+    deadline_ms = store.deadline_after(ttl_ms)
+    if deadline_ms and (not hold.deadline_ms or deadline_ms < hold.deadline_ms):
+        ttl_ms, deadline_ms = hold.ttl_ms, hold.deadline_ms
+    metadata = operation.metadata or hold.metadata
+    terms = renewed_terms(hold.terms, options, counts_reentry=True)
+    extended = renewed(hold, store.now, deadline_ms, ttl_ms, metadata, terms, store.sender)
+    store.put_hold(name, lock, hold, extended)
+    if not options.reentrant and store.feature_level >= levels.RELEASE_0_6:
+        _protect_from_cancellation(store, hold)
+    store.add_event("renewed", name, hold.owner, hold.version)
+    return _granted_reply(
+        hold, store.remaining_ms(extended, store.clock_ms), count_waiters(store, [name])
+    )
+
+
+def _protect_from_cancellation(store: Store, hold: Hold) -> None:
+    """Make sure that canceling the requests that were granted this hold cannot end it.
+
+    An acquire without REENTRANT relies on the hold, but does not add to its reentrancy count.
+    """
+    revocable = [
+        cached
+        for cached in store.reply_cache.of_owner(hold.owner)
+        if cached.is_revocable
+        and isinstance(cached.outcome, Granted)
+        and cached.outcome.version == hold.version
+    ]
+    for cached in revocable[: max(len(revocable) - hold.reentry_count + 1, 0)]:
+        store.reply_cache.update(replace(cached, is_revocable=False))
+
+
+def confirm_hold(store: Store, name: LockName, hold: Hold, options: AcquireOptions) -> None:
+    """Mark a hold as confirmed, because its owner has sent a command.
+
+    With ONCLOSE RELEASE, the hold is also tied to that command's connection.
+    """
+    terms, sender = (
+        renewed_terms(hold.terms, options, counts_reentry=False),
+        store.sender or hold.sender,
+    )
+    if terms != hold.terms or sender != hold.sender:
+        lock = store.locks.get(name)
+        assert lock is not None, "hold belongs to a nonexistent lock"
+        store.put_hold(name, lock, hold, replace(hold, terms=terms, sender=sender))
+
+
+def renewed_terms(
+    terms: HoldTerms | None, options: AcquireOptions, *, counts_reentry: bool
+) -> HoldTerms | None:
+    """Return a hold's terms after its owner acquires it again. Omitted options keep their values."""
+    terms = terms or DEFAULT_TERMS
+    return terms_or_none(
+        HoldTerms(
+            permits=terms.permits,
+            reentry_count=terms.reentry_count + (options.reentrant and counts_reentry),
+            delay_ms=options.delay_ms or terms.delay_ms,
+            client=options.client if options.on_close else terms.client,
+            at_least_ms=max(options.at_least_ms, terms.at_least_ms),
+            semaphore_slot=terms.semaphore_slot,
+        )
+    )

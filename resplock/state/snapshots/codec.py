@@ -1,0 +1,351 @@
+"""Snapshots: encoding the state machine as chunks of bytes, and restoring it from them.
+
+Pure. Entries continue to be applied during a snapshot: `TableSnapshot` freezes the state, and `next_chunk`
+encodes it incrementally. Chunks are msgpack: a `SnapshotHeader`, followed by any number of `Chunk` structs.
+
+Increment FORMAT when an older release could not read what a newer one writes. At an older feature level,
+snapshots are byte-identical to those of that level's release (of 0.3 below RELEASE_0_4).
+"""
+
+from __future__ import annotations
+
+from array import array
+from collections.abc import Callable, Iterable, Iterator
+from heapq import merge
+from typing import Any, TypeVar
+
+import msgspec
+from msgspec.structs import astuple
+
+from resplock import levels
+from resplock.errors import CorruptSnapshot, UnsupportedFormat
+from resplock.script import Library, script_sha1
+from resplock.state.components.collections import Collection, from_record, to_record
+from resplock.state.components.hold_index import HoldIndex
+from resplock.state.components.records import (
+    CachedReply,
+    CollectionPart,
+    CollectionRecord,
+    Hold,
+    Lock,
+    SnapshotHeader,
+)
+from resplock.state.containers.interning import Interner
+from resplock.state.containers.slotmap import FrozenView
+from resplock.state.snapshots.chunks import (
+    BlockedPopsChunk,
+    CachedRepliesChunk,
+    Chunk,
+    CollectionsChunk,
+    DeliveriesChunk,
+    DisconnectedChunk,
+    LibrariesChunk,
+    LocksChunk,
+    MeanHoldTimesChunk,
+    MemoryLimitsChunk,
+    ScriptClockChunk,
+    ScriptsChunk,
+    SkippedChunk,
+    UsersChunk,
+    UsersFileChunk,
+    WaitersChunk,
+    WatchedChunk,
+    chunk_decoder,
+    header_decoder,
+)
+from resplock.state.snapshots.frozen_table import FrozenTable
+from resplock.state.table import LockTable
+from resplock.types import LockName
+
+FORMAT = 5
+_FORMAT_0_5 = 4
+_FORMAT_0_4 = 3
+_FORMAT_0_3 = 2
+_CHUNK_BYTES = 32 * 1024
+"""The target chunk size, which takes less than 1 ms to encode. A chunk ends with the record that reaches this
+size, so only a single large record can make it much longer.
+"""
+_HOLD_FIELDS_0_3 = 9
+_TERMS_FIELDS_0_3 = 7
+_EXTRA_FIELDS_0_3 = 4
+_ELEMENT_FIELDS_0_3 = 3
+_WAITER_FIELDS_0_3 = 11
+"""The five constants above are the field counts of the records in release 0.3."""
+_CACHED_REPLY_FIELDS_0_5 = 8
+_INTERNED_MAX = 65_536
+"""The maximum number of interned values while a snapshot is being restored."""
+
+
+Record = TypeVar("Record")
+
+
+def _as_tuple(value: Any) -> object:
+    """Convert a `HoldIndex` or an array of free semaphore slots to a tuple, as snapshots store them."""
+    if type(value) is not HoldIndex and type(value) is not array:
+        raise NotImplementedError(f"cannot encode {type(value).__name__}")
+    return tuple(value)
+
+
+_encoder = msgspec.msgpack.Encoder(enc_hook=_as_tuple)
+
+
+class TableSnapshot:
+    """Encodes the state at construction time, one chunk at a time."""
+
+    def __init__(self, table: LockTable) -> None:
+        self._frozen = FrozenTable(table)
+        self._chunks = self._encode_chunks(self._frozen)
+
+    def next_chunk(self) -> bytes | None:
+        """Return the next chunk; None after the last one."""
+        return next(self._chunks, None)
+
+    def close(self) -> None:
+        """Abort the snapshot, and release the frozen state."""
+        self._frozen.close()
+
+    def _encode_chunks(self, frozen: FrozenTable) -> Iterator[bytes]:
+        is_0_3 = frozen.feature_level < levels.RELEASE_0_4
+        yield _encoder.encode(
+            SnapshotHeader(
+                format=_format_at(frozen.feature_level),
+                feature_level=frozen.feature_level,
+                clock_ms=frozen.clock_ms,
+                unix_offset_ms=frozen.unix_offset_ms,
+                last_version=frozen.last_version,
+                totals=frozen.totals,
+            )
+        )
+        if frozen.skipped and frozen.feature_level >= levels.RELEASE_0_5:
+            yield _encoder.encode(SkippedChunk(frozen.skipped))
+        if frozen.script_clock is not None:
+            yield _encoder.encode(ScriptClockChunk(frozen.script_clock))
+        if frozen.users_changed_at:
+            yield _encoder.encode(UsersChunk([], frozen.users_changed_at))
+            yield from _chunks(UsersChunk, frozen.users)
+        locks: Iterable[object] = _records(frozen.locks)
+        yield from _chunks(LocksChunk, map(_lock_in_0_3, locks) if is_0_3 else locks)
+        replies: Iterable[object] = _records(frozen.cached_replies)
+        if frozen.feature_level < levels.RELEASE_0_6:
+            replies = map(_cached_reply_in_0_5, replies)
+        yield from _chunks(CachedRepliesChunk, replies)
+        collections: Iterable[object] = _collection_records(frozen.collections)
+        yield from _chunks(
+            CollectionsChunk, map(_collection_in_0_3, collections) if is_0_3 else collections
+        )
+        for kind, records in frozen.lists.items():
+            omits_new_fields = is_0_3 and kind is WaitersChunk
+            yield from _chunks(kind, map(_waiter_in_0_3, records) if omits_new_fields else records)
+
+
+def _format_at(level: int) -> int:
+    """Return the snapshot format version for a feature level."""
+    if level >= levels.RELEASE_0_6:
+        return FORMAT
+    if level >= levels.RELEASE_0_5:
+        return _FORMAT_0_5
+    return _FORMAT_0_4 if level >= levels.RELEASE_0_4 else _FORMAT_0_3
+
+
+# --- encodings of older releases: omit the later fields, which have default values ----------------
+
+
+def _cached_reply_in_0_5(record: Any) -> object:
+    key, cached = record
+    return key, astuple(cached)[:_CACHED_REPLY_FIELDS_0_5]
+
+
+def _waiter_in_0_3(waiter: Any) -> object:
+    return astuple(waiter)[:_WAITER_FIELDS_0_3]
+
+
+def _collection_in_0_3(record: Any) -> object:
+    elements = [(name, astuple(each)[:_ELEMENT_FIELDS_0_3]) for name, each in record.elements]
+    return record.name, record.mode, elements, record.items
+
+
+def _lock_in_0_3(record: Any) -> object:
+    name, lock = record
+    holds = [
+        (
+            *astuple(hold)[: _HOLD_FIELDS_0_3 - 1],
+            hold.terms and astuple(hold.terms)[:_TERMS_FIELDS_0_3],
+        )
+        for hold in lock.holds
+    ]
+    extra = lock.extra and astuple(lock.extra)[:_EXTRA_FIELDS_0_3]
+    return name, (holds, lock.next_deadline_ms, lock.mode, extra)
+
+
+def restore(chunks: Iterator[bytes], empty: LockTable | None = None) -> LockTable:
+    """Build a state machine from the chunks of a snapshot, in `empty` if it is given.
+
+    Raises UnsupportedFormat if the format or feature level is unsupported, and CorruptSnapshot if a chunk is
+    corrupt.
+    """
+    table = LockTable() if empty is None else empty
+    replies: list[list[CachedReply]] = []
+    interner = Interner(_INTERNED_MAX)
+    try:
+        header = header_decoder.decode(next(chunks, b""))
+        if header.format > FORMAT:
+            raise UnsupportedFormat(
+                f"the snapshot has format {header.format}; this release reads up to {FORMAT}"
+            )
+        if reason := levels.unsupported_reason(header.feature_level):
+            raise UnsupportedFormat(f"the snapshot has {reason}")
+        table.restore_header(header)
+        for encoded in chunks:
+            _restore_chunk(table, chunk_decoder.decode(encoded), replies, interner)
+    except msgspec.DecodeError as error:
+        raise CorruptSnapshot(f"the snapshot cannot be read: {error}") from error
+    table.last_change_number = max(table.watched.values(), default=0)
+    # One large sort would hold the GIL throughout, and stall the event loop of a running node.
+    for cached in merge(*replies, key=_reply_order):
+        table.reply_cache.restore(cached)
+    return table
+
+
+def _reply_order(cached: CachedReply) -> tuple[int, int]:
+    return cached.index, cached.sequence
+
+
+def _restore_chunk(
+    table: LockTable, chunk: Chunk, replies: list[list[CachedReply]], interner: Interner
+) -> None:
+    """Restore one chunk. Cached replies are added to `replies` as a sorted run, for the caller to merge."""
+    match chunk:
+        case LocksChunk():
+            for name, lock in chunk.items:
+                table.restore_lock(name, intern_lock(lock, interner))
+        case CollectionsChunk():
+            for record in chunk.items:
+                _restore_collection(table, record)
+        case CachedRepliesChunk():
+            replies.append(sorted([cached for _, cached in chunk.items], key=_reply_order))
+        case WaitersChunk() | BlockedPopsChunk() | DeliveriesChunk() | DisconnectedChunk():
+            _restore_client_chunk(table, chunk)
+        case _:
+            _restore_other_chunk(table, chunk)
+
+
+def _restore_collection(table: LockTable, record: CollectionPart) -> None:
+    """Restore a collection, or append a further part to a long list."""
+    if not record.start:
+        table.collections.add(record.name, from_record(record))
+        return
+    collection = table.collections.get(record.name)
+    if collection is None or len(collection) != record.start:
+        raise CorruptSnapshot("the snapshot cannot be read: a part of a list is missing")
+    collection = table.collections.writable(record.name)
+    collection.push(record.items, to_front=False)
+    table.collections.recharge(collection)
+
+
+def _restore_other_chunk(table: LockTable, chunk: Chunk) -> None:
+    """Restore a chunk that contains no keys, cached replies or client state."""
+    match chunk:
+        case ScriptsChunk():
+            for source in chunk.sources:
+                table.scripts.restore(script_sha1(source), source)
+        case MeanHoldTimesChunk():
+            table.hold_times.by_lock.update(chunk.items)
+        case LibrariesChunk():
+            table.libraries.add(map(Library, chunk.sources), replaces=False)
+        case UsersChunk():
+            table.users.restore(chunk.items, chunk.changed_at)
+        case UsersFileChunk():
+            for file in chunk.items:
+                table.users.file = file
+        case ScriptClockChunk():
+            table.script_clock = chunk.clock
+        case MemoryLimitsChunk():
+            for limits in chunk.items:
+                table.memory.restore(limits)
+        case WatchedChunk():
+            table.watched.update(chunk.items)
+        case SkippedChunk():
+            table.skipped.update(chunk.items)
+
+
+def _restore_client_chunk(
+    table: LockTable, chunk: WaitersChunk | BlockedPopsChunk | DeliveriesChunk | DisconnectedChunk
+) -> None:
+    """Restore a chunk of waiters, deliveries or disconnected clients."""
+    match chunk:
+        case WaitersChunk():
+            for waiter in chunk.items:
+                table.queues.add(waiter.to_entry())
+        case BlockedPopsChunk():
+            for wait in chunk.items:
+                table.blocked_pops.add(wait)
+        case DeliveriesChunk():
+            for delivery in chunk.items:
+                table.blocked_pops.put_delivery(delivery)
+        case DisconnectedChunk():
+            table.mark_disconnected(chunk.items)
+
+
+def intern_lock(lock: Any, interner: Interner) -> Lock:
+    """Return an equal lock with its integers and owners interned, as `apply` would have created it.
+
+    Without interning, a million decoded locks would use 25% more memory. The `Any` annotations preserve
+    object identity: the compiled build allocates a new object for each value that is typed as an integer.
+    """
+    if lock.extra is None:
+        hold = _intern_hold(lock.holds[0], interner)
+        return Lock((hold,), hold.deadline_ms)
+    holds = tuple([_intern_hold(hold, interner) for hold in lock.holds])
+    return Lock(holds, lock.next_deadline_ms, lock.mode, lock.extra)
+
+
+def _intern_hold(hold: Any, interner: Interner) -> Any:
+    return Hold(
+        interner.intern_owner(hold.owner),
+        hold.version,
+        hold.deadline_ms,
+        interner.intern(hold.ttl_ms),
+        interner.intern(hold.acquired_ms),
+        interner.intern(hold.acquired_at),
+        interner.intern(hold.modified_at),
+        hold.metadata,
+        hold.terms,
+        interner.intern(hold.sender),
+    )
+
+
+def _records(view: FrozenView[Record]) -> Iterator[tuple[LockName, Record]]:
+    """Yield the records of the view, slot by slot."""
+    while (slot := view.next_slot()) is not None:
+        yield from slot
+
+
+def _collection_records(view: FrozenView[Collection]) -> Iterator[CollectionRecord]:
+    """Yield the snapshot records of the view's collections.
+
+    Records are built lazily, because each shares its collection's item list, which the state machine may
+    modify once the view has moved past that slot.
+    """
+    for name, collection in _records(view):
+        if not collection.is_long:
+            yield to_record(name, collection)
+            continue
+        start = 0
+        for items in collection.parts():
+            yield CollectionPart(name, collection.mode, [], items, start, len(collection))
+            start += len(items)
+
+
+def _chunks(kind: Callable[[list[Any]], Chunk], records: Iterable[object]) -> Iterator[bytes]:
+    """Yield the records in chunks of about _CHUNK_BYTES."""
+    encode = _encoder.encode
+    encoded: list[msgspec.Raw] = []
+    length = 0
+    for record in records:
+        encoded.append(msgspec.Raw(encode(record)))
+        length += len(encoded[-1])
+        if length >= _CHUNK_BYTES:
+            yield encode(kind(encoded))
+            encoded, length = [], 0
+    if encoded:
+        yield encode(kind(encoded))

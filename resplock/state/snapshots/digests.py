@@ -1,0 +1,216 @@
+"""Digests of the state machine, which nodes compare to detect divergence.
+
+Pure. A digest covers the logical state, not its encoding. A later release may append a field to a record, so
+trailing fields with default values are omitted. Counters and mean hold times are omitted because only advice
+depends on them, and client descriptions (`sender`) because nothing depends on them.
+
+Each key has its own digest. Keys are hashed into BUCKETS buckets, and a bucket's digest is the XOR of its
+keys' digests. To identify diverged keys, nodes need to list only the buckets that differ.
+
+Invariant: replicas that have applied the same entries have the same digests, whether or not they were
+restored from a snapshot.
+"""
+
+from __future__ import annotations
+
+from array import array
+from binascii import crc32
+from collections.abc import Iterable, Iterator, Sequence
+from hashlib import blake2b
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from resplock import limits
+from resplock.operations import BackoffAdvice
+from resplock.state.components.collections import Collection
+from resplock.state.components.hold_index import HoldIndex
+from resplock.state.components.records import Hold, Lock, QueueEntry
+from resplock.state.snapshots.chunks import (
+    TITLES,
+    CachedRepliesChunk,
+    MeanHoldTimesChunk,
+    ScriptClockChunk,
+    UsersChunk,
+)
+from resplock.state.snapshots.frozen_table import FrozenTable
+from resplock.state.table import LockTable
+from resplock.types import LockName
+
+VERSION: Final = 1
+"""The digest version. Increment it if the same state gets a new digest. Only equal versions are compared."""
+BUCKETS: Final = 4096
+DIGEST_BYTES: Final = 7
+"""The digest size. Seven bytes fit in an unboxed integer in the compiled build."""
+
+_encode = msgspec.msgpack.Encoder().encode
+_RECORDS_PER_STEP: Final = 256
+"""The number of records to hash per step, about 0.5 ms of work."""
+
+
+class TableDigest:
+    """Incrementally computes the digests of the state at construction time. Call `step` until it is done."""
+
+    __slots__ = ("_frozen", "_listed_bytes", "_steps", "buckets", "key_digests", "non_key_digests")
+
+    def __init__(self, table: LockTable, listed: Sequence[int] = ()) -> None:
+        """Freeze the state. listed: the buckets for which to collect per-key digests in `key_digests`."""
+        self.buckets = [0] * BUCKETS
+        self.non_key_digests: dict[str, bytes] = {}
+        """The digests of the state other than keys, by title (see `chunks.TITLES`)."""
+        self.key_digests: dict[int, dict[LockName, int]] = {bucket: {} for bucket in listed}
+        """The per-key digests of the listed buckets. Buckets are dropped above
+        limits.DIGEST_KEYS_BYTES_MAX."""
+        self._listed_bytes = 0
+        self._frozen = FrozenTable(table)
+        self._steps = self._compute(self._frozen)
+
+    def step(self) -> bool:
+        """Hash the next piece, and return whether more work remains."""
+        return next(self._steps, False)
+
+    def close(self) -> None:
+        """Abort the computation, and release the frozen state."""
+        self._frozen.close()
+
+    def _compute(self, frozen: FrozenTable) -> Iterator[bool]:
+        while (locks := frozen.locks.next_slot()) is not None:
+            count = 0
+            for name, lock in locks:
+                holds = 1 if lock.extra is None else max(len(lock.holds) + len(lock.cooldowns), 1)
+                if holds > _RECORDS_PER_STEP:
+                    yield from self._add_incrementally(name, lock)
+                else:
+                    self._add(name, _lock_digest(name, lock))
+                count += holds
+                if count >= _RECORDS_PER_STEP:
+                    count = 0
+                    yield True
+            yield True
+        while (collections := frozen.collections.next_slot()) is not None:
+            for name, collection in collections:
+                digest = blake2b(_encode((name, collection.mode)), digest_size=DIGEST_BYTES)
+                for batch in _batches_of(collection):
+                    digest.update(_encode(batch))
+                    yield True
+                self._add(name, digest.digest())
+        others: dict[str, list[Any]] = {
+            "versions and times": [
+                (frozen.feature_level, frozen.clock_ms, frozen.unix_offset_ms),
+                frozen.last_version,
+            ],
+            TITLES[ScriptClockChunk]: [frozen.script_clock],
+            TITLES[UsersChunk]: [frozen.users_changed_at, *frozen.users],
+        }
+        for kind, records in frozen.lists.items():
+            if kind is not MeanHoldTimesChunk:
+                others[TITLES[kind]] = records
+        for title, records in others.items():
+            digest = blake2b(digest_size=DIGEST_BYTES)
+            for count, record in enumerate(records, 1):
+                digest.update(_encode(canonical_form(record)))
+                if count % _RECORDS_PER_STEP == 0:
+                    yield True
+            self.non_key_digests[title] = digest.digest()
+        digest = blake2b(digest_size=DIGEST_BYTES)
+        while (replies := frozen.cached_replies.next_slot()) is not None:
+            for _, answer in replies:
+                digest.update(_encode(canonical_form(answer)))
+            yield True
+        self.non_key_digests[TITLES[CachedRepliesChunk]] = digest.digest()
+
+    def _add_incrementally(self, name: LockName, lock: Lock) -> Iterator[bool]:
+        """Add the same digest as `_lock_digest`, but incrementally, for a lock with many holds."""
+        holds: list[msgspec.Raw] = []
+        cooldowns: list[msgspec.Raw] = []
+        yield from _encode_incrementally(lock.holds, holds)
+        yield from _encode_incrementally(lock.cooldowns, cooldowns)
+        extra = lock.extra and replace(lock.extra, cooldowns=_join_encoded(cooldowns))
+        self._add(name, _lock_digest(name, replace(lock, holds=_join_encoded(holds), extra=extra)))
+
+    def _add(self, name: LockName, digest: bytes) -> None:
+        """XOR the digest of a key's lock or elements into its bucket."""
+        bucket, number = crc32(name) % BUCKETS, int.from_bytes(digest, "big")
+        self.buckets[bucket] ^= number
+        listed = self.key_digests.get(bucket)
+        if listed is None:
+            return
+        if name not in listed:
+            self._listed_bytes += len(name) + DIGEST_BYTES
+        listed[name] = listed.get(name, 0) ^ number
+        while self._listed_bytes > limits.DIGEST_KEYS_BYTES_MAX:
+            _, dropped = self.key_digests.popitem()
+            self._listed_bytes -= sum(map(len, dropped)) + DIGEST_BYTES * len(dropped)
+
+
+def _lock_digest(name: LockName, lock: Lock) -> bytes:
+    """Return the digest of a lock, with a fast path for plain locks."""
+    if lock.extra is None:
+        hold = lock.holds[0]
+        encoded = _encode(
+            (
+                name,
+                hold.owner,
+                hold.version,
+                hold.deadline_ms,
+                hold.ttl_ms,
+                hold.acquired_ms,
+                hold.acquired_at,
+                hold.modified_at,
+                hold.metadata,
+            )
+        )
+    else:
+        encoded = _encode((name, canonical_form(lock)))
+    return blake2b(encoded, digest_size=DIGEST_BYTES).digest()
+
+
+def _encode_incrementally(records: Iterable[Any], encoded: list[msgspec.Raw]) -> Iterator[bool]:
+    """Append the encoded `canonical_form` of each record to `encoded`, and yield after each piece."""
+    for record in records:
+        encoded.append(msgspec.Raw(_encode(canonical_form(record))))
+        if len(encoded) % _RECORDS_PER_STEP == 0:
+            yield True
+
+
+def _join_encoded(encoded: list[msgspec.Raw]) -> Any:
+    """Join encoded records into one array that `canonical_form` passes through, or return the
+    default `()`.
+    """
+    return msgspec.Raw(_encode(encoded)) if encoded else ()
+
+
+def _batches_of(collection: Collection) -> Iterator[Iterable[Any]]:
+    """Yield a collection's items or elements in batches."""
+    if collection.is_long:
+        yield from collection.parts()
+        return
+    items, elements = collection.items, list(collection.elements.items())
+    for start in range(0, len(items), _RECORDS_PER_STEP):
+        yield items[start : start + _RECORDS_PER_STEP]
+    for start in range(0, len(elements), _RECORDS_PER_STEP):
+        yield [
+            (name, each.value, each.version, each.acquired_at)
+            for name, each in elements[start : start + _RECORDS_PER_STEP]
+        ]
+
+
+def canonical_form(value: Any) -> Any:
+    """Return a record's canonical form: plain values, without trailing defaults, advice or `sender`."""
+    if isinstance(value, msgspec.Struct):
+        if isinstance(value, BackoffAdvice):
+            return None
+        if isinstance(value, Hold | QueueEntry) and value.sender:
+            value = replace(value, sender=b"")
+        fields, defaults = value.__struct_fields__, value.__struct_defaults__
+        values = [getattr(value, field) for field in fields]
+        needed = len(fields) - len(defaults)
+        while len(values) > needed and values[-1] == defaults[len(values) - needed - 1]:
+            values.pop()
+        return [value.__struct_config__.tag, *map(canonical_form, values)]
+    if isinstance(value, tuple | list) or type(value) is HoldIndex:
+        return [*map(canonical_form, value)]
+    if type(value) is array:
+        return list(value)
+    return value
