@@ -295,6 +295,7 @@ class Node:
             self.recovery.on_peer_restarted(self._now_ms)
         self.core.report_link_up(peer, previous == incarnation)
         self._forwarder.link_up(peer)
+        self.recovery.on_link_up(self._peers.links[peer])
         self.memory_limits.announce(self._peers.links[peer])
 
     def link_down(self, peer: NodeId) -> None:

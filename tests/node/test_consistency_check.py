@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable
 
 import pytest
@@ -113,6 +114,30 @@ def test_node_on_0_3_0_is_not_checked() -> None:
     finding = next_check_result(trio)
     assert finding is not None
     assert finding.groups == (("n1", "n2"),)
+
+
+@pytest.mark.parametrize("reconnects", ["before hashing", "after hashing", "across hashing"])
+def test_digest_survives_reconnect_that_leader_does_not_notice(reconnects: str) -> None:
+    trio = trio_of()
+    checker, follower = trio["n1"].node.recovery.checker, trio["n3"]
+
+    def reconnect() -> None:
+        follower.node.link_up(NodeId("n1"), trio["n1"].incarnation, levels.NEWEST, follower.release)
+
+    pass_until(trio, lambda: checker.is_running)
+    if reconnects == "before hashing":
+        reconnect()
+    else:
+        if reconnects == "across hashing":
+            follower.node.link_down(NodeId("n1"))
+        follower.node_outbox = deque(maxlen=0)
+        trio.pass_time(2 * limits.CONSISTENCY_CHECK_LEAD_MS)
+        assert checker.is_running
+        follower.node_outbox = deque()
+        reconnect()
+    trio.pass_time(2 * limits.CONSISTENCY_CHECK_LEAD_MS)
+    assert checker.last is not None
+    assert checker.last.groups == (("n1", "n2", "n3"),)
 
 
 def test_check_does_not_wait_for_disconnected_node() -> None:

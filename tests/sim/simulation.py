@@ -230,7 +230,6 @@ class Simulation:
             self.memory.await_recovery()
             self._converge()
             self.memory.check_final_state()
-        self._await_stalled_check()
         self._check_all()
 
     def _heal(self) -> None:
@@ -344,28 +343,6 @@ class Simulation:
                 if not (is_departing or self.operator.is_busy):
                     return
         raise Violation(f"the replicas do not converge: {self._describe_nodes()}")
-
-    def _await_stalled_check(self) -> None:
-        """If a replica is corrupt, give a consistency check that is in progress the time to time out.
-
-        A digest is lost if its sender reconnects and the leader does not notice. The next check starts only
-        after the timeout. In a run without such a reconnect, a stalled check is a bug.
-        """
-        if not self.safety.coverage["flaps"]:
-            return
-
-        def is_intact() -> bool:
-            return all(canary.is_intact(process.node.table) for process in self.processes())
-
-        if is_intact() or not any(
-            each.node.recovery.checker.is_running for each in self.processes()
-        ):
-            return
-        timeout = limits.CONSISTENCY_CHECK_TIMEOUT_MS * MS
-        end = self.world.now + timeout + timeout // 4  # allows for clock drift and the resync
-        while self.world.now < end and not is_intact():
-            self.world.run(self.world.now + S)
-        self._converge()
 
     def _longest_end(self) -> int:
         """Return an upper bound on the remaining waits and grace periods, including a `SideCommand`'s."""

@@ -71,7 +71,7 @@ def test_overdue_expiry_precedes_multi_key_command_that_gets_oom() -> None:
     assert simulate(123404188110).violation == ""
 
 
-def test_diverged_replica_resyncs_after_check_with_lost_digest_times_out() -> None:
+def test_diverged_replica_resyncs_promptly_although_digest_is_lost() -> None:
     assert simulate(548201949302).violation == ""
 
 

@@ -5,6 +5,7 @@ Pure. The package docstring describes the interface.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import final
 
 from resplock import limits
@@ -56,6 +57,9 @@ class Recovery:
         """table: loaded from the snapshot at `snapshot_index`."""
         self._core = core
         self._table = table
+        self._peers = peers
+        self._sent_digests: dict[NodeId, DigestReply] = {}
+        """The last reply to each peer's digest requests; see `on_link_up`."""
         self._tick_ms = settings.tick_ms
         self._backlog = requests.backlog
         self.barriers = barriers = ApplyBarriers()
@@ -91,7 +95,7 @@ class Recovery:
         peer = link.peer
         match message:
             case DigestRequest():
-                self.hasher.on_request(message, link.send)
+                self.hasher.on_request(message, partial(self._send_digest, peer))
             case DigestReply():
                 self.checker.on_digest(peer, message)
             case CheckVerdict():
@@ -102,6 +106,22 @@ class Recovery:
             case ResyncCancel():
                 self.skipper.on_member_recovered(peer)
                 self._resync_scheduler.on_member_recovered(peer)
+
+    def _send_digest(self, peer: NodeId, reply: DigestReply) -> None:
+        """Send a reply over the current link, which may be newer than the one that carried the request."""
+        self._sent_digests[peer] = reply
+        if (link := self._peers.links.get(peer)) is not None:
+            link.send(reply)
+
+    def on_link_up(self, link: PeerLink) -> None:
+        """Resend this term's last digest to the leader that asked for it. A duplicate is harmless.
+
+        The digest may have been lost with the previous link. If only this end noticed the break, the leader
+        would wait for it until the check times out.
+        """
+        reply = self._sent_digests.pop(link.peer, None)
+        if reply is not None and reply.term >= self._core.term:
+            self._send_digest(link.peer, reply)
 
     def on_peer_restarted(self, now_ms: int) -> None:
         """Check consistency soon, because a peer has reloaded its state."""
