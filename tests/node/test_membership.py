@@ -379,6 +379,33 @@ def test_two_wiped_servers_are_replaced_one_at_a_time() -> None:
     assert len(changes_of(trio["n1"])) == changes + 4
 
 
+def test_replacement_does_not_wait_for_blocked_requests(trio: Trio) -> None:
+    """Without n3, the removal would lose the quorum, so each retry waits for its timeout."""
+    trio.unlink(trio["n3"])
+    operator = Caller()
+    for _ in range(3):
+        trio["n1"].node.submit_admin(operator, RemoveServer(N2))
+    trio.pass_time(200)
+    wiped = trio.wipe("n3")
+    trio["n1"].node.member_seen(wiped)
+    trio.pass_time(2_000)
+    assert configuration(trio).voters == (member_of("n1"), wiped)
+    assert operator.take() == [Done()] * 3
+
+
+def test_promotion_does_not_wait_for_blocked_request(trio: Trio) -> None:
+    assert ask(trio, "n1", AddServer(member_of("n4"))) == [Done()]
+    trio.unlink(trio["n3"])
+    operator = Caller()
+    trio["n1"].node.submit_admin(operator, RemoveServer(N2))
+    trio.pass_time(200)
+    assert operator.take() == []
+    join(trio, "n4")
+    trio.pass_time(2_000)
+    assert operator.take() == [Done()]
+    assert member_ids(configuration(trio).voters) == ("n1", "n3", "n4")
+
+
 def test_impossible_replacement_does_not_block_other_changes(trio: Trio) -> None:
     """A server with the leader's own ID and a different UUID is an operator error."""
     trio["n1"].node.member_seen(member_of("n1", "u-other"))

@@ -3,10 +3,11 @@
 Pure, and runs on the leader. It makes one change at a time, as the core requires (Raft thesis, section 4.1),
 in this order of priority:
 
-- Operator requests, in order. Each gets its reply once it is committed.
 - A server whose data directory was wiped (a known ID with a new UUID) replaces the old member as a learner.
   The old member may have voted and acknowledged entries, so it never counts again. A server that has moved
   gets its addresses updated.
+- Operator requests, in order. Each gets its reply once it is committed. A request that the core rejects for
+  now does not hold up the changes below, because it may be waiting for one of them.
 - A learner that has caught up is promoted.
 - A change that --auto-join suggests is made, if the configuration is still the one that it is based on.
 - The feature level is raised once all members support a newer one (see `upgrade`).
@@ -142,11 +143,15 @@ class MembershipManager:
     # --- on the leader ---------------------------------------------------------------------------
 
     def work(self, now_ms: int) -> None:
-        """Take one step on the oldest request or, if there is none, on an automatic change."""
+        """Take one step on the most urgent change that is possible now."""
         self.is_due = False
+        is_reconciling = self._reconcile_members()
         if self._requests:
-            self._process_request(self._requests[0], now_ms)
-        elif not self._reconcile_members():
+            pending = self._requests[0]
+            self._process_request(pending, now_ms)
+            if pending.rejection is None:
+                return
+        if not is_reconciling:
             self._promote()
             self._follow_suggestion()
             if self._upgrade.poll(now_ms) and self._raise_level() in _RETRYABLE:
@@ -155,6 +160,7 @@ class MembershipManager:
     def _process_request(self, pending: PendingRequest, now_ms: int) -> None:
         if pending.deadline_ms is None:
             pending.deadline_ms = now_ms + MEMBERSHIP_CHANGE_MS_MAX
+        pending.rejection = None
         assert not isinstance(pending.request, CheckConsistency | SkipCommand), (
             "not a membership request"
         )
@@ -245,7 +251,7 @@ class MembershipManager:
     def _reconcile_members(self) -> bool:
         """Replace a member that has lost its data, or update the addresses of one that has moved.
 
-        Return whether such a change was proposed, or is pending and must precede any other.
+        Return whether such a change was proposed, or is pending and must precede any other automatic one.
         """
         configuration = self._core.configuration
         for _, member in sorted(self._seen.items()):
