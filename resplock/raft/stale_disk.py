@@ -12,15 +12,23 @@ any peer knows of, and possibly votes. Until a leader has caught it up, a stale 
   restore`, which skips past all earlier tokens.
 - Treats its vote as used in every term that a peer reports, because it may have voted in that term.
 
+A disk copy can also lack a vote without lacking a committed entry, which no watermark reveals. So every
+server, stale or not, gives up its unused vote in the term that a peer reports on connecting. That rarely
+delays an election: a candidate requests votes only once, as its term starts, so a server that connects later
+has already missed the request.
+
 If a running process was caught up and then turns out to be stale, its VM was resumed from an old memory
 image. The process must exit, because it would reuse the numbers that identify its clients and their requests
 in the log.
 
 Invariants: a watermark refers to an entry that was committed in its own term, so an intact log never ends
-before its watermark (leader completeness, Raft paper, 5.4.3). Watermarks never decrease.
+before its watermark (leader completeness, Raft paper, 5.4.3). Watermarks never decrease. Once a peer has
+reported a term, this server casts no new vote in it, and does not become its leader.
 
-Limits: a loss goes undetected if no reachable server remembers the lost entries. Detection also assumes that
-no leader from before the restore is still active, because a restore takes longer than an election timeout.
+Limits: a loss goes undetected if the server votes before it has heard from a peer that remembers the lost
+entries or the term of the lost vote. Waiting for all peers would stop elections while one is down. Detection
+also assumes that no leader from before the restore is still active, because a restore takes longer than an
+election timeout.
 """
 
 from __future__ import annotations
@@ -78,6 +86,20 @@ def on_log_report(replica: Replica, uuid: str, peer_report: LogReport) -> None:
     merge_watermarks(replica, peer_report.watermarks)
     if replica.has_stale_log:
         _forfeit_vote(replica)
+    else:
+        forfeit_reported_term(replica, Term(peer_report.term))
+
+
+def forfeit_reported_term(replica: Replica, term: Term) -> None:
+    """Use up this server's vote in a peer's current term, in case it has forgotten that it voted."""
+    # Term 0 has no election, and `step` would reject a term beyond the limit too.
+    if not max(replica.term, 1) <= term <= replica.term + TERM_JUMP_MAX:
+        return
+    # A candidate's vote for itself may be its second one. A leader stays: its own voters report its term.
+    if term > replica.term or replica.role is Role.CANDIDATE:
+        replica.become_follower(term, None)
+    if replica.vote == NO_VOTE:
+        replica.vote = replica.id
 
 
 def _forfeit_vote(replica: Replica) -> None:

@@ -14,8 +14,10 @@ from resplock.raft.entries import HardState
 from resplock.raft.log_reports import AckWatermark, LogReport
 from resplock.raft.messages import (
     AppendReply,
+    PreVoteReply,
     PreVoteRequest,
     TimeoutNow,
+    VoteReply,
     VoteRequest,
 )
 from resplock.raft.progress import PeerState
@@ -113,6 +115,68 @@ def test_stale_server_does_not_vote_twice_in_one_term(cluster: Cluster) -> None:
     assert (old.term, old.vote) == (term, "n2")
 
 
+def forget_vote_for_n2(cluster: Cluster) -> RaftCore:
+    """Let n3 elect n2 in term 2 and lose that vote, but no entry. n1 stays in term 1."""
+    image = image_of(cluster, "n3")
+    n2, n3 = cluster.core("n2"), cluster.core("n3")
+    cluster.core("n1").step_down()
+    n2.step(TimeoutNow(1, N1, N2))
+    n3.step(VoteRequest(2, N2, N3, n2.last_index, 1, transfer=True))
+    n2.step(VoteReply(2, N3, N2, True))
+    assert (n3.vote, n2.is_leader) == ("n2", True)
+    return restore_image(cluster, "n3", image)
+
+
+@pytest.mark.parametrize("peers", [("n1", "n2"), ("n2", "n1"), ("n2",)])
+@pytest.mark.parametrize("is_running", [False, True])
+def test_server_that_lost_only_its_vote_does_not_vote_again(
+    cluster: Cluster, peers: tuple[str, ...], is_running: bool
+) -> None:
+    """is_running: whether it was resumed from a memory image, and so has earlier reports."""
+    earlier = cluster.core("n2").log_report()
+    old = forget_vote_for_n2(cluster)
+    if is_running:
+        old.on_log_report("u-n2", earlier)
+    for id in peers:
+        old.on_log_report(f"u-{id}", cluster.core(id).log_report())
+    assert not old.has_stale_log, "no watermark reveals the loss"
+    old.step(VoteRequest(2, N1, N3, old.last_index, 1))
+    ready = old.ready()
+    assert ready.send_after_persist == (VoteReply(2, N3, N1, False),)
+    assert ready.hard_state == HardState(2, "n3"), "a restart must not return the vote"
+
+
+def test_candidate_withdraws_once_peer_reports_its_term(cluster: Cluster) -> None:
+    old = forget_vote_for_n2(cluster)
+    old.campaign()
+    old.step(PreVoteReply(1, N1, N3, 1, True))
+    assert (old.role, old.term) == (Role.CANDIDATE, 2)
+    old.on_log_report("u-n2", cluster.core("n2").log_report())
+    old.step(VoteReply(2, N1, N3, True))
+    assert old.role is Role.FOLLOWER
+
+
+def test_reconnect_disturbs_neither_leader_nor_next_election(cluster: Cluster) -> None:
+    for core in cluster.cores():
+        for other in cluster.cores():
+            core.on_log_report(other.config.uuid, other.log_report())
+    assert [(core.term, core.leader_id) for core in cluster.cores()] == [(1, "n1")] * 3
+    cluster.crash("n1")
+    cluster.crash("n2")
+    cluster.restart("n2")
+    exchange_log_reports(cluster)
+    cluster.core("n2").campaign()
+    cluster.core("n3").report_link_down(N1)
+    cluster.settle()
+    assert cluster.leader().term == 2, "the forfeited term was over anyway"
+
+
+def test_log_reports_of_new_cluster_change_nothing() -> None:
+    cluster = Cluster(3)
+    exchange_log_reports(cluster)
+    assert [core.unsaved_hard_state() for core in cluster.cores()] == [None] * 3
+
+
 @pytest.mark.parametrize("order", [("n1", "n2", "n3"), ("n3", "n1", "n2"), ("n2", "n3", "n1")])
 def test_no_leader_is_elected_if_all_servers_restart_from_old_images(
     cluster: Cluster, order: tuple[str, ...]
@@ -191,6 +255,8 @@ def test_watermarks_cover_only_entries_committed_in_their_own_term(cluster: Clus
 
 def test_excessive_term_in_log_report_is_not_adopted(cluster: Cluster) -> None:
     core = cluster.core("n2")
+    core.on_log_report("u-n1", LogReport(2**62, 5, 5))
+    assert core.term == 1
     core.on_log_report("u-n1", LogReport(2**62, 5, 5, (AckWatermark("u-n2", 5, 5),)))
     assert core.has_stale_log
     assert core.term == 1
