@@ -510,6 +510,8 @@ LEADER_PIN_MS = 300_000
 """How long priorities are ignored after an operator has transferred leadership."""
 MEMBERSHIP_CHANGE_MS_MAX: Final = 10_000
 """Timeout for the leader to complete a membership change."""
+PROMOTION_LAG_MAX: Final = 10_000
+"""How many committed commands a learner may lack when it is promoted. Commits can stall until it has them."""
 AUTO_JOIN_INTERVAL_MS: Final = 500
 """Pause between two rounds of --auto-join, each of which rereads --cluster-file and may probe other nodes."""
 NODE_GONE_MS = 3_000

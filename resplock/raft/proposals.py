@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from resplock.limits import BATCH_COMMANDS_MAX
+from resplock.limits import BATCH_COMMANDS_MAX, PROMOTION_LAG_MAX
 from resplock.raft import replication
 from resplock.raft.configurations import ChangeRejection, member_ids, new_voter, validate_change
 from resplock.raft.entries import Configuration, Entry, EntryKind, SkippedRange, clock, config, skip
@@ -101,8 +101,9 @@ def check_change(replica: Replica, configuration: Configuration) -> ChangeReject
 def check_new_voter(replica: Replica, configuration: Configuration) -> ChangeRejection | None:
     """Reject a new voter that has not caught up, because it could stall commits (thesis 4.2.1).
 
-    A server has caught up if it is active and its log includes both the leader's no-op and the active
-    configuration, which lists it as a learner. It would not vote without a configuration in its log.
+    A server has caught up if it is active, is close to the commit index, and its log includes both the
+    leader's no-op and the active configuration, which lists it as a learner. It would not vote without a
+    configuration in its log.
     """
     id = new_voter(replica.membership.configuration, configuration)
     if id is None:
@@ -112,9 +113,26 @@ def check_new_voter(replica: Replica, configuration: Configuration) -> ChangeRej
         progress is None
         or not replication.is_active(replica, progress)
         or progress.match_index < max(replica.term_start, replica.membership.index)
+        or not is_near_commit(replica, progress.match_index)
     ):
         return ChangeRejection.NOT_CAUGHT_UP
     return None
+
+
+def is_near_commit(replica: Replica, match_index: Index) -> bool:
+    """Return whether a log that ends at `match_index` lacks only a few, recent committed commands.
+
+    Both limits are needed: a few commands can be large, and a short burst can have many.
+    """
+    log, config = replica.log, replica.config
+    if match_index >= log.commit_index:
+        return True
+    if log.commit_index - match_index > PROMOTION_LAG_MAX:
+        return False
+    oldest, newest = log.entry_at(Index(match_index + 1)), log.entry_at(log.commit_index)
+    if oldest is None or newest is None:
+        return False  # compacted, so the server needs a snapshot first
+    return newest.stamp_ms - oldest.stamp_ms < config.election_ticks * config.tick_ms
 
 
 def check_new_quorum(replica: Replica, configuration: Configuration) -> ChangeRejection | None:

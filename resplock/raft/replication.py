@@ -107,7 +107,7 @@ def _can_defer_appends(replica: Replica, progress: Progress) -> bool:
     """Return whether appends to this follower can be deferred to the next tick.
 
     This requires that the eager followers form a quorum with the leader, and that no leadership transfer is
-    in progress.
+    in progress. Appends to a learner are never deferred, because its lag decides when it is promoted.
     """
     return (
         replica.quorum_first
@@ -116,6 +116,7 @@ def _can_defer_appends(replica: Replica, progress: Progress) -> bool:
         and progress.state is PeerState.REPLICATE
         and replica.transferee is None
         and len(replica.eager_followers - replica.links_down) >= replica.membership.quorum - 1
+        and progress.id in replica.membership.voter_ids
     )
 
 

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from resplock.limits import TOMBSTONES_MAX
+from resplock.limits import BATCH_COMMANDS_MAX, TOMBSTONES_MAX
 from resplock.raft import configurations
 from resplock.raft.config import RaftConfig
 from resplock.raft.configurations import (
@@ -364,6 +364,39 @@ def test_only_caught_up_learner_can_become_voter() -> None:
     cluster.heal()
     cluster.tick(count=2)
     propose_change(cluster, "n1", with_voter(old, N4))
+
+
+@pytest.mark.parametrize(
+    ("commands", "interval_ms", "is_promoted"),
+    [(1, 100, True), (1_000, 0, True), (BATCH_COMMANDS_MAX, 0, False), (1, 200, False)],
+)
+def test_learner_is_promoted_only_close_to_commit_index(
+    commands: int, interval_ms: int, is_promoted: bool
+) -> None:
+    """The learner is active and has the configuration, but lacks the last four entries."""
+    cluster = Cluster(1, learners=1)
+    leader = cluster.elect("n1")
+    cluster.commit("n1")
+    cluster.isolate("n2")
+    for _ in range(4):
+        cluster.advance_clocks(interval_ms)
+        cluster.commit("n1", commands)
+    promoted = with_voter(leader.configuration, N2)
+    if not is_promoted:
+        assert leader.propose_configuration(promoted) is ChangeRejection.NOT_CAUGHT_UP
+        cluster.heal()
+        cluster.tick(count=3)
+    propose_change(cluster, "n1", promoted)
+
+
+def test_appends_to_learner_are_not_deferred() -> None:
+    """Otherwise it would lag by a whole tick whenever the leader considers its promotion."""
+    cluster = Cluster(1, learners=1)
+    leader = cluster.elect("n1")
+    leader.quorum_first = True
+    cluster.tick(count=2)
+    entry = cluster.commit("n1")
+    assert leader.progress[N2].match_index == entry.last
 
 
 def test_change_that_leaves_no_reachable_quorum_is_rejected() -> None:
