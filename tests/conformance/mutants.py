@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from functools import partial
+from typing import Any
 
 import redis.asyncio
 
@@ -15,23 +16,14 @@ import resplock
 from resplock.client.protocol import abandoned, hold, loss_listener, retries
 from tests.conformance.drivers.asyncio import driver
 from tests.conformance.drivers.python.client import LACKS
+from tests.framework.mutation import Registry
+
+MUTANTS = Registry()
 
 
-class Mutant(NamedTuple):
-    patch: Callable[[], None]
-    scenario: str
-    failure: str
-    """A regular expression for the assertion that must fail."""
-
-
-MUTANTS: dict[str, Mutant] = {}
-
-
-def mutant(scenario: str, failure: str) -> Callable[[Callable[[], None]], None]:
-    def register(patch: Callable[[], None]) -> None:
-        MUTANTS[patch.__name__] = Mutant(patch, scenario, failure)
-
-    return register
+def mutant(scenario: str, failure: str) -> Callable[..., Any]:
+    """Register a mutant that must fail `scenario`, at an assertion that matches the regex `failure`."""
+    return partial(MUTANTS.add, scenario=scenario, failure=failure)
 
 
 def expect_failure(name: str) -> None:

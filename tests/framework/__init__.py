@@ -26,6 +26,7 @@ Clients:
 Faults:
 
     network           network namespaces, for partitions
+    mutation          registers mutants, and runs servers that have one
     corruption        corrupts a node's log or state
     write_ahead_log   inspects and corrupts RocksDB's write-ahead log
 

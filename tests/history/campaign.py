@@ -159,7 +159,7 @@ class Campaign:
         node = self._rng.choice(self._cluster.followers())
         node.kill9()
         self.journal.skewed = Span(now(), math.inf)
-        node.through = mutants.launcher(self._mutant, is_clock_behind=True)
+        node.through = mutants.launcher(self._mutant, mutants.set_clock_behind)
         self._cluster.start()
         node.through = mutants.launcher(self._mutant)
 

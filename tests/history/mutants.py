@@ -1,35 +1,24 @@
-"""Incorrect servers that the checker must detect, and a server whose wall clock is behind.
-
-`launcher` returns a command prefix for `ServerProcess`, which patches the pure-Python build and then runs the
-server.
-"""
+"""Incorrect servers that the checker must detect, and a server whose wall clock is behind."""
 
 from __future__ import annotations
 
-import sys
 import time
 from collections.abc import Callable
 from fnmatch import fnmatchcase
-from pathlib import Path
 
 from msgspec.structs import replace
 
-from resplock.cli import main
 from resplock.server.handlers import history as handlers
 from resplock.server.history import ranking, rows
 from resplock.state.journal.journal import Journal
 from resplock.state.journal.losses import Losses
 from resplock.state.journal.sampling import GapLog
 from resplock.state.journal.waits import WaitTracker
+from tests.framework.mutation import Registry, with_patches
 from tests.history.journal import SKEW_MS
 
-_ROOT = Path(__file__).parents[2]
-MUTANTS: dict[str, Callable[[], None]] = {}
-
-
-def mutant(patch: Callable[[], None]) -> Callable[[], None]:
-    MUTANTS[patch.__name__] = patch
-    return patch
+MUTANTS = Registry()
+mutant = MUTANTS.add
 
 
 @mutant
@@ -127,23 +116,11 @@ def records_lack_client_names() -> None:
     rows._client = lambda sender: (client(sender)[0], None, client(sender)[2])
 
 
-def launcher(name: str, *, is_clock_behind: bool = False) -> tuple[str, ...]:
+def set_clock_behind() -> None:
+    time_ns = time.time_ns
+    time.time_ns = lambda: time_ns() - SKEW_MS * 1_000_000
+
+
+def launcher(name: str, *more: Callable[[], None]) -> tuple[str, ...]:
     """Return the command prefix for a mutant, or for the correct server if `name` is empty."""
-    if not name and not is_clock_behind:
-        return ()
-    code = (
-        f"import sys; sys.path.insert(0, {str(_ROOT)!r}); "
-        f"from tests.history.mutants import serve; serve({name!r}, {is_clock_behind})"
-    )
-    return (sys.executable, "-c", code)
-
-
-def serve(name: str, is_clock_behind: bool) -> None:
-    """Run the `python -m resplock` command line that follows the prefix."""
-    if name:
-        MUTANTS[name]()
-    if is_clock_behind:
-        time_ns = time.time_ns
-        time.time_ns = lambda: time_ns() - SKEW_MS * 1_000_000
-    sys.argv = ["resplock", *sys.argv[4:]]
-    main()
+    return with_patches(*([MUTANTS[name].patch] if name else []), *more)

@@ -1,31 +1,19 @@
-"""Real servers with a bug, which the campaign must detect. `make safety ARGS="--mutant NAME"` runs one.
-
-`launcher` returns a command prefix for `ServerProcess`, which patches the pure-Python build and then runs the
-server.
-"""
+"""Real servers with a bug, which the campaign must detect. `make safety ARGS="--mutant NAME"` runs one."""
 
 from __future__ import annotations
 
-import sys
 import time
-from collections.abc import Callable
-from pathlib import Path
 
-from resplock.cli import main
 from resplock.raft import replication
 from resplock.server import clocks
 from resplock.server.disk.rocks import Rocks
 from resplock.server.disk.vote_and_mark import MarkFile
 from resplock.state.components.reply_cache import ReplyCache
 from resplock.state.store import Store
+from tests.framework.mutation import Registry
 
-_ROOT = Path(__file__).parents[2]
-MUTANTS: dict[str, Callable[[], None]] = {}
-
-
-def mutant(patch: Callable[[], None]) -> Callable[[], None]:
-    MUTANTS[patch.__name__] = patch
-    return patch
+MUTANTS = Registry()
+mutant = MUTANTS.add
 
 
 def _replace(target: object, name: str, value: object) -> None:
@@ -88,19 +76,3 @@ def expiry_by_wall_clock() -> None:
 def retry_executed_twice() -> None:
     """The reply to a REQUEST is not cached."""
     _replace(ReplyCache, "add", lambda *_, **__: None)
-
-
-def launcher(name: str) -> tuple[str, ...]:
-    """Return the command prefix for a mutant."""
-    code = (
-        f"import sys; sys.path.insert(0, {str(_ROOT)!r}); "
-        f"from tests.safety.mutants import serve; serve({name!r})"
-    )
-    return (sys.executable, "-c", code)
-
-
-def serve(name: str) -> None:
-    """Run the `python -m resplock` command line that follows the prefix."""
-    MUTANTS[name]()
-    sys.argv = ["resplock", *sys.argv[4:]]
-    main()

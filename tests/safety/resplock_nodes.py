@@ -12,6 +12,7 @@ from resplock.server.membership.bootstrap import find_quarantine
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.histories.cluster_load import ClusterLoad, holds_at
 from tests.framework.histories.history import State, Violation
+from tests.framework.mutation import with_patches
 from tests.framework.network import Network
 from tests.framework.waiting import eventually
 from tests.framework.wire import ErrorReply
@@ -43,7 +44,7 @@ class ResplockNodes:
             id: (
                 *(network.through[id] if network else _WITHOUT_FORK_SERVER),
                 *(self._clocks[id].through if self._clocks else ()),
-                *(mutants.launcher(mutant) if mutant else ()),
+                *(with_patches(mutants.MUTANTS[mutant].patch) if mutant else ()),
             )
             for id in NODE_IDS
         }

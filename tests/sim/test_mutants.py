@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.sim.mutants import search
-from tests.sim.mutants.mutation import KNOB_OVERRIDES, MUTANTS, knobs_for
+from tests.sim.mutants.mutation import MUTANTS, knobs_for
 from tests.sim.mutants.search import find, recorded_seeds
 from tests.sim.simulation import Simulation
 
@@ -24,7 +24,7 @@ def _worlds() -> Iterator[tuple[str, int, int]]:
     """Yield each knob configuration once, with the mutant that takes longest to detect in it."""
     names: dict[str, list[str]] = {}
     for name in CAUGHT:
-        names.setdefault(str(KNOB_OVERRIDES.get(name)), []).append(name)
+        names.setdefault(str(MUTANTS[name].knobs), []).append(name)
     for alike in names.values():
         last = max(alike, key=lambda name: CAUGHT[name].at_us)
         yield last, CAUGHT[last].seed, CAUGHT[last].at_us
@@ -38,13 +38,13 @@ def some(names: Iterable[str]) -> list[str]:
 def test_every_mutant_has_seed_and_docstring() -> None:
     assert len(MUTANTS) >= MUTANTS_MIN
     assert list(CAUGHT) == sorted(MUTANTS)
-    assert all(plant.__doc__ for plant in MUTANTS.values())
+    assert all(mutant.patch.__doc__ for mutant in MUTANTS.values())
 
 
 @pytest.mark.parametrize("name", some(MUTANTS))
 def test_mutant_is_detected_by_recorded_seed(name: str) -> None:
     caught = find(name)
-    assert caught, f"nobody noticed: {MUTANTS[name].__doc__}"
+    assert caught, f"nobody noticed: {MUTANTS[name].patch.__doc__}"
     for own_error in ("has no attribute", "<locals>"):
         assert own_error not in caught.violation, "the code has changed, and the bug has not"
 

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterable
-from typing import Any, NamedTuple
+from functools import partial
+from typing import Any
 
 import pytest
 from msgspec.structs import replace
@@ -19,31 +20,18 @@ from resplock.raft.entries import Configuration
 from resplock.server.membership import formation, restore
 from resplock.server.membership.auto_join import AutoJoin
 from resplock.server.peers import Hello
+from tests.framework.mutation import Registry
 from tests.sim.joining.scenario import Deployment
 from tests.sim.mutants.mutation import Mutation, Patch, edit_source
 
 SEEDS_SEARCHED = 300
 
-
-class Mutant(NamedTuple):
-    patch: Mutation
-    rule: str
-    """The rule that must report the mutant."""
-    seed: int
-    """A seed that detected it when it was recorded."""
-
-
-MUTANTS: dict[str, Mutant] = {}
+MUTANTS = Registry()
 
 
 def mutant(rule: str, seed: int) -> Callable[[Mutation], Mutation]:
-    """Register a mutant."""
-
-    def register(patch: Mutation) -> Mutation:
-        MUTANTS[patch.__name__] = Mutant(patch, rule, seed)
-        return patch
-
-    return register
+    """Register a mutant, with the rule that must report it and a seed that did when it was recorded."""
+    return partial(MUTANTS.add, rule=rule, seed=seed)
 
 
 def detect(name: str, seeds: Iterable[int]) -> int | None:

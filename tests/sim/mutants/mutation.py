@@ -11,22 +11,23 @@ import sys
 import textwrap
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, TypeAlias
 
 import pytest
 
 from resplock.state import snapshots
 from resplock.state.table import LockTable
+from tests.framework.mutation import Registry
 from tests.sim.environment.world import MS, S, World
 from tests.sim.knobs import Knobs, draw
 
 Patch: TypeAlias = pytest.MonkeyPatch
 Mutation: TypeAlias = Callable[[Patch], None]
 
-MUTANTS: dict[str, Mutation] = {}
-KNOB_FILTERS: dict[str, Callable[[Knobs], bool]] = {}
-"""By mutant: a predicate for the knobs with which it is detectable. The search skips other seeds."""
-KNOB_OVERRIDES: dict[str, dict[str, Any]] = {}
+MUTANTS = Registry(needs=lambda knobs: True, knobs={})
+mutant = MUTANTS.add
+
 PAUSES = {"pause": 1500 * MS}
 BUSY = {
     "servers": 3,
@@ -104,35 +105,19 @@ USERS_FILES = ACL_USERS | {"has_users_files": True, "members": 8, "faulty": 6 * 
 """`ACL_USERS`, plus users files that change."""
 
 
-def mutant(mutation: Mutation) -> Mutation:
-    """Register a mutant."""
-    MUTANTS[mutation.__name__] = mutation
-    return mutation
-
-
 def mutant_when(needs: Callable[[Knobs], bool]) -> Callable[[Mutation], Mutation]:
-    """Register a mutant that is detectable only in runs whose knobs satisfy `needs`."""
-
-    def register(mutation: Mutation) -> Mutation:
-        KNOB_FILTERS[mutation.__name__] = needs
-        return mutant(mutation)
-
-    return register
+    """Register a mutant that is detectable only with knobs that satisfy `needs`. The search skips others."""
+    return partial(mutant, needs=needs)
 
 
-def mutant_with(**world: Any) -> Callable[[Mutation], Mutation]:
+def mutant_with(**knobs: Any) -> Callable[[Mutation], Mutation]:
     """Register a mutant that needs specific knobs, which override the drawn ones."""
-
-    def register(mutation: Mutation) -> Mutation:
-        KNOB_OVERRIDES[mutation.__name__] = world
-        return mutant(mutation)
-
-    return register
+    return partial(mutant, knobs=knobs)
 
 
 def knobs_for(name: str, seed: int) -> Knobs:
     """Return the knobs for a short run of this seed with the mutant `name`."""
-    world = {"faulty": 20 * S, "healed": 10 * S} | KNOB_OVERRIDES.get(name, {})
+    world = {"faulty": 20 * S, "healed": 10 * S} | MUTANTS[name].knobs
     return dataclasses.replace(draw(World(seed).rng("knobs")), **world)
 
 
@@ -163,5 +148,5 @@ def mutate_restored(patch: Patch, change: Callable[[LockTable], None]) -> None:
 def mutant_applied(name: str) -> Iterator[None]:
     """Apply the mutant `name` for the duration of the context."""
     with pytest.MonkeyPatch.context() as patch:
-        MUTANTS[name](patch)
+        MUTANTS[name].patch(patch)
         yield

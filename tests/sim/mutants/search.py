@@ -12,7 +12,7 @@ import msgspec
 
 from tests.sim.checkers.linearizable import NEVER
 from tests.sim.environment.world import S
-from tests.sim.mutants.mutation import KNOB_FILTERS, MUTANTS, knobs_for, mutant_applied
+from tests.sim.mutants.mutation import MUTANTS, knobs_for, mutant_applied
 from tests.sim.simulation import Report, Simulation
 
 for _module in pkgutil.iter_modules([str(Path(__file__).parent)]):
@@ -63,10 +63,9 @@ def search(
     name: str, seeds_max: int = SEEDS_MAX, soon_us: int = EARLY_ENOUGH_US
 ) -> Detection | None:
     """Return the first seed that detects the mutant within `soon_us`, or else the fastest of those tried."""
-    needs = KNOB_FILTERS.get(name, lambda knobs: True)
     found: list[Detection] = []
     for seed in range(1, seeds_max + 1):
-        if not needs(knobs_for(name, seed)):
+        if not MUTANTS[name].needs(knobs_for(name, seed)):
             continue
         report = replay(name, seed)
         if report.violation:
@@ -83,10 +82,10 @@ def _write(found: dict[str, Detection]) -> None:
 
 
 def _print_table(found: dict[str, Detection]) -> None:
-    for name, plant in MUTANTS.items():
+    for name, mutant in MUTANTS.items():
         caught = found.get(name)
         seed = f"seed {caught.seed:>3}" if caught else "NO SEED "
-        sys.stdout.write(f"{name:<52} {seed}  {(plant.__doc__ or '').splitlines()[0]}\n")
+        sys.stdout.write(f"{name:<52} {seed}  {(mutant.patch.__doc__ or '').splitlines()[0]}\n")
         if caught:
             sys.stdout.write(f"{'':<52}           -> {caught.violation[:110]}\n")
     caught = sum(name in found for name in MUTANTS)
