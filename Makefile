@@ -51,6 +51,7 @@
 #   make bench-client      Client-side cost of resplock.Lock, compared with redis-py's Lock.
 #   make bench-typescript  Lock cycles and client CPU time of the TypeScript SDK, compared with redis-semaphore.
 #   make bench-go          The same for the Go SDK, compared with redsync.
+#   make bench-tasks       Connections, CPU time and memory of each client, with 10,000 waiting tasks in one process.
 #   make bench-complexity  Each command's cost, compared with its documented complexity.
 #   make bench-memory      The memory estimate, compared with resident memory.
 #   make scale             Memory, pauses, restart time and idle connections at scale.
@@ -245,6 +246,9 @@ bench-typescript: $(COMPILED)
 
 bench-go: $(COMPILED)
 	$(BIN)/python -m bench.go_client $(ARGS)
+
+bench-tasks: $(DEV_READY) $(COMPILED)
+	$(BIN)/python -m tests.conformance.benchmark $(ARGS)
 
 bench-complexity: $(DEV_READY)
 	$(BIN)/python -m tests.complexity.measure $(ARGS)

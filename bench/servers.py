@@ -199,10 +199,7 @@ class Server:
 
     def memory_mb(self, field: str = "VmRSS") -> float:
         """Return the resident memory in MB (10^6 bytes), or its peak if `field` is `VmHWM`."""
-        for line in Path(f"/proc/{self.pid}/status").read_text().splitlines():
-            if line.startswith(f"{field}:"):
-                return int(line.split()[1]) * 1024 / 1e6
-        raise BenchError(f"/proc/{self.pid}/status has no {field}")
+        return memory_mb_of(self.pid, field)
 
     @property
     def output_file(self) -> Path:
@@ -291,6 +288,14 @@ def cpu_s_of(pid: int) -> float:
     """Return the total user and system CPU time of all threads of a process. See proc(5)."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / TICKS_PER_S
+
+
+def memory_mb_of(pid: int, field: str = "VmRSS") -> float:
+    """Return a field of a process's status in MB (10^6 bytes). See proc(5)."""
+    for line in Path(f"/proc/{pid}/status").read_text().splitlines():
+        if line.startswith(f"{field}:"):
+            return int(line.split()[1]) * 1024 / 1e6
+    raise BenchError(f"/proc/{pid}/status has no {field}")
 
 
 def output_of(command: list[str], directory: Path = ROOT) -> str:

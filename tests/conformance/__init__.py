@@ -8,6 +8,7 @@ driver.py               the suite's side of the driver protocol
 clients.py              finds and builds the clients
 drivers/                one directory per client, with its side of the driver protocol
 mutants.py              deliberately broken clients, each of which must fail a scenario
+benchmark.py            10,000 waiters in each driver: `make bench-tasks`
 conformance_clients.py  every scenario against every client: `make conformance`
 test_python_clients.py  a short slice that needs only Python: `make test-all`
 """

@@ -38,7 +38,7 @@ class Feature(Enum):
     CLIENT_NAME = auto()
     """Connections have a name by default."""
     CLOSE = auto()
-    """The `close` request."""
+    """The `close` request, and `unscoped` jobs."""
     UNCANCELABLE_RELEASE = auto()
     """A cancellation does not abort the release. Without this feature, the lock may expire instead."""
 

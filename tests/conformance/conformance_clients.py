@@ -1,6 +1,7 @@
 """Every scenario against every client, and the mutants against their scenarios: `make conformance`.
 
 CONFORMANCE_CLIENTS selects clients: a comma-separated list of names, or of paths to other drivers.
+Each scenario runs twice: `plain`, and `secure`, with a password and TLS.
 """
 
 from __future__ import annotations
@@ -23,6 +24,9 @@ _REQUESTED = [
     if name.strip()
 ]
 SELECTED = _REQUESTED or NAMES
+VARIANTS = {f"{name}-plain": each for name, each in SCENARIOS.items() if not each.setup.tls} | {
+    f"{name}-secure": each.secured() for name, each in SCENARIOS.items()
+}
 
 
 @pytest.fixture(scope="module")
@@ -51,9 +55,9 @@ def test_unavailable_client_is_reported_as_skipped(
         pytest.skip(f"{name} is not tested: {clients[name]}")
 
 
-@pytest.mark.parametrize("name", SCENARIOS)
+@pytest.mark.parametrize("name", VARIANTS)
 def test_all_clients_pass_scenario(name: str, clients: dict[str, Client | CannotFetch]) -> None:
-    harness.run(SCENARIOS[name], [each for each in clients.values() if isinstance(each, Client)])
+    harness.run(VARIANTS[name], [each for each in clients.values() if isinstance(each, Client)])
 
 
 if not _REQUESTED:

@@ -11,7 +11,7 @@ import subprocess
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import IO, Any
 
@@ -105,6 +105,8 @@ class Driver:
     def __init__(self, client: Client, settings: Mapping[str, object]) -> None:
         self.client = client
         self.transcript: deque[str] = deque(maxlen=_TRANSCRIPT_LINES)
+        self.diagnostics: deque[str] = deque(maxlen=_TRANSCRIPT_LINES)
+        """The last lines of stderr."""
         self._jobs: dict[int, Job] = {}
         self._ids = itertools.count(1)
         self._is_ready = False
@@ -136,6 +138,10 @@ class Driver:
         with self._changed:
             self._changed.wait_for(lambda: condition() or self._has_exited, timeout_s)
 
+    @property
+    def pid(self) -> int:
+        return self._process.pid
+
     def wait_until_ready(self) -> None:
         self.wait_until(lambda: self._is_ready, TIMEOUT_S)
         assert self._is_ready, "the driver did not report `ready`"
@@ -159,12 +165,17 @@ class Driver:
     def resume(self) -> None:
         os.killpg(self._process.pid, signal.SIGCONT)
 
-    def expect_clean_exit(self) -> None:
-        """Check that the driver exits by itself at the end of its input."""
+    def expect_clean_exit(self, pending: Collection[Job] = ()) -> None:
+        """Check that the driver exits by itself at the end of its input, unless it has been ended.
+
+        All requests must be done, except for those in `pending`.
+        """
+        if self._process.returncode is not None:
+            return
         running = [
             job.id
             for job in self._jobs.values()
-            if job.request["op"] != "stats" and not job.is_done
+            if job.request["op"] != "stats" and not job.is_done and job not in pending
         ]
         assert not running, f"the scenario left the jobs {running} running"
         self._process.stdin.close()
@@ -214,3 +225,4 @@ class Driver:
         with stream:
             for line in stream:
                 self._record("!", line)
+                self.diagnostics.append(line)

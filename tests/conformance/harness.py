@@ -6,6 +6,7 @@ yields the change as a function, which runs once when all clients have reached t
 
 from __future__ import annotations
 
+import ssl
 import time
 import traceback
 from collections.abc import Callable, Iterator, Sequence
@@ -25,6 +26,7 @@ from tests.conformance.clients import Client, Feature
 from tests.conformance.driver import TIMEOUT_S, Driver, Job
 from tests.conformance.proxy import Proxy
 from tests.conformance.servers import Servers, Setup
+from tests.framework import certificates
 
 Steps = Iterator[Callable[[], object]]
 
@@ -42,6 +44,10 @@ class Scenario(NamedTuple):
     def applies_to(self, client: Client) -> bool:
         return not self.needs & client.lacks
 
+    def secured(self) -> Scenario:
+        """Return this scenario with a password and TLS."""
+        return self._replace(setup=self.setup.secured())
+
 
 class Trial:
     """One client's run of a scenario."""
@@ -50,7 +56,8 @@ class Trial:
         self.client = client
         self.servers = servers
         self.nodes = servers.nodes
-        self.proxy = cleanup.enter_context(Proxy([node.port for node in self.nodes]))
+        tls = _proxy_context() if servers.is_secure else None
+        self.proxy = cleanup.enter_context(Proxy([node.port for node in self.nodes], tls))
         self.lock = f"lock-of-{client.name}"
         self.drivers: list[Driver] = []
         self._cleanup = cleanup
@@ -68,11 +75,19 @@ class Trial:
         password: str | None = None,
         **tls_files: object,
     ) -> Driver:
-        """Start a driver. By default, it reaches a single node through the proxy, and several directly."""
+        """Start a driver. By default, it reaches a single node through the proxy, and several directly.
+
+        The default password is that of the default user. An empty one means no login.
+        """
         if ports is None:
             ports = [node.port for node in self.nodes] if self.nodes[1:] else [self.proxy.port]
+        if self.servers.is_secure:
+            ports = [self.servers.tls_ports.get(port, port) for port in ports]
+            tls_files = {"ca_file": certificates.shared().client_files.authority}
+        if password is None:
+            password = self.servers.password
         scheme = "rediss" if tls_files else "redis"
-        login = "" if password is None else f"{quote(user, safe='')}:{quote(password, safe='')}@"
+        login = f"{quote(user, safe='')}:{quote(password, safe='')}@" if password else ""
         urls = [f"{scheme}://{login}127.0.0.1:{port}" for port in ports]
         files = {name: str(path) for name, path in tls_files.items()}
         driver = Driver(self.client, {"urls": urls, **files})
@@ -134,6 +149,13 @@ class Trial:
             retry=Retry(NoBackoff(), 0),
         )
         return self._cleanup.enter_context(client)
+
+
+def _proxy_context() -> ssl.SSLContext:
+    settings = certificates.shared().settings
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(settings["tls_cert_file"], settings["tls_key_file"])
+    return context
 
 
 def wait_until(condition: Callable[[], object], what: str, timeout_s: float = TIMEOUT_S) -> None:

@@ -7,8 +7,11 @@ import itertools
 import select
 import socket
 import socketserver
+import ssl
 import threading
-from collections.abc import Sequence
+import time
+from collections import deque
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
@@ -43,16 +46,18 @@ class Proxy(socketserver.ThreadingTCPServer):
     """Forwards connections from a free loopback port during a `with` block.
 
     Like a load balancer without health checks, it sends each connection to the next of `ports`, and closes
-    the connection if that node is down.
+    the connection if that node is down. With `tls`, clients connect with TLS, and nodes get plaintext.
     """
 
     daemon_threads = True
     request_queue_size = 128
 
-    def __init__(self, ports: Sequence[int]) -> None:
+    def __init__(self, ports: Sequence[int], tls: ssl.SSLContext | None = None) -> None:
         super().__init__(("127.0.0.1", 0), socketserver.BaseRequestHandler)
         self.port: int = self.server_address[1]
         self.ports = ports
+        self.latency_s = 0.0
+        """The delay of the link in each direction. It does not limit the throughput."""
         self.connections: set[socket.socket] = set()
         """The client's open connections."""
         self.error_replies: list[bytes] = []
@@ -61,6 +66,7 @@ class Proxy(socketserver.ThreadingTCPServer):
         """The names of the commands after which the server has sent something on the same connection."""
         self._commands: list[Command] = []
         self._rules: list[Rule] = []
+        self._tls = tls
         self._turns = itertools.count()
 
     def __enter__(self) -> Proxy:
@@ -94,26 +100,49 @@ class Proxy(socketserver.ThreadingTCPServer):
         port = self.ports[next(self._turns) % len(self.ports)]
         self.connections.add(request)
         try:
-            with socket.create_connection(("127.0.0.1", port)) as server:
-                for side in (request, server):
+            # TLS takes over a duplicate, so that `disconnect` can still shut down the original.
+            with (
+                socket.create_connection(("127.0.0.1", port)) as server,
+                self._tls.wrap_socket(request.dup(), True)
+                if self._tls
+                else request.dup() as client,
+            ):
+                for side in (client, server):
                     side.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                self._forward(request, server)
+                self._forward(client, server)
         except OSError:
             pass  # one side has gone, so close the other
         finally:
             self.connections.discard(request)
 
+    def _receive(self, *sides: socket.socket) -> Iterator[tuple[socket.socket, bytes]]:
+        """Yield each chunk with its sender, `latency_s` after its arrival, until one side closes."""
+        in_transit: deque[tuple[float, socket.socket, bytes]] = deque()
+        sockets = select.poll()
+        for side in sides:
+            sockets.register(side, select.POLLIN)
+        while True:
+            timeout_ms = max(in_transit[0][0] - time.monotonic(), 0) * 1000 if in_transit else None
+            readable = dict(sockets.poll(timeout_ms))
+            for side in sides:
+                if side.fileno() in readable:
+                    data = b""
+                    with contextlib.suppress(OSError):  # a reset must not overtake earlier data
+                        data = side.recv(1 << 16)
+                    if not data:
+                        sockets.unregister(side)
+                    in_transit.append((time.monotonic() + self.latency_s, side, data))
+            while in_transit and in_transit[0][0] <= time.monotonic():
+                _, side, data = in_transit.popleft()
+                if not data:
+                    return
+                yield side, data
+
     def _forward(self, client: socket.socket, server: socket.socket) -> None:
         fault, pending = None, b""
         forwarded: set[str] = set()
-        sockets = select.poll()
-        for side in (server, client):
-            sockets.register(side, select.POLLIN)
-        while True:
-            is_reply = server.fileno() in dict(sockets.poll())
-            if not (data := (server if is_reply else client).recv(1 << 16)):
-                return
-            if is_reply:
+        for sender, data in self._receive(server, client):
+            if sender is server:
                 self.answered |= forwarded
                 if fault is Fault.CLOSE_BEFORE_REPLY:
                     return

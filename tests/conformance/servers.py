@@ -24,13 +24,26 @@ class Setup(NamedTuple):
     password: str | None = None
     """The password of the default user."""
     tls: bool = False
-    """Whether a single node also has a TLS port, with `certificates.shared()`."""
+    """Whether each node also has a TLS port, with `certificates.shared()`."""
+    is_secure: bool = False
+    """Whether drivers use TLS and the password, without the scenario asking for them. See `secured`."""
     certificate_host: str | None = None
     """If set, the node's certificate is valid only for this host, and is signed by `Servers.ca_file`."""
     last_token: int | None = None
     """The fencing token after which a single node starts."""
     release: str | None = None
     """The release to run instead of this checkout."""
+
+    def secured(self) -> Setup:
+        """Return this setup with a password and TLS for every driver, unless it has its own TLS."""
+        if self.tls:
+            return self
+        return self._replace(
+            options=(*self.options, "--tls-auth-clients=no"),
+            password=self.password or "a-password",
+            tls=True,
+            is_secure=True,
+        )
 
 
 class Servers(NamedTuple):
@@ -39,10 +52,16 @@ class Servers(NamedTuple):
     """The nodes, starting with the initial leader."""
     unused_port: int
     """A port that rejects connections."""
-    tls_port: int
+    tls_ports: dict[int, int]
+    """Each node's TLS port, by its plaintext port."""
     ca_file: Path | None
     password: str | None
     directory: Path
+    is_secure: bool
+
+    @property
+    def tls_port(self) -> int:
+        return self.tls_ports[self.nodes[0].port]
 
 
 @contextmanager
@@ -51,26 +70,28 @@ def start(setup: Setup) -> Iterator[Servers]:
         directory = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="conformance-")))
         ports = Ports()
         cleanup.callback(ports.release)
-        unused_port, tls_port = ports.take(), ports.take()
+        unused_port = ports.take()
         cluster = Cluster(directory, setup.nodes, "--election-timeout-ms=1000", *setup.options)
         cleanup.callback(cluster.discard)
-        ca_file = None
+        ca_file, tls_ports = None, {node.port: ports.take() for node in cluster}
         if setup.nodes == 1:
             node = cluster["n1"]
             # It announces an unused port, so that a client cannot discover a way around the proxy.
             node.options = (*cluster.options, f"--peer-port={node.peer_port}")
             node.options += (f"--announce-port={unused_port}",)
-            if setup.tls:
-                node.options += (f"--tls-port={tls_port}", *certificates.shared().flags)
-            if setup.certificate_host:
-                authority = certificates.CertificateAuthority(directory / "ca")
-                files, ca_file = authority.issue("node", setup.certificate_host), authority.file
-                node.options += tuple(f"--{k.replace('_', '-')}={v}" for k, v in files.items())
+            if setup.is_secure:
+                node.options += (f"--announce-tls-port={unused_port}",)
             if setup.last_token:
                 with mock.patch.object(
                     restore, "_fencing_token_floor", return_value=setup.last_token
                 ):
                     restore.restore_into(node.data_dir, node.id, None)
+        for node in cluster if setup.tls else ():
+            node.options += (f"--tls-port={tls_ports[node.port]}", *certificates.shared().flags)
+            if setup.certificate_host:
+                authority = certificates.CertificateAuthority(directory / "ca")
+                files, ca_file = authority.issue("node", setup.certificate_host), authority.file
+                node.options += tuple(f"--{k.replace('_', '-')}={v}" for k, v in files.items())
         if setup.release:
             source = check_out(setup.release, directory, "resplock")
             for node in cluster:
@@ -86,5 +107,16 @@ def start(setup: Setup) -> Iterator[Servers]:
             assert f"resplock {setup.release} " in leader.start_line, leader.start_line
         if setup.password:
             assert leader.call("ACL", "SETUSER", "default", f">{setup.password}") == "OK"
+            for node in cluster:
+                node.password = setup.password
         nodes = sorted(cluster, key=lambda node: node is not leader)
-        yield Servers(cluster, nodes, unused_port, tls_port, ca_file, setup.password, directory)
+        yield Servers(
+            cluster,
+            nodes,
+            unused_port,
+            tls_ports,
+            ca_file,
+            setup.password,
+            directory,
+            setup.is_secure,
+        )

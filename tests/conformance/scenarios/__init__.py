@@ -7,9 +7,11 @@ from tests.conformance.scenarios import (  # noqa: F401 - each module registers 
     access,
     cancellation,
     failover,
+    load,
     loss,
     options,
     resources,
+    slow_links,
     waiting,
 )
 from tests.conformance.scenarios.steps import SCENARIOS
@@ -26,6 +28,8 @@ _ON_0_5_0 = (
     "minimum_hold_time",
     "acl_user",
     "close",
+    "thousand_waiters",
+    "dead_waiter",
 )
 """The scenarios that also run against a 0.5.0 server, which has no LOCK.CANCEL with REQUEST."""
 

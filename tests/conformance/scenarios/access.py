@@ -11,7 +11,9 @@ from tests.conformance.harness import Steps, Trial, wait_until
 from tests.conformance.scenarios.steps import (
     FAILOVER_TTL_S,
     LONG_TTL_S,
+    PASSWORD,
     SHORT_TTL_S,
+    add_user,
     block,
     expect_failure,
     expect_loss,
@@ -22,9 +24,6 @@ from tests.conformance.scenarios.steps import (
     wait_for_renewal,
 )
 from tests.framework import certificates
-
-PASSWORD = "p@ss:w/rd%41 +#?é"
-"""It has each kind of character that a URL must encode."""
 
 
 def use_every_connection(trial: Trial, driver: Driver) -> None:
@@ -41,14 +40,6 @@ def use_every_connection(trial: Trial, driver: Driver) -> None:
 
 def expect_rejection(trial: Trial, driver: Driver, code: str, **options: object) -> None:
     expect_failure(trial.start(driver, ttl_s=LONG_TTL_S, **options), "rejected", code=code)
-
-
-def add_user(trial: Trial, *rules: str) -> Driver:
-    """Create a user who may access only this trial's lock, and return a driver that logs in as that user."""
-    user = f"{trial.client.name}@example"
-    rules = ("on", f">{PASSWORD}", f"~{trial.lock}", "+@connection", "+@lock", *rules)
-    trial.send("ACL", "SETUSER", user, *rules)
-    return trial.driver(user=user, password=PASSWORD)
 
 
 def client_files() -> dict[str, Path]:
@@ -69,7 +60,7 @@ def password(trial: Trial) -> None:
 @scenario(password=PASSWORD)
 def wrong_password(trial: Trial) -> None:
     expect_rejection(trial, trial.driver(password="incorrect-secret"), "WRONGPASS")
-    expect_rejection(trial, trial.driver(), "NOAUTH")
+    expect_rejection(trial, trial.driver(password=""), "NOAUTH")
     output = [line for driver in trial.drivers for line in driver.transcript]
     assert not any("incorrect-secret" in line for line in output), "an error shows the password"
 

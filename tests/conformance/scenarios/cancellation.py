@@ -22,6 +22,7 @@ from tests.conformance.scenarios.steps import (
     hold,
     scenario,
     unblock,
+    wait_for_renewal,
 )
 
 
@@ -132,3 +133,19 @@ def close(trial: Trial) -> None:
     expect_failure(trial.start(driver, ttl_s=LONG_TTL_S), "closed")
     wait_until(lambda: not trial.proxy.connections, "the client closes its connections")
     trial.expect_free()
+
+
+@scenario(Feature.CLOSE)
+def close_with_forgotten_lock(trial: Trial) -> None:
+    job = hold(trial, ttl_s=SHORT_TTL_S, unscoped=True)
+    job.expect_done()
+    driver = job.driver
+    closing = driver.request("close")
+    wait_until(
+        lambda: closing.is_done or any(trial.lock in line for line in [*driver.diagnostics]),
+        "`close` returns, or names the lock that it waits for",
+        timeout_s=2 * PROMPTLY_S,
+    )
+    # The client cannot know whether the work is still running.
+    wait_for_renewal(trial, job)
+    driver.expect_clean_exit(pending=[closing])

@@ -10,14 +10,20 @@ from tests.conformance.driver import TIMEOUT_S
 from tests.conformance.harness import Steps, Trial, wait_until
 from tests.conformance.scenarios.steps import (
     FAILOVER_TTL_S,
+    GRACE_S,
     LONG_TTL_S,
+    block,
     expect_failure,
     expect_held,
     finish,
     hold,
     scenario,
+    unblock,
     wait_for_renewal,
 )
+
+HUNG_NODE_DETECTION_S = 5.0
+"""The longest time after which the cluster treats the clients of a hung node as disconnected."""
 
 
 def survive(trial: Trial, fault: Callable[[], object], ports: Sequence[int]) -> Steps:
@@ -57,6 +63,24 @@ def hung_leader(trial: Trial) -> Steps:
 @scenario(nodes=3)
 def hung_follower(trial: Trial) -> Steps:
     return survive(trial, trial.nodes[1].pause, ports_of(trial, 1, 0, 2))
+
+
+@scenario(nodes=3)
+def waiter_on_hung_node(trial: Trial) -> Steps:
+    block(trial)
+    waiter = trial.start(trial.driver(ports_of(trial, 1, 0, 2)), ttl_s=FAILOVER_TTL_S)
+    trial.wait_for_waiters(1)
+    trial.call("LOCK.ENQUEUE", "latecomer", "TTL", 0, "WAIT", 600_000)
+    queue = trial.waiters()
+    yield trial.nodes[1].pause
+    deadline = time.monotonic() + HUNG_NODE_DETECTION_S + GRACE_S + 2
+    while time.monotonic() < deadline:
+        assert trial.waiters() == queue, "the waiter lost its position"
+        time.sleep(0.5)
+    unblock(trial)
+    waiter.wait_until_started()
+    expect_held(trial, waiter)
+    finish(waiter)
 
 
 @scenario(nodes=3)

@@ -10,7 +10,9 @@ from tests.conformance.driver import Driver
 from tests.conformance.harness import Trial, wait_until
 from tests.conformance.scenarios.steps import (
     LONG_TTL_S,
+    SHARED_CONNECTIONS_MAX,
     cancel_before_work,
+    connections,
     expect_held,
     expect_loss,
     finish,
@@ -19,7 +21,6 @@ from tests.conformance.scenarios.steps import (
 )
 
 CYCLES_TIMEOUT_S = 900.0
-SHARED_CONNECTIONS_MAX = 10
 GROWTH_MAX = {"tasks": 16, "connections": 16, "heap_bytes": 1_000_000}
 """What 10,000 cycles may add to a warm client. A leak of 100 bytes per cycle exceeds it."""
 
@@ -38,11 +39,6 @@ def run_cycles(trial: Trial, driver: Driver, *, count: int, tasks: int, keys: in
     granted = trial.send("LOCK.STATS")["acquisitions"] - before
     assert granted == count, f"{count} cycles were granted {granted} locks"
     assert not trial.send("KEYS", f"{trial.lock}/*"), "a lock was not released"
-
-
-def connections(trial: Trial) -> list[dict[str, str]]:
-    """Return the server's connections, except those of the suite."""
-    return [each for each in trial.observer.client_list() if each["name"] != "observer"]
 
 
 @scenario(Feature.MANY_LOCKS, is_exclusive=True)

@@ -20,17 +20,38 @@ LONG_TTL_S = 600.0
 """So long that no renewal is due during a scenario, and that a lock that becomes free was released."""
 PROMPTLY_S = 7.0
 """The limit for a cancellation. It is less than the 10 s after which the server cleans up by itself."""
+GRACE_S = 10.0
+"""How long the server keeps the queue position of a client that has disconnected."""
+SHARED_CONNECTIONS_MAX = 10
+PASSWORD = "p@ss:w/rd%41 +#?é"
+"""It has each kind of character that a URL must encode."""
 
 
-def scenario(*needs: Feature, is_exclusive: bool = False, **setup: Any) -> Callable[[Play], Play]:
+def scenario(
+    *needs: Feature, is_exclusive: bool = False, is_secure: bool = False, **setup: Any
+) -> Callable[[Play], Play]:
     """Register a scenario for the clients that have these features. See `Setup` for the other arguments."""
 
     def register(play: Play) -> Play:
         name = play.__name__
-        SCENARIOS[name] = Scenario(name, play, Setup(**setup), frozenset(needs), is_exclusive)
+        plain = Scenario(name, play, Setup(**setup), frozenset(needs), is_exclusive)
+        SCENARIOS[name] = plain.secured() if is_secure else plain
         return play
 
     return register
+
+
+def add_user(trial: Trial, *rules: str) -> Driver:
+    """Create a user who may access only this trial's lock, and return a driver that logs in as that user."""
+    user = f"{trial.client.name}@example"
+    rules = ("on", f">{PASSWORD}", f"~{trial.lock}", "+@connection", "+@lock", *rules)
+    trial.send("ACL", "SETUSER", user, *rules)
+    return trial.driver(user=user, password=PASSWORD)
+
+
+def connections(trial: Trial) -> list[dict[str, str]]:
+    """Return the server's connections, except those of the suite."""
+    return [each for each in trial.observer.client_list() if each["name"] != "observer"]
 
 
 def block(trial: Trial) -> None:

@@ -9,11 +9,13 @@ from tests.conformance.clients import Feature
 from tests.conformance.harness import Steps, Trial, wait_until
 from tests.conformance.scenarios.steps import (
     FAILOVER_TTL_S,
+    GRACE_S,
     LONG_TTL_S,
     PROMPTLY_S,
     SHORT_TTL_S,
     block,
     cancel_before_work,
+    connections,
     expect_failure,
     expect_held,
     finish,
@@ -71,6 +73,7 @@ def try_lock(trial: Trial) -> None:
     block(trial)
     expect_failure(trial.start(driver, ttl_s=LONG_TTL_S, **{"try": True}), "held", holder="blocker")
     acquires = trial.proxy.commands("LOCK.ACQUIRE")
+    assert not trial.proxy.commands("LOCK.ENQUEUE"), "the try-lock joined the queue"
     waits = [each[each.index(b"WAIT") + 1] for each in acquires if b"WAIT" in each]
     assert set(waits) <= {b"0"}, "the try-lock joined the queue"
     unblock(trial)
@@ -105,6 +108,32 @@ def waiter_beside_holder(trial: Trial) -> None:
     expect_held(trial, holder)
     finish(holder)
     cancel_before_work(waiter)
+
+
+@scenario(is_exclusive=True)
+def wait_ended_by_operator(trial: Trial) -> None:
+    driver = trial.driver()
+    block(trial)
+    for uses_unblock in (True, False):
+        waiter = trial.start(driver, ttl_s=LONG_TTL_S)
+        trial.wait_for_waiters(1)
+        # CLIENT UNBLOCK has no effect on a client that waits without blocking a connection.
+        ids = [each["id"] for each in connections(trial)] if uses_unblock else []
+        if not any(trial.send("CLIENT", "UNBLOCK", id) for id in ids):
+            trial.call("LOCK.CANCEL", *trial.waiters())
+        expect_failure(waiter, "held", "rejected", timeout_s=GRACE_S + PROMPTLY_S)
+        assert trial.waiters() == [], "the client joined the queue again"
+
+
+@scenario()
+def dead_waiter(trial: Trial) -> None:
+    block(trial)
+    waiter = trial.start(ttl_s=LONG_TTL_S)
+    trial.wait_for_waiters(1)
+    waiter.driver.close()
+    unblock(trial)  # the dead client may get a grant, which must not last for its TTL
+    reply = trial.call("LOCK.ACQUIRE", "successor", "WAIT", round((GRACE_S + PROMPTLY_S) * 1000))
+    assert reply["status"] == "granted", f"a dead client blocks the queue: {reply}"
 
 
 @scenario()

@@ -53,6 +53,7 @@ async function runJob(request) {
     lock.signal.addEventListener("abort", onAbort);
     return finished.then(() => lock.signal.removeEventListener("abort", onAbort));
   };
+  if (request.unscoped) return emit("started", id, { token: String((await client.acquire(name, options)).token) });
   if (!request.try) return client.withLock(name, options, work);
   const lock = await client.tryAcquire(name, options);
   if (!lock) throw new Taken("the lock is taken");

@@ -1,0 +1,86 @@
+"""Links that are slow or silent, on which replies and commands arrive late."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+
+from redis.exceptions import ResponseError
+
+from tests.conformance.clients import Feature
+from tests.conformance.harness import Trial, wait_until
+from tests.conformance.proxy import Fault
+from tests.conformance.scenarios.steps import (
+    LONG_TTL_S,
+    SHORT_TTL_S,
+    expect_failure,
+    expect_held,
+    finish,
+    hold,
+    scenario,
+)
+
+RETRY_TIMEOUT_S = 10.0
+"""The default of all clients. It limits a try-lock, which has no wait limit."""
+OVERRUN_S = 5.0
+"""How late a call may return. It must cancel its request, and the machine may be loaded."""
+TRY = {"try": True}
+
+
+@scenario()
+def slow_link(trial: Trial) -> None:
+    ttl_s = 5
+    trial.proxy.latency_s = ttl_s / 10
+    holder = hold(trial, ttl_s=ttl_s)
+    time.sleep(1.5 * ttl_s)
+    expect_held(trial, holder)
+    finish(holder)
+    trial.expect_free()
+
+
+@scenario(Feature.WAIT_LIMIT, Feature.TRY_LOCK)
+def grants_expire_in_transit(trial: Trial) -> None:
+    ttl_s = 0.2
+    trial.proxy.latency_s = 1.5 * ttl_s
+    driver = trial.driver()
+    job = trial.start(driver, ttl_s=ttl_s, wait_ms=1000)
+    expect_failure(job, "unavailable", timeout_s=1 + OVERRUN_S)
+    job = trial.start(driver, ttl_s=ttl_s, **TRY)
+    expect_failure(job, "unavailable", timeout_s=RETRY_TIMEOUT_S + OVERRUN_S)
+
+
+@scenario(Feature.WAIT_LIMIT, Feature.TRY_LOCK)
+def wait_limit_with_hung_node(trial: Trial) -> None:
+    ports = [trial.proxy.port, trial.nodes[0].port]
+    connected = trial.driver(ports)
+    finish(hold(trial, connected))
+    trial.proxy.inject("", Fault.DROP_COMMAND)
+    finish(hold(trial, connected, wait_ms=3000))
+    finish(hold(trial, trial.driver(ports), wait_ms=3000))
+    finish(hold(trial, trial.driver(ports), **TRY))
+
+
+@scenario(Feature.WAIT_LIMIT)
+def wait_limit_with_hung_cluster(trial: Trial) -> None:
+    trial.proxy.inject("", Fault.DROP_COMMAND)
+    job = trial.start(trial.driver([trial.proxy.port] * 5), ttl_s=LONG_TTL_S, wait_ms=1000)
+    expect_failure(job, "unavailable", timeout_s=1 + OVERRUN_S)
+
+
+@scenario()
+def late_commands(trial: Trial) -> None:
+    # The first grant ends before the client learns of it, so the client must acquire the lock again.
+    acquires = trial.proxy.inject("LOCK.ACQUIRE", Fault.DROP_REPLY, once=True)
+    holder = trial.start(ttl_s=SHORT_TTL_S)
+    wait_until(lambda: acquires.matches and trial.holder_token(), "the lock is granted")
+    trial.call("LOCK.BREAK")
+    trial.proxy.disconnect()
+    holder.wait_until_started()
+    for command in trial.proxy.commands():
+        if command[0].upper().startswith(b"LOCK.") and trial.lock.encode() in command:
+            with contextlib.suppress(ResponseError):
+                trial.send(*command)
+            assert trial.holder_token() == holder.token, f"a late copy of {command} ended the hold"
+    expect_held(trial, holder)
+    finish(holder)
+    trial.expect_free()
