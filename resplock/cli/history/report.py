@@ -1,5 +1,7 @@
 """Answer the questions of `resplock history` from the server's replies. Sends commands through `Execute`.
 
+Searches ask for one entry more than the limit, so that `_truncate` can tell whether the list is complete.
+
 Invariants: every gap and node status that a reply mentions reaches the report, and holds are ordered by
 fencing token, never by time.
 """
@@ -87,6 +89,7 @@ class Inquiry:
 
     def _newest_open_holds(self) -> list[Hold]:
         where = self._where
+        # Without a filter, this would list every lock in the cluster.
         if where == Filter():
             self.report.hints.append("Only ended holds are listed; use --open for current ones.")
             return []
@@ -107,6 +110,7 @@ class Inquiry:
         where = self._where
         is_owner, is_client = glob.compile(where.owner or b"*"), glob.compile(where.client or b"*")
         for lock in map(parse_lock_info, self._current_locks()):
+            # A lock with a single holder describes the holder in its own fields.
             for holder in lock.get("holders") or [lock]:
                 if holder["owner"] is not None and is_owner(holder["owner"]):
                     if acquired_by_ms is None or holder["acquired_at"] <= acquired_by_ms:
@@ -153,6 +157,7 @@ class Inquiry:
         )
 
     def _run(self, search: Search[Record]) -> list[Record]:
+        """Send a search's commands, add its gaps and node statuses to the report, and return its records."""
         while command := search.next_command():
             try:
                 search.add(self._execute(command))

@@ -8,6 +8,9 @@ Pure, and shared by `resplock history` and the console. The caller sends the com
 
 Replies can be RESP2 or RESP3, and must not be decoded. The fields of a record are those of the reply. Names
 that clients chose are bytes, which the caller must escape for display. Times are Unix milliseconds.
+
+A hold is *lost* if it ended without a release. A *late attempt* is a later command that refers to it, and its
+*successor* is the next conflicting hold. A late attempt after the successor's grant is an *overlap*.
 """
 
 from __future__ import annotations
@@ -204,6 +207,7 @@ class Search(Generic[Record]):
         wanted = min(self._limit - len(self.records), PAGE_SIZE_MAX)
         if self._is_done or wanted <= 0:
             return None
+        # When filtering here, most of a page may be discarded, so ask for a full one.
         wanted = PAGE_SIZE_MAX if self._is_client else wanted
         return (*self._command, *(("CURSOR", self.cursor) if self.cursor else ()), "COUNT", wanted)
 
@@ -231,6 +235,7 @@ class Search(Generic[Record]):
         return True
 
     def _add_coverage(self, gaps: list[Gap], nodes: dict[str, str]) -> None:
+        """Add what a page may lack. A node keeps its first status other than `ok`."""
         self.gaps = list(dict.fromkeys([*self.gaps, *gaps]))
         for name, status in nodes.items():
             if self.nodes.get(name, "ok") == "ok":
@@ -251,7 +256,9 @@ class OverlapSearch(Search[Overlap]):
         where = where._replace(from_ms=max(self._from_ms - _LOOKBACK_MS, 0) or None)
         command = ("LOCK.HISTORY", *where.args(), "LOST", "LATE")
         self._step = self._lost = Search(command, "holds", Hold, _EXAMINED_MAX)
+        """The search in progress: first `_lost`, and then one search for each late hold's successor."""
         self._late: list[Hold] = []
+        """The holds with a late attempt. The first `len(records)` of them already have their overlap."""
 
     def next_command(self) -> Args | None:
         return None if self._is_done else self._step.next_command()
@@ -262,6 +269,7 @@ class OverlapSearch(Search[Overlap]):
     def add(self, reply: Any) -> None:
         step = self._step
         step.add(reply)
+        # The first phase collects the late holds. One more than the limit shows that the list is cut.
         if step is self._lost:
             self._add_coverage(step.gaps, step.nodes)
             late = [each for each in step.records if self._is_late_in_range(each)]

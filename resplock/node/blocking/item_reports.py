@@ -5,8 +5,17 @@ which are idempotent, until they are known to be applied.
 
 An *item* is a popped list element or sorted set member. A *report* is a `ReportDeliveries` command, which
 lists items in three states: *claimed* (this node will send it to a client), *returned* (the client is gone,
-so the item goes back to its key) and *delivered* (the reply was sent). A delivered item moves through
-`_unsent`, `_sent`, `_reportable` and `_submitted`. All these dicts serve as insertion-ordered sets.
+so the item goes back to its key) and *delivered* (the reply was sent). At most one report is in flight.
+
+The state machine forgets an item that is reported as delivered, so the item can no longer be returned. That
+report therefore waits until it is certain that the connection has accepted the reply:
+
+    _unsent      the reply is queued in the node
+    _sent        the runtime has taken the reply, but may yet find the connection closed, and return the item
+    _reportable  a tick has passed without a return, so the next report may list the item
+    _submitted   that report is in flight
+
+All these dicts serve as insertion-ordered sets of tickets.
 
 Invariants:
 
@@ -56,7 +65,7 @@ class ItemReports:
         self._sent: dict[int, None] = {}
         """Delivered items whose replies were taken in the current reporting interval."""
         self._reportable: dict[int, None] = {}
-        """Delivered items that are ready to report. The report only frees memory in the state machine."""
+        """Delivered items that can no longer be returned. Their report only frees memory, so it can wait."""
         self._submitted: dict[int, None] = {}
         """Delivered items whose report is in flight."""
         self._next_ms = 0
@@ -67,7 +76,10 @@ class ItemReports:
         return bool(self._claimed or self._returned or self._reportable)
 
     def __len__(self) -> int:
-        """Return the number of items that only this node can deliver or return."""
+        """Return the number of items whose client or key still depends on this node.
+
+        Delivered items do not count, because nothing is lost if their report is never logged.
+        """
         return len(self._open) + len(self._returned) + self._returning
 
     def is_resolved(self, ticket: int) -> bool:
@@ -88,7 +100,7 @@ class ItemReports:
         self._claimed[ticket] = self._open[ticket] = None
 
     def end(self, ticket: int) -> None:
-        """Record that a wait has ended: its item is being delivered, or is back in its key."""
+        """Record that the wait for a claimed item has ended: the item is being delivered or returned."""
         self._open.pop(ticket, None)
 
     def clear_claims(self) -> None:
@@ -113,14 +125,17 @@ class ItemReports:
         self._returned[ticket] = None
 
     def tick(self, now_ms: int) -> None:
-        """Make the sent items reportable, once per interval."""
+        """Make the sent items reportable, once per interval so that many items share one log entry.
+
+        Ticks run between turns, so the runtime has returned any item whose connection was closed.
+        """
         if now_ms >= self._next_ms and self._sent:
             self._next_ms = now_ms + ITEM_REPORT_INTERVAL_MS
             self._reportable.update(self._sent)
             self._sent.clear()
 
     def take(self) -> ReportDeliveries:
-        """Remove and return the next report. The caller must submit it."""
+        """Remove and return the next report. The caller must submit it, and pass its result to `resolve`."""
         self._submitted, returned = _take_first(self._reportable), _take_first(self._returned)
         self._returning = len(returned)
         return ReportDeliveries(

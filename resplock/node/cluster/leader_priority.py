@@ -5,6 +5,14 @@ blocks the cluster when only it has the newest entries. Instead, the winner hand
 transfer (thesis 3.10). Each node announces its priority and its health to its peers, so nothing is logged.
 No message is sent until some node has a priority other than the default.
 
+Terms:
+
+- A *handover* is a leadership transfer that this policy starts. The word is also a field of RAFT.STATUS.
+- A node is *eligible* while it announces that it is healthy enough to lead.
+- A node's *tenure* is its time as the leader. A *setback* is a failed handover to it, or a short tenure.
+- Its *probation* is how long it must be eligible and caught up before the next handover to it.
+- A *pin* suspends handovers for one term, so that they do not undo an operator's RAFT.TRANSFER.
+
 Invariants:
 
 - A handover goes to a voter with a strictly higher priority, so handovers cannot form a cycle.

@@ -4,6 +4,14 @@ I/O layer. Every node applies the same log, so each keeps its own history, and n
 snapshots or backups. `resplock.state.journal` observes the state machine. Once per second, the recorder hands
 the journal's records to a thread that owns an SQLite file. A query asks all nodes, and merges their answers.
 
+`resplock.state.journal` defines the terms for the records. Searches add these:
+
+- A row's *position* is what pages are ordered by, highest first: a hold's fencing token, or a wait's start.
+- A page's *floor* is the position down to which it has every matching row; 0 if there are no lower ones.
+- A *zone* is a summary of the rows that started in one 10-minute period: their range of positions, and their
+  last end. Zones translate a time range into positions.
+- A *rollup* is the sum of the contention of one hour or day.
+
 Invariants:
 
 - The event loop never waits for the file. If it is slow, full or corrupt, records are lost.

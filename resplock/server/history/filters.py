@@ -33,6 +33,7 @@ class Filter:
         self.parameters: dict[str, object] = {}
         self.index_ranges: list[tuple[str, list[tuple[str, str]]]] = []
         """Each item is a column, and inclusive ranges of its values that contain all matching rows."""
+        # A unary plus keeps the query planner from choosing an index: `search` does that.
         self._conditions = [f"+db = {self.bind(query.db)}"]
         if query.key is not None:
             self._conditions.append(f'+"key" = {self.bind(to_text(query.key))}')
@@ -61,8 +62,8 @@ class Filter:
         """Require that a column matches one of the patterns."""
         parsed = [glob.parse(pattern) for pattern in patterns]
         encode = self.bind if len(parsed) <= _BOUND_PATTERNS_MAX else _literal
-        # The unary plus keeps the query planner from choosing an index: `search` does that.
         tests = [f'+"{column}" GLOB {encode("".join(map(_to_glob, each)))}' for each in parsed]
+        # `1 IN (...)` is OR without the nesting, whose depth SQLite limits.
         self._conditions.append(tests[0] if len(tests) == 1 else f"1 IN ({', '.join(tests)})")
         prefixes = [_literal_prefix(each) for each in parsed]
         if 0 < len(prefixes) <= _RANGES_MAX and all(prefixes):
@@ -99,12 +100,16 @@ def _literal(text: str) -> str:
 
 
 def _literal_prefix(elements: Sequence[frozenset[int] | None]) -> str:
+    """Return the text that every match of a parsed pattern starts with."""
     literals = takewhile(lambda each: each is not None and len(each) == 1, elements)
     return to_text(bytes(min(each) for each in literals if each))
 
 
 def _to_glob(element: frozenset[int] | None) -> str:
-    """Translate one element of a Redis pattern to SQLite's GLOB, which has no escape character."""
+    """Translate one element of a Redis pattern to SQLite's GLOB, which has no escape character.
+
+    An element is the set of bytes that it matches, or None for `*`.
+    """
     if element is None:
         return "*"
     if len(element) == 256:
@@ -112,8 +117,10 @@ def _to_glob(element: frozenset[int] | None) -> str:
     if len(element) == 1 and element.isdisjoint(b"*?["):
         return to_text(bytes(element))
     # In a class, `]` is literal only at the start, `-` only at the end, and `^` anywhere but at the start.
+    # `SEPARATOR` matches nothing. It keeps `^` from the start, and the class from being empty.
     parts = ["]" * (ord("]") in element), SEPARATOR, to_text(b"\0") * (0 in element)]
     ordinary = sorted(element.difference(b"\0]-"))
+    # Consecutive bytes have the same difference from their index, so each group is a range.
     for _, pairs in groupby(enumerate(ordinary), lambda pair: pair[1] - pair[0]):
         run = [chr(byte) for _, byte in pairs]
         parts.append(f"{run[0]}-{run[-1]}" if len(run) > 2 else "".join(run))

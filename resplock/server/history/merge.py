@@ -77,9 +77,8 @@ def _holds(answers: Sequence[Answer]) -> Iterable[HoldRow]:
             if known.connection is None:
                 known.connection, known.closed_at = row.connection, row.closed_at
             elif row.connection not in (None, known.connection):
-                ambiguous.append(
-                    known
-                )  # A client can use one port for connections to several nodes.
+                # Two nodes disagree, because a client can use one port for connections to both.
+                ambiguous.append(known)
             if row.late_first_at and row.late_last_at:
                 known.late_count = max(known.late_count, row.late_count)
                 known.late_first_at = min(known.late_first_at or FOREVER, row.late_first_at)
@@ -87,6 +86,7 @@ def _holds(answers: Sequence[Answer]) -> Iterable[HoldRow]:
                     known.late_last_at, known.late_action = row.late_last_at, row.late_action
     for row in ambiguous:
         row.connection = row.closed_at = None
+    # A node that lags may list a hold that has ended, so only the newest nodes' open holds count.
     for answer in answers:
         for row in answer.open_holds if answer.progress.index == answers[0].progress.index else ():
             _unmask(holds.setdefault(row.identity, row), row)
@@ -94,12 +94,16 @@ def _holds(answers: Sequence[Answer]) -> Iterable[HoldRow]:
 
 
 def _unmask(known: HoldRow, other: HoldRow) -> None:
+    """Take the plain owner from another node's copy: that node has seen a LOCK command name it."""
     if known.owner_masked and not other.owner_masked:
         known.owner, known.owner_masked = other.owner, 0
 
 
 def _page(rows: Iterable[Row], floor: int, query: Query) -> tuple[list[Row], int]:
-    """Return the first rows of the range that all nodes have searched, and the cursor."""
+    """Return the first rows of the range that all nodes have searched, and the cursor.
+
+    The cursor is a position, so rows with equal positions stay on one page, even beyond the count.
+    """
     is_selected, count = row_filter(query), query.count
     page = [row for row in rows if row.position >= floor and is_selected(row)]
     page.sort(key=lambda row: row.identity)
@@ -122,6 +126,7 @@ def _describe(row: HoldRow | WaitRow, hides_addresses: bool) -> dict[str, Any]:
 
 
 def _ranking(answers: Sequence[Answer], count: int) -> list[dict[str, Any]]:
+    """Rank the locks. Every node counts queued waiting, so the largest total wins; polling adds up."""
     queued: dict[str, ContentionRow] = {}
     parts: dict[str, list[ContentionRow]] = {}
     for answer in answers:
@@ -164,6 +169,8 @@ def _gaps(query: Query, answers: Sequence[Answer]) -> list[GapRow]:
         return []
     newest = answers[0].progress
     is_about_holds = query.kind in ("holds", "lost")
+    # A gap is *fillable* if another node can have its records. It is *local* if they may be polling waits,
+    # which only this node saw. Local gaps are always reported, and fillable ones where all nodes have one.
     local: list[GapRow] = []
     fillable: list[list[GapRow]] = []
     for answer in answers:
@@ -180,10 +187,13 @@ def _gaps(query: Query, answers: Sequence[Answer]) -> list[GapRow]:
         return local + min(candidates, key=lambda gaps: sum(_length_ms(each) for each in gaps))
     common = fillable[0]
     for gaps, answer in zip(fillable[1:], answers[1:], strict=True):
+        # A node that lags cannot fill anything after its last entry.
         if answer.progress.index < newest.index:
             gaps.append(GapRow(0, _LAG, EVERYTHING, "", answer.progress.at, FOREVER))
+        # Nor can it fill another node's gap during its own local gaps.
         gaps += [each for each in answer.gaps if not is_about_holds and each.reason not in _ABSENT]
         overlaps = _coalesce(both for a in common for b in gaps if (both := _overlap(a, b)))
+        # If there are too many pieces, keep the wider gaps, which are still true.
         common = overlaps if len(overlaps) <= _GAPS_MAX else common
     return local + common
 
@@ -204,6 +214,7 @@ def _overlap(a: GapRow, b: GapRow) -> GapRow | None:
 
 
 def _vagueness(gap: GapRow) -> tuple[bool, int, int]:
+    """Order gaps by how much they could hide: any key, any duration, and more kinds of record."""
     return not gap.pattern, gap.threshold_ms or FOREVER, gap.kinds.bit_count()
 
 

@@ -20,7 +20,8 @@ from resplock.state.journal.records import EVERYTHING, MINUTE_MS, RANKING, Gap
 _TABLES: Final = {DAY_MS: DAYS, HOUR_MS: HOURS, MINUTE_MS: MINUTES}
 _PART_MS: Final = {DAY_MS: HOUR_MS, HOUR_MS: MINUTE_MS}
 _TRIMMED: Final = {HOUR_MS: EVERYTHING + 1, DAY_MS: 2 * (EVERYTHING + 1)}
-"""The kinds of the gaps that affect a ranking only if it reads hours, or days."""
+"""Two more bits for `Gap.kinds`, for rollups that left out locks. Such a gap affects a ranking only if it
+reads hours, or days: the minutes still have those locks."""
 _LOCKS_MAX: Final = 2_000
 """The number of locks in a rollup or an answer. An answer has more than were asked for, because the shares of
 several nodes add up."""
@@ -51,13 +52,18 @@ def rank(store: Store, query: Query) -> tuple[list[ContentionRow], int]:
     ranges = list(_cover(DAY_MS, query.from_ms, query.to_ms + 1, stale))
     kinds = RANKING
     for each in ranges:
+        # A day is rolled up from hours, so it also lacks what they left out.
         if each.length_ms >= HOUR_MS:
             kinds |= _TRIMMED[HOUR_MS] | _TRIMMED[each.length_ms]
     return _add_up(store, ranges, Filter(query), query.count + min(query.count + 10, 100)), kinds
 
 
 def _cover(length_ms: int, start: int, end: int, stale: list[_Stale]) -> Iterator[_Range]:
-    """Cover a time range with the longest periods that are up to date."""
+    """Cover a time range with the longest periods that are up to date.
+
+    The partial periods at both ends, and the periods with a stale rollup, are covered by shorter ones.
+    """
+    # The range of the whole periods: `start` rounded up, and `end` rounded down.
     first, last = -(-start // length_ms) * length_ms, end // length_ms * length_ms
     if start >= end:
         return
@@ -91,6 +97,8 @@ def _add_up(
         ON started_at BETWEEN json_extract(bounds.value, '$[0]') AND json_extract(bounds.value, '$[1]')"""
         for length_ms, table in _TABLES.items()
     )
+    # `totals` has each lock's sums, and `shares` each holder's part of them. The unary plus and `LIMIT -1`
+    # keep SQLite from expanding the holders of every row before it has selected the locks.
     lock = "db, name, is_polling"
     return store.select(
         ContentionRow,

@@ -62,6 +62,7 @@ class Recorder:
         self._stored, losses = worker.start(node.core.applied_index)
         """How far an earlier run has recorded the log."""
         self._flushed = max(self._progress(), self._stored)
+        """How far the journal's records have been handed to the worker."""
         self.journal = self._new_journal()
         self.journal.restore_losses(losses)
 
@@ -124,6 +125,7 @@ class Recorder:
         self._worker.write(batch)
 
     def _collect(self, batch: Batch) -> None:
+        """Move the journal's records and gaps into a batch."""
         journal, table = self.journal, self._node.table
         clock_ms = max(self._node.clock_ms, table.clock_ms)
         journal.waits.settle(table, clock_ms)
@@ -145,6 +147,7 @@ class Recorder:
         return Journal(self._node.table, stored.index, stored.clock_ms, self._sample_rate)
 
     def _restart_journal(self) -> None:
+        """Replace the journal, but keep the metrics, and the serial numbers that identify stored rows."""
         before = self.journal
         self.journal = self._new_journal()
         self.journal.is_leader = before.is_leader
@@ -170,6 +173,8 @@ class Recorder:
             may_be_closed = opened_at - slack_ms <= used_at <= closed_at + slack_ms
             current = connections.get(address)
             may_be_open = current is not None and _opened_at(current) - slack_ms <= used_at
+            # If both an old and a current connection fit, the state stays unknown. A connection that was
+            # closed only after the loss counts as open.
             if may_be_closed and (closed_at <= record.ended_at or record.end == "disconnected"):
                 if not may_be_open:
                     record.connection, record.closed_at = "closed", closed_at
@@ -195,6 +200,7 @@ class Recorder:
                 fields |= {"holder": label, "holder_user": user, "version": holder.version}
                 if sender := unpack_sender(holder.sender):
                     fields["holder_address"] = printable(sender.address)
+            # Warnings are throttled by subject, so all further locks share the empty one.
             subject = name.hex() if name in self._logged_locks else ""
             self._warnings.warn("long wait for a lock", subject, waited_ms=waited_ms, **fields)
 
@@ -238,6 +244,7 @@ class Recorder:
         found: list[HoldRow] = []
         gaps: list[Gap] = []
         is_selected = row_filter(query)
+        # Elements of a collection can share a fencing token, and a page has all rows of its last one.
         while holds and (len(found) < query.count or found[-1].version == -holds[0][0]):
             hold = heapq.heappop(holds)[2]
             is_opaque = self.journal.owners.is_opaque_hold(hold, lock.mode)

@@ -211,9 +211,8 @@ def _client(packed: bytes) -> tuple[str | None, str | None, str | None]:
 def describe_holder(holder: Holder) -> tuple[str, str]:
     """Return a holder's `client_label`, or its owner if the client is unknown, and its user."""
     user, name, address = _client(holder.sender)
-    return client_label(user, name, address) or _owner(holder.owner, holder.is_opaque)[
-        0
-    ], user or ""
+    owner, _ = _owner(holder.owner, holder.is_opaque)
+    return client_label(user, name, address) or owner, user or ""
 
 
 def client_label(user: str | None, name: str | None, address: str | None) -> str:
@@ -232,6 +231,7 @@ def hold_row(record: EndedHold) -> HoldRow:
     """Convert a journal record. If its `end` is "open", the fields that describe the end are None."""
     hold, has_ended = record.hold, record.end != "open"
     owner, is_masked = _owner(hold.owner, record.is_opaque)
+    # A restored record's owner is already masked.
     if record.is_restored:
         owner = to_text(hold.owner)
     return HoldRow(
@@ -337,7 +337,7 @@ def gap_row(gap: Gap) -> GapRow:
     if gap.reason == "retention":
         period = -1  # One row for each kind of record, which is never pruned.
     elif gap.reason in ("snapshot", "clock"):
-        period = max(gap.from_ms, 0)
+        period = max(gap.from_ms, 0)  # These are rare, so each keeps its own row and exact range.
     else:
         period = gap.from_ms - gap.from_ms % (60 * MINUTE_MS if gap.pattern else MINUTE_MS)
     return GapRow(

@@ -49,6 +49,7 @@ def find_page(store: Store, table: Table, query: Query, deadline: float) -> tupl
     try:
         while (highest := scan.highest_below(floor)) is not None:
             started = monotonic()
+            # Always read one chunk, even after the deadline, so that the cursor advances.
             if len(rows) >= query.count or (started >= deadline and floor < query.before):
                 return rows, floor
             found, floor = scan.read(highest, size, query.count - len(rows))
@@ -56,6 +57,7 @@ def find_page(store: Store, table: Table, query: Query, deadline: float) -> tupl
             if size < 16 * _CHUNK_ROWS_MIN or monotonic() - started < _CHUNK_S:
                 size = min(4 * size, _CHUNK_ROWS_MAX)
     except sqlite3.OperationalError as error:
+        # After an interrupt, the finished chunks are still a valid page.
         if not was_interrupted(error) or floor == query.before:
             raise
         return rows, floor
@@ -80,6 +82,7 @@ class _Scan:
         self._source = f"{table.name} WHERE true"
         """The candidate rows, as the start of a statement's FROM and WHERE clauses."""
         self._is_short = False
+        """Whether an index has left so few candidates that they are read in one chunk."""
         if candidates := self._indexed_candidates(conditions):
             self._source = f"{table.name} WHERE {table.position} IN ({candidates})"
             self._is_short = True
@@ -123,7 +126,8 @@ class _Scan:
         rows = self._select(lowest or 0, highest, count)
         if len(rows) < count:
             return rows, lowest or 0
-        last = min(row.position for row in rows)  # A page must have all rows of its last position.
+        # The cursor is a position, so a page must have all rows of its last one. A LIMIT of -1 is no limit.
+        last = min(row.position for row in rows)
         return [row for row in rows if row.position > last] + self._select(last, last, -1), last
 
     def _select(self, lowest: int, highest: int, count: int) -> list[Any]:
@@ -147,8 +151,8 @@ def find_recent_losses(store: Store, through_index: int) -> list[EndedHold]:
         ORDER BY end_index DESC LIMIT {RESTORED_MAX}""",
     )
     first_ms = min((row.ended_at or 0 for row in rows), default=FOREVER)
-    marks = store.select(SupersededRow, f"SELECT * FROM superseded WHERE ended_at >= {first_ms}")
-    superseded = {(each.version, each.key) for each in marks}
+    found = store.select(SupersededRow, f"SELECT * FROM superseded WHERE ended_at >= {first_ms}")
+    superseded = {(each.version, each.key) for each in found}
     rows.sort(key=lambda row: row.end_index or 0)
     return [restored_hold(row, is_superseded=(row.version, row.key) in superseded) for row in rows]
 
@@ -156,6 +160,7 @@ def find_recent_losses(store: Store, through_index: int) -> list[EndedHold]:
 def find_gaps(store: Store, query: Query, kinds: int) -> list[GapRow]:
     """Return the gaps that may hide records of these kinds from a query. Merging only widens them."""
     name = lock_name(query.db, query.key or b"")
+    # A pattern starts with its database's byte. Without a key, every pattern of the database applies.
     pattern = "substr(pattern, 1, 1)" if query.key is None else "pattern"
     source = f"""gaps WHERE kinds & :kinds AND ended_at >= :since AND since_ms <= :until
         AND (pattern = '' OR {pattern} = :pattern)"""
@@ -170,6 +175,7 @@ def find_gaps(store: Store, query: Query, kinds: int) -> list[GapRow]:
     )
     if len(gaps) <= _GAPS_MAX:
         return gaps
+    # Too many gaps: merge them into periods. A power of two keeps the periods aligned across nodes.
     first = min((each.from_ms for each in gaps if each.from_ms), default=0)
     last = store.value(f"SELECT from_ms FROM {source} ORDER BY period DESC LIMIT 1", parameters)
     period_ms = 1 << (max(last - first, 0) * 4 // _GAPS_MAX).bit_length()

@@ -91,6 +91,8 @@ def _assign(*columns: str) -> str:
     return "UPDATE SET " + ", ".join(f"{name} = excluded.{name}" for name in columns)
 
 
+# The conflict clauses. A lost hold is written again after each late attempt, a gap grows to cover another one
+# of its period, and a later copy of a minute's totals replaces the earlier one.
 _LATE: Final = """UPDATE SET
     late_count = max(late_count, excluded.late_count),
     late_first_at = coalesce(late_first_at, excluded.late_first_at),
@@ -174,6 +176,7 @@ class Store:
             raise
 
     def _prepare(self, origin: str) -> State:
+        """Configure the connection, create any missing tables, and return the stored state."""
         # Exclusive locking avoids a memory-mapped file, where a disk error would be a fatal SIGBUS. It also
         # keeps out other readers, which could make the WAL grow without bound.
         self.connection.executescript(f"""
@@ -238,10 +241,11 @@ class Store:
     # --- writes ----------------------------------------------------------------------------------
 
     def insert(self, table: Table, rows: Sequence[Any]) -> None:
-        """Add rows to a table. Call this in a transaction."""
+        """Add rows to a table, and update its zones or stale rollups. Call this in a transaction."""
         if not rows:
             return
         text = msgspec.json.encode(rows).decode()
+        # `WHERE true` below keeps SQLite from parsing `ON CONFLICT` as the `ON` of a join.
         values = [f"json_extract(value, '$[{at}]')" for at in range(len(table.columns))]
         self.connection.execute(
             f"""INSERT INTO {table.name} SELECT {", ".join(values)} FROM json_each(?) WHERE true
@@ -290,10 +294,12 @@ class Store:
         """Enforce the size limit, and delete the oldest records until there is room for `new_rows` more."""
         size = self.value("PRAGMA page_count") * _PAGE_BYTES
         available = shutil.disk_usage(self._directory).free + size
+        # The Raft log shares this disk, so take at most 10% of the space that it could use.
         limit = max(min(self._max_bytes, available // 10), _FILE_BYTES_MIN)
+        # Leave room for the new rows, twice over for page splits, but never delete more than half.
         target = max(limit * 9 // 10 - 2 * new_rows * _ROW_BYTES, limit // 2)
         if self._used_bytes() > target:
-            self._shrink(target - limit // 100)
+            self._shrink(target - limit // 100)  # 1% more, so that not every batch has to delete
         if size > limit:
             self.connection.executescript(
                 f"PRAGMA incremental_vacuum({(size - limit) // _PAGE_BYTES + 1})"
@@ -319,24 +325,33 @@ class Store:
             )
             spared = self._spared(table, oldest) if table in (LOST_HOLDS, SUCCESSORS) else []
             deleted = 0 if through_ms is None else self._delete(table, through_ms, spared)
+            # A table that yields nothing counts as empty, so that the loop ends.
             counts[table] = counts[table] - deleted if deleted else 0
             if not any(counts.values()):
                 return
 
     def _spared(self, table: Table, oldest: int) -> list[str]:
-        """Choose a quarter of the oldest holds to keep, so that a busy key pattern displaces only itself."""
+        """Choose a quarter of the oldest holds to keep, so that a busy key pattern displaces only itself.
+
+        Within a pattern, holds with late attempts come first, and then the newest. Each is returned as
+        `VERSION KEY`, the form that `_delete` compares.
+        """
         rows = self.select(_HoldId, f"SELECT * FROM {table.name} ORDER BY version LIMIT {oldest}")
         rows.sort(key=lambda row: (not row.late_count, -row.version))
         order = in_fair_order([from_text(row.key) for row in rows])
         return [f"{rows[at].version} {rows[at].key}" for at in order[: oldest // 4]]
 
     def _delete(self, table: Table, through_ms: int, spared: Sequence[str] = ()) -> int:
-        """Delete up to `_PRUNE_ROWS` rows that ended by a time, and return their number."""
+        """Delete up to `_PRUNE_ROWS` rows that ended by a time, and return their number.
+
+        Rows with a negative position are never deleted: they are the gaps that declare these deletions.
+        """
         exceptions = ""
         if spared:
             exceptions = (
                 """AND version || ' ' || "key" NOT IN (SELECT value FROM json_each(:spared))"""
             )
+        # `ended_at` has no index, so limit the scan by position. Without zones, a position is a start time.
         highest = ":through"
         if table.started:
             highest = """(SELECT max(highest) FROM zones

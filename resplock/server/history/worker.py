@@ -133,8 +133,10 @@ class Worker:
         """Why the file has no older records."""
         self._must_delete = False
         self._replayed_until = Progress()
+        """The file's progress, if the file opened too late for `start` to return it."""
         self._started_at = unix_ms()
         self._first_part = time_ns() // 1000
+        """Added to each `Contention.serial`, so that this run's rows do not replace an earlier run's."""
         self._thread = threading.Thread(target=self._run, name="history", daemon=True)
 
     # --- for the event loop ----------------------------------------------------------------------
@@ -226,12 +228,14 @@ class Worker:
             self._store = None
 
     def _replace_file(self, reason: str) -> None:
+        """Delete the file. If that fails, `_open` tries again before it creates the next one."""
         self._close()
         self._must_delete, self._empty_reason = True, reason
         with suppress(OSError):
             delete_files(self._directory)
 
     def _replace_if_unusable(self, error: Exception) -> bool:
+        """Discard the file if the error shows that it is corrupt or foreign, and return whether it was."""
         is_corrupt = getattr(error, "sqlite_errorcode", 0) & 0xFF in _CORRUPT
         if not is_corrupt and not isinstance(error, ForeignFile):
             return False
@@ -253,6 +257,10 @@ class Worker:
     def _report_progress(
         self, opened: Future[tuple[Progress, list[EndedHold]]], applied_index: int
     ) -> None:
+        """Open the file, and hand its progress and recent losses to `start`, unless that has timed out.
+
+        Losses that the journal does not get are declared as a gap, because their late attempts go unnoticed.
+        """
         progress, losses = Progress(), []
         with self._surviving("open"):
             store = self._open()
@@ -324,6 +332,7 @@ class Worker:
         return [Gap(reason, EVERYTHING, min(times), max(times))]
 
     def _drop(self, batch: Batch, earlier: Gap | None = None) -> None:
+        """Count a batch as lost, and widen the pending gap to cover it and the unwritten `earlier`."""
         gap = batch.as_gap()
         with self._lock:
             self.lost["dropped"] += gap.count
@@ -374,9 +383,11 @@ def answer_query(store: Store, query: Query) -> Answer:
     if query.kind == "ranking":
         return _rank(store, query)
     tables = _SEARCHED[query.kind]
+    # The kinds are bits, so the sum of the distinct ones is their union.
     answer = Answer(gaps=search.find_gaps(store, query, sum({table.kinds for table in tables})))
     started = monotonic()
     for number, table in enumerate(tables, 1):
+        # Each table gets an equal share of the time, plus what the earlier ones have left.
         deadline = started + limits.HISTORY_SCAN_MS / 1000 * number / len(tables)
         with _time_limit(store):
             rows, floor = search.find_page(store, table, query, deadline)
@@ -390,6 +401,7 @@ def answer_query(store: Store, query: Query) -> Answer:
 def _rank(store: Store, query: Query) -> Answer:
     """Rank all minutes that the query touches, or only the last hour of them if that takes too long."""
     from_ms = query.from_ms // MINUTE_MS * MINUTE_MS
+    # The default end is the largest SQLite integer, which rounding up would overflow.
     to_ms = min(query.to_ms, 2**62) // MINUTE_MS * MINUTE_MS + MINUTE_MS - 1
     query, skipped = replace(query, from_ms=from_ms, to_ms=to_ms), []
     try:

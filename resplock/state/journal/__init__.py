@@ -13,6 +13,11 @@ Terms:
 - To *charge* waiting time is to add it to the totals of a lock and of its holders.
 - An *opaque* owner may be a secret, so the history masks it.
 - A *gap* declares that some records of a time range may be missing.
+- A *sender* is the user, client name and address of the connection that sent a command, packed into bytes.
+- A lost hold is *superseded* once its owner asks for the lock again: later commands refer to a newer hold.
+- The *open entry* (`Store.open_entry`) is the first log index of the entry that is being applied, or that
+  failed; 0 between entries.
+- A `version` is a fencing token.
 
 Names that end in `_at` are Unix times. The `Store` methods that change the state call the journal, so a new
 command needs no hook unless it rejects an owner (`record_rejection`) or checks one (`record_use`).

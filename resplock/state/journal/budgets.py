@@ -19,6 +19,7 @@ from resplock.state.journal.sampling import Drops, GapLog
 PATTERN_BURST: Final = 10_000
 """The number of lost holds per key pattern that are kept at any rate: a dead node loses many locks."""
 _REFILL_MS: Final = 600
+"""After a burst, a pattern may keep one more lost hold per this interval."""
 _REFILLED_MAX: Final = 256
 """The number of budgets that refill at the full rate. If more are in use, they share that total."""
 _BUDGETS_MAX: Final = 8_192
@@ -27,6 +28,7 @@ _PATTERN_BYTES_MAX: Final = 96
 _ANCESTOR_WORDS: Final = 3
 _ID: Final = re.compile(rb"(?<![A-Za-z0-9])[A-Za-z]*[0-9][A-Za-z0-9]*")
 _STAR: Final = 42
+"""The byte `*`."""
 _HASH_MASK: Final = (1 << 52) - 1
 
 
@@ -54,16 +56,23 @@ def pattern_hash(name: bytes, end: int = _PATTERN_BYTES_MAX) -> int:
 
 
 def _ancestors(name: bytes) -> list[int]:
-    """Return the hashes of a pattern's ancestors, closest first. Unlike a pattern's, they are negative."""
+    """Return the hashes of a pattern's ancestors, closest first: its leading words, and then its shape.
+
+    Patterns, leading words and shapes share one dict of budgets, so their hashes have disjoint ranges: from 0
+    up, from -1 down to `-1 - _HASH_MASK`, and below that.
+    """
     found: list[int] = []
     shape, is_in_word = 0, False
     for position in range(min(len(name), _PATTERN_BYTES_MAX)):
         byte = name[position]
-        if 48 <= byte <= 57 or 97 <= byte | 32 <= 122 or byte >= 128:
+        if (
+            48 <= byte <= 57 or 97 <= byte | 32 <= 122 or byte >= 128
+        ):  # a digit, letter or non-ASCII
             is_in_word = True
             continue
         if is_in_word and len(found) < _ANCESTOR_WORDS:
             found.insert(0, -1 - pattern_hash(name, position + 1))
+        # The shape is the sequence of separators.
         shape, is_in_word = ((shape << 8) + shape + byte + 1) & _HASH_MASK, False
     found.append(-2 - _HASH_MASK - shape)
     return found
@@ -78,6 +87,8 @@ def in_fair_order(names: list[bytes]) -> list[int]:
     counts: dict[int, int] = {}
     for group in groups:
         counts[group] = counts.get(group, 0) + 1
+    # A pattern that occurs once is probably an ID without digits. Regroup it under its closest ancestor that
+    # another such pattern has too.
     singles = [(at, _ancestors(names[at])) for at, group in enumerate(groups) if counts[group] == 1]
     for _, ancestors in singles:
         for group in ancestors:
@@ -87,6 +98,7 @@ def in_fair_order(names: list[bytes]) -> list[int]:
             if counts[group] > 1:
                 groups[at] = group
                 break
+    # A name's turn is the number of earlier names in its group. The sort is stable.
     turns: list[int] = []
     counts = {}
     for group in groups:
@@ -135,6 +147,7 @@ class PatternLimiter:
         self.drops = PatternDrops("limit", LOST)
         self._budgets: dict[int, _Budget] = {}
         self._root = _Budget()
+        """The budget of new patterns that have no known ancestor."""
         self._refilled_ms = 0
 
     def charge(self, name: bytes, clock_ms: int, started_at: int, ended_at: int) -> int:
@@ -162,9 +175,8 @@ class PatternLimiter:
         if not used:
             self.drops.others.add(started_at, ended_at)
             return 0
-        if (
-            len(self._budgets) >= _BUDGETS_MAX
-        ):  # Forgetting the least used budgets forgives the least.
+        if len(self._budgets) >= _BUDGETS_MAX:
+            # A forgotten budget starts full again, so forget those that are closest to full.
             ranked = sorted(self._budgets.items(), key=lambda item: item[1].used_ms)
             self._budgets = dict(ranked[_BUDGETS_MAX // 4 :])
         for each in unknown:
@@ -173,6 +185,7 @@ class PatternLimiter:
         return used
 
     def _refill(self, clock_ms: int) -> None:
+        """Credit the elapsed time to every budget, or a share of it if over `_REFILLED_MAX` are in use."""
         in_use = [each for each in self._budgets.values() if each.used_ms]
         share_ms = (clock_ms - self._refilled_ms) * _REFILLED_MAX // max(len(in_use), _REFILLED_MAX)
         for budget in (self._root, *in_use):
@@ -181,6 +194,7 @@ class PatternLimiter:
 
 
 def _take(budget: _Budget) -> int:
+    """Charge one lost hold, and return the number that the budget now counts; 0 if it was exhausted."""
     if budget.used_ms > (PATTERN_BURST - 1) * _REFILL_MS:
         return 0
     budget.used_ms += _REFILL_MS

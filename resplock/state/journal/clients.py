@@ -1,4 +1,8 @@
-"""Group connections into services. Pure. The arguments are senders, from `operations.pack_sender`."""
+"""Group connections into services.
+
+Pure. The arguments are senders, from `operations.pack_sender`: the user, the client name and `HOST:PORT`,
+separated by NUL bytes. A sender is empty if the log does not record it.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,8 @@ from __future__ import annotations
 def service_of(sender: bytes) -> bytes:
     """Return what a service's connections share: the user and the client name, or else the host."""
     end = sender.rfind(b"\0")
-    return sender[:end] if end > 0 and sender[end - 1] else _without_port(sender)
+    has_name = end > 0 and sender[end - 1] != 0  # an empty name leaves two adjacent separators
+    return sender[:end] if has_name else _without_port(sender)
 
 
 def may_share_pool(one: bytes, other: bytes) -> bool:

@@ -189,6 +189,7 @@ class Journal:
             self.error = error
 
     def _granted(self, name: LockName, owner: bytes, sender: bytes, version: int) -> None:
+        """Report a grant that can no longer be rolled back."""
         if self.losses.by_lock and owner != _MODE_FIELD:
             self.losses.note_grant(name, owner, sender, version)
         if self.waits.pollers:
@@ -291,8 +292,10 @@ class Journal:
         """Return whether the current command is a release, which is how Redis libraries delete a key."""
         store = self._store
         sender = store.sender
+        # A release script gets the owner as an argument. A plain DEL is recognized by its connection.
         if hold.owner in store.script_arguments or (sender and sender == hold.sender):
             return True
+        # A former holder is deleting its successor's key.
         if (lost := self.losses.take_by_sender(name, sender)) is not None:
             if reason != b"replaced":  # an overwrite is a new grant
                 self.losses.note_late(lost, "release", store.now.unix_ms)
@@ -310,6 +313,10 @@ class Journal:
         reason: bytes,
         end_version: int,
     ) -> None:
+        """Buffer an ended hold's record if the limits admit it, and remember a lost hold.
+
+        end_version: the highest fencing token that had been issued when the hold ended.
+        """
         store, losses = self._store, self.losses
         clock_ms = store.clock_ms
         unix_ms, held_ms = clock_ms + store.unix_offset_ms, clock_ms - hold.acquired_ms
@@ -322,8 +329,10 @@ class Journal:
         elif not self._admits(name, is_lost, is_successor, held_ms, hold.acquired_at, unix_ms):
             if not is_successor:
                 return
-            # It is kept, but its own successor is not, or the chain would never end.
+            # A successor is kept beyond the limits. If it was lost too, it is not remembered as a loss,
+            # or each further successor would bypass the limits in turn.
             is_lost = False
+        # LOCK.RELEASE has named this owner, so it is not a secret.
         if not is_lost and hold.owner == store.released_owner:
             self.owners.add(store, hold.owner)
         record = EndedHold(
@@ -363,7 +372,8 @@ class Journal:
     ) -> bool:
         """Count an ended hold, and return whether it is within the limits."""
         self.hold_times.record(held_ms)
-        clock_ms, tenths = self._store.clock_ms, 10
+        clock_ms = self._store.clock_ms
+        tenths = 10  # how much of the buffer this record may fill; see RECORDS_BYTES_MAX
         if is_lost:
             used = self._limiter.charge(name, clock_ms, started_at, ended_at)
             if not used:
@@ -432,7 +442,8 @@ class Journal:
             record = self.losses.by_owner(name, owner, version)
             if record is None:
                 return
-            # If this very entry handed the lock over, the successor does not know yet, so it is no overlap.
+            # If the loss and the next grant are in the open entry, the successor has no reply yet, so the
+            # two clients have not overlapped.
             if 0 < self._store.open_entry <= record.index and self.losses.has_successor(name):
                 return
             self.losses.note_late(record, action, unix_ms)

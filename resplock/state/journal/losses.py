@@ -35,8 +35,11 @@ class Losses:
         """Increases with each late attempt, and each owner or sender that is removed."""
         self.forgotten = PatternDrops("forgotten", LOST)
         self._without_successor: dict[LockName, EndedHold] = {}
+        """Each lock's latest lost hold, until a grant follows it."""
         self._has_masked_owners: set[LockName] = set()
+        """The locks with a record from the history file, which has only the masked form of its owner."""
         self._records: list[EndedHold] = []
+        """All remembered holds, in the order in which they ended."""
         self._bytes = 0
 
     def add(self, record: EndedHold) -> None:
@@ -90,6 +93,7 @@ class Losses:
             self._remove_keys(record, (record.hold.owner, record.hold.sender))
 
     def _remove_keys(self, record: EndedHold, keys: tuple[object, ...]) -> None:
+        """Remove a record's entries from `by_lock`, except those that a later loss has taken over."""
         records = self.by_lock.get(record.name, {})
         for key in keys:
             if records.get(key) is record:
@@ -108,7 +112,10 @@ class Losses:
     # --- late attempts ---------------------------------------------------------------------------
 
     def by_owner(self, name: LockName, owner: bytes, version: int = 0) -> EndedHold | None:
-        """Return the lost hold that a command refers to: by fencing token if given, else by owner."""
+        """Return the lost hold that a command refers to: by fencing token if given, else by owner.
+
+        A `version` of 0 and an empty `owner` mean that the command has none. If it has both, both must match.
+        """
         records = self.by_lock.get(name)
         if records is None:
             return None
@@ -126,6 +133,7 @@ class Losses:
         """Return the hold that a connection has lost, if any, and stop associating the two."""
         records = self.by_lock.get(name)
         record = None if records is None else records.get(sender)
+        # Owners are keys of the same dict, and a client can choose an owner that equals a sender.
         if records is None or record is None or record.hold.sender != sender:
             return None
         del records[sender]
@@ -159,6 +167,7 @@ class Losses:
         """Note a grant of a lock in `by_lock`. The first one after a loss is that hold's successor."""
         self.supersede(name, owner, sender)
         lost = self._without_successor.get(name)
+        # A lower token belongs to a hold that existed beside the lost one, such as another reader's.
         if lost is not None and version > lost.end_version:
             del self._without_successor[name]
             self.successors.setdefault(name, {})[version] = lost
@@ -168,7 +177,9 @@ class Losses:
         return name not in self._without_successor
 
     def take_successor(self, name: LockName, hold: Hold, mode: Mode, end: str) -> bool:
-        """Note the end of a hold of a lock in `successors`, and return whether it explains a loss."""
+        """Note the end of a hold of a lock in `successors`, and return whether it was a lost hold's
+        successor.
+        """
         successors = self.successors[name]
         lost = successors.pop(hold.version, None)
         if not successors:
@@ -178,8 +189,7 @@ class Losses:
         is_same_worker = hold.owner == lost.hold.owner and hold.sender == lost.hold.sender
         are_readers = mode is Mode.SHARED and lost.mode is Mode.SHARED
         if end == "unclaimed" or are_readers or (is_same_worker and mode is Mode.EXCLUSIVE):
-            self._without_successor.setdefault(
-                name, lost
-            )  # no conflict, so wait for the next grant
+            # This hold did not conflict with the lost one, so the next grant is the successor.
+            self._without_successor.setdefault(name, lost)
             return False
         return True

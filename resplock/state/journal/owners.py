@@ -59,6 +59,7 @@ class KnownOwners:
 
     def is_in_doubt(self, hold: Hold, mode: Mode) -> bool:
         """Return whether a hold may be opaque only because its LOCK command is not remembered."""
+        # Only exclusive holds are ambiguous, because a string key is one. A long owner is masked anyway.
         is_old = mode is Mode.EXCLUSIVE and hold.version <= self.unknown_through
         return is_old and len(hold.owner) <= CLEAR_BYTES_MAX and self.is_opaque_hold(hold, mode)
 

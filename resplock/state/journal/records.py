@@ -106,6 +106,8 @@ class Contention(msgspec.Struct):
 class Gap(msgspec.Struct, gc=False, array_like=True):
     """A declaration that records of these `kinds` that ended from `from_ms` to `to_ms` may be missing.
 
+    - `reason`: the cause, as `LOCK.HISTORY` reports it.
+    - `count`: the number of missing records; 0 if it is unknown.
     - `since_ms`: none of them started earlier than this.
     - `threshold_ms`: all of them are shorter than this; 0 if their length does not matter.
     - `pattern`: all of their lock names have this `budgets.pattern_of`; empty if they can have any.

@@ -28,7 +28,9 @@ class Drops:
         self.pattern = pattern
         self.count = 0
         self.from_ms = self.to_ms = self.since_ms = 0
+        """The earliest and the latest end of the dropped records, and their earliest start."""
         self.threshold_ms = 0
+        """All dropped records are shorter than this; 0 if their duration did not matter."""
 
     def add(self, started_at: int, ended_at: int) -> None:
         """Count one record."""
@@ -90,6 +92,7 @@ class DurationSampler:
         self.drops = Drops("sampled", kinds)
         self._per_second = per_second
         self._step = 2 * min(per_second, BURST // 10)
+        """The number of overdrawn credits after which the minimum duration doubles."""
         self._credits = self._burst = max(BURST, per_second)
         self._refilled_ms = 0
         self._threshold_ms = 0
@@ -97,6 +100,7 @@ class DurationSampler:
     def admits(self, duration_ms: int, clock_ms: int, started_at: int, ended_at: int) -> bool:
         """Return whether to keep a record, and count it if not."""
         if clock_ms - self._refilled_ms >= _REFILL_MS:
+            # Round both ends instead of the difference, so that fractions of a credit are not lost.
             earned = (
                 clock_ms * self._per_second // 1000 - self._refilled_ms * self._per_second // 1000
             )
@@ -112,6 +116,7 @@ class DurationSampler:
         return False
 
     def _set_credits(self, credits_left: int) -> None:
+        """Set the balance, and the minimum duration: none with credit left, and then 1, 2, 4, ... ms."""
         self._credits = min(credits_left, self._burst)
         self._threshold_ms = 0 if credits_left > 0 else 1 << (-credits_left // self._step)
 

@@ -47,6 +47,7 @@ class _Queue:
 
     def __init__(self, clock_ms: int) -> None:
         self.charged_ms = clock_ms
+        """The replicated time up to which the queue's waiting has been charged."""
         self.behind = FREE_LOCK
         """The lock as of its last holder."""
         self.reported = 0
@@ -63,12 +64,16 @@ class _Poller:
         self.is_opaque = is_opaque
         self.started_at = unix_ms
         self.first_ms = self.last_ms = self.charged_ms = clock_ms
+        """The first and the last attempt, and the time up to which the wait has been charged."""
         self.attempts = 1
         self.sender = b""
         self.is_reported = False
 
     def has_given_up(self, clock_ms: int) -> bool:
-        """Return whether the next attempt is overdue: the lock's TTL or the longest sleep has passed."""
+        """Return whether the next attempt is overdue: the lock's TTL or the longest sleep has passed.
+
+        A deadline of 0 means that the lock never expires.
+        """
         idle_ms = clock_ms - self.last_ms - _POLL_SLACK_MS
         if idle_ms <= 0:
             return False
@@ -166,6 +171,7 @@ class WaitTracker:
         poller.attempts += 1
         if clock_ms > poller.last_ms:
             poller.last_ms = clock_ms
+        # Locks are immutable, so a different object means that the holders may have changed.
         if lock is not poller.lock:
             self._charge_poller(name, poller)
             poller.lock = lock
@@ -193,6 +199,7 @@ class WaitTracker:
         self.pollers, self._poller_count = {}, 0
 
     def _add_poller(self, store: Store, name: LockName, token: bytes, lock: Lock) -> None:
+        """Start tracking a token at its first rejected attempt."""
         if len(token) > CLEAR_BYTES_MAX or (lock.holds and lock.holds[0].owner == token):
             return  # Not a token: a cached value, or a constant that all clients use.
         unix_ms = store.clock_ms + store.unix_offset_ms
@@ -209,6 +216,7 @@ class WaitTracker:
         self._poller_count += 1
 
     def _charge_poller(self, name: LockName, poller: _Poller) -> None:
+        """Charge the time between a poller's attempts that has not been charged yet."""
         last_at = poller.started_at + poller.last_ms - poller.first_ms
         self._charge(
             name,
@@ -223,6 +231,7 @@ class WaitTracker:
     def _end_polling(
         self, store: Store, name: LockName, token: bytes, poller: _Poller, outcome: str
     ) -> None:
+        """Stop tracking a poller, and record its wait."""
         pollers = self.pollers[name]
         del pollers[token]
         if not pollers:
@@ -244,7 +253,7 @@ class WaitTracker:
                     poller.attempts,
                     outcome,
                     self._first_holder(poller.lock),
-                    0,
+                    index=0,  # a polling wait does not end at a log entry
                 )
             )
 
@@ -275,6 +284,7 @@ class WaitTracker:
     ) -> None:
         """Charge the `duration_ms` before `until_at` to the lock's holders, minute by minute."""
         while duration_ms > 0:
+            # Go backward in time, to the start of the minute that contains the last millisecond.
             part_ms = min(duration_ms, (until_at - 1) % MINUTE_MS + 1)
             contention = self._contention(until_at - 1, name, is_polling)
             if contention is None:
@@ -300,6 +310,7 @@ class WaitTracker:
             contention.holders[label] = self._owners.holder(hold, lock)
 
     def _contention(self, at: int, name: LockName, is_polling: bool) -> Contention | None:
+        """Return the totals to update for a lock and minute; None, and count a gap, if there are too many."""
         key = (at // MINUTE_MS, name, is_polling)
         contention = self._contentions.get(key)
         if contention is not None:
@@ -338,6 +349,7 @@ class WaitTracker:
         self._settle_pollers(store, clock_ms)
 
     def _settle_pollers(self, store: Store, clock_ms: int) -> None:
+        """Do the pollers' part of `settle`."""
         # Clients that try only once, such as SET NX for deduplication, must not keep real pollers out.
         evictions = _EVICTIONS_MAX if self._poller_count >= POLLERS_MAX else 0
         ended: list[tuple[LockName, bytes, _Poller]] = []
@@ -395,6 +407,7 @@ def _keep_largest(contention: Contention, count: int) -> None:
 
 
 def _copy(each: Contention) -> Contention:
+    """Return a copy that the worker thread can read, with only the holders that caused the most waiting."""
     copy = Contention(each.minute, each.name, each.is_polling, each.serial)
     copy.caused_ms, copy.holders = each.caused_ms.copy(), each.holders.copy()
     copy.waited_ms, copy.waits, copy.longest_ms = each.waited_ms, each.waits, each.longest_ms
