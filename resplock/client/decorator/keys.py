@@ -6,22 +6,20 @@ during a rolling upgrade, old and new processes would lock different keys and bo
 
 from __future__ import annotations
 
-import inspect
 import re
 import string
-import sys
-from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from resplock.client.decorator import key_stability
+from resplock.client.decorator import key_stability, wrappers
+from resplock.client.decorator.wrappers import UNKNOWN
 
 
 def compile_key(key: str | Callable[..., Any], function: Callable[..., Any]) -> Callable[..., Any]:
     """Return a function that computes the key from the arguments of a call to `function`.
 
     Raises ValueError if a template names a parameter that `function` cannot receive. The returned function
-    raises TypeError if the key would differ between processes.
+    raises TypeError if the key would differ between processes, or depends on an argument that is unknown.
     """
     return _checked(key) if callable(key) else _compile_template(key, function)
 
@@ -42,50 +40,77 @@ def _checked(key_function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _compile_template(template: str, function: Callable[..., Any]) -> Callable[..., str]:
-    signature, instance = _signature(function)
-    parameters = signature.parameters
-    extra = next((name for name, each in parameters.items() if each.kind is each.VAR_KEYWORD), None)
-    for _, field, _, _ in _FORMATTER.parse(template):
-        if field is None:
-            continue
-        name = re.split(r"[.\[]", field)[0]
-        if name not in parameters and not (extra and name.isidentifier()):
+    parameters = wrappers.signature(function).parameters
+    has_extra = any(each.kind is each.VAR_KEYWORD for each in parameters.values())
+    names = []
+    for field in _fields(template):
+        names.append(name := re.split(r"[.\[]", field)[0])
+        if name not in parameters and not (has_extra and name.isidentifier()):
             raise ValueError(
                 f"{{{field}}} in the key {template!r} is not a parameter of the function; "
                 f"it has: {', '.join(parameters) or 'none'}"
             )
+    routes = wrappers.Routes(function)
 
     def key_for(*args: Any, **kwargs: Any) -> str:
-        bound = signature.bind(*instance, *args, **kwargs)
-        bound.apply_defaults()
-        arguments = {**bound.arguments[extra], **bound.arguments} if extra else bound.arguments
-        return _FORMATTER.vformat(template, (), arguments)
+        keys = set()
+        for arguments in _bind(routes, args, kwargs):
+            for name in names:
+                if _is_unknown(arguments.get(name)):
+                    raise _undetermined(f"{{{name}}} in the lock's key")
+            keys.add(_FORMATTER.vformat(template, (), arguments))
+        if len(keys) > 1:
+            raise _undetermined(f"the key {template!r}")
+        return keys.pop()
 
     return key_for
 
 
-def _signature(function: Callable[..., Any]) -> tuple[inspect.Signature, tuple[Any, ...]]:
-    """Return the function's signature, and the leading arguments that it lists but callers do not pass."""
-    inner: Any = inspect.unwrap(function, stop=_is_disguised_method)
-    instance = (inner.func.__self__,) if _is_disguised_method(inner) else ()
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        # The default format evaluates annotations, which may name a class that is not defined yet.
-        return inspect.signature(function, annotation_format=Format.FORWARDREF), instance
-    return inspect.signature(function), instance
+def _fields(template: str) -> Iterator[str]:
+    for _, field, format_spec, _ in _FORMATTER.parse(template):
+        if field is not None:
+            yield field
+            yield from _fields(format_spec or "")
 
 
-def _is_disguised_method(function: Any) -> bool:
-    """Return whether this is a bound method with the signature of the unbound one, including `self`.
+def _bind(
+    routes: wrappers.Routes, args: tuple[Any, ...], kwargs: dict[str, Any]
+) -> list[dict[str, Any]]:
+    """Return the function's arguments by name, for each route that fits its signature."""
+    found, unbound = [], {}
+    for given in routes.follow(args, kwargs):
+        try:
+            found.append({**_bind_route(routes, given), **given.named})
+        except TypeError:
+            if not routes.is_wrapped:
+                raise
+            unbound = {**given.kwargs, **given.named}
+    # If no route fits, a decorator changes the arguments, and only those with a name are certain.
+    return found or [{**dict.fromkeys(routes.signature.parameters, UNKNOWN), **unbound}]
 
-    Django's `method_decorator` passes `wraps(method)(partial(bound_method))` to a decorator.
-    """
-    return (
-        isinstance(function, partial)
-        and inspect.ismethod(function.func)
-        and not function.args
-        and getattr(function, "__wrapped__", None) is function.func.__func__
+
+def _bind_route(routes: wrappers.Routes, given: wrappers.Arguments) -> dict[str, Any]:
+    signature, kwargs = routes.signature, given.kwargs
+    parameters = signature.parameters
+    extra = next((name for name, each in parameters.items() if each.kind is each.VAR_KEYWORD), None)
+    if routes.is_wrapped and extra is None:  # a decorator may take keyword arguments of its own
+        kwargs = {name: value for name, value in kwargs.items() if name in parameters}
+    # A decorator may supply the missing arguments. If it was not understood, they may be the first ones.
+    may_be_partial = routes.is_wrapped and not (routes.is_guess and given.args)
+    bound = (signature.bind_partial if may_be_partial else signature.bind)(*given.args, **kwargs)
+    bound.apply_defaults()
+    arguments = {**dict.fromkeys(parameters, UNKNOWN), **bound.arguments}
+    return {**arguments[extra], **arguments} if extra else arguments
+
+
+def _is_unknown(value: Any) -> bool:
+    return value is UNKNOWN or (type(value) is tuple and any(each is UNKNOWN for each in value))
+
+
+def _undetermined(subject: str) -> TypeError:
+    return TypeError(
+        f"cannot determine {subject}: the argument is missing, or a decorator below locked supplies or "
+        "moves it; pass it by keyword, apply locked below that decorator, or use a key function"
     )
 
 
