@@ -56,6 +56,9 @@ class Runtime(Scheduler, Protocol[LostT]):
     def enable_discovery(self) -> None:
         """Let all locks of this client fail over to the other members of the cluster."""
 
+    def may_poll(self) -> bool:
+        """Return whether background work other than renewals is safe in this process."""
+
     def mutex(self) -> Mutex:
         """Return a new, unlocked mutex."""
 
@@ -397,7 +400,8 @@ class LockBase(Generic[LostT]):
     def _start_timer(self, hold: Hold, record: HoldRecord[LostT]) -> None:
         """Schedule the hold's renewals and loss notification."""
         renew = self._rules.renew if self._settings.renews else None
-        timer = HoldTimer(hold, self._runtime, renew, partial(self._watch, record))
+        watch = partial(self._watch, record) if self._runtime.may_poll() else None
+        timer = HoldTimer(hold, self._runtime, renew, watch)
 
         def on_end() -> None:
             timer.stop()

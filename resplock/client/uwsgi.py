@@ -3,7 +3,8 @@
 uWSGI's master imports the application and then forks in C, without resetting the interpreter in the child. If
 another thread holds or is waiting for the GIL at that moment, the worker can deadlock. In the master, the
 client therefore keeps threads only while it holds a lock, and a call returns only when the timer thread has
-blocked. A later renewal or poll can still coincide with a fork, unless uWSGI has --py-call-uwsgi-fork-hooks.
+blocked. Unless uWSGI has --py-call-uwsgi-fork-hooks, the master does not listen for lost locks either, so its
+threads wake only for what the application cannot do without: a renewal, a deadline, or `on_contended`.
 
 Before 2.0.27, uWSGI also keeps the GIL between requests, unless it is started with --enable-threads. A lock
 is then renewed only while the application runs. Its deadline still passes, so it is reported as lost.
@@ -23,6 +24,11 @@ def is_master() -> bool:
     if uwsgi is None or not hasattr(uwsgi, "mule_id"):
         return False
     return bool(uwsgi.worker_id() == 0 and uwsgi.mule_id() == 0)
+
+
+def forks_without_hooks() -> bool:
+    """Return whether this is a uWSGI master that does not reset the interpreter in its workers."""
+    return is_master() and not sys.modules["uwsgi"].opt.get("py-call-uwsgi-fork-hooks")
 
 
 def warn_if_threads_are_disabled() -> None:

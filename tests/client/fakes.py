@@ -233,6 +233,9 @@ class FakeRuntime:
     def clock(self) -> float:
         return self.now
 
+    def may_poll(self) -> bool:
+        return True
+
     def mutex(self) -> FakeMutex:
         return FakeMutex()
 

@@ -240,20 +240,21 @@ class HoldTimer:
         hold: Hold,
         scheduler: Scheduler,
         renew: Callable[[Hold], Steps[None]] | None,
-        listen: Callable[[Hold], None],
+        listen: Callable[[Hold], None] | None,
     ) -> None:
-        """Start the timer. `renew` is None if automatic renewal is off."""
+        """Start the timer. `renew` is None if automatic renewal is off, and `listen` if notifications are."""
         self._hold = hold
         self._scheduler = scheduler
         self._renew = renew
         self._listen = listen
-        self._listen_at = scheduler.clock() + _WATCH_DELAY_S
+        self._listen_at = math.inf if listen is None else scheduler.clock() + _WATCH_DELAY_S
         self._mutex = threading.RLock()
         self._renewal: Cancellable | None = None
         self._timer: Cancellable | None = None
         first_at = hold.deadline if renew is None else hold.renew_at
-        with self._mutex:
-            self._timer = scheduler.call_at(min(first_at, self._listen_at), self._check)
+        if (when := min(first_at, self._listen_at)) < math.inf:
+            with self._mutex:
+                self._timer = scheduler.call_at(when, self._check)
 
     def reset(self) -> None:
         """Reschedule the timer after the deadline moved earlier."""
@@ -295,7 +296,7 @@ class HoldTimer:
             self._renewal = self._scheduler.start(self._renew(hold), self._renewed)
 
     def _start_listening_if_due(self) -> None:
-        if self._listen_at <= self._scheduler.clock() and self._hold.is_held:
+        if self._listen and self._listen_at <= self._scheduler.clock() and self._hold.is_held:
             self._listen_at = math.inf
             self._listen(self._hold)
 

@@ -175,6 +175,10 @@ class AsyncRuntime:
 
     clock = staticmethod(clock)
 
+    def may_poll(self) -> bool:
+        """Return True: tasks need no thread of their own."""
+        return True
+
     def mutex(self) -> Mutex:
         """Return a new, unlocked mutex."""
         return asyncio.Lock()

@@ -172,6 +172,10 @@ class SyncRuntime:
 
     clock = staticmethod(clock)
 
+    def may_poll(self) -> bool:
+        """Return False where a thread that wakes up can hang a forked process. See `uwsgi`."""
+        return not uwsgi.forks_without_hooks()
+
     def mutex(self) -> Mutex:
         """Return a new, unlocked mutex."""
         return threading.Lock()
