@@ -39,6 +39,7 @@ from resplock.client.protocol.contention import ContendedCallback, ContentionMon
 from resplock.client.protocol.effects import Dependencies, Mutex, PushConnection, Steps, clock
 from resplock.client.protocol.hold import Hold
 from resplock.client.protocol.loss_listener import LossListener
+from resplock.client.protocol.named_owners import NamedOwners
 from resplock.client.protocol.options import TTL_MAX_S, Duration, ParsedOptions, to_seconds
 from resplock.client.protocol.renewal import HoldRules, HoldTimer, Scheduler
 from resplock.client.protocol.retries import send_with_retries
@@ -97,7 +98,9 @@ class LockBase(Generic[LostT]):
         self._settings = options.settings
         self._raise_on_release_error = options.raise_on_release_error
         self._dependencies = dependencies or DEFAULT_DEPENDENCIES
-        self._rules = HoldRules(self._target, options.settings, self._dependencies)
+        self._rules = HoldRules(
+            self._target, options.settings, self._dependencies, partial(runtime.shared, NamedOwners)
+        )
         self._lost_callbacks: list[Callable[[Any], object]] = []
         self._contended_callbacks: list[ContendedCallback] = []
         self._monitors: dict[Hold, ContentionMonitor] = {}
@@ -217,14 +220,17 @@ class LockBase(Generic[LostT]):
             settings.blocking_timeout if blocking_timeout is None else to_seconds(blocking_timeout)
         )
         owner = new_token() if token is None else _encode(token)
-        on_grant = partial(self._register_hold, caller, site, owner)
-        return self._run_attempt(caller, attempt, owner, seconds if blocking else 0.0, on_grant)
+        is_named = token is not None
+        on_grant = partial(self._register_hold, caller, site, owner, is_named)
+        timeout_s = seconds if blocking else 0.0
+        return self._run_attempt(caller, attempt, owner, is_named, timeout_s, on_grant)
 
     def _run_attempt(
         self,
         caller: Caller | None,
         attempt: Attempt,
         owner: bytes,
+        is_named: bool,
         timeout_s: float | None,
         on_grant: Callable[[Grant], None],
     ) -> Steps[bool]:
@@ -232,7 +238,12 @@ class LockBase(Generic[LostT]):
         if (previous := self._registry.previous(caller)) is not None:
             self._reject_second_hold(previous.hold, deadline)
         acquisition = Acquisition(
-            self._target, owner, self._settings, self._dependencies, deadline=deadline
+            self._target,
+            owner,
+            self._settings,
+            self._dependencies,
+            deadline=deadline,
+            named_owners=self._runtime.shared(NamedOwners) if is_named else None,
         )
         try:
             return (yield from acquisition.steps(on_grant))
@@ -292,7 +303,6 @@ class LockBase(Generic[LostT]):
         except LockNotOwnedError:
             self._registry.close(record)
             raise
-        self._runtime.shared(LossListener).record_release(hold)
         self._registry.close(record)
 
     def _ownership_hint(self, caller: Caller | None) -> str:
@@ -373,7 +383,7 @@ class LockBase(Generic[LostT]):
     # --- hold lifecycle --------------------------------------------------------------------------
 
     def _register_hold(
-        self, caller: Caller | None, site: CallSite, owner: bytes, grant: Grant
+        self, caller: Caller | None, site: CallSite, owner: bytes, is_named: bool, grant: Grant
     ) -> None:
         """Register the new hold for the caller. If interrupted, abandon the hold."""
         hold = Hold(
@@ -387,9 +397,14 @@ class LockBase(Generic[LostT]):
             slot=grant.slot,
             waiters=grant.waiters,
         )
+        if grant.is_renewal_in_doubt:
+            hold.limit_ttl(grant.sent_at, hold.ttl_s)
         try:
             record = HoldRecord(caller, hold, self._runtime.new_lost(hold))
             self._start_timer(hold, record)
+            if is_named:
+                hold.has_named_owner = True
+                self._runtime.shared(NamedOwners).add(hold, self._target.names, grant.sent_at)
             self._registry.add(caller, record, site)
             if self._contended_callbacks:
                 self._monitor_contention(hold)

@@ -21,7 +21,6 @@ from redis import exceptions
 
 from resplock.client.lock_base import LockBase
 from resplock.client.ownership import HoldRegistry
-from resplock.client.protocol.abandoned import PendingCancellations
 from resplock.client.protocol.commands import AnyTarget, Target
 from resplock.client.protocol.effects import (
     Args,
@@ -150,7 +149,7 @@ class FakeRuntime:
         self.told: list[Any] = []
         self.pushes = FakePushConnection()
         self.listener = LossListener()
-        self.cancellations = PendingCancellations()
+        self._shared: dict[Any, Any] = {}
         self._heap: list[tuple[float, int, FakeTimer]] = []
         self._sequence = itertools.count()
 
@@ -254,7 +253,7 @@ class FakeRuntime:
         return self.pushes
 
     def shared(self, kind: Any) -> Any:
-        return self.listener if kind is LossListener else self.cancellations
+        return self.listener if kind is LossListener else self._shared.setdefault(kind, kind())
 
     def hold_registry(self, *, thread_local: bool) -> HoldRegistry[Any]:
         return HoldRegistry(threading.current_thread, is_shared=not thread_local)

@@ -237,17 +237,12 @@ class TestQueue:
 
 
 class TestCancellation:
-    @pytest.mark.parametrize(
-        ("queue", "expected"),
-        [
-            (True, ["LOCK.CANCEL lock me", "LOCK.RELEASE lock me"]),
-            (False, ["LOCK.RELEASE lock me"]),
-        ],
-    )
-    def test_older_server_gets_cancel_and_release(self, queue: bool, expected: list[str]) -> None:
-        runtime = failed_attempt(KeyboardInterrupt, KeyboardInterrupt(), NO_OPTION, queue=queue)
-        runtime.advance(60)
-        assert runtime.sent[2:] == expected
+    @pytest.mark.parametrize("queue", [True, False])
+    def test_older_server_gets_cancel_and_release(self, queue: bool) -> None:
+        cancellation = abandoned.Cancellation(["lock"], b"me", "r1")
+        runtime = FakeRuntime(NO_OPTION, otherwise=0)
+        assert runtime.run(cancellation.steps(None, was_queued=queue))
+        assert runtime.sent[1:] == ["LOCK.CANCEL lock me"] * queue + ["LOCK.RELEASE lock me"]
 
     def test_cancellation_is_retried_in_background_until_server_replies(self) -> None:
         runtime = failed_attempt(KeyboardInterrupt, KeyboardInterrupt(), NO_REPLY, NO_LEADER, 0)

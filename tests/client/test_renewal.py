@@ -426,7 +426,7 @@ class TestMultiLock:
     @pytest.mark.parametrize(
         "answers",
         [
-            (DISCONNECTED, {"status": "lost", "version": 5}),
+            (DISCONNECTED, {"status": "lost", "version": VERSION}),
             (After(20.0, granted()), renewed(), NOT_HELD),
         ],
         ids=["asked again", "confirmed"],
@@ -436,8 +436,8 @@ class TestMultiLock:
         runtime = FakeRuntime(*answers, RELEASED, NOT_HELD, granted(9))
         assert FakeLock(runtime, self.TARGET).acquire()
         assert runtime.sent[-3:] == [
-            "LOCK.RELEASE a me",
-            "LOCK.RELEASE b me",
+            f"LOCK.RELEASE a me VERSION {VERSION}",
+            f"LOCK.RELEASE b me VERSION {VERSION}",
             "LOCK.MACQUIRE 2 a b me TTL 30000 WAIT 600000 REQUEST r2",
         ]
 

@@ -13,7 +13,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import redis
 
+from resplock.cli.run.once_marker import OnceMarker
 from tests.client.proxy import hide_other_nodes, proxy
 from tests.framework.cluster import Cluster
 from tests.framework.fixtures import MakeCluster, MakeServer
@@ -294,6 +296,14 @@ class TestOnce:
         assert run_to_its_end(*once).output == ""
         next_one = words(server, name, "--once", "v8", "--", "echo", "v8")
         assert run_to_its_end(*next_one).output == "v8\n"
+
+    def test_late_marker_does_not_shorten_marker_of_later_run(
+        self, server: ServerProcess, name: str
+    ) -> None:
+        with redis.Redis(port=server.port) as client:
+            OnceMarker(client, name, "v7", ttl_s=3600, retry_timeout_s=5).write(9)
+            OnceMarker(client, name, "v7", ttl_s=60, retry_timeout_s=5).write(8)
+            assert client.ttl(f"{name}:once:v7") > 60
 
     def test_failed_job_runs_again(self, server: ServerProcess, name: str) -> None:
         once = words(server, name, "--once", "v7", "--", "sh", "-c", "exit 3")

@@ -1,7 +1,7 @@
 """Success markers for `resplock run --once`, stored on the servers.
 
 Each marker is an expiring key, `<lock>:once:<ID>`. It is written while the lock is still held, so the next
-holder sees it.
+holder sees it. It is never overwritten, so a delayed write cannot shorten the marker of a later run.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class OnceMarker:
 
     def write(self, version: int | None) -> None:
         """Record the job's success, with the lock's fencing token as the value. Raises redis-py's errors."""
-        self._execute("SET", self._key, version or 0, "PX", self._ttl_ms)
+        self._execute("SET", self._key, version or 0, "NX", "PX", self._ttl_ms)
 
     def _execute(self, *args: Any) -> Any:
         return self._runtime.run(

@@ -11,6 +11,7 @@ These modules do no I/O. A rule is a generator that yields effects, which `respl
     history.py        querying the lock history, for the CLI and the console
 
     hold.py           a hold's local deadline and its loss
+    named_owners.py   holds that share a fencing token because the application reused their owner
     options.py        the keyword arguments of a lock
     commands.py       building commands and parsing replies
     retries.py        error classification and backoff

@@ -15,9 +15,16 @@ from typing import NamedTuple
 from redis.exceptions import OutOfMemoryError
 
 from resplock import limits
-from resplock.client.protocol.commands import Name
+from resplock.client.protocol.commands import Name, parse_lock_info, release, text
 from resplock.client.protocol.effects import Args, Dependencies, Send, Sleep, Steps
-from resplock.client.protocol.retries import COMMAND_ERRORS, RetryBackoff, is_node_error
+from resplock.client.protocol.named_owners import NamedOwners
+from resplock.client.protocol.retries import (
+    COMMAND_ERRORS,
+    ErrorKind,
+    RetryBackoff,
+    classify,
+    is_node_error,
+)
 
 _TIMEOUT_S = 1.0
 """The reply timeout of each command. It bounds the delay for the caller that abandons the attempt."""
@@ -34,24 +41,47 @@ class Cancellation(NamedTuple):
     owner: bytes
     request: str
 
-    def steps(self, *, was_queued: bool) -> Steps[bool]:
+    def steps(self, named_owners: NamedOwners | None, *, was_queued: bool) -> Steps[bool]:
         """Try once to cancel the acquire, and return whether a server handled the cancellation.
 
         A server that rejects the command, as it does below feature level 16, gets the older commands instead.
-        They cannot stop an acquire that arrives later, and they are never retried, because a delayed
-        LOCK.RELEASE could release a later hold of the same owner.
+        They cannot stop an acquire that arrives later, and are not retried. `named_owners` is None for a
+        generated owner, which never has a later hold and can therefore be released without a fencing token.
         """
         error = yield from _try(self.command)
         if error is None or isinstance(error, OutOfMemoryError):  # OOM: there was nothing to undo
             return True
         if is_node_error(error):
             return False
-        commands: list[Args] = [("LOCK.CANCEL", self.names[0], self.owner)] if was_queued else []
-        for args in commands + [("LOCK.RELEASE", name, self.owner) for name in self.names]:
-            error = yield from _try(args)
+        if was_queued:
+            error = yield from _try(("LOCK.CANCEL", self.names[0], self.owner))
+        for name in self.names:
             if error is not None and is_node_error(error):
                 break
+            if named_owners is None:
+                error = yield from _try(("LOCK.RELEASE", name, self.owner))
+            else:
+                error = yield from self._release_by_token(name, named_owners)
         return True
+
+    def _release_by_token(self, name: Name, named_owners: NamedOwners) -> Steps[Exception | None]:
+        """Release the owner's hold on `name`, unless another lock object uses it. Return any error."""
+        try:
+            reply = yield Send(("LOCK.GET", name), _TIMEOUT_S)
+        except COMMAND_ERRORS as error:
+            return error
+        info = {} if reply is None else parse_lock_info(reply)
+        owners = (self.owner, text(self.owner))  # the client may decode replies
+        holders = [each for each in info.get("holders", [info]) if each.get("owner") in owners]
+        version = int(holders[0]["version"]) if holders else 0
+        holds = named_owners.holds([name], self.owner, version)
+        if not version or any(hold.is_held for hold in holds):
+            return None
+        named_owners.retire([name], self.owner, version)
+        failure = yield from _try(release(name, self.owner, version))
+        if failure is None or classify(failure) is ErrorKind.HOLD_GONE:
+            named_owners.forget(name, self.owner, version)
+        return failure
 
     @property
     def command(self) -> Args:

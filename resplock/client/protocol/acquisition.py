@@ -8,8 +8,12 @@ A wait is therefore split into slices: after each slice, the client closes the c
 request on another. The server caches a final reply (held, timed out) by REQUEST id, so a new attempt needs a
 new id.
 
-Invariant: an attempt that ends without a hold, for any reason, gives up its queue entry and any grant;
-see `abandoned`.
+Invariants:
+
+- An attempt that ends without a hold, for any reason, gives up its queue entry and any grant; see
+  `abandoned`.
+- A grant is given up by its fencing token, and the next request is sent only after a server has replied to
+  that release. Until then, the server would grant the same token again, and a late release would end it.
 """
 
 from __future__ import annotations
@@ -22,7 +26,7 @@ from redis.exceptions import LockError, TimeoutError
 
 from resplock import limits
 from resplock.client.protocol.abandoned import Cancellation
-from resplock.client.protocol.commands import AnyTarget, Fields, Name, fields, renew, text
+from resplock.client.protocol.commands import AnyTarget, Fields, fields, release, renew, text
 from resplock.client.protocol.effects import (
     REPLY_TIMEOUT_S,
     Args,
@@ -31,6 +35,7 @@ from resplock.client.protocol.effects import (
     Sleep,
     Steps,
 )
+from resplock.client.protocol.named_owners import NamedOwners
 from resplock.client.protocol.options import LockSettings
 from resplock.client.protocol.retries import (
     COMMAND_ERRORS,
@@ -97,6 +102,7 @@ class Grant(NamedTuple):
     sent_at: a local time no later than the start of the TTL.
     slot: the semaphore slot, if one was requested.
     waiters: the length of the lock's queue at the grant.
+    is_renewal_in_doubt: whether a confirming renewal got no reply, and may still arrive.
     """
 
     version: int
@@ -104,6 +110,7 @@ class Grant(NamedTuple):
     ttl_ms: int
     slot: int | None = None
     waiters: int = 0
+    is_renewal_in_doubt: bool = False
 
 
 class Acquisition:
@@ -117,8 +124,13 @@ class Acquisition:
         dependencies: Dependencies,
         *,
         deadline: float,
+        named_owners: NamedOwners | None = None,
     ) -> None:
-        """Prepare to wait until the local time `deadline`. If it has passed, the attempt is nonblocking."""
+        """Prepare to wait until the local time `deadline`. If it has passed, the attempt is nonblocking.
+
+        `named_owners` is None if the owner `token` was generated for this attempt.
+        """
+        self._named_owners = named_owners
         self._target = target
         self._token = token
         self._settings = settings
@@ -160,7 +172,7 @@ class Acquisition:
         cancellation = Cancellation(self._target.names, self._token, self._request)
         if self._may_have_executed:  # set first, in case a second interrupt ends the command
             self.unconfirmed_cancellation = cancellation
-        if (yield from cancellation.steps(was_queued=self._waits)):
+        if (yield from cancellation.steps(self._named_owners, was_queued=self._waits)):
             self.unconfirmed_cancellation = None
 
     def _run(self) -> Steps[Grant | None]:
@@ -172,13 +184,17 @@ class Acquisition:
                 grant = Grant(
                     version, self._first_sent_at, self._ttl_ms, slot, int(reply["waiters"])
                 )
-                if self._is_recent(grant):
+                if self._is_retired(version):
+                    yield from self._release(version)
+                    self._new_request()
+                elif self._is_recent(grant):
                     return grant
-                if confirmed := (yield from self._confirm(grant)):
+                elif confirmed := (yield from self._confirm(grant)):
                     return confirmed
-                yield from self._restart_after_loss()
+                else:
+                    yield from self._restart_after_loss(version)
             elif status == "lost":
-                yield from self._restart_after_loss()
+                yield from self._restart_after_loss(int(reply["version"]))
             elif status == "held":
                 if not (yield from self._backoff_before_poll(reply)):
                     return None
@@ -198,25 +214,35 @@ class Acquisition:
         self._may_have_executed = False
         """Whether an earlier send of this request may have taken effect."""
 
-    def _restart_after_loss(self) -> Steps[None]:
+    def _restart_after_loss(self, version: int) -> Steps[None]:
         """Start a new request because the grant was lost.
 
         With several locks, release them all first: the server does not grant the set again while this owner
         still holds part of it.
         """
         if len(self._target.names) > 1:
-            self._in_doubt = True
-            for name in self._target.names:
-                yield from self._release(name)
+            yield from self._release(version)
         self._new_request()
 
-    def _release(self, name: Name) -> Steps[None]:
-        args = ("LOCK.RELEASE", name, self._token)
-        try:
-            yield from send_with_retries(args, self._dependencies, self._settings.retry_timeout_s)
-        except COMMAND_ERRORS as error:
-            if classify(error) is not ErrorKind.HOLD_GONE:
-                raise
+    def _is_retired(self, version: int) -> bool:
+        owners = self._named_owners
+        return owners is not None and owners.is_retired(self._target.names, self._token, version)
+
+    def _release(self, version: int) -> Steps[None]:
+        """Release the grant with this fencing token. Returns only after a server has replied."""
+        self._in_doubt = True
+        owners, retry_timeout_s = self._named_owners, self._settings.retry_timeout_s
+        if owners is not None:
+            owners.retire(self._target.names, self._token, version)
+        for name in self._target.names:
+            args = release(name, self._token, version)
+            try:
+                yield from send_with_retries(args, self._dependencies, retry_timeout_s)
+            except COMMAND_ERRORS as error:
+                if classify(error) is not ErrorKind.HOLD_GONE:
+                    raise
+            if owners is not None:
+                owners.forget(name, self._token, version)
 
     def _send(self) -> Steps[Fields]:
         """Send the request, retrying until the server replies."""
@@ -275,7 +301,10 @@ class Acquisition:
         """Back off before resending the request, or raise if the error is fatal or time is up."""
         cause, kind = unwrap(error), classify(error)
         if kind is ErrorKind.QUEUE_FULL:
-            self._new_request()
+            # The server does not cache this reply. An earlier copy that is still in transit must keep its
+            # ID, or no cancellation would cover it.
+            if not self._may_have_executed:
+                self._new_request()
         elif kind not in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT):
             # A rejected command changes nothing, so it leaves the effects of earlier sends in place.
             self._in_doubt = kind is ErrorKind.FINAL and self._may_have_executed
@@ -317,6 +346,8 @@ class Acquisition:
             except COMMAND_ERRORS as error:
                 if classify(error) is ErrorKind.HOLD_GONE:
                     return None
+                if classify(error) is ErrorKind.IN_DOUBT:
+                    grant = grant._replace(is_renewal_in_doubt=True)
                 yield from self._backoff_or_raise(error, backoff)
             else:
                 return grant._replace(sent_at=sent_at)

@@ -78,6 +78,10 @@ class Hold:
         self._mutex = threading.Lock()
         self._min_in_doubt_ttl_s = math.inf
         """The shortest TTL of any unacknowledged renewal, which the server may still execute at any time."""
+        self._limit = (math.inf, math.inf)
+        """From `limit_ttl`: the last send time, and the shortest TTL."""
+        self.has_named_owner = False
+        """Whether the application chose the owner. See `named_owners`."""
         self._deadline_ttl_s = ttl_s or math.inf
         """The TTL that the deadline was computed from."""
         self.deadline = _deadline(sent_at, ttl_s) if ttl_s else math.inf
@@ -97,15 +101,29 @@ class Hold:
         Until then, the server may execute the renewal at any time, even after a later one with a longer TTL.
         """
         before = self._min_in_doubt_ttl_s, self._deadline_ttl_s, self.deadline
+        limit = self._limit
 
         def on_reply() -> None:
             self._min_in_doubt_ttl_s, self._deadline_ttl_s, self.deadline = before
+            if self._limit is not limit:  # it was set in the meantime, and still applies
+                self.renewal_in_doubt(*self._limit)
 
         self._min_in_doubt_ttl_s = min(self._min_in_doubt_ttl_s, ttl_s)
         if _deadline(sent_at, ttl_s) < self.deadline:
             self._deadline_ttl_s = ttl_s
             self._move(_deadline(sent_at, ttl_s))
         return on_reply
+
+    def limit_ttl(self, sent_at: float, ttl_s: float) -> None:
+        """Account for a renewal to `ttl_s` whose reply this hold will never see."""
+        if ttl_s < math.inf:
+            self._limit = (sent_at, min(ttl_s, self._limit[1]))
+            self.renewal_in_doubt(sent_at, ttl_s)
+
+    @property
+    def min_in_doubt_ttl_s(self) -> float:
+        """The shortest TTL of any renewal that may still arrive, or infinity."""
+        return self._min_in_doubt_ttl_s
 
     def _move(self, deadline: float) -> None:
         is_earlier, self.deadline = deadline < self.deadline, deadline

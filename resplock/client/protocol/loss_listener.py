@@ -67,15 +67,6 @@ class LossListener:
         """Whether any hold that was added is still held."""
         return any(hold.is_held for hold in tuple(self._names))
 
-    def record_release(self, released: Hold) -> None:
-        """Mark as lost any other hold of this client with the same owner and fencing token as `released`.
-
-        The server sees them as one hold, and pushes no notification for a release by the owner.
-        """
-        if self._names:
-            text = "it was released through another lock object"
-            self._lose(released.token, released.version, text)
-
     def listen(self, connection: PushConnection, dependencies: Dependencies) -> Steps[None]:
         """Listen until there have been no holds for a while, or the server rejects a command."""
         try:

@@ -1,7 +1,7 @@
 """Renew, extend and release a hold, and schedule its renewals.
 
 Pure: see `effects`. Every command includes the hold's owner and fencing token, so a delayed or duplicated
-command never affects another hold.
+command never affects another hold. Holds that have the same token are covered by `named_owners`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Any, Protocol
 
 from redis.exceptions import LockNotOwnedError
 
-from resplock.client.protocol.commands import AnyTarget, release, renew
+from resplock.client.protocol.commands import AnyTarget, Name, release, renew
 from resplock.client.protocol.effects import (
     REPLY_TIMEOUT_S,
     Dependencies,
@@ -23,6 +23,7 @@ from resplock.client.protocol.effects import (
     Steps,
 )
 from resplock.client.protocol.hold import Hold
+from resplock.client.protocol.named_owners import NamedOwners
 from resplock.client.protocol.options import LockSettings
 from resplock.client.protocol.retries import (
     COMMAND_ERRORS,
@@ -48,8 +49,13 @@ class HoldRules:
     """The rules (effect generators) that send LOCK.RENEW and LOCK.RELEASE for one lock's holds."""
 
     def __init__(
-        self, target: AnyTarget, settings: LockSettings, dependencies: Dependencies
+        self,
+        target: AnyTarget,
+        settings: LockSettings,
+        dependencies: Dependencies,
+        named_owners: Callable[[], NamedOwners],
     ) -> None:
+        self._named_owners = named_owners
         self._target = target
         self._settings = settings
         self._dependencies = dependencies
@@ -107,6 +113,10 @@ class HoldRules:
         sent_at, ttl_ms = self._clock(), max(round(ttl_s * 1000), 1)
         timeout_s = min(max(hold.ttl_s * _ATTEMPT_FRACTION, _ATTEMPT_MIN_S), REPLY_TIMEOUT_S)
         on_reply = hold.renewal_in_doubt(sent_at, ttl_ms / 1000)  # persists if this is canceled
+        if hold.has_named_owner:
+            holds = self._named_owners().holds(self._target.names, hold.token, hold.version)
+            for other in holds - {hold}:
+                other.limit_ttl(sent_at, ttl_ms / 1000)
         first, *_ = self._target.names
         for name in self._target.names:
             try:
@@ -131,16 +141,19 @@ class HoldRules:
         After any other error or an interruption, the server may still have the hold. The hold is no longer
         renewed, and the release can be retried.
         """
-        if hold.is_lost:
+        is_lost, may_be_released = hold.is_lost, hold.is_ended
+        hold.end()
+        if hold.has_named_owner:
+            self._named_owners().retire(self._target.names, hold.token, hold.version)
+        if is_lost:
             yield from self._release_lost(hold, retry_s=_CLEANUP_TIMEOUT_S)
             raise _not_owned(hold.title, hold.reason)
-        may_be_released = hold.is_ended
-        hold.end()
         gone: Exception | None = None
         try:
             for name in self._target.names:
                 command = Send(release(name, hold.token, hold.version), REPLY_TIMEOUT_S)
                 gone = (yield from self._release_one(command, hold, may_be_released)) or gone
+                self._released(hold, name)
         except (*COMMAND_ERRORS, GeneratorExit):
             raise
         except BaseException:
@@ -148,6 +161,10 @@ class HoldRules:
             raise
         if gone is not None:
             raise _not_owned(hold.title, str(gone)) from gone
+
+    def _released(self, hold: Hold, name: Name) -> None:
+        if hold.has_named_owner:
+            self._named_owners().forget(name, hold.token, hold.version)
 
     def _release_one(self, command: Send, hold: Hold, in_doubt: bool) -> Steps[Exception | None]:
         """Release one key. Return the server's error if the hold was already gone.
@@ -194,7 +211,7 @@ class HoldRules:
                         return
                     yield Sleep(delay_s)
                     continue
-            del names[0]
+            self._released(hold, names.pop(0))
 
 
 def _is_final(error: Exception) -> bool:

@@ -120,6 +120,10 @@ class Clients(Protocol[ConnectorT_co]):
     def current(self) -> ConnectorT_co:
         """The connector to use for the entire next command."""
 
+    @property
+    def members(self) -> Sequence[Clients[ConnectorT_co]]:
+        """The individual clients."""
+
     def enable_discovery(self) -> None:
         """Enable discovery for each client."""
 
@@ -462,6 +466,11 @@ class SingleClient(Generic[ConnectorT]):
             self._connector = connector
         return self._connector
 
+    @property
+    def members(self) -> Sequence[Clients[ConnectorT]]:
+        """Only this client."""
+        return (self,)
+
     def enable_discovery(self) -> None:
         """Enable discovery, for the current pool and any later one."""
         self._discovers = True
@@ -477,16 +486,16 @@ class ClientList(Generic[ConnectorT]):
     def __init__(self, clients: Sequence[Clients[ConnectorT]]) -> None:
         if not clients:
             raise ValueError("the list of clients is empty")
-        self._clients = clients
+        self.members = [member for each in clients for member in each.members]
 
     @property
     def current(self) -> ConnectorT:
         """The connector of the client that failed least recently."""
-        return min((each.current for each in self._clients), key=lambda each: each.last_failure)
+        return min((each.current for each in self.members), key=lambda each: each.last_failure)
 
     def enable_discovery(self) -> None:
         """Enable discovery for each client."""
-        for client in self._clients:
+        for client in self.members:
             client.enable_discovery()
 
 
@@ -591,12 +600,14 @@ def get_or_create(
 
 def shared_instance(
     by_client: weakref.WeakKeyDictionary[Any, dict[Any, Any]],
-    client: Any,
+    clients: Clients[AnyConnector],
     kind: Callable[[], Value],
 ) -> Value:
-    """Return a client's only instance of `kind`, creating it if it is missing."""
-    instances = get_or_create(by_client, client, lambda _: {})
-    instance: Value = instances[kind] if kind in instances else instances.setdefault(kind, kind())
+    """Return the only instance of `kind` for a client, or for all lists of the same clients."""
+    first, *others = clients.members
+    instances = get_or_create(by_client, first, lambda _: {})
+    key = (kind, *map(weakref.ref, others))
+    instance: Value = instances[key] if key in instances else instances.setdefault(key, kind())
     return instance
 
 

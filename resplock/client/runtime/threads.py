@@ -65,8 +65,8 @@ class Threads:
 
     def _join_if_idle(self, deadline: float) -> None:
         """Wait for all threads to exit, unless a hold still needs them."""
-        listeners = [shared.get(LossListener) for shared in list(self.shared.values())]
-        if any(each is not None and each.is_watching for each in listeners):
+        shared = [each for by_kind in list(self.shared.values()) for each in list(by_kind.values())]
+        if any(isinstance(each, LossListener) and each.is_watching for each in shared):
             return
         self.timers.stop_if_idle()
         for thread in list(self._running):
