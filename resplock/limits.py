@@ -80,6 +80,8 @@ WAITERS_PER_LOCK = 10_000
 """Waiters in one lock's queue. Further requests get -QUEUEFULL."""
 WAITERS_MAX = 100_000
 """Waiters in all queues, about 1 kB each. Further requests get -BUSY."""
+ASYNC_WAITS_PER_CLIENT = 32_768
+"""Pending lock waits of one connection after HELLO 3 ASYNCWAIT. Further requests get -BUSY."""
 HOLDERS_PER_LOCK = 4096
 """Holds per shared lock or semaphore. Further requests wait, or are rejected with `max_holders`."""
 DEADLOCK_STEPS_MAX = 256

@@ -162,6 +162,21 @@ def test_disconnect_removes_waiter() -> None:
     assert isinstance(second.answer, Granted)
 
 
+def test_disconnect_silences_all_waiters_of_one_connection() -> None:
+    server = Server().lead()
+    server.do(acquire("a"))
+    first, second, third = (Waiter(server, owner) for owner in ("first", "second", "third"))
+    second.id = first.id
+    for waiter in (first, second, third):
+        waiter.wait()
+    server.settle()
+    server.node.submit(Caller(), [release("a")])
+    first.leave()
+    server.settle()
+    assert (first.take(), second.take()) == ([], [])
+    assert isinstance(third.answer, Granted)
+
+
 def test_grant_racing_with_disconnect_is_revoked() -> None:
     """The release and then the waiter's disconnect arrive in the same turn."""
     server = Server().lead()

@@ -206,7 +206,7 @@ NOTHING: dict[str, Any] = {}
 KILL = dict.fromkeys(("address", "id", "type", "user", "addr", "laddr", "skipme"))
 SHUTDOWN = {"save": None, "now": False, "force": False, "abort": False}
 MASTER = {"master_name": b"m"}
-HELLO = dict.fromkeys(("protover", "username", "password", "name"))
+HELLO = dict.fromkeys(("protover", "username", "password", "name")) | {"async_wait": False}
 
 HISTORY_FILTERS = {
     "client": b"c*",
@@ -227,10 +227,11 @@ CALLS: list[tuple[str, str, dict[str, Any]]] = [
     ("RESET", "RESET", NOTHING),
     ("HELLO", "HELLO", HELLO),
     ("hello 3", "HELLO", HELLO | {"protover": 3}),
+    ("hello 3 asyncwait", "HELLO", HELLO | {"protover": 3, "async_wait": True}),
     (
         "HELLO 2 setname me auth u p",
         "HELLO",
-        {"protover": 2, "username": b"u", "password": b"p", "name": b"me"},
+        HELLO | {"protover": 2, "username": b"u", "password": b"p", "name": b"me"},
     ),
     ("AUTH p", "AUTH", {"username": None, "password": b"p"}),
     ("AUTH u p", "AUTH", {"username": b"u", "password": b"p"}),

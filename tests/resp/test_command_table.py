@@ -149,7 +149,7 @@ def test_documented_behaviors_cover_every_command_once() -> None:
         ("LOCK.MACQUIRE", "LOCK.MACQUIRE n key [key ...] owner [TTL ms] [WAIT ms] [PRIORITY n] "),
         ("LOCK.KEEPALIVE", "LOCK.KEEPALIVE owner [TTL ms] [VERSIONS n key version [key version"),
         ("AUTH", "AUTH [username] password"),
-        ("HELLO", "HELLO [protover [AUTH username password] [SETNAME clientname]]"),
+        ("HELLO", "HELLO [protover [AUTH username password] [SETNAME clientname] [ASYNCWAIT]]"),
         ("SHUTDOWN", "SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]"),
         ("INFO", "INFO [section [section ...]]"),
     ],

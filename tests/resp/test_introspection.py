@@ -161,6 +161,8 @@ def test_command_docs_arguments_match_real_redis(real_redis: RealRedis, name: st
         """Without names, which are free, and since when."""
         shown = []
         for argument in arguments:
+            if argument.get(b"token") == b"ASYNCWAIT":  # resplock's own option of HELLO
+                continue
             parts = bare(argument.get(b"arguments", []))
             flags = sorted(argument.get(b"flags", []))
             shown.append((argument[b"type"], argument.get(b"token"), flags, parts))

@@ -112,7 +112,8 @@ class Waiters:
         self._disconnects = disconnects
         self.replies = replies
         self._by_ticket: dict[int, Waiter] = {}
-        self._by_client: dict[ClientId, Waiter] = {}
+        self._by_client: dict[ClientId, set[Waiter]] = {}
+        """A connection has several waiters after HELLO 3 ASYNCWAIT."""
         self._early_ends: dict[int, tuple[WaitEnded, int]] = {}
         """The ends that were applied before their `Blocked` reply arrived, by ticket. Each has the serial
         number of the last message forwarded by then.
@@ -174,7 +175,7 @@ class Waiters:
             return self._end_unseen(waiter, ticket)
         self._by_ticket[ticket] = waiter
         if waiter.id is not None:
-            self._by_client[waiter.id] = waiter
+            self._by_client.setdefault(waiter.id, set()).add(waiter)
         return None
 
     def _deadline_ms(self, operation: WaitingOperation) -> int:
@@ -258,8 +259,11 @@ class Waiters:
             self._disconnects.return_item(ended.ticket)
 
     def _remove_from_index(self, waiter: Waiter) -> None:
-        if waiter.id is not None and self._by_client.get(waiter.id) is waiter:
-            del self._by_client[waiter.id]
+        id = waiter.id
+        if id is not None and (waiters := self._by_client.get(id)) is not None:
+            waiters.discard(waiter)
+            if not waiters:
+                del self._by_client[id]
 
     def set_table(self, table: LockTable, last_serial: int) -> None:
         """Switch to a new state machine, and give up the waits that have already ended in it.
@@ -335,8 +339,7 @@ class Waiters:
 
     def on_disconnect(self, id: ClientId) -> None:
         """Stop delivering to a disconnected client, and release any grant in its early ends."""
-        waiter = self._by_client.pop(id, None)
-        if waiter is not None:
+        for waiter in self._by_client.pop(id, set()):  # the order has no effect
             waiter.client = None
         for ticket, (ended, _) in list(self._early_ends.items()):
             if ended.client == id:

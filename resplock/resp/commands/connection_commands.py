@@ -3,7 +3,7 @@
 from functools import partial
 
 from resplock import limits
-from resplock.resp.arguments import ANY_INTEGER, Integer, IntegerErrors, Text
+from resplock.resp.arguments import ANY_INTEGER, Integer, IntegerErrors, PureToken, Text
 from resplock.resp.command import Group, command
 from resplock.resp.commands.client_commands import CLIENT_NAME_ERROR, TIMEOUT_ERRORS
 from resplock.resp.flags import LOADING_STALE, Flag
@@ -28,6 +28,7 @@ _GLOSSARY = Glossary(
             maximum=limits.ARGUMENT_BYTES_UNAUTHENTICATED_MAX,
             unprintable_error=CLIENT_NAME_ERROR,
         ),
+        "ASYNCWAIT": PureToken(field="async_wait"),
         "index": Integer(
             maximum=limits.DATABASES - 1,
             errors=IntegerErrors(out_of_range="DB index is out of range"),
@@ -73,12 +74,14 @@ COMMANDS = (
         errors=("NOPROTO", "NOAUTH", "WRONGPASS"),
         syntax_error="Syntax error in HELLO option '{}'",
     )("""
-        HELLO [protover [AUTH username password] [SETNAME clientname]]
+        HELLO [protover [AUTH username password] [SETNAME clientname] [ASYNCWAIT]]
         Switches the protocol version, and optionally authenticates and names the connection.
-        * protover AUTH SETNAME as arguments
+        * protover AUTH SETNAME ASYNCWAIT as arguments
         * protover (default the current version): The protocol version: 2 for RESP2, 3 for RESP3.
         * AUTH as username-password: Authenticate the connection, as AUTH does.
         * SETNAME: Name the connection, as CLIENT SETNAME does.
+        * ASYNCWAIT: Let [many lock waits share this connection](waiting.md#many-waits-on-one-connection).
+          Needs RESP3 and feature level 16. This option is specific to resplock.
         -> map: Information about the node and the connection.
         - server (bulk string): Always `redis`, because clients check for it.
         - version (bulk string): The Redis version that the node is compatible with.

@@ -15,6 +15,7 @@ I/O layer. A module imports only the modules below it in this list:
     lifecycle             connection states
     fast_path             fast path that bypasses the dispatcher
     transaction           commands queued since MULTI
+    async_waits           lock waits that do not block their connection
     output                reply encoding and buffering
     attachments           holds and queue entries that end with their connection
     registry_interface    the registry's interface to a connection

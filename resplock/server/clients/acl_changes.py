@@ -13,14 +13,14 @@ from resplock.acl.permissions import ChannelAccess, KeyAccess
 from resplock.errors import CommandError
 from resplock.limits import PIPELINE_DEPTH_MAX
 from resplock.node import Client, Node
-from resplock.operations import Operation, User
+from resplock.operations import Acquire, Operation, User
 from resplock.resp.access import COMMAND_CATALOG
 from resplock.resp.commands import find
 from resplock.resp.parser import Parser
 from resplock.server.clients.access_control.access import DEFAULT_USER, Access
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.registry import Clients
-from resplock.types import key_of
+from resplock.types import LockName, key_of
 
 
 def apply_acl_changes(clients: Clients, node: Node) -> None:
@@ -59,7 +59,9 @@ def apply_acl_changes(clients: Clients, node: Node) -> None:
             transaction.access = access
             if not _allows_all(access, previous, transaction.commands):
                 transaction.fail()
-        if connection.blocked and not _may_wait(connection):
+        if (connection.blocked and not _may_wait(connection)) or not _allows_async_waits(
+            connection
+        ):
             clients.close(connection, "ACL user lost permission for the blocked command")
         if connection.subscriptions and not _may_stay_subscribed(clients, connection):
             clients.close(connection, "ACL user lost permission for a subscribed channel")
@@ -84,6 +86,8 @@ def _connection_of(client: Client) -> Connection | None:
 
 def _allows_outstanding(connection: Connection, previous: Access) -> bool:
     """Return whether the user's new permissions allow all of a connection's outstanding commands."""
+    if not _allows_async_waits(connection):
+        return False
     commands = connection.outstanding_commands
     if isinstance(commands, bytes):
         parser = Parser(authenticated=True)
@@ -108,9 +112,22 @@ def _may_wait(connection: Connection) -> bool:
     last = connection.last
     assert last is not None, "blocked without a command"
     command = find([last]) if isinstance(last, bytes) else last
-    keys = [KeyAccess(key_of(name), False, True) for name in connection.attachment.blocked_keys]
-    subject = COMMAND_CATALOG[command.full_name]
-    return connection.access.permissions.denial(subject, (), keys, ()) is None
+    return _may_write(connection, command.full_name, connection.attachment.blocked_keys)
+
+
+def _allows_async_waits(connection: Connection) -> bool:
+    """Return whether the user still has permission for each of the connection's ASYNCWAIT waits."""
+    return all(
+        _may_write(connection, "lock.acquire", (operation.name,))
+        if isinstance(operation, Acquire)
+        else _may_write(connection, "lock.macquire", operation.names)
+        for operation in connection.async_waits or ()
+    )
+
+
+def _may_write(connection: Connection, full_name: str, names: Sequence[LockName]) -> bool:
+    keys = [KeyAccess(key_of(name), False, True) for name in names]
+    return connection.access.permissions.denial(COMMAND_CATALOG[full_name], (), keys, ()) is None
 
 
 def _may_stay_subscribed(clients: Clients, connection: Connection) -> bool:

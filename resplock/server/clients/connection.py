@@ -15,7 +15,7 @@ command after either), the remaining commands wait in the backlog until all outs
 
 Blocking: while a client waits for a lock or a list element, its later commands stay in the backlog. The
 socket is still read, to detect a disconnect and remove the waiter. If a blocked client half-closes the
-connection, that counts as a disconnect.
+connection, that counts as a disconnect. After HELLO 3 ASYNCWAIT, lock waits do not block; see `async_waits`.
 
 Backpressure never closes a connection. A client's commands stop running while PIPELINE_DEPTH_MAX of them,
 or about PIPELINE_BYTES_MAX, are outstanding, or while more than OUTPUT_PAUSE_BYTES of replies are unsent. The
@@ -64,6 +64,7 @@ from resplock.resp.oversized import Oversized
 from resplock.resp.parser import Parser
 from resplock.resp.values import ErrorValue, Push
 from resplock.server.clients.access_control.access import Access
+from resplock.server.clients.async_waits import AsyncWaits
 from resplock.server.clients.attachments import Attachment
 from resplock.server.clients.fast_path import FastPath
 from resplock.server.clients.lifecycle import ConnectionState
@@ -136,6 +137,8 @@ class Connection(asyncio.Protocol):
         self.parser = Parser()
         self.output = Output(registry.errors)
         self.attachment = Attachment(engine)
+        self.async_waits: AsyncWaits | None = None
+        """The pending lock waits, after HELLO 3 ASYNCWAIT; otherwise None."""
         self._transport: asyncio.Transport | None = None
         self._is_normal_mode = (
             True  # no MULTI, REPLY SKIP, RESP2 subscription, pause or startup wait
@@ -383,10 +386,12 @@ class Connection(asyncio.Protocol):
         """Propose an operation that may block or that requests an ONCLOSE hold. Raises BUSY."""
         options = operation.options
         attached = self.attachment.attach(operation, options)
-        if options.wait_ms > 0 and options.blocking:
-            self._submit_blocking(attached)
-        else:
+        if not (options.wait_ms > 0 and options.blocking):
             self._run_batch([attached])
+        elif self.async_waits is not None:
+            self.async_waits.start(attached)
+        else:
+            self._submit_blocking(attached)
 
     def _submit_blocking(self, operation: Acquire | AcquireAll | BlockingPop) -> None:
         """Propose an attached operation that may block."""
@@ -437,6 +442,8 @@ class Connection(asyncio.Protocol):
         the dispatcher, and must not overtake outstanding commands.
         """
         if operation is not None:
+            if self._outstanding and self.async_waits is not None:
+                return False  # the immediate reply to a wait must follow the outstanding replies
             self.last = argv[0]
             self._propose_attached(operation)
             return True
@@ -685,11 +692,18 @@ class Connection(asyncio.Protocol):
     # --- connection state ------------------------------------------------------------------------
 
     def set_protocol(self, protocol: int) -> None:
-        """Switch to RESP2 or RESP3. RESP2 cancels LOCK.WATCH, which needs push messages."""
+        """Switch to RESP2 or RESP3. RESP2 cancels LOCK.WATCH and ASYNCWAIT, which need push messages."""
         self.output.set_protocol(protocol)
         if protocol == 2:
+            assert not self.async_waits, "switched to RESP2 with pending waits"
+            self.async_waits = None
             self._registry.lock_events.remove(self)
         self._update_mode()
+
+    def enable_async_waits(self) -> None:
+        """Push the results of later lock waits, instead of blocking the connection."""
+        if self.async_waits is None:
+            self.async_waits = AsyncWaits(self, self._engine)
 
     def set_transaction(self, transaction: Transaction | None) -> None:
         """Start queuing commands in `transaction`, or stop queuing if it is None."""
@@ -756,6 +770,9 @@ class Connection(asyncio.Protocol):
         self.name = b""
         self.no_evict = self.no_touch = self.read_only = False
         self.output.reset()
+        if self.async_waits is not None:
+            self.async_waits.abandon()
+            self.async_waits = None
         self.attachment.reset(self._registry.new_serial())
         self._registry.pubsub.remove(self)
         self._registry.lock_events.remove(self)
@@ -810,6 +827,8 @@ class Connection(asyncio.Protocol):
         total += transaction_bytes(self.transaction, self.watched_keys)
         total += self._registry.pubsub.of(self).bytes
         total += self._registry.lock_events.watched_bytes(self)
+        if self.async_waits is not None:
+            total += self.async_waits.memory_bytes
         if self._backlog:
             total += QUERY_BUFFER_BYTES_MAX + 64 * sum(map(len, self._backlog))
         return total
@@ -831,8 +850,8 @@ class Connection(asyncio.Protocol):
 
     @property
     def idle(self) -> bool:
-        """Whether the client has no command that is outstanding or in the backlog."""
-        return not self._outstanding and not self._backlog
+        """Whether the client has no command that is outstanding, waiting or in the backlog."""
+        return not self._outstanding and not self._backlog and not self.async_waits
 
     @property
     def is_closing(self) -> bool:

@@ -58,6 +58,12 @@ def check_query(engine: Engine, name: str, query: Query) -> None:
         raise _unavailable(engine, f"this form of {name}", level)
 
 
+def check_level(engine: Engine, feature: str, level: int) -> None:
+    """Raise CommandError if the cluster is below the feature level that `feature` requires."""
+    if level > engine.node.core.configuration.level:
+        raise _unavailable(engine, feature, level)
+
+
 def _unavailable(engine: Engine, feature: str, level: int) -> CommandError:
     """Return the error for a feature above this node's level.
 

@@ -63,7 +63,7 @@ def _flags(clients: Registry[Connection], connection: Connection) -> str:
         "O": connection in clients.monitors,
         "P": connection.subscriptions,
         "x": connection.transaction is not None,
-        "b": connection.blocked,
+        "b": connection.blocked or bool(connection.async_waits),
         "r": connection.read_only,
         "e": connection.no_evict,
         "T": connection.no_touch,

@@ -106,6 +106,10 @@ class Output:
         """Buffer a reply that CLIENT REPLY does not mute."""
         self._buffered.append(encode(value, self.protocol))
 
+    def encode_unmuted(self, result: Result) -> bytes:
+        """Encode a result for a push message, which CLIENT REPLY does not mute."""
+        return self._encoders_by_protocol[self.protocol][type(result)](result)
+
     def flush(self) -> None:
         """Flush the buffered replies."""
         if self._buffered:

@@ -188,8 +188,11 @@ class Clients:
 
     @property
     def blocked(self) -> int:
-        """The number of clients with an outstanding blocking command."""
-        return sum(connection.blocked for connection in self._connections.values())
+        """The number of outstanding blocking commands. Each ASYNCWAIT wait counts as one blocked client."""
+        return sum(
+            connection.blocked + len(connection.async_waits or ())
+            for connection in self._connections.values()
+        )
 
     @property
     def commands_run(self) -> int:
@@ -465,6 +468,8 @@ class Clients:
                 return "no leader, so ONCLOSE locks may have been released"
             if connection.blocked and connection.attachment.waits_forever:
                 return "no leader, so a blocking command without a timeout may never complete"
+            if connection.async_waits:
+                return "no leader, so the client's waiters may lose their queue positions"
         if connection.commands_run != activity.commands_run or not connection.idle:
             activity.commands_run = connection.commands_run
             activity.idle_since_ms = timestamp_ms

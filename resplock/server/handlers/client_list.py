@@ -105,7 +105,9 @@ def _is_type(connection: Connection, client_type: str | None) -> bool:
 def find_blocked(context: ServerContext, call: LocalCall) -> tuple[str, int, int] | None:
     """Return the `ClientId` fields of CLIENT UNBLOCK's target, if it is blocked on this node."""
     connection = context.clients.get(call.values["client_id"])
-    if connection is None or not connection.blocked or connection.attachment.client_id is None:
+    if connection is None or connection.attachment.client_id is None:
+        return None
+    if not connection.blocked and not connection.async_waits:
         return None
     id = connection.attachment.client_id
     return id.node, id.incarnation, id.serial

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
+from resplock import levels
 from resplock.errors import CommandError
 from resplock.resp.binder import LocalCall
 from resplock.resp.values import RespSet, SimpleString
 from resplock.server.clients.access_control.access import DEFAULT_USER
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import NO_REPLY
+from resplock.server.clients.feature_gate import check_level
 from resplock.server.clients.pause import PauseMode
 from resplock.server.handlers.context import OK, Handler, ServerContext
 
@@ -48,9 +50,18 @@ def reset(_: ServerContext, connection: Connection, __: LocalCall) -> Any:
 def hello(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
     values = call.values
     if values["password"] is not None:
+        _reject_while_waiting(connection, "change the user")
         context.clients.authenticate(connection, values["username"], values["password"])
     if not connection.authenticated:
         raise connection.unauthenticated_error(_HELLO_NOAUTH)
+    if values["async_wait"]:
+        if values["protover"] != 3:
+            raise CommandError("ASYNCWAIT needs push messages: use HELLO 3")
+        # The connection outlives an abandoned wait, so only LOCK.CANCEL with REQUEST can withdraw it.
+        check_level(context.engine, "ASYNCWAIT", levels.RELEASE_0_6)
+        connection.enable_async_waits()
+    elif values["protover"] == 2:
+        _reject_while_waiting(connection, "switch to RESP2")
     if values["name"] is not None:
         connection.set_name(values["name"])
     if values["protover"] is not None:
@@ -66,6 +77,12 @@ def hello(context: ServerContext, connection: Connection, call: LocalCall) -> An
     }
 
 
+def _reject_while_waiting(connection: Connection, action: str) -> None:
+    """Pending ASYNCWAIT waits need push messages, and must stay subject to their user's ACL changes."""
+    if connection.async_waits:
+        raise CommandError(f"cannot {action} while lock waits are pending; cancel them first")
+
+
 def redis_mode(context: ServerContext) -> str:
     """Return the Redis mode reported to clients. Cluster clients find the leader in either mode."""
     return "cluster" if context.settings.announce_cluster else "standalone"
@@ -78,6 +95,7 @@ def auth(context: ServerContext, connection: Connection, call: LocalCall) -> Any
             "AUTH <password> called without any password configured for the default user. "
             "Are you sure your configuration is correct?"
         )
+    _reject_while_waiting(connection, "change the user")
     context.clients.authenticate(connection, DEFAULT_USER if user is None else user, password)
     return OK
 

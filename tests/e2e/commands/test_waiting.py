@@ -523,3 +523,75 @@ def test_queue_order_survives_leadership_transfers(cluster: Cluster) -> None:
         assert release(nodes[number % 3], "chain", f"w{number - 1}") == b"w%d" % number
         versions.append(read_reply(wire)["version"])
     assert versions == sorted(set(versions))
+
+
+# --- HELLO 3 ASYNCWAIT ---------------------------------------------------------------------------
+
+
+def async_wire(node: ServerProcess, *login: str) -> Wire:
+    wire = node.wire()
+    _opened.append(wire)
+    assert wire.map("HELLO", 3, *login, "ASYNCWAIT")["proto"] == 3
+    return wire
+
+
+def start_wait(wire: Wire, key: str, owner: str) -> None:
+    assert wire.call("LOCK.ACQUIRE", key, owner, *WAIT, "REQUEST", "r") == "WAITING"
+
+
+def pushed(wire: Wire, owner: str) -> Any:
+    kind, pushed_owner, request, reply = wire.receive()
+    assert (kind, pushed_owner, request) == (b"wait", owner.encode(), b"r")
+    return reply
+
+
+def test_async_waits_share_a_connection_and_resume_on_another_node(cluster: Cluster) -> None:
+    leader, follower = cluster.leader(), cluster.followers()[0]
+    take(leader, "async", "a")
+    wire = async_wire(follower)
+    for name in ("b", "c", "d", "e"):
+        start_wait(wire, "async", name)
+    wait_for_queue(leader, "async", "b", "c", "d", "e")
+    release(leader, "async", "a")
+    assert by_field(pushed(wire, "b"))["status"] == b"granted"
+    with leader.wire() as other:
+        assert other.call("LOCK.CANCEL", "async", "d", "REQUEST", "r") == 1
+    assert pushed(wire, "d").code == "UNBLOCKED"
+
+    wire.close()
+    wire = async_wire(leader)
+    start_wait(wire, "async", "e")
+    start_wait(wire, "async", "c")
+    release(leader, "async", "b")
+    assert by_field(pushed(wire, "c"))["status"] == b"granted"
+    assert queue(leader, "async") == [b"e"]
+
+
+def test_async_waits_report_deadlock_and_end_like_blocked_ones(server: ServerProcess) -> None:
+    take(server, "async-x", "a")
+    take(server, "async-y", "b")
+    wire = async_wire(server)
+    start_wait(wire, "async-y", "a")
+    start_wait(wire, "async-x", "b")
+    assert pushed(wire, "b").code == "DEADLOCK"
+    assert wire.call("LOCK.MACQUIRE", 2, "async-y", "async-z", "c", *WAIT) == "WAITING"
+    wait_for_queue(server, "async-y", "a", "c")
+    with server.wire() as other:
+        assert other.call("CLIENT", "UNBLOCK", wire.call("CLIENT", "ID")) == 1
+    assert by_field(pushed(wire, "a"))["status"] == b"timeout"
+    wire.close()
+    wait_for_queue(server, "async-y")
+
+
+def test_async_wait_needs_only_permission_to_acquire(own_server: ServerProcess) -> None:
+    admin = take(own_server, "k", "a")
+    admin.call("ACL", "SETUSER", "u", "on", ">pw", "~k", "~other", "+lock.acquire", "max-waiters=9")
+    wire = async_wire(own_server, "AUTH", "u", "pw")
+    assert wire.call("LOCK.ACQUIRE", "denied", "b", *WAIT).code == "NOPERM"
+    start_wait(wire, "k", "b")
+    wait_for_queue(own_server, "k", "b")
+    admin.call("ACL", "SETUSER", "u", "resetkeys", "~k")
+    assert wire.map("HELLO", 3)["proto"] == 3
+    admin.call("ACL", "SETUSER", "u", "resetkeys", "~other")
+    with pytest.raises(ConnectionClosed):
+        wire.receive()

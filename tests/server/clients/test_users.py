@@ -113,6 +113,29 @@ def test_user_over_command_or_connection_limit_gets_busy(
     assert str(reply).startswith("BUSY user 'u' is limited to ")
 
 
+@pytest.mark.parametrize(
+    "line",
+    [
+        "LOCK.ACQUIRE a other",
+        "LOCK.MACQUIRE 1 a other",
+        "LOCK.ENQUEUE a other",
+        "LOCK.CANCEL a other REQUEST r",
+    ],
+)
+def test_waiters_do_not_use_up_holders_rate_allowance(
+    server: FakeServer, monkeypatch: pytest.MonkeyPatch, line: str
+) -> None:
+    monkeypatch.setattr("resplock.server.clients.dispatch.now_ms", lambda: 0)
+    client = server.connect()
+    call(server, client, "ACL SETUSER u on nopass +@all ~* max-commands=1")
+    call(server, client, "AUTH u x")
+    call(server, client, "LOCK.ACQUIRE a me")
+    replies = [call(server, client, line) for _ in range(10)]
+    assert call(server, client, "LOCK.RENEW a me")[0] == b"version"
+    assert call(server, client, "LOCK.ACQUIRE a me")[1] == b"granted"
+    assert all(str(reply).startswith("BUSY") for reply in replies)
+
+
 def test_max_connections_applies_to_passwordless_clients(server: FakeServer) -> None:
     first = server.connect()
     call(server, first, "ACL SETUSER u on nopass +@all")

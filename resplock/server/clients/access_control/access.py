@@ -51,6 +51,7 @@ DEFAULT_USER: Final = b"default"
 _CHECKED_AT_APPLY: Final = (Eval, FCall, KeepAlive)
 """Operations whose keys are not known in advance, so permissions are checked when they are applied."""
 _CARRY_USER_NAME: Final = (*_CHECKED_AT_APPLY, ListLocks, Keys, Scan)
+_QUEUE_COMMANDS: Final = frozenset({"LOCK.ACQUIRE", "LOCK.MACQUIRE", "LOCK.ENQUEUE", "LOCK.CANCEL"})
 _ONE_KEY: Final = (KeySpec(1),)
 
 
@@ -142,6 +143,8 @@ class Access:
                 names = list(islice(table.owners.unordered_members(argv[1]), 1))
             elif command.group is Group.SCRIPTING:
                 names = _in_any_database(table, names)
+            elif _is_from_waiter(command, argv, names, table):
+                names = []  # a lock's waiters must not use up the allowance of its holder
             if None not in map(table.locks.get, names) and self._rate_limit.use_lock_allowance(
                 names
             ):
@@ -256,6 +259,16 @@ def check_connection_limit(user: User, count: int) -> None:
     limit = user.quotas.connections
     if limit and count >= limit:
         raise _limit_error(user, f"{limit} connections per node")
+
+
+def _is_from_waiter(
+    command: Command, argv: list[bytes], names: list[LockName], table: LockTable
+) -> bool:
+    """Return whether the command joins or leaves a queue, for an owner that does not hold the lock."""
+    if command.name not in _QUEUE_COMMANDS or not names:
+        return False
+    position = 2 + len(names) if command.name == "LOCK.MACQUIRE" else 2
+    return position >= len(argv) or not table.owners.has(argv[position], names[0])
 
 
 def _limit_error(user: User, limit: str) -> CommandError:

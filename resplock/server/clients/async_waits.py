@@ -1,0 +1,115 @@
+"""HELLO 3 ASYNCWAIT: many concurrent lock waits on one connection.
+
+I/O layer, but does no I/O. Each wait is an ordinary blocking acquire in the log, with the connection's client
+ID, so it has the same queue position, deadlock check and cleanup after a disconnect. Only its reply differs:
+the connection replies WAITING immediately, and the result follows as a push message.
+
+Invariant: each wait gets exactly one push message, unless its connection has closed or was reset. In that
+case, a grant is handed back, as for a blocked connection.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final, Protocol
+
+from resplock.errors import CommandError
+from resplock.limits import ASYNC_WAITS_PER_CLIENT
+from resplock.operations import Acquire, AcquireAll, Granted, Result
+from resplock.resp.replies import encode
+from resplock.resp.values import Encoded, Push, SimpleString
+from resplock.server.clients.output import Output
+from resplock.server.engine import Engine
+from resplock.state.locks.grants import names_of
+
+_WAITING: Final = SimpleString("WAITING")
+_WAIT_BYTES: Final = 600
+"""An estimate of the memory for one wait on this node, without its keys, owner and metadata."""
+
+
+class WaitingConnection(Protocol):
+    """The part of a `Connection` that its waits use."""
+
+    @property
+    def sender(self) -> bytes: ...
+
+    @property
+    def output(self) -> Output: ...
+
+    @property
+    def is_closed(self) -> bool: ...
+
+    def push(self, data: bytes) -> None: ...
+
+    def abort(self) -> None: ...
+
+
+class AsyncWaits:
+    """The pending waits of one connection."""
+
+    def __init__(self, connection: WaitingConnection, engine: Engine) -> None:
+        self.connection = connection
+        self.memory_bytes = 0
+        self._engine = engine
+        self._pending: set[_Wait] = set()
+
+    def __len__(self) -> int:
+        return len(self._pending)
+
+    def __iter__(self) -> Iterator[Acquire | AcquireAll]:
+        return (wait.operation for wait in self._pending)
+
+    def start(self, operation: Acquire | AcquireAll) -> None:
+        """Propose an attached acquire, and reply to it. No command may be outstanding. Raises BUSY."""
+        if len(self._pending) >= ASYNC_WAITS_PER_CLIENT:
+            raise CommandError(
+                f"exceeded the limit of {ASYNC_WAITS_PER_CLIENT} waits per connection; the command was "
+                "not executed",
+                "BUSY",
+            )
+        wait = _Wait(self, operation)
+        self._pending.add(wait)
+        self.memory_bytes += _size_of(operation)
+        self.connection.output.reply(_WAITING)
+        self._engine.submit_waiting(wait, operation)
+
+    def finish(self, wait: _Wait, result: Result) -> None:
+        """Push a wait's result, or hand its grant back if the client cannot receive it."""
+        operation, connection = wait.operation, self.connection
+        if connection.is_closed or wait not in self._pending:
+            if isinstance(result, Granted):
+                self._engine.release_undelivered(operation, result)
+            return
+        self._pending.remove(wait)
+        self.memory_bytes -= _size_of(operation)
+        reply = Encoded(connection.output.encode_unmuted(result))
+        connection.push(encode(Push((b"wait", operation.owner, operation.request, reply)), 3))
+
+    def abandon(self) -> None:
+        """Push no further results, because the connection was reset."""
+        self._pending.clear()
+
+
+class _Wait:
+    """The engine client of one wait. A `Client` may have only one blocking command at a time."""
+
+    __slots__ = ("_waits", "connection", "operation", "sender")
+
+    def __init__(self, waits: AsyncWaits, operation: Acquire | AcquireAll) -> None:
+        self._waits = waits
+        self.operation = operation
+        self.connection = waits.connection
+        """Lets `acl_changes` reject the command if its user changes before it is proposed."""
+        self.sender = waits.connection.sender
+
+    def deliver(self, results: Sequence[Result]) -> None:
+        self._waits.finish(self, results[0])
+
+    def abort(self) -> None:
+        self.connection.abort()
+
+
+def _size_of(operation: Acquire | AcquireAll) -> int:
+    names = sum(map(len, names_of(operation)))
+    metadata = sum(len(field) + len(value) for field, value in operation.metadata)
+    return _WAIT_BYTES + names + len(operation.owner) + len(operation.request) + metadata
