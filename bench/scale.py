@@ -212,7 +212,7 @@ def measure_restart(server: Resplock, options: argparse.Namespace) -> Iterator[M
         right_s = time.monotonic() - began
         after = [client.call_map("LOCK.GET", name) for name in names]
     after[-1] = first
-    for line in server.output_file.read_text().splitlines():
+    for line in server.log().splitlines():
         if line.startswith(startup_profile.PREFIX):
             print(line)
     for name, old, new in zip(names, before, after, strict=True):

@@ -22,6 +22,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import NamedTuple, Self
 
+from bench.process import Process
+
 ROOT = Path(__file__).parent.parent
 PORTS = range(20_000, 22_700)
 """The client ports. They and the peer ports (10,000 higher) are below the kernel's ephemeral range, so an
@@ -71,10 +73,10 @@ _recent_ports: deque[int] = deque(maxlen=100)
 """Recently assigned ports, which may still look free: a cluster picks all ports before any node listens."""
 
 
-class Server:
+class Server(Process):
     """A context manager that runs one server process in a temporary data directory."""
 
-    name = ""
+    failure = BenchError
     mode = ""
     """The lockbench mode (-m) for this kind of server."""
     host = "127.0.0.1"
@@ -86,7 +88,6 @@ class Server:
         """The server's name in result tables."""
         self.port = 0
         self.directory = Path()
-        self.process: subprocess.Popen[bytes] | None = None
         self.start_deadline_s = START_DEADLINE_S
 
     def command(self) -> list[str]:
@@ -119,16 +120,13 @@ class Server:
     def make_directory(self) -> None:
         """Create an empty data directory."""
         self.directory = Path(tempfile.mkdtemp(prefix=f"{self.mode}-", dir=self.parent))
+        self.log_file = self.directory.with_suffix(".log")
 
     def remove_directory(self) -> None:
-        """Delete the data directory and the output file."""
-        shutil.rmtree(self.directory, ignore_errors=True)
-        self.output_file.unlink(missing_ok=True)
-
-    @property
-    def pid(self) -> int:
-        assert self.process is not None, "the server has not been started"
-        return self.process.pid
+        """Delete the data directory and the log file, if `make_directory` has run."""
+        if self.directory != Path():  # the placeholder is the working directory
+            shutil.rmtree(self.directory, ignore_errors=True)
+            self.log_file.unlink(missing_ok=True)
 
     def start(self) -> float:
         """Start the process, and return the seconds until it replied to PING."""
@@ -144,44 +142,18 @@ class Server:
             for name, value in os.environ.items()
             if not name.startswith(("RESPLOCK_", "ETCD_"))
         }
-        with self.output_file.open("ab") as log:
-            self.process = subprocess.Popen(
-                self.command(),
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                env=environment,
-                cwd=self.working_directory,
-            )
+        self.launch(self.command(), self.working_directory, environment)
 
     def wait_until_ready(self) -> None:
         """Wait until the server replies to PING. Raises BenchError if it exits or times out."""
-        assert self.process is not None, "the server has not been started"
-        output = self.output_file
-        deadline = time.monotonic() + self.start_deadline_s
-        while time.monotonic() < deadline:
-            status = self.process.poll()
-            if status is not None:
-                raise BenchError(f"{self.name} exited with status {status}:\n{tail(output)}")
-            if self._is_ready():
-                return
-            time.sleep(0.005)
-        raise BenchError(
-            f"{self.name} did not reply within {self.start_deadline_s:.0f} s:\n{tail(output)}"
-        )
+        self.wait_until(self._is_ready, self.start_deadline_s)
 
     def stop(self, signum: signal.Signals) -> None:
         """Send `signum` and wait for the process to exit. Kill it after STOP_DEADLINE_S."""
-        if self.process is None:
-            return
-        if self.process.poll() is None:
-            self.process.send_signal(signum)
-        try:
-            self.process.wait(STOP_DEADLINE_S)
-        except subprocess.TimeoutExpired:
-            self.process.kill()
-            self.process.wait()
-        self.process = None
+        if self.running:
+            self.signal(signum)
+            self.exits_within(STOP_DEADLINE_S)
+        self.discard()
 
     def connect(self, timeout_s: float = 60) -> socket.socket:
         """Open a blocking connection to the server."""
@@ -200,11 +172,6 @@ class Server:
     def memory_mb(self, field: str = "VmRSS") -> float:
         """Return the resident memory in MB (10^6 bytes), or its peak if `field` is `VmHWM`."""
         return memory_mb_of(self.pid, field)
-
-    @property
-    def output_file(self) -> Path:
-        """The file that receives the server's stdout and stderr."""
-        return self.directory.with_suffix(".log")
 
     def _is_ready(self) -> bool:
         try:
@@ -304,11 +271,6 @@ def output_of(command: list[str], directory: Path = ROOT) -> str:
     if done.returncode:
         raise BenchError(f"{' '.join(command)} failed:\n{done.stderr.strip()}")
     return done.stdout.strip()
-
-
-def tail(path: Path, lines: int = 20) -> str:
-    """Return the last lines of a file."""
-    return "\n".join(path.read_text(errors="replace").splitlines()[-lines:])
 
 
 def file_system(path: Path) -> str:

@@ -23,6 +23,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self
 
+from bench import namespaces
+from bench.namespaces import ip
 from bench.servers import BenchError
 
 _NETWORK = "198.18.0"
@@ -79,7 +81,7 @@ class SlowLinks:
 
     def inside(self, number: int) -> tuple[str, ...]:
         """Return the command prefix that runs a program in a namespace."""
-        return ("ip", "netns", "exec", self._names[number - 1])
+        return namespaces.inside(self._names[number - 1])
 
     @contextmanager
     def entered(self, number: int) -> Iterator[None]:
@@ -99,11 +101,10 @@ class SlowLinks:
         try:
             request = struct.pack("16sH14x", f"{name}t".encode()[-15:], _IFF_TUN | _IFF_NO_PI)
             link = fcntl.ioctl(device, _TUNSETIFF, request)[:16].rstrip(b"\0").decode()
-            _ip("netns", "add", name)
-            _ip("link", "set", link, "netns", name)
-            _ip("-n", name, "address", "add", f"{self.address(number)}/24", "dev", link)
-            _ip("-n", name, "link", "set", link, "up")
-            _ip("-n", name, "link", "set", "lo", "up")
+            namespaces.add(name)
+            ip("link", "set", link, "netns", name)
+            ip("-n", name, "address", "add", f"{self.address(number)}/24", "dev", link)
+            ip("-n", name, "link", "set", link, "up")
         except BaseException:
             os.close(device)
             raise
@@ -114,7 +115,7 @@ class SlowLinks:
             os.close(device)
         for name in self._names:
             if Path("/run/netns", name).exists():
-                _ip("netns", "delete", name)
+                namespaces.delete(name)
 
     def _relay_packets(self) -> None:
         """Relay packets until exit. A link's delay is constant, so its packets stay in order."""
@@ -149,7 +150,3 @@ def _enter(namespace: int) -> None:
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.setns(namespace, _CLONE_NEWNET):
         raise OSError(ctypes.get_errno(), "setns failed")
-
-
-def _ip(*words: str) -> None:
-    subprocess.run(["ip", *words], check=True, capture_output=True, text=True)

@@ -1,11 +1,13 @@
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from bench.cluster import Status, agreed_leader, converged_leader, status_of
-from bench.servers import free_port
+from bench.redisraft import RedisRaftCluster
+from bench.servers import BenchError, Resplock, free_port
 
 
 class TestLeader:
@@ -55,3 +57,21 @@ def test_free_port_never_repeats(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("bench.servers.PORTS", range(20_000, 20_040))
     ports = [free_port() for _ in range(14)]  # client and peer ports of seven nodes
     assert len(set(ports)) == 14
+
+
+def test_cluster_that_fails_to_start_deletes_only_its_own_files(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The nodes after the first have no data directory yet."""
+    monkeypatch.chdir(tmp_path)
+    kept, missing = tmp_path / "kept", tmp_path / "missing"
+    kept.touch()
+    with pytest.raises(FileNotFoundError), RedisRaftCluster(tmp_path, 3, missing, missing):
+        pass
+    assert list(tmp_path.iterdir()) == [kept]
+
+
+def test_server_that_exits_is_reported_with_its_output(tmp_path: Path) -> None:
+    server = Resplock(tmp_path, options=["--no-such-flag"])
+    with pytest.raises(BenchError, match=r"(?s)exited with status 2.*--no-such-flag"), server:
+        pass

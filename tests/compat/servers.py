@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
@@ -14,7 +13,7 @@ from tests.framework import certificates
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.ports import Ports
 from tests.framework.process import ServerProcess
-from tests.framework.tools import find_tool
+from tests.framework.redis_process import RedisProcess
 from tests.framework.waiting import eventually
 
 ONE_NODE, THREE_NODES, REDIS = "one node", "three nodes", "redis-server"
@@ -158,27 +157,12 @@ class ThreeNodesTls(ThreeNodes):
 class Redis:
     """A redis-server without persistence."""
 
-    def __init__(self, directory: Path) -> None:
-        directory.mkdir()
+    def __init__(self, _: Path) -> None:
         self._ports = Ports()
         port = self._ports.take()
         self.address: Address = ("127.0.0.1", port)
         self.addresses: tuple[Address, ...] = (self.address,)
-        self._process = subprocess.Popen(
-            [
-                *(find_tool("redis-server"), "--port", str(port), "--bind", "127.0.0.1"),
-                *("--save", "", "--dir", str(directory), "--notify-keyspace-events", "KEA"),
-            ],
-            stdout=subprocess.DEVNULL,
-        )
-        eventually(self._answers, "redis-server answers")
-
-    def _answers(self) -> bool:
-        try:
-            with redis.Redis(*self.address) as client:
-                return bool(client.ping())
-        except redis.ConnectionError:
-            return False
+        self._process = RedisProcess("notify-keyspace-events KEA", port=port)
 
     def do(self, what: str) -> None:
         raise ValueError(what)
@@ -187,8 +171,7 @@ class Redis:
         """Do nothing, because Redis gets no faults."""
 
     def stop(self) -> None:
-        self._process.terminate()
-        self._process.wait()
+        self._process.stop()
         self._ports.release()
 
 

@@ -7,7 +7,6 @@ or partitioned.
 from __future__ import annotations
 
 import shutil
-import signal
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -36,27 +35,12 @@ class ClusterNode(ServerProcess):
         super().__init__(directory, host=host, port=port, **more)
         self.id = id
         self.peer_port = peer_port
-        self.paused = False
 
     @property
     def address(self) -> str:
         return f"{self.host}:{self.port}@{self.peer_port}"
 
     # --- faults ---
-
-    def pause(self) -> None:
-        """Suspend the process with SIGSTOP."""
-        self.signal(signal.SIGSTOP)
-        self.paused = True
-
-    def resume(self) -> None:
-        """Resume the process with SIGCONT."""
-        self.signal(signal.SIGCONT)
-        self.paused = False
-
-    def kill9(self) -> None:
-        super().kill9()
-        self.paused = False
 
     def wipe(self) -> None:
         """Delete the data directory. The node must be stopped."""

@@ -21,6 +21,9 @@ from itertools import permutations
 from pathlib import Path
 from typing import TextIO
 
+from bench import namespaces
+from bench.namespaces import ip
+
 SUBNETS = range(256)
 """The values of N in 198.18.N.0/24, part of the range that RFC 2544 reserves for network tests."""
 NETNS_CONFIG_DIR = Path("/etc/netns")
@@ -59,35 +62,33 @@ class Network:
         """Create the namespaces, links and routes. Raises CalledProcessError if a command fails."""
         self._delete()  # a test run that was killed leaves its namespaces behind
         router = self._router
-        _ip("netns", "add", router)
+        namespaces.add(router)
         forward = "/proc/sys/net/ipv4/ip_forward"
-        _run(*self._inside(router), "sh", "-c", f"echo 1 > {forward}")
-        _ip("-n", router, "link", "set", "lo", "up")
+        ip("netns", "exec", router, "sh", "-c", f"echo 1 > {forward}")
         here = f"{self._name}c"
         self._link(router, here, "", 0)
-        _ip("route", "add", f"{self._prefix}.0/24", "via", self._gateway(0))
+        ip("route", "add", f"{self._prefix}.0/24", "via", self._gateway(0))
         for id in self.ids:
             namespace = self._namespace(id)
-            _ip("netns", "add", namespace)
-            _ip("-n", namespace, "link", "set", "lo", "up")
+            namespaces.add(namespace)
             self._connect(id)
 
     def _connect(self, id: str) -> None:
         """Link a node to the router, and set its address and default route."""
         namespace, number = self._namespace(id), self._numbers[id]
         self._link(self._router, "eth0", namespace, number)
-        _ip("-n", namespace, "route", "add", "default", "via", self._gateway(number))
+        ip("-n", namespace, "route", "add", "default", "via", self._gateway(number))
 
     def _link(self, router: str, name: str, namespace: str, number: int) -> None:
         """Create a veth pair from the router to `namespace`, or to the host if `namespace` is empty."""
         end = f"to{number}"
         there = ("-n", namespace) if namespace else ()
         place = namespace or str(os.getpid())
-        _ip("-n", router, "link", "add", end, "type", "veth", "peer", "name", name, "netns", place)
-        _ip("-n", router, "address", "add", f"{self._gateway(number)}/30", "dev", end)
-        _ip("-n", router, "link", "set", end, "up")
-        _ip(*there, "address", "add", f"{self._address(number)}/30", "dev", name)
-        _ip(*there, "link", "set", name, "up")
+        ip("-n", router, "link", "add", end, "type", "veth", "peer", "name", name, "netns", place)
+        ip("-n", router, "address", "add", f"{self._gateway(number)}/30", "dev", end)
+        ip("-n", router, "link", "set", end, "up")
+        ip(*there, "address", "add", f"{self._address(number)}/30", "dev", name)
+        ip(*there, "link", "set", name, "up")
 
     def down(self) -> None:
         self._delete()
@@ -97,7 +98,7 @@ class Network:
         # The kernel deletes a namespace's links asynchronously, and the next network may reuse this name.
         subprocess.run(["ip", "link", "delete", f"{self._name}c"], capture_output=True)
         for namespace in [*map(self._namespace, self.ids), self._router]:
-            subprocess.run(["ip", "netns", "delete", namespace], capture_output=True)
+            namespaces.delete(namespace)
             shutil.rmtree(NETNS_CONFIG_DIR / namespace, ignore_errors=True)
 
     # --- node addresses and links ---
@@ -109,7 +110,7 @@ class Network:
 
     def move(self, id: str) -> None:
         """Give a stopped node a new, previously unused address."""
-        _ip("-n", self._namespace(id), "link", "delete", "eth0")
+        ip("-n", self._namespace(id), "link", "delete", "eth0")
         self._numbers[id] = max(self._numbers.values()) + 1
         self._connect(id)
 
@@ -122,7 +123,7 @@ class Network:
         self._set_link_state(id, "up")
 
     def _set_link_state(self, id: str, state: str) -> None:
-        _ip("-n", self._router, "link", "set", f"to{self._numbers[id]}", state)
+        ip("-n", self._router, "link", "set", f"to{self._numbers[id]}", state)
 
     def publish_names(self, names: Mapping[str, str]) -> None:
         """Write each node's /etc/hosts, so that `names` (by node ID) resolve to the current addresses."""
@@ -135,7 +136,7 @@ class Network:
     @property
     def through(self) -> dict[str, Sequence[str]]:
         """The command prefix that runs a process in each node's namespace, by node ID."""
-        return {id: self._inside(self._namespace(id)) for id in self.ids}
+        return {id: namespaces.inside(self._namespace(id)) for id in self.ids}
 
     def enter(self, id: str) -> Sequence[str]:
         """Return the command prefix that runs a process in a node's network, but with the host's /etc."""
@@ -157,9 +158,6 @@ class Network:
 
     def _namespace(self, id: str) -> str:
         return f"{self._name}{id}"
-
-    def _inside(self, namespace: str) -> tuple[str, ...]:
-        return ("ip", "netns", "exec", namespace)
 
     # --- faults ---
 
@@ -189,7 +187,7 @@ class Network:
         )
         self._cuts = cuts
         if rules:
-            _run("ip", "-n", self._router, "-batch", "-", input=rules)
+            ip("-n", self._router, "-batch", "-", input=rules)
 
 
 def _reserve_subnet() -> tuple[int, TextIO]:
@@ -208,11 +206,3 @@ def _reserve_subnet() -> tuple[int, TextIO]:
             continue
         return number, lock
     raise AssertionError("no subnet is free")
-
-
-def _ip(*words: str) -> None:
-    _run("ip", *words)
-
-
-def _run(*words: str, input: str | None = None) -> None:
-    subprocess.run(words, input=input, check=True, capture_output=True, text=True)

@@ -17,6 +17,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any
 
+from bench.process import Process
 from tests.framework.forking import ForkedProcess
 from tests.framework.waiting import DEADLINE_S, now_ms
 from tests.framework.wire import Wire
@@ -102,7 +103,7 @@ def spawn(
         )
 
 
-class ServerProcess:
+class ServerProcess(Process):
     """A server process and its data directory, which outlives the process.
 
     `start` waits for the start line and for PONG. After `kill9`, `terminate` or `wait`, `start` runs a new
@@ -138,7 +139,6 @@ class ServerProcess:
         self.start_line = ""
         self.password = ""
         """The password of the `default` user, with which `wire` and `call` log in."""
-        self._process: subprocess.Popen[str] | ForkedProcess | None = None
 
     # --- starting ---
 
@@ -194,60 +194,6 @@ class ServerProcess:
         self.kill9()
         return self.start()
 
-    # --- stopping ---
-
-    @property
-    def pid(self) -> int:
-        assert self._process is not None
-        return self._process.pid
-
-    @property
-    def running(self) -> bool:
-        return self._process is not None and self._process.poll() is None
-
-    def signal(self, number: signal.Signals) -> None:
-        assert self._process is not None
-        self._process.send_signal(number)
-
-    def kill9(self) -> None:
-        """Kill the process with SIGKILL, and wait for it to exit."""
-        self.signal(signal.SIGKILL)
-        self.wait()
-
-    def terminate(self) -> int:
-        """Send SIGTERM, and return the exit status."""
-        self.signal(signal.SIGTERM)
-        return self.wait()
-
-    def wait(self, deadline_s: float = DEADLINE_S) -> int:
-        """Wait for the process to exit, and return its exit status."""
-        process = self._process
-        assert process is not None
-        try:
-            status = process.wait(deadline_s)
-        except subprocess.TimeoutExpired:
-            raise AssertionError(f"the server did not exit:\n{self.log()}") from None
-        if process.stdout is not None:
-            process.stdout.close()
-        self._process = None
-        return status
-
-    def exits_within(self, seconds: float) -> bool:
-        """Return whether the process exits within `seconds`. The caller must still call `wait`."""
-        assert self._process is not None
-        try:
-            self._process.wait(seconds)
-        except subprocess.TimeoutExpired:
-            return False
-        return True
-
-    def discard(self) -> None:
-        """Kill the process if it is running. Keep the directory, for debugging a failure."""
-        if self._process is not None:
-            if self.running:
-                self.signal(signal.SIGKILL)
-            self.wait()
-
     # --- connections ---
 
     def wire(self, **options: Any) -> Wire:
@@ -260,10 +206,6 @@ class ServerProcess:
             return wire.call(*words)
 
     # --- inspection ---
-
-    def log(self) -> str:
-        """Return the stderr output of all of this server's processes so far."""
-        return self.log_file.read_text(errors="replace") if self.log_file.exists() else ""
 
     def assert_clean_log(self) -> None:
         """Assert that the log has no traceback. Each one is a bug, or an error that needs a proper

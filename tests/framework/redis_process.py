@@ -1,38 +1,57 @@
-"""Run a private redis-server on a Unix socket, as the reference for differential tests."""
+"""Run redis-server, as the reference for differential tests and the control for fault campaigns."""
 
 from __future__ import annotations
 
 import contextlib
 import socket
-import subprocess
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 
-import pytest
-
+from bench.process import Process
 from tests.framework.tools import find_tool
 
 
-class RedisProcess:
-    """A redis-server that runs until `stop`. It opens no TCP port and persists nothing."""
+class RedisServer(Process):
+    """A redis-server or Sentinel that is configured, but not started.
 
-    def __init__(self) -> None:
+    `settings` are the lines of its configuration file, which Sentinel rewrites after a failover. With port 0,
+    it opens no TCP port.
+    """
+
+    name = "redis-server"
+
+    def __init__(
+        self,
+        directory: Path,
+        *settings: str,
+        host: str = "127.0.0.1",
+        port: int = 0,
+        through: Sequence[str] = (),
+        flags: Sequence[str] = (),
+    ) -> None:
+        self.directory, self.host, self.port = directory, host, port
+        self.log_file = directory / "log"
+        (directory / "data").mkdir(parents=True)
+        config = directory / "redis.conf"
+        config.write_text("\n".join([f"bind {host}", f"port {port}", "dir data", *settings, ""]))
+        self._command = [*through, find_tool("redis-server"), str(config), *flags]
+
+    def spawn(self) -> None:
+        self.launch(self._command, self.directory)
+
+
+class RedisProcess(RedisServer):
+    """A redis-server on a Unix socket, and optionally a port. It runs until `stop`, and persists nothing."""
+
+    def __init__(self, *settings: str, port: int = 0) -> None:
         # Avoid tmp_path, because Unix socket paths are limited to about 100 bytes.
-        self._directory = tempfile.TemporaryDirectory(prefix="resplock-")
-        self._path = str(Path(self._directory.name) / "s")
-        options = f"--port 0 --unixsocket {self._path} --dir {self._directory.name}"
-        self._process = subprocess.Popen(
-            [find_tool("redis-server"), *options.split(), "--appendonly", "no", "--save", ""],
-            stdout=subprocess.PIPE,
-            text=True,
-        )
-        assert self._process.stdout is not None
-        log = []
-        for line in self._process.stdout:
-            log.append(line)
-            if "ready to accept connections" in line.lower():
-                return
-        pytest.fail("redis-server did not start:\n" + "".join(log))
+        self._temporary = tempfile.TemporaryDirectory(prefix="resplock-")
+        directory = Path(self._temporary.name)
+        self._path = str(directory / "s")
+        super().__init__(directory, f"unixsocket {self._path}", 'save ""', *settings, port=port)
+        self.spawn()
+        self.wait_until(lambda: "ready to accept connections" in self.log().lower())
 
     def connect(self) -> socket.socket:
         """Open a connection with a read timeout."""
@@ -54,6 +73,5 @@ class RedisProcess:
 
     def stop(self) -> None:
         """Stop the server and remove its directory."""
-        self._process.terminate()
-        self._process.communicate(timeout=20)
-        self._directory.cleanup()
+        self.terminate()
+        self._temporary.cleanup()

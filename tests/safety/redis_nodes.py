@@ -17,7 +17,6 @@ import os
 import random
 import re
 import shutil
-import signal
 import subprocess
 from collections.abc import Collection, Sequence
 from pathlib import Path
@@ -34,6 +33,7 @@ from tests.framework.histories.cluster_load import KEYS, ClusterLoad, Session, r
 from tests.framework.histories.history import Command, Hold, State
 from tests.framework.network import Network
 from tests.framework.ports import Ports
+from tests.framework.redis_process import RedisServer
 from tests.framework.tools import TOOLS
 from tests.framework.waiting import eventually
 from tests.framework.wire import ConnectionClosed, ErrorReply, Wire, by_field
@@ -108,40 +108,12 @@ def skip_reason() -> str:
     return ""
 
 
-class RedisServer:
-    """A redis-server or Sentinel process. Sentinel rewrites the configuration file after a failover."""
+class RedisNode(RedisServer):
+    """The Redis server or the Sentinel of a host."""
 
-    def __init__(
-        self, directory: Path, id: str, host: str, port: int, through: Sequence[str]
-    ) -> None:
-        self.id, self.host, self.port = id, host, port
-        self._directory = directory
-        self._config = directory / "redis.conf"
-        self._command = [*through, _program(), str(self._config)]
-        self._process: subprocess.Popen[bytes] | None = None
-
-    def configure(self, settings: Sequence[str], *flags: str) -> None:
-        (self._directory / "data").mkdir(parents=True)
-        common = (f"bind {self.host}", f"port {self.port}", "protected-mode no", "dir data")
-        self._config.write_text("\n".join([*common, *settings, ""]))
-        self._command += flags
-
-    def spawn(self) -> None:
-        with (self._directory / "log").open("a") as log:
-            self._process = subprocess.Popen(
-                self._command, cwd=self._directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
-
-    def kill9(self) -> None:
-        if self._process is not None:
-            self._process.kill()
-            self._process.wait()
-
-    def pause(self) -> None:
-        self._process.send_signal(signal.SIGSTOP)
-
-    def resume(self) -> None:
-        self._process.send_signal(signal.SIGCONT)
+    def __init__(self, directory: Path, id: str, *settings: str, **options: Any) -> None:
+        super().__init__(directory, "protected-mode no", *settings, **options)
+        self.id = id
 
     def try_call(self, *words: object) -> Any:
         """Return a command's reply, or None after an error or a timeout."""
@@ -158,7 +130,7 @@ class SentinelSession(Session):
 
     rejection_codes = frozenset({"READONLY", "NOREPLICAS", "MASTERDOWN", "LOADING"})
 
-    def _connect(self, _: RedisServer) -> bool:
+    def _connect(self, _: RedisNode) -> bool:
         # A partitioned Sentinel may name the old primary.
         sentinel = self._rng.choice(self._nodes())
         options = {"socket_timeout": STATUS_TIMEOUT_S, "retry": Retry(NoBackoff(), 0)}
@@ -205,31 +177,31 @@ class RedisNodes:
         self._session_type = WaitingSentinelSession if waits else SentinelSession
         self._ports = Ports()
 
-        def make(id: str, name: str) -> RedisServer:
-            host = network.hosts[id] if network else "127.0.0.1"
-            through = network.through[id] if network else ()
-            return RedisServer(directory / name, id, host, self._ports.take(), through)
+        def make(id: str, name: str, *settings: str, flags: Sequence[str] = ()) -> RedisNode:
+            place = {"host": network.hosts[id], "through": network.through[id]} if network else {}
+            port = self._ports.take()
+            return RedisNode(directory / name, id, *settings, port=port, flags=flags, **place)
 
-        self.nodes = [make(id, id) for id in NODE_IDS]
-        self._sentinels = [make(id, f"{id}-sentinel") for id in NODE_IDS]
+        first, *others = NODE_IDS
+        primary = make(first, first, *SERVER_SETTINGS)
+        address = f"{primary.host} {primary.port}"
+        replica = (*SERVER_SETTINGS, f"replicaof {address}")
+        self.nodes = [primary, *(make(id, id, *replica) for id in others)]
+        sentinel = (f"sentinel monitor {SERVICE} {address} 2", *SENTINEL_SETTINGS)
+        self._sentinels = [
+            make(id, f"{id}-sentinel", *sentinel, flags=["--sentinel"]) for id in NODE_IDS
+        ]
 
     def start(self) -> str:
         primary = self.nodes[0]
-        address = f"{primary.host} {primary.port}"
-        for node in self.nodes:
-            role = [] if node is primary else [f"replicaof {address}"]
-            node.configure([*SERVER_SETTINGS, *role])
         self.restart(self.nodes)
         # Sentinel looks for replicas at startup, and then only every ten seconds.
         eventually(lambda: _has_all_replicas(primary), "replicas", deadline_s=RECOVERY_DEADLINE_S)
-        for sentinel in self._sentinels:
-            monitor = f"sentinel monitor {SERVICE} {address} 2"
-            sentinel.configure([monitor, *SENTINEL_SETTINGS], "--sentinel")
-            sentinel.spawn()
+        self.restart(self._sentinels)
         self.wait_until_healthy()
         return _version()
 
-    def restart(self, nodes: list[RedisServer]) -> None:
+    def restart(self, nodes: list[RedisNode]) -> None:
         for node in nodes:
             node.spawn()
 
@@ -239,11 +211,11 @@ class RedisNodes:
     def wait_until_healthy(self) -> None:
         self.leader()
 
-    def leader(self) -> RedisServer:
+    def leader(self) -> RedisNode:
         what = "all Sentinels name one primary, which has both replicas"
         return eventually(self._healthy_primary, what, deadline_s=RECOVERY_DEADLINE_S)
 
-    def _healthy_primary(self) -> RedisServer | None:
+    def _healthy_primary(self) -> RedisNode | None:
         ports = set()
         for sentinel in self._sentinels:
             view = by_field(sentinel.try_call("SENTINEL", "MASTER", SERVICE) or [])
@@ -275,10 +247,10 @@ class RedisNodes:
 
     def discard(self) -> None:
         for server in [*self._sentinels, *self.nodes]:
-            server.kill9()
+            server.discard()
         self._ports.release()
 
 
-def _has_all_replicas(primary: RedisServer) -> bool:
+def _has_all_replicas(primary: RedisNode) -> bool:
     info = primary.try_call("INFO", "replication") or b""
     return b"role:master" in info and b"min_slaves_good_slaves:2" in info

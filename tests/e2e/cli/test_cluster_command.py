@@ -23,6 +23,7 @@ from resplock.cli.common.target import Target
 from resplock.cli.node_query import query_status
 from resplock.cluster_status import StatusUnavailable
 from tests.framework.process import COMMAND, ProcessResult, environment, run
+from tests.framework.redis_process import RedisProcess
 from tests.framework.tools import find_tool
 from tests.framework.waiting import DEADLINE_S, eventually
 from tests.framework.wire import Wire
@@ -485,14 +486,10 @@ class TestStatus:
         assert (done.status, done.output) == (1, "")
         assert done.errors == f"resplock: cannot query 127.0.0.1:{port}: connection refused\n"
 
-    def test_status_of_redis_server_reports_unknown_command(self, tmp_path: Path) -> None:
+    def test_status_of_redis_server_reports_unknown_command(self) -> None:
         port = free_ports(1)
-        other = subprocess.Popen(
-            [find_tool("redis-server"), *f"--port {port} --dir {tmp_path} --save".split(), ""],
-            stdout=subprocess.DEVNULL,
-        )
+        other = RedisProcess(port=port)
         try:
-            eventually(lambda: "unknown command" in status(port).errors)
+            assert "unknown command" in status(port).errors
         finally:
-            other.terminate()
-            other.wait()
+            other.stop()
