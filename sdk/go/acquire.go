@@ -151,7 +151,10 @@ func (a *acquisition) request(ctx context.Context,
 			return nil, errExpiredGrant
 		}
 		if err = cmp.Or(err, ctx.Err()); err == nil {
-			return lock, nil
+			if time.Until(lock.deadline()) > 0 {
+				return lock, nil
+			}
+			err = errExpiredGrant // the renewal's reply took longer than the TTL
 		}
 	default:
 		err = fmt.Errorf("unexpected reply %v", reply)

@@ -18,6 +18,9 @@ const (
 	silence = "silence" // never reply on this connection again
 	delayed = "delayed" // no reply yet: the script prepends it to a later one
 	hangUp  = "hang up" // close the connection
+	slow    = "slow "   // a prefix: send the rest after slowDelay
+
+	slowDelay = 700 * time.Millisecond
 
 	granted = "%2\r\n+status\r\n+granted\r\n+version\r\n:9007199254740991\r\n"
 	held    = "%9\r\n+status\r\n+held\r\n+owner\r\n+other\r\n+version\r\n:3\r\n+waiters\r\n:2\r\n" +
@@ -70,6 +73,10 @@ func (f *fakeNode) serve(socket net.Conn, replies script) {
 		reply := ""
 		if all := replies[command[0]]; all != nil {
 			reply = all[min(len(f.received(command[0])), len(all))-1]
+		}
+		if rest, isSlow := strings.CutPrefix(reply, slow); isSlow {
+			time.Sleep(slowDelay)
+			reply = rest
 		}
 		switch {
 		case isSilent || reply == silence:

@@ -100,6 +100,35 @@ func TestExpiredGrantStartsNewRequest(t *testing.T) {
 	}
 }
 
+func TestGrantIsNotReturnedAfterItsDeadline(t *testing.T) {
+	t.Parallel()
+	node := startFake(t, script{"LOCK.ACQUIRE": {slow, ""}, "LOCK.RENEW": {slow, ""}})
+	lock := MustAcquire(t, clientOf(t, node), "k", &Options{TTL: slowDelay})
+	first := node.received("LOCK.ACQUIRE")[0]
+	if lock.Owner() == first[2] {
+		t.Fatal("the expired grant was used")
+	}
+	Expect(t, "cancellation", node.received("LOCK.CANCEL")[0], []string{"LOCK.CANCEL", "k", first[2], "REQUEST", first[4]})
+}
+
+// A late copy of a command can only affect the attempt that sent it, because no other attempt has its owner.
+func TestEachAttemptHasItsOwnOwner(t *testing.T) {
+	lost, full := "%1\r\n+status\r\n+lost\r\n", "-QUEUEFULL x\r\n"
+	node := startFake(t, script{"LOCK.ACQUIRE": {lost, held, full, lost, granted}})
+	client := clientOf(t, node)
+	for range 2 {
+		ExpectError(t, MustAcquire(t, client, "k", longTTL).Release(), nil)
+	}
+	owners := map[string]bool{}
+	for _, command := range node.received("LOCK.ACQUIRE") {
+		owners[command[2]] = true
+	}
+	Expect(t, "owners", len(owners), 6)
+	for _, command := range node.received("LOCK.RELEASE") {
+		Expect(t, "fencing token", command[3:], []string{"VERSION", "9007199254740991"})
+	}
+}
+
 // cancelAcquire cancels an Acquire after the node has received its request, which it returns.
 func cancelAcquire(t *testing.T, node *fakeNode) (owner, request string) {
 	ctx, cancel := context.WithCancel(t.Context())
