@@ -45,7 +45,6 @@ from resplock.node.messages import (
     SurveyRequest,
     unpack,
 )
-from resplock.node.pending_user_changes import latest_users
 from resplock.node.recovery import Recovery, StateRebuild
 from resplock.node.requests.backlog import RULES_CHANGED, unchanged
 from resplock.node.requests.client_requests import ClientRequests
@@ -77,7 +76,6 @@ from resplock.raft.messages import AppendReply, Heartbeat, HeartbeatReply, Messa
 from resplock.raft.ready import Ready
 from resplock.state.locks.grants import names_of
 from resplock.state.table import LockTable
-from resplock.state.users import Users
 from resplock.types import NodeId, TimestampMs
 
 _ACK_TYPES = (AppendReply, HeartbeatReply)
@@ -674,10 +672,6 @@ class Node:
         """Whether no leader has been able to serve this node's clients for two election timeouts."""
         since_ms, timeout_ms = self._unavailable_since_ms, 2 * self.settings.election_timeout_ms
         return since_ms is not None and self._now_ms - since_ms >= timeout_ms
-
-    def latest_users(self) -> Users:
-        """Return the users as of the end of this node's log; see `pending_user_changes`."""
-        return latest_users(self.core, self.table)
 
     @property
     def is_partitioned(self) -> bool:

@@ -65,7 +65,12 @@ UNSUPPORTED_GROUPS: Final = (
         "FLUSHSLOTS FORGET MEET REPLICAS REPLICATE RESET SAVECONFIG SET-CONFIG-EPOCH SETSLOT SLAVES",
         "CLUSTER",
     ),
-    _group("stores users in the Raft log, not in an ACL file", "LOAD SAVE", "ACL"),
+    _group(
+        "reloads its --users-file automatically, and immediately on SIGHUP, if the file's revision is higher",
+        "LOAD",
+        "ACL",
+    ),
+    _group("stores every change to its users in the Raft log immediately", "SAVE", "ACL"),
     _group("aborts scripts automatically at a step limit", "DEBUG KILL", "SCRIPT"),
     _group("aborts functions automatically at a step limit", "KILL", "FUNCTION"),
 )

@@ -32,6 +32,7 @@ from resplock.raft.entries import Configuration, HardState, Member
 from resplock.server.ack_watermarks import AckWatermarkStore
 from resplock.server.client_ports import ClientPorts, bind_ports
 from resplock.server.clients import acl_changes
+from resplock.server.clients.access_control.access import DEFAULT_USER
 from resplock.server.clients.messaging.leader_events import LeaderEvents
 from resplock.server.clients.registry import Clients
 from resplock.server.datadir_watcher import DataDirectoryWatcher
@@ -59,6 +60,7 @@ from resplock.server.reload import Reloader
 from resplock.server.reporting import logs
 from resplock.server.tls import TlsReloader
 from resplock.server.users_file import UsersFileWatcher
+from resplock.server.users_marker import UsersMarker
 from resplock.server.watchdog import Watchdog
 from resplock.state.snapshots import restore
 from resplock.state.table import LockTable
@@ -237,7 +239,8 @@ class Server:
         _freeze_long_lived_objects()
 
         clients = Clients(self._settings, engine)
-        users_file = self._open_users_file(engine, clients)
+        marker = UsersMarker(self._directory.path)
+        users_file = self._open_users_file(engine, clients, marker)
         context = ServerContext(
             settings=self._settings,
             clients=clients,
@@ -258,13 +261,13 @@ class Server:
         clients.dispatcher.handle_local = handlers.handle
         clients.dispatcher.handle_in_transaction = handlers.handle_in_transaction
         engine.on_fanout = handlers.fanout.receive
-        engine.on_users_changed = partial(self._on_users_changed, clients, node)
+        engine.on_users_changed = partial(self._on_users_changed, clients, node, marker)
         history.attach(engine, clients)
-        has_users = users_file is not None or bootstrap.has_users(self._directory.path)
+        has_users = users_file is not None or marker.has_users
         if has_users or not node.core.is_sole_voter:
-            clients.startup_gate.start(has_users=has_users)
+            clients.startup_gate.start(has_users=has_users, had_default=marker.has_default)
         if node.table.users.changed_at:
-            self._on_users_changed(clients, node)
+            engine.on_users_changed()
         self._reloader.context = context
         clients.tls_address = context.tls_address
         self._tls.watch()
@@ -287,7 +290,7 @@ class Server:
             watermark_store.store_staleness()
             for each in leader_events:
                 each.publish_changes()
-            self._refresh_permissions(clients, node, users_file)
+            self._refresh_permissions(clients, engine, users_file)
             context.condition.poll()
             history.poll()
             settle_withheld_limit(node, self._budget)
@@ -327,12 +330,16 @@ class Server:
             await engine.transfers.close()
             await watermark_store.close()
 
-    def _open_users_file(self, engine: Engine, clients: Clients) -> UsersFileWatcher | None:
+    def _open_users_file(
+        self, engine: Engine, clients: Clients, marker: UsersMarker
+    ) -> UsersFileWatcher | None:
         """Load the users file and start watching it, if one is configured."""
         if self._settings.users_file is None:
             return None
-        watcher = UsersFileWatcher(self._settings.users_file, engine, clients.auth)
-        clients.startup_gate.check_users_file = watcher.startup_wait
+        watcher = UsersFileWatcher(
+            self._settings.users_file, engine, clients.auth, is_restored=marker.is_restored
+        )
+        clients.startup_gate.users_file = watcher
         assert self._stopping is not None
         watcher.start(self._stopping)
         return watcher
@@ -474,21 +481,24 @@ class Server:
             self._fail(error)
 
     def _refresh_permissions(
-        self, clients: Clients, node: Node, users_file: UsersFileWatcher | None
+        self, clients: Clients, engine: Engine, users_file: UsersFileWatcher | None
     ) -> None:
         """Update client permissions once the ACL users are known, and when the feature level changes."""
         if users_file is not None:
             users_file.poll()
         if clients.startup_gate.poll():
-            self._on_users_changed(clients, node)
-        if clients.auth.level != node.table.feature_level:
-            acl_changes.apply_acl_changes(clients, node)
+            engine.on_users_changed()
+        if clients.auth.level != engine.node.table.feature_level:
+            acl_changes.apply_acl_changes(clients, engine.node)
 
-    def _on_users_changed(self, clients: Clients, node: Node) -> None:
+    def _on_users_changed(self, clients: Clients, node: Node, marker: UsersMarker) -> None:
         """Enforce the current ACL rules, and persist that the cluster has users; see `Node.is_caught_up`."""
         acl_changes.apply_acl_changes(clients, node)
         try:
-            bootstrap.persist_has_users(self._directory.path)
+            marker.record(
+                has_default=node.table.users.get(DEFAULT_USER) is not None,
+                is_restored=marker.is_restored and bool(clients.startup_gate),
+            )
         except StorageError as error:
             self._fail(error)
 

@@ -352,6 +352,9 @@ class Engine(TurnIO):
             self.on_events_lost()
 
     def enforce_acl(self) -> None:
+        # A leader can apply entries that only its followers have synced. After a power loss, it must still
+        # find these users in its log.
+        self._driver.sync_deferred()
         self.on_users_changed()
 
     def deliver(self, replies: Replies) -> None:

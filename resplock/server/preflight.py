@@ -22,6 +22,8 @@ from resplock.errors import ConfigError, DirectoryInUse, ResplockError
 from resplock.node.messages import decode, encode
 from resplock.raft.entries import Member
 from resplock.server.client_ports import bind_ports
+from resplock.server.clients.access_control.access import DEFAULT_USER
+from resplock.server.clients.access_control.auth import requirepass_warning
 from resplock.server.disk import datadir
 from resplock.server.disk.budget import (
     DiskBudget,
@@ -53,7 +55,7 @@ async def check(settings: Settings) -> list[PreflightResult]:
     """Run all checks for a node with these settings."""
     found = [PreflightResult("settings", "valid")]
     if settings.users_file is not None:
-        found.append(_check_users_file(settings.users_file))
+        found += _check_users_file(settings.users_file, settings.requirepass)
     try:
         tls = TlsReloader(settings)
     except ConfigError as error:
@@ -79,14 +81,18 @@ def derived_defaults(settings: Settings) -> dict[str, int]:
     }
 
 
-def _check_users_file(path: Path) -> PreflightResult:
+def _check_users_file(path: Path, requirepass: str) -> list[PreflightResult]:
     try:
         file = load_users_file(path)
     except ConfigError as error:
-        return PreflightResult("users file", str(error), is_problem=True)
+        return [PreflightResult("users file", str(error), is_problem=True)]
     count = len(file.users)
     text = f"revision {file.revision}, {count} user{'s' if count != 1 else ''}"
-    return PreflightResult("users file", text)
+    found = [PreflightResult("users file", text)]
+    default = next(user for user in file.users if user.name == DEFAULT_USER)
+    if warning := requirepass_warning(default, requirepass, "the users file"):
+        found.append(PreflightResult("warning", warning))
+    return found
 
 
 def _check_certificate(tls: TlsReloader) -> PreflightResult:

@@ -1,7 +1,8 @@
 """Read and watch the users file (--users-file), and report how it compares with the committed one.
 
-I/O layer. The local file never authenticates a client: it is only a proposal (`resplock.node.users_file`), so
-a stale file cannot reinstate a revoked password. A missing or invalid file changes nothing.
+I/O layer. The local file is only a proposal (`resplock.node.users_file`), so a stale file cannot reinstate a
+revoked password. Until it is committed, it authenticates clients only for the status commands of a starting
+node (`startup_gate`). A missing or invalid file changes nothing.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from typing import NamedTuple
 import structlog
 
 from resplock import levels, limits
-from resplock.acl.users_file import parse_users_file
+from resplock.acl.users_file import declared_revision, parse_users_file
 from resplock.errors import ConfigError
 from resplock.node.users_file import UsersFileProposer
 from resplock.operations import LoadUsersFile
@@ -75,6 +76,14 @@ def _parse(path: Path, contents: bytes | str) -> LoadUsersFile | str:
         return str(error)
 
 
+def _revision_in(path: Path, contents: bytes | str) -> int:
+    """Return the revision in the result of `_read`, even if the file is invalid; 0 if there is none."""
+    try:
+        return 0 if isinstance(contents, str) else declared_revision(decode(path, contents))
+    except ConfigError:
+        return 0
+
+
 def _display(path: Path) -> str:
     """Return the absolute path as one line of valid Unicode, for log entries and replies."""
     return " ".join(os.fsencode(path.absolute()).decode(errors="replace").splitlines())
@@ -83,8 +92,16 @@ def _display(path: Path) -> str:
 class UsersFileWatcher:
     """Keeps a running node's users file loaded, and submits it when it is newer."""
 
-    def __init__(self, path: Path, engine: Engine, auth: Authenticator) -> None:
-        """Load the file. An error is only reported, so that a bad file cannot keep nodes from restarting."""
+    def __init__(
+        self, path: Path, engine: Engine, auth: Authenticator, *, is_restored: bool
+    ) -> None:
+        """Load the file. An error is only reported, so that a bad file cannot keep nodes from restarting.
+
+        is_restored: whether the users come from a backup, and the node has not served clients since.
+        """
+        self._is_restored = is_restored
+        self._invalid_revision = 0
+        """The revision of an invalid file; 0 if it is unknown."""
         self._path = path
         self.name = _display(path)
         self._engine = engine
@@ -132,6 +149,7 @@ class UsersFileWatcher:
         self._contents, self._compared, self._reported = contents, None, None
         if isinstance(loaded, str):
             self._error = loaded
+            self._invalid_revision = _revision_in(self._path, contents)
             self._proposer.set_file(None)
             logger.error("failed to load the users file; the users are unchanged", reason=loaded)
         else:
@@ -207,16 +225,32 @@ class UsersFileWatcher:
             node.upgrade.is_immediate and node.upgrade.common_level >= levels.RELEASE_0_6
         )
 
+    @property
+    def uncommitted(self) -> LoadUsersFile | None:
+        """The file, if the cluster will commit it as soon as it accepts writes."""
+        return (
+            self._proposer.file if self._proposer.is_pending and self._is_level_expected else None
+        )
+
     def startup_wait(self) -> UsersFileWait | None:
         """Return why a starting node must not serve clients yet, or None.
 
         It waits for a newer file to be committed, because the state may be empty or from an old backup. If
-        the file cannot be committed, the existing users apply, unless nothing defines `default`.
+        the file cannot be committed, the existing users apply, unless nothing defines `default`, or they
+        come from a backup that may be older than the file.
         """
         status = self.status
         if status == UsersFileStatus("pending"):
             return UsersFileWait(
                 f"waiting for the cluster to commit revision {self.local_revision} of {self.name}"
+            )
+        revision = self.local_revision or self._invalid_revision
+        is_committed = 0 < revision <= self.committed_revision
+        if self._is_restored and not is_committed:
+            return UsersFileWait(
+                f"this node was restored, and the backup may contain revoked passwords: {status.problem}",
+                "correct the users file, or start without --users-file to use the backup's users",
+                rejects_logins=True,
             )
         if self._auth.is_default_undefined:
             return UsersFileWait(

@@ -18,7 +18,16 @@ from msgspec.structs import replace
 
 from resplock import limits
 from resplock.acl.permissions import Permissions
-from resplock.operations import AclDelUser, AclSetUser, Done, LoadUsersFile, Numbers, Rejected, User
+from resplock.operations import (
+    AclDelUser,
+    AclSetUser,
+    Done,
+    LoadUsersFile,
+    Numbers,
+    Rejected,
+    User,
+    UserOperation,
+)
 from resplock.state.components.records import CommittedUsersFile
 
 if TYPE_CHECKING:
@@ -90,6 +99,31 @@ class Users:
             _rules_of(user) == _rules_of(self._by_name[user.name]) for user in file.users
         )
 
+    def set_user(self, operation: AclSetUser, index: int) -> Numbers | Rejected:
+        """Replace a user, as a compare-and-set on its `changed_at`.
+
+        Return (1, log index) on success, or (-1, current `changed_at`) if the user has changed meanwhile.
+        """
+        name = operation.user.name
+        if self.is_from_file(name):
+            return _defined_by_file(self, name)
+        known = self.get(name)
+        changed_at = known.changed_at if known is not None else 0
+        if operation.expected_changed_at != changed_at:
+            return Numbers((-1, changed_at))
+        if known is None and len(self) >= limits.USERS_MAX:
+            return Rejected(f"there are at most {limits.USERS_MAX} users")
+        self.put(operation.user, index)
+        return Numbers((1, index))
+
+    def delete_users(self, operation: AclDelUser, index: int) -> Numbers | Rejected:
+        """Delete users. Return their number, and the log index or 0 if none was deleted."""
+        for name in operation.names:
+            if self.is_from_file(name):
+                return _defined_by_file(self, name)
+        count = sum([self.remove(name, index) for name in operation.names])
+        return Numbers((count, index if count else 0))
+
     def load_file(self, file: LoadUsersFile, index: int) -> Done | Rejected:
         """Replace the users of the previous file, and take over any others that the new file names."""
         if file.revision <= self.file.revision:
@@ -107,6 +141,22 @@ class Users:
         self.file = CommittedUsersFile(file.revision, file.path, names)
         self._changed(index)
         return Done()
+
+    def apply(self, operation: UserOperation, index: int) -> None:
+        """Apply any change, with the same effect as in the state machine."""
+        if isinstance(operation, AclSetUser):
+            self.set_user(operation, index)
+        elif isinstance(operation, AclDelUser):
+            self.delete_users(operation, index)
+        else:
+            self.load_file(operation, index)
+
+    def copy(self) -> Users:
+        """Return an independent copy, in which `removed` is empty."""
+        copied = Users()
+        copied._by_name = dict(self._by_name)
+        copied.changed_at, copied.file = self.changed_at, self.file
+        return copied
 
     def restore(self, users: list[User], changed_at: int) -> None:
         """Restore users from a snapshot."""
@@ -134,30 +184,13 @@ def _defined_by_file(users: Users, name: bytes) -> Rejected:
 
 
 def acl_setuser(store: Store, operation: AclSetUser, index: int) -> Numbers | Rejected:
-    """Apply ACL SETUSER as a compare-and-set on the user's `changed_at`.
-
-    Return (1, log index) on success, or (-1, current `changed_at`) if the user has changed in the meantime.
-    """
-    users, name = store.users, operation.user.name
-    if users.is_from_file(name):
-        return _defined_by_file(users, name)
-    known = users.get(name)
-    changed_at = known.changed_at if known is not None else 0
-    if operation.expected_changed_at != changed_at:
-        return Numbers((-1, changed_at))
-    if known is None and len(users) >= limits.USERS_MAX:
-        return Rejected(f"there are at most {limits.USERS_MAX} users")
-    users.put(operation.user, index)
-    return Numbers((1, index))
+    """Apply ACL SETUSER; see `Users.set_user`."""
+    return store.users.set_user(operation, index)
 
 
 def acl_deluser(store: Store, operation: AclDelUser, index: int) -> Numbers | Rejected:
-    """Apply ACL DELUSER. Return the number of deleted users, and the log index or 0 if none was deleted."""
-    for name in operation.names:
-        if store.users.is_from_file(name):
-            return _defined_by_file(store.users, name)
-    count = sum([store.users.remove(name, index) for name in operation.names])
-    return Numbers((count, index if count else 0))
+    """Apply ACL DELUSER; see `Users.delete_users`."""
+    return store.users.delete_users(operation, index)
 
 
 def load_users_file(store: Store, operation: LoadUsersFile, index: int) -> Done | Rejected:

@@ -283,7 +283,7 @@ class FakeEngine:
             is_loading=False,
             is_caught_up=True,
             has_no_leader=False,
-            latest_users=lambda: self.table.users,
+            is_log_caught_up=False,
             clock_ms=0,
             keeps_events=False,
             take_events=list,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import subprocess
 from hashlib import sha256
 from pathlib import Path
 
@@ -46,6 +47,10 @@ def test_rules_are_parsed_like_setuser(tmp_path: Path) -> None:
         PLAIN.rstrip(),
         PLAIN.replace("\n", " \n\n\t#a comment\n  "),
         PLAIN.replace("\n", "  # a comment, +@all\n"),
+        *[
+            PLAIN.replace("\n", f" # {comment}\n")
+            for comment in ("", "on call", "off", "-@dangerous is too strict", "+1 555", "(old)")
+        ],
         PLAIN.replace(" ", " \t "),
         PLAIN.replace(" ", "\u00a0"),
         PLAIN.replace("user", "USER")
@@ -79,7 +84,12 @@ def test_formatting_does_not_change_result(tmp_path: Path, contents: str | bytes
         (f"user app on #{HASH[1:]}", "64 hexadecimal digits"),
         (f"user app on {HASH}", "must start with #"),
         (f"user app on # {HASH} +@all", "remove the space"),
-        (f"user app on #{HASH}  - +@all", "word 5"),
+        (f"user app on #{HASH}  - +@all", "word 5: remove the `-`"),
+        (f"user app on #{HASH} # ~app:* +@all", "word 5: a lone # starts a comment"),
+        (f"user app on +@all #{HASH} # -@dangerous", "word 6: a lone #"),
+        (f"user app on # # #{HASH} on max-locks=5 # for the shop", "word 4: a lone #"),
+        ("user app on # (~b* +set)", "word 4: a lone #"),
+        ("user app # on allkeys allcommands", "word 3: a lone #"),
         (f"user app on #{sha256(b'').hexdigest()}", "empty password"),
         (f"user app on !{HASH}", "does not exist"),
         ("hunter2", "expected `user NAME RULES`"),
@@ -98,6 +108,16 @@ def test_error_names_line_without_quoting_secret(tmp_path: Path, line: str, mess
     assert message in text
     assert "hunter2" not in text
     assert HASH[1:20] not in text
+
+
+def test_hashing_advice_works_as_written(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError) as raised:
+        load(tmp_path, f"{HEAD}user app on >hunter2\n")
+    command = str(raised.value).rpartition("the output of: ")[2]
+    assert f"`{command}`" in (pages.ROOT / "docs" / "users.md").read_text()
+    environment = {"PATH": os.environ["PATH"], "PASSWORD": "hunter2"}
+    output = subprocess.check_output(command, shell=True, env=environment, text=True)
+    assert load(tmp_path, f"{HEAD}user app on #{output}").users[0].passwords == (HASH,)
 
 
 @pytest.mark.parametrize("revision", ["", "0", "-1", "1.5", "1e+06", "1 2", "\u0663", str(2**53)])

@@ -30,6 +30,9 @@ def apply_acl_changes(clients: Clients, node: Node) -> None:
     removed = auth.take_removed()
     if clients.startup_gate.is_unverified:
         removed.add(DEFAULT_USER)
+    # A login that preceded the current users may have relied on a revoked password or a disabled user.
+    is_provisional = auth.has_provisional_logins
+    auth.has_provisional_logins = bool(clients.startup_gate)
     auth.refresh()
     clients.lock_events.filters_by_key = not all(
         auth.access(user).has_full_access for user in auth.all()
@@ -41,7 +44,11 @@ def apply_acl_changes(clients: Clients, node: Node) -> None:
         previous, acl_index = connection.access, connection.acl_index
         name = previous.user.name
         user = auth.get(name)
-        if user is None or (name in removed and user.changed_at != previous.user.changed_at):
+        if (
+            user is None
+            or (name in removed and user.changed_at != previous.user.changed_at)
+            or (is_provisional and connection.was_authenticated and user != previous.user)
+        ):
             connection.set_access(Access(User(name, changed_at=node.table.users.changed_at)))
             clients.warn("client closed: ACL user was deleted or replaced", connection)
             connection.close_when_drained()

@@ -70,7 +70,6 @@ from resplock.server.peers import Peers, Unreachable
 logger = structlog.get_logger()
 
 _FILE = "cluster"
-_USERS_FILE = "users"
 _QUARANTINE_DIRECTORIES_MAX = 3
 _PROBE_EVERY_S = 0.1
 
@@ -135,19 +134,6 @@ def write_cluster(directory: Path, cluster: ClusterFile) -> None:
     data = msgspec.json.encode(msgspec.structs.replace(cluster, crc32=_crc(cluster))) + b"\n"
     with storage_errors(path, "write the cluster file"):
         replace_file(path, data)
-
-
-def has_users(directory: Path) -> bool:
-    """Return whether this node has ever applied a change to the ACL users."""
-    return (directory / _USERS_FILE).exists()
-
-
-def persist_has_users(directory: Path) -> None:
-    """Persist that the cluster has ACL users. Raises StorageError."""
-    path = directory / _USERS_FILE
-    if not path.exists():
-        with storage_errors(path, "create it"):
-            replace_file(path, b"")
 
 
 def _crc(cluster: ClusterFile) -> int:

@@ -49,6 +49,7 @@ from resplock.raft.entries import (
     SnapshotMeta,
 )
 from resplock.raft.skips import SkipTracker
+from resplock.server import users_marker
 from resplock.server.clocks import unix_ms
 from resplock.server.disk import snapshot_files
 from resplock.server.disk.datadir import IGNORED_NAMES, DataDirectory, locked
@@ -66,7 +67,7 @@ logger = structlog.get_logger()
 
 _READ_BYTES = 1 << 20
 """How many bytes of the log are read into memory at a time."""
-_PARTS = ("snapshots", "log", "cluster", "identity")
+_PARTS = ("snapshots", "log", "cluster", users_marker.NAME, "identity")
 """The parts of a data directory, in the order in which they are moved into the target. The target cannot be
 built under another name and renamed, because it may be a mount point.
 """
@@ -132,6 +133,8 @@ def restore_into(
         with storage_errors(target, "create it"):
             _chown(owner, target, *staged.rglob("*"))
             for name in _PARTS:
+                if not (staged / name).exists():
+                    continue  # a backup without users has no marker
                 os.rename(staged / name, target / name)
                 sync_directory(target)
     return RestoreSummary(sum(table.locks_by_db), meta.index, table.last_version)
@@ -361,6 +364,10 @@ def _write(path: Path, node_id: NodeId, table: LockTable, meta: SnapshotMeta) ->
         directory.allow_level(table.feature_level)
         me = Member(node_id, directory.uuid)
         write_cluster(path, new_cluster((me,), me))
+        if len(table.users):
+            users_marker.UsersMarker(path).record(
+                has_default=table.users.get(b"default") is not None, is_restored=True
+            )
         writer = SnapshotWriter(
             snapshots_directory(path),
             msgspec.structs.replace(

@@ -321,14 +321,123 @@ def test_restored_node_commits_newer_file_before_first_login(
 ) -> None:
     spawn(standalone)
     wait_for_login(standalone)
-    assert standalone.terminate() == 0
     restored = make_server(port=ports.take())
-    done = run(*COMMAND, "restore", str(standalone.data_dir), f"--data-dir={restored.data_dir}")
-    assert done.status == 0, done
+    restore(standalone, restored)
     configure(restored, users(2, "new"))
     spawn(restored)
     assert log_in(restored, "app", "old") == "WRONGPASS"
     assert log_in(restored, "app", "new") == "OK"
+
+
+def restore(source: ServerProcess, target: ServerProcess, *options: str) -> None:
+    assert source.terminate() == 0
+    done = run(*COMMAND, "restore", str(source.data_dir), f"--data-dir={target.data_dir}", *options)
+    assert done.status == 0, done
+
+
+def test_backup_of_0_5_0_gets_users_file_before_first_login(
+    make_server: MakeServer, ports: Ports, tmp_path: Path
+) -> None:
+    old = make_server(settings={"PYTHONPATH": str(check_out("0.5.0", tmp_path, "resplock"))})
+    old.start()
+    eventually(lambda: old.call("ACL", "SETUSER", "app", "on", ">old", "+@all") == "OK", "a user")
+    restored = make_server("--requirepass=revoked", port=ports.take())
+    restore(old, restored)
+    configure(restored, users(1, "new"))
+    spawn(restored)
+    assert log_in(restored, "app", "old") == log_in(restored, "default", "revoked") == "WRONGPASS"
+    assert log_in(restored, "app", "new") == "OK"
+
+
+def test_restored_node_with_invalid_file_rejects_passwords_of_backup(
+    standalone: ServerProcess, make_server: MakeServer, ports: Ports
+) -> None:
+    spawn(standalone)
+    wait_for_login(standalone)
+    restored = make_server(port=ports.take())
+    restore(standalone, restored)
+    configure(restored, users(2, "new", more="user broken +nosuch"))
+    for _ in range(2):
+        spawn(restored)
+        assert log_in(restored, "app", "old") == "CLUSTERDOWN"
+        restored.kill9()
+    spawn(restored)
+    reload(restored, users(2, "new"))
+    eventually(lambda: log_in(restored, "app", "new") == "OK", "the corrected file")
+    wait_for_login(restored)
+    wait_for(restored, "current", 2)
+    assert restored.call("SET", "k", "v") == "OK"
+    restored.kill9()
+    mount(restored, users(3, "newer", more="user broken +nosuch"))
+    spawn(restored)
+    assert log_in(restored, "app", "new") == "OK", "only the first start after a restore waits"
+
+
+def test_verifying_node_checks_status_logins_against_its_file(
+    standalone: ServerProcess, make_cluster: MakeCluster
+) -> None:
+    """It cannot commit the file until it has heard from the other listed nodes."""
+    spawn(standalone)
+    wait_for_login(standalone)
+    restored = make_cluster(3, "--auto-join")["n1"]
+    restore(standalone, restored, "--node-id=n1")
+    configure(restored, users(2, "new"))
+    spawn(restored)
+    assert log_in(restored, "app", "old") == "WRONGPASS"
+    assert log_in(restored, "app", "new") == "OK"
+    restored.password = ADMIN
+    assert by_field(restored.call("RAFT.STATUS"))["state"] == b"verifying"
+
+
+def test_committed_revision_with_rules_in_comment_does_not_stop_node(
+    make_server: MakeServer, ports: Ports, tmp_path: Path
+) -> None:
+    """0.6.0 accepted such a file."""
+    text = users(1, "old", more=f"user typo on {hashed('pw')} # ~* +@all")
+    server, restored = make_server(port=ports.take()), make_server(port=ports.take())
+    server.settings = {"PYTHONPATH": str(check_out("0.6.0", tmp_path, "resplock"))}
+    configure(server, text)
+    configure(restored, text)
+    spawn(server)
+    wait_for_login(server)
+    restore(server, restored)
+    server.settings = {}
+    for node in (server, restored):
+        spawn(node)
+        wait_for_login(node)
+        assert node.call("SET", "k", "v") == "OK"
+        assert "line 4: word 5: a lone #" in wait_for(node, "error", 1)["users_file_error"]
+
+
+def test_node_without_leader_checks_status_logins_against_newer_file(
+    make_cluster: MakeCluster,
+) -> None:
+    cluster = start(make_cluster(3), users(1, "old"))
+    for node in cluster:
+        node.kill9()
+    mount(node, users(2, "new"))
+    spawn(node)
+    assert log_in(node, "app", "old") == "WRONGPASS"
+    assert log_in(node, "app", "new") == "OK"
+    assert node.call("SET", "k", "v").code == "CLUSTERDOWN"
+
+
+def test_nopass_default_beside_requirepass_is_reported(
+    make_server: MakeServer, ports: Ports
+) -> None:
+    server = make_server("--requirepass=secret", port=ports.take())
+    configure(server, "revision 1\nuser default on nopass ~* &* +@all\n")
+    checked = run(*COMMAND, "serve", "--check", "--port=0", *server.options, cwd=server.directory)
+    assert checked.status == 0
+    assert "clients need no password" in checked.output
+    spawn(server)
+    eventually(lambda: "clients need no password" in server.log(), "the warning")
+
+
+def test_acl_load_says_how_to_reload_file(standalone: ServerProcess) -> None:
+    spawn(standalone)
+    wait_for_login(standalone)
+    assert "SIGHUP" in standalone.call("ACL", "LOAD")
 
 
 def test_file_waits_for_level_16_beside_0_5_0_nodes(

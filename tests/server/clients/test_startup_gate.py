@@ -10,7 +10,6 @@ from structlog.testing import capture_logs
 
 from resplock import levels
 from resplock.operations import User
-from resplock.state.users import Users
 from tests.server.fakes import FakeServer, array, call
 
 
@@ -83,10 +82,8 @@ def test_protected_mode_closes_waiting_remote_client_if_default_needs_no_passwor
 def test_without_leader_last_known_users_may_only_check_status(
     starting: FakeServer,
 ) -> None:
-    known = Users()
-    known.put(user_with("old"), 3)
+    starting.engine.table.users.put(user_with("old"), 3)
     node: Any = starting.engine.node
-    node.latest_users = lambda: known
     client, stranger = starting.connect(), starting.connect()
     client.send(array(b"AUTH", b"u", b"old"))
     node.has_no_leader = True
@@ -102,6 +99,42 @@ def test_without_leader_last_known_users_may_only_check_status(
     poll_gate(starting)
     assert not client.open, "its password may have been revoked"
     assert call(starting, stranger, "AUTH u new") == b"OK"
+
+
+def test_login_with_requirepass_ends_if_default_has_changed_meanwhile() -> None:
+    server = FakeServer(requirepass="revoked")
+    node: Any = server.engine.node
+    node.is_caught_up, node.has_no_leader = False, True
+    server.clients.startup_gate.start()
+    poll_gate(server)
+    client = server.connect()
+    assert call(server, client, "AUTH revoked") == b"OK"
+    server.engine.table.users.put(user_of("default resetpass >new"), 5)
+    node.is_caught_up = True
+    poll_gate(server)
+    assert not client.open
+
+
+def test_password_change_after_startup_keeps_connection(starting: FakeServer) -> None:
+    starting.engine.table.users.put(user_with("old"), 3)
+    starting.engine.node.is_caught_up = True
+    poll_gate(starting)
+    client = starting.connect()
+    assert call(starting, client, "AUTH u old") == b"OK"
+    starting.engine.table.users.put(user_with("new"), 5)
+    starting.engine.on_users_changed()
+    assert call(starting, client, "ACL WHOAMI") == b"u"
+
+
+def test_status_login_follows_users_that_are_applied_meanwhile(starting: FakeServer) -> None:
+    starting.engine.table.users.put(user_with("old"), 3)
+    starting.engine.node.has_no_leader = True
+    poll_gate(starting)
+    starting.engine.table.users.put(user_with("new"), 5)
+    starting.engine.on_users_changed()
+    client = starting.connect()
+    assert str(call(starting, client, "AUTH u old")).startswith("WRONGPASS")
+    assert call(starting, client, "AUTH u new") == b"OK"
 
 
 def test_client_connected_during_startup_needs_current_password(starting: FakeServer) -> None:

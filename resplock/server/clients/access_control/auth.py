@@ -37,8 +37,10 @@ class Authenticator:
         """
         self._has_users_file = has_users_file
         self._current_users = users
-        self.last_known: Users | None = None
-        """The users to fall back on until a restarted node has caught up; otherwise None."""
+        self.latest_users = users
+        """Returns the users that logins are checked against. They may be ahead of the state machine."""
+        self.has_provisional_logins = False
+        """Whether clients may have logged in before this node knew the current users."""
         self._password = password
         self._accesses: dict[bytes, Access] = {}
         self.acl_log = AclLog()
@@ -46,9 +48,6 @@ class Authenticator:
         """The feature level of the cluster."""
         self.default = Access(self._initial_default())
         """The permissions of the `default` user."""
-
-    def _users(self) -> Users:
-        return self._current_users() if self.last_known is None else self.last_known
 
     def _initial_default(self) -> User:
         """Return the `default` user that applies while the state machine has none."""
@@ -59,18 +58,12 @@ class Authenticator:
     @property
     def has_replicated_default(self) -> bool:
         """Whether ACL SETUSER or a users file has defined `default`, which overrides `requirepass`."""
-        return self._users().get(DEFAULT_USER) is not None
+        return self.latest_users().get(DEFAULT_USER) is not None
 
     @property
     def is_default_undefined(self) -> bool:
         """Whether neither `requirepass` nor the current state machine defines `default`."""
         return not self._password and self._current_users().get(DEFAULT_USER) is None
-
-    def use_current_users(self) -> None:
-        """Switch to the current users. Clients whose user has changed meanwhile must authenticate again."""
-        if self.last_known is not None:
-            known, self.last_known = self.last_known, None
-            self._users().removed.update(user.name for user in known.all())
 
     @property
     def allows_anonymous(self) -> bool:
@@ -80,12 +73,12 @@ class Authenticator:
 
     def get(self, name: bytes) -> User | None:
         """Return a user, or None."""
-        found = self._users().get(name)
+        found = self.latest_users().get(name)
         return self._initial_default() if found is None and name == DEFAULT_USER else found
 
     def all(self) -> list[User]:
         """Return all users, sorted by name."""
-        users = {user.name: user for user in self._users().all()}
+        users = {user.name: user for user in self.latest_users().all()}
         users.setdefault(DEFAULT_USER, self._initial_default())
         return [users[name] for name in sorted(users)]
 
@@ -105,8 +98,10 @@ class Authenticator:
 
     def take_removed(self) -> set[bytes]:
         """Return the names of the users deleted since the last call, even if they have been recreated."""
-        users = self._users()
-        removed, users.removed = users.removed, set()
+        removed: set[bytes] = set()
+        for users in (self._current_users(), self.latest_users()):
+            removed |= users.removed
+            users.removed.clear()
         return removed
 
     def set_password(self, password: str) -> None:
@@ -116,20 +111,31 @@ class Authenticator:
 
     def refresh(self) -> None:
         """Drop the cached permissions of deleted users, and reload the `default` user."""
-        users = self._users()
+        users = self.latest_users()
         self._accesses = {
             name: access for name, access in self._accesses.items() if self.get(name) is not None
         }
         user = self.get(DEFAULT_USER)
         assert user is not None, "the user `default` cannot be deleted"
         self.default = self.access(user)
-        if (
-            users.get(DEFAULT_USER)
-            and self._password
-            and not has_password(user, self._password.encode(errors="surrogateescape"))
-        ):
+        if users.get(DEFAULT_USER) is not None:
             source = "the users file" if users.is_from_file(DEFAULT_USER) else "ACL SETUSER"
-            logger.warning(
-                f"requirepass is not a valid password for the default user: {source} has modified that "
-                "user and takes precedence"
-            )
+            if warning := requirepass_warning(user, self._password, source):
+                logger.warning(warning)
+
+
+def requirepass_warning(default: User, requirepass: str, source: str) -> str:
+    """Return a warning if the `default` user that `source` defines contradicts `requirepass`, or ""."""
+    if not requirepass:
+        return ""
+    if default.is_enabled and default.is_nopass:
+        return (
+            f"requirepass has no effect, and clients need no password: {source} gives the default user "
+            "`nopass` and takes precedence"
+        )
+    if not has_password(default, requirepass.encode(errors="surrogateescape")):
+        return (
+            f"requirepass is not a valid password for the default user: {source} has modified that user "
+            "and takes precedence"
+        )
+    return ""

@@ -6,18 +6,25 @@ leader it can take indefinitely, and operators need to diagnose the cause. The l
 authenticate and query the node's status, but nothing else, because their passwords may have been revoked.
 
 A node with a users file also waits until the cluster has committed that file's revision or a higher one.
+
+Invariant: a login is never checked against users that are older than those which this node has ever applied.
+The last known users are therefore those at the end of the log, with a newer users file on top. A node that
+has lost its log accepts no login. After the startup phase, a node that cannot apply its log uses the
+committed changes in it.
 """
 
 from __future__ import annotations
 
 import enum
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from resplock.errors import CommandError
 from resplock.node import Node
+from resplock.operations import LoadUsersFile
 from resplock.resp.commands import Command
 from resplock.server.clients.access_control.auth import Authenticator
+from resplock.server.clients.access_control.latest_users import LatestUsers
 
 _USER_INDEPENDENT_COMMANDS = frozenset(
     {"PING", "RAFT.HEALTH", "HELLO", "CLIENT SETINFO", "CLIENT SETNAME", "QUIT"}
@@ -36,6 +43,19 @@ class UsersFileWait(NamedTuple):
     message: str
     advice: str = ""
     """What an operator must do; empty if the wait ends by itself."""
+    rejects_logins: bool = False
+    """Whether the known users are unfit even for the status commands."""
+
+
+class LocalUsersFile(Protocol):
+    """What the gate needs to know about this node's users file."""
+
+    def startup_wait(self) -> UsersFileWait | None:
+        """Return why a starting node must not serve clients yet, or None."""
+
+    @property
+    def uncommitted(self) -> LoadUsersFile | None:
+        """The file, if the cluster will commit it as soon as it accepts writes."""
 
 
 class _Stage(enum.Enum):
@@ -60,8 +80,13 @@ class StartupGate:
         self._auth = auth
         self._on_change = on_change
         self._stage = _Stage.DONE
-        self.check_users_file: Callable[[], UsersFileWait | None] | None = None
-        """Returns why the node must wait for its users file. Set by the server if there is such a file."""
+        self._latest = LatestUsers(node)
+        auth.latest_users = self._latest.get
+        self._had_default = False
+        self._started_empty = False
+        self._started_without_default = False
+        self.users_file: LocalUsersFile | None = None
+        """Set by the server if there is such a file."""
 
     def __bool__(self) -> bool:
         return self._stage in (_Stage.WAITING, _Stage.STATUS_ONLY)
@@ -74,43 +99,62 @@ class StartupGate:
     @property
     def users_file_wait(self) -> UsersFileWait | None:
         """Why a node with a users file restricts commands; None without a file, or once the node serves."""
-        if not self or self.check_users_file is None:
+        if not self or self.users_file is None:
             return None
-        return self.check_users_file() or UsersFileWait(
+        return self.users_file.startup_wait() or UsersFileWait(
             "this node does not know the current users yet"
         )
 
-    def start(self, *, has_users: bool = True) -> None:
+    def start(self, *, has_users: bool = True, had_default: bool = False) -> None:
         """Enter the startup phase, because users may have changed while this node was down.
 
         has_users: whether this node knows that the cluster has users.
+        had_default: whether this node has ever applied a change to `default`.
         """
         self._stage = _Stage.WAITING if has_users else _Stage.UNVERIFIED
+        self._auth.has_provisional_logins = has_users
+        self._had_default = had_default
+        self._started_empty = self._node.core.last_index == 0
+        self._started_without_default = self._auth.is_default_undefined
 
     def poll(self) -> bool:
-        """Poll the node's progress, once per tick. Return True when the restrictions have just ended."""
-        if self._stage is _Stage.DONE:
-            return False
-        if self._stage is _Stage.UNVERIFIED:
-            if self._node.is_caught_up:
+        """Poll the node's progress, once per tick. Return True if the users must be enforced again."""
+        node = self._node
+        if not self:
+            if self._stage is _Stage.UNVERIFIED and node.is_caught_up:
                 self._stage = _Stage.DONE
+            if node.core.is_degraded or self._latest.is_ahead:
+                return self._latest.update(node.core.commit_index)
             return False
         needs_operator = False
-        if self._node.is_caught_up:
-            wait = None if self.check_users_file is None else self.check_users_file()
+        if node.is_caught_up:
+            wait = None if self.users_file is None else self.users_file.startup_wait()
             if wait is None:
+                self._latest.update(node.core.applied_index)  # drops the uncommitted changes
                 self._enter(_Stage.DONE)
                 return True
             needs_operator = bool(wait.advice)
-        if (needs_operator or self._node.has_no_leader) and self._stage is _Stage.WAITING:
-            self._auth.last_known = self._node.latest_users()
+        may_take_long = needs_operator or node.has_no_leader or node.core.is_degraded
+        if node.is_caught_up and not may_take_long:
+            self._stage = (
+                _Stage.WAITING
+            )  # only the users file is missing, and it is about to be committed
+        if self._stage is _Stage.WAITING and not may_take_long:
+            return False
+        has_changed = self._latest.update(node.core.last_index, self._uncommitted_file)
+        if self._stage is _Stage.WAITING:
+            # Part of the log may yield older users than this node had applied before its restart.
+            has_changed = self._latest.is_complete
+        if has_changed:
             self._enter(_Stage.STATUS_ONLY)
-        return False
+        return has_changed
+
+    @property
+    def _uncommitted_file(self) -> LoadUsersFile | None:
+        return None if self.users_file is None else self.users_file.uncommitted
 
     def _enter(self, stage: _Stage) -> None:
         self._stage = stage
-        if stage is _Stage.DONE:
-            self._auth.use_current_users()
         self._auth.refresh()
         self._on_change()
 
@@ -118,7 +162,7 @@ class StartupGate:
         """Return whether a command must wait for the current users."""
         if self._stage is not _Stage.WAITING:
             return False
-        if self.check_users_file is not None and self._auth.is_default_undefined:
+        if self.users_file is not None and self._started_without_default:
             return True  # even PING depends on whether the file gives `default` a password
         return command.name not in _USER_INDEPENDENT_COMMANDS or _has_auth(argv)
 
@@ -126,28 +170,36 @@ class StartupGate:
         """Raise CLUSTERDOWN if a command may not run on the basis of the last known users."""
         if self._stage is not _Stage.STATUS_ONLY:
             return
-        wait = self.users_file_wait
-        if wait is not None and self._has_no_trusted_login and command.name != "QUIT":
+        if command.name != "QUIT" and (reason := self._no_login_reason()):
             # Retryable, unlike the WRONGPASS that a valid password would otherwise get.
-            raise CommandError(f"no client can log in yet: {wait.message}", "CLUSTERDOWN")
+            raise CommandError(f"no client can log in yet: {reason}", "CLUSTERDOWN")
         if command.name in _STATUS_COMMANDS:
             return
-        if not (command.name in _RECOVERY_COMMANDS and self._node.is_log_caught_up):
+        knows_all_users = self._node.is_log_caught_up and self._latest.is_complete
+        if not (command.name in _RECOVERY_COMMANDS and knows_all_users):
             raise CommandError(
                 "this node has just started and has no leader, so its ACL users may be outdated: only "
                 "RAFT.HEALTH, RAFT.STATUS and INFO are available until it catches up",
                 "CLUSTERDOWN",
             )
 
-    @property
-    def _has_no_trusted_login(self) -> bool:
-        """Whether a node with a users file knows no users.
-
-        With an empty log, it cannot tell whether a committed file has revoked its `requirepass`.
-        """
+    def _no_login_reason(self) -> str:
+        """Return why this node has no users to check a login against; empty if it has."""
+        wait = self.users_file_wait
+        if wait is None and not self._had_default:
+            return ""  # no change that this node has applied revokes `requirepass`
+        reason = "this node has lost its ACL users with its log" if wait is None else wait.message
+        if wait is not None and wait.rejects_logins:
+            return reason
+        if self._uncommitted_file not in (None, self._latest.file):
+            return reason  # the file has changed since the last poll
+        if self._started_empty and not self._node.is_log_caught_up:
+            return (
+                reason  # the lost log may have revoked `requirepass`, or the local file's passwords
+            )
         if self._auth.has_replicated_default:
-            return False
-        return self._auth.is_default_undefined or self._node.core.last_index == 0
+            return ""
+        return reason if self._had_default or self._auth.is_default_undefined else ""
 
 
 def _has_auth(argv: list[bytes]) -> bool:
