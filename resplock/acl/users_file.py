@@ -6,8 +6,10 @@ misplaced password.
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Sequence
+from itertools import dropwhile, takewhile
 from typing import Final
 
 from resplock import limits
@@ -17,11 +19,15 @@ from resplock.acl.rules import InvalidRuleError, parse_rules, password_hash
 from resplock.errors import CommandError, ConfigError
 from resplock.operations import LoadUsersFile, User, encode_batch
 
-_HOW_TO_HASH: Final = 'write # followed by the output of: printf %s "$PASSWORD" | sha256sum'
+_HOW_TO_HASH: Final = (
+    'write # followed by the output of: printf %s "$PASSWORD" | sha256sum | cut -c1-64'
+)
 _HASH: Final = re.compile(r"[0-9a-fA-F]{64}")
 _EMPTY_PASSWORD_HASHES: Final = (password_hash(b""), password_hash(b"\n"))
 """What `printf` and `echo` pass to sha256sum if the shell variable is not set."""
 _FIRST_RULE_POSITION: Final = 3
+_ENGLISH_RULES: Final = frozenset({"on", "off", "reset"})
+"""Rules that are also ordinary words, and so may be a comment."""
 
 
 class _LineError(ValueError):
@@ -49,6 +55,7 @@ def parse_users_file(
                 revision = _parse_revision(words)
             elif words[0].lower() == "user":
                 user = with_script_commands(_parse_user(words, catalog), script_commands)
+                _check_comment(line.split(), len(words), catalog)
                 if user.name in users:
                     raise _LineError("an earlier line already defines this user")
                 if len(users) == limits.USERS_MAX:
@@ -76,6 +83,16 @@ def parse_users_file(
     return operation
 
 
+def declared_revision(text: str) -> int:
+    """Return the revision of a file that may be invalid otherwise; 0 if it has no valid revision line."""
+    for line in text.split("\n"):
+        with contextlib.suppress(_LineError):
+            words = _split_line(line)
+            if words and words[0].lower() == "revision":
+                return _parse_revision(words)
+    return 0
+
+
 def _split_line(line: str) -> list[str]:
     """Return a line's words without its comment. After a rule, only a lone `#` starts a comment."""
     words = line.split()
@@ -87,6 +104,25 @@ def _split_line(line: str) -> list[str]:
     if words[start + 1 :] and _HASH.fullmatch(words[start + 1]):
         raise _LineError("remove the space between # and the password hash")
     return words[:start]
+
+
+def _check_comment(words: list[str], start: int, catalog: Catalog) -> None:
+    """Reject a comment at `words[start]` that consists of rules, up to the next lone `#`.
+
+    A template leaves such a line when the variable in `#$HASH` is not set.
+    """
+    after_signs = dropwhile(lambda word: word == "#", words[start:])
+    comment = list(takewhile(lambda word: word != "#", after_signs))
+    if _ENGLISH_RULES.issuperset(word.lower() for word in comment):
+        return
+    try:
+        _parse_user([*words[:start], *comment], catalog)
+    except _LineError:
+        return  # ordinary text
+    raise _LineError(
+        f"word {start + 1}: a lone # starts a comment, but rules follow it; add the missing password "
+        "hash, remove the #, or move the comment to a line of its own"
+    )
 
 
 def _parse_revision(words: list[str]) -> int:
@@ -129,6 +165,8 @@ def _check_rule(word: str, position: int) -> bytes:
             problem = "this is the hash of an empty password"
     elif _HASH.fullmatch(word):
         problem = "a password hash must start with #"
+    elif word == "-":
+        problem = "remove the `-` that sha256sum prints after the hash"
     if problem:
         raise _LineError(f"word {position}: {problem}; {_HOW_TO_HASH}")
     return word.encode()
