@@ -19,8 +19,8 @@ from tests.client.fakes import (
     renewed,
 )
 from tests.client.programs import Program
-from tests.client.proxy import proxy
 from tests.framework.process import ServerProcess
+from tests.framework.proxy import proxy
 
 RELEASE = f"LOCK.RELEASE lock me VERSION {VERSION}"
 NO_OPTION = error_reply("wrong number of arguments for 'lock.cancel' command")

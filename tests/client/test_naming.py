@@ -12,10 +12,10 @@ import redis
 
 from resplock.client.runtime import naming
 from tests.client.programs import Program, maybe_await
-from tests.client.proxy import proxy
 from tests.client.test_cluster import CONNECT, Connect
 from tests.framework.cluster import Cluster
 from tests.framework.process import COMMAND, ServerProcess, run
+from tests.framework.proxy import proxy
 from tests.framework.wire import by_field
 
 pytestmark = pytest.mark.e2e

@@ -16,12 +16,12 @@ import pytest
 import redis
 
 from resplock.cli.run.once_marker import OnceMarker
-from tests.client.proxy import hide_other_nodes, proxy
 from tests.framework.cluster import Cluster
 from tests.framework.fixtures import MakeCluster, MakeServer
 from tests.framework.ports import Ports
 from tests.framework.process import COMMAND, ServerProcess, environment
 from tests.framework.process import run as run_to_its_end
+from tests.framework.proxy import hide_other_nodes, proxy
 from tests.framework.waiting import DEADLINE_S, eventually, now_ms
 from tests.framework.wire import by_field
 

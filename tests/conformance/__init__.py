@@ -3,7 +3,6 @@
 scenarios/              the scenarios, which docs/other-languages.md lists
 harness.py              runs one scenario against several clients concurrently
 servers.py              starts the cluster that a scenario asks for
-proxy.py                a TCP proxy that records commands and injects faults
 driver.py               the suite's side of the driver protocol
 clients.py              finds and builds the clients
 drivers/                one directory per client, with its side of the driver protocol

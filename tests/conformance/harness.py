@@ -24,9 +24,9 @@ from redis.retry import Retry
 from tests.conformance import servers
 from tests.conformance.clients import Client, Feature
 from tests.conformance.driver import TIMEOUT_S, Driver, Job
-from tests.conformance.proxy import Proxy
 from tests.conformance.servers import Servers, Setup
 from tests.framework import certificates
+from tests.framework.proxy import Proxy
 
 Steps = Iterator[Callable[[], object]]
 

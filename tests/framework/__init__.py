@@ -1,5 +1,7 @@
 """The harnesses that all suites share. Extend one of these before you write another.
 
+All server processes derive from `bench.process.Process`, which the benchmarks use too.
+
 Servers:
 
     process           one `resplock serve` process
@@ -7,7 +9,7 @@ Servers:
     fixtures          pytest fixtures for both
     forking           starts `resplock` through `fork_server`, which saves the import time
     console           a `resplock console` process
-    redis_process     a redis-server process, as a reference
+    redis_process     redis-server processes, as a reference or a control
     ports             reserves TCP ports
     certificates      TLS certificates
     tools             locates redis-cli, redis-server and strace
@@ -26,6 +28,7 @@ Clients:
 Faults:
 
     network           network namespaces, for partitions
+    proxy             a TCP proxy that records, drops, delays or intercepts a client's commands
     mutation          registers mutants, and runs servers that have one
     corruption        corrupts a node's log or state
     write_ahead_log   inspects and corrupts RocksDB's write-ahead log

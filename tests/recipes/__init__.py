@@ -7,7 +7,6 @@
     s3.py         starts an S3 server
     dapr.go       uses Dapr's lock component
     provider.go   a Terraform provider that creates test resources
-    relay.py      a TCP proxy that simulates a network partition
 
 recipe_languages.py tests the programs in examples/ for other languages.
 

@@ -11,7 +11,6 @@ from redis.exceptions import ResponseError
 from tests.conformance.clients import Feature
 from tests.conformance.driver import TIMEOUT_S
 from tests.conformance.harness import Trial, wait_until
-from tests.conformance.proxy import Fault
 from tests.conformance.scenarios.steps import (
     LONG_TTL_S,
     PROMPTLY_S,
@@ -24,6 +23,7 @@ from tests.conformance.scenarios.steps import (
     unblock,
     wait_for_renewal,
 )
+from tests.framework.proxy import Fault
 
 
 @scenario()

@@ -7,7 +7,6 @@ import time
 
 from tests.conformance.clients import Feature
 from tests.conformance.harness import Trial, wait_until
-from tests.conformance.proxy import Fault
 from tests.conformance.scenarios.steps import (
     LONG_TTL_S,
     SHORT_TTL_S,
@@ -17,6 +16,7 @@ from tests.conformance.scenarios.steps import (
     hold,
     scenario,
 )
+from tests.framework.proxy import Fault
 
 SCHEDULING_SLACK_S = 0.5
 WATCHED_OWNERS_MAX = 256

@@ -9,7 +9,6 @@ from redis.exceptions import ResponseError
 
 from tests.conformance.clients import Feature
 from tests.conformance.harness import Trial, wait_until
-from tests.conformance.proxy import Fault
 from tests.conformance.scenarios.steps import (
     LONG_TTL_S,
     SHORT_TTL_S,
@@ -19,6 +18,7 @@ from tests.conformance.scenarios.steps import (
     hold,
     scenario,
 )
+from tests.framework.proxy import Fault
 
 RETRY_TIMEOUT_S = 10.0
 """The default of all clients. It limits a try-lock, which has no wait limit."""

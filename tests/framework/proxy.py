@@ -1,4 +1,4 @@
-"""A TCP proxy that records a client's commands, and drops or delays selected commands or replies."""
+"""A TCP proxy that records a client's commands, and drops, delays or intercepts commands or replies."""
 
 from __future__ import annotations
 
@@ -11,11 +11,13 @@ import ssl
 import threading
 import time
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
 Command = list[bytes]
+Intercept = Callable[[bytes], "bytes | None"]
+"""Gets each chunk that the client sends. Returns the reply to it, or None to forward it."""
 
 
 class Fault(Enum):
@@ -52,7 +54,12 @@ class Proxy(socketserver.ThreadingTCPServer):
     daemon_threads = True
     request_queue_size = 128
 
-    def __init__(self, ports: Sequence[int], tls: ssl.SSLContext | None = None) -> None:
+    def __init__(
+        self,
+        ports: Sequence[int],
+        tls: ssl.SSLContext | None = None,
+        intercept: Intercept | None = None,
+    ) -> None:
         super().__init__(("127.0.0.1", 0), socketserver.BaseRequestHandler)
         self.port: int = self.server_address[1]
         self.ports = ports
@@ -67,6 +74,9 @@ class Proxy(socketserver.ThreadingTCPServer):
         self._commands: list[Command] = []
         self._rules: list[Rule] = []
         self._tls = tls
+        self._intercept = intercept
+        self._is_frozen = False
+        self._closed = threading.Event()
         self._turns = itertools.count()
 
     def __enter__(self) -> Proxy:
@@ -76,6 +86,7 @@ class Proxy(socketserver.ThreadingTCPServer):
     def __exit__(self, *_: object) -> None:
         self.shutdown()
         self.server_close()
+        self._closed.set()
         for rule in self._rules:
             rule.resumed.set()
         self.disconnect()
@@ -85,6 +96,10 @@ class Proxy(socketserver.ThreadingTCPServer):
         rule = Rule(command, fault, once)
         self._rules.append(rule)
         return rule
+
+    def freeze(self) -> None:
+        """Forward nothing more in either direction, and close nothing, like a network that drops packets."""
+        self._is_frozen = True
 
     def disconnect(self) -> None:
         """Close all open connections."""
@@ -133,6 +148,9 @@ class Proxy(socketserver.ThreadingTCPServer):
                         sockets.unregister(side)
                     in_transit.append((time.monotonic() + self.latency_s, side, data))
             while in_transit and in_transit[0][0] <= time.monotonic():
+                if self._is_frozen:
+                    self._closed.wait()
+                    return
                 _, side, data = in_transit.popleft()
                 if not data:
                     return
@@ -150,6 +168,9 @@ class Proxy(socketserver.ThreadingTCPServer):
                     self.error_replies.append(data)
                 if fault is None:
                     client.sendall(data)
+                continue
+            if self._intercept and (reply := self._intercept(data)) is not None:
+                client.sendall(reply)
                 continue
             pending += data
             while fault is None and (parsed := _parse(pending)):
@@ -173,6 +194,18 @@ class Proxy(socketserver.ThreadingTCPServer):
             rule.resumed.wait()
             return None
         return rule.fault
+
+
+@contextlib.contextmanager
+def proxy(server_port: int, intercept: Intercept) -> Iterator[int]:
+    """Run an intercepting proxy for one server, and yield its port."""
+    with Proxy([server_port], intercept=intercept) as running:
+        yield running.port
+
+
+def hide_other_nodes(request: bytes) -> bytes | None:
+    """An `Intercept` that rejects node discovery, so that the client depends on the proxy."""
+    return b"-NOPERM no permissions\r\n" if b"\nCLUSTER\r" in request else None
 
 
 def _name(command: Command) -> str:
