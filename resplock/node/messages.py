@@ -241,6 +241,8 @@ class ResyncRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=
     """Whether the sender has stopped applying entries until the snapshot arrives."""
     failure: ApplyFailure | None = None
     """The apply error behind the request; None if the state has diverged instead."""
+    is_log_full: bool = False
+    """Whether the sender is stuck, and has no room for further entries until it has resynced."""
 
 
 class ResyncCancel(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=13):

@@ -82,7 +82,9 @@ class TurnIO(ABC):
 
     @abstractmethod
     def persist_resync(self, meta: SnapshotMeta) -> None:
-        """Make the node restart from the snapshot from which it has resynced. The log is kept."""
+        """Make the node restart from the snapshot from which it has resynced, and compact the log up to
+        the previous one.
+        """
 
     @abstractmethod
     def persist_level(self, level: int) -> None:

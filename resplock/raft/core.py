@@ -354,6 +354,13 @@ class RaftCore(Replica):
         """
         return snapshots.resume_applying(self, meta)
 
+    def withhold_entries(self, id: NodeId, withhold: bool) -> None:
+        """Stop or resume sending entries to a member in `progress`, in this term. Heartbeats continue."""
+        progress = self.progress[id]
+        if progress.is_withheld != withhold:
+            progress.is_withheld = withhold
+            replication.schedule_appends(self, progress)
+
     def report_snapshot(self, id: NodeId, index: Index, ok: bool) -> None:
         """Report whether a snapshot requested in `Ready.snapshot_requests` was delivered."""
         snapshots.on_transfer_result(self, id, index, ok)

@@ -76,6 +76,7 @@ class Progress:
         "acked_round",
         "id",
         "is_verifying_match",
+        "is_withheld",
         "last_active",
         "last_heartbeat_match_index",
         "leased_round",
@@ -107,6 +108,8 @@ class Progress:
         """The leader's tick at which it last heard from the follower."""
         self.is_verifying_match = False
         """Whether the follower has rejected an append at `match_index` once, and is being rechecked."""
+        self.is_withheld = False
+        """Whether the follower gets no entries; see `RaftCore.withhold_entries`."""
         self.unacked_heartbeats = 0
         """The number of heartbeats sent since the leader last heard from the follower."""
         self.acked_round = 0
@@ -116,7 +119,9 @@ class Progress:
 
     @property
     def is_paused(self) -> bool:
-        """Whether appends to this follower are paused until it replies."""
+        """Whether appends to this follower are paused, usually until it replies."""
+        if self.is_withheld:
+            return True
         match self.state:
             case PeerState.REPLICATE:
                 return self.window.is_full

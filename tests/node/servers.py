@@ -80,6 +80,7 @@ class Server(TurnIO):
             redirects=config.pop("redirects", False),
             newest_level=config.pop("newest_level", levels.NEWEST),
             upgrade_after_ms=config.pop("upgrade_after_ms", -1),
+            log_interval_bytes_max=config.pop("log_interval_bytes_max", 1 << 40),
             consistency_check_interval_ms=config.pop("compare_every_ms", 0),
         )
         self.unapplied_from = 0
@@ -143,7 +144,7 @@ class Server(TurnIO):
         self.log.persist(Ready(installed=meta))
 
     def persist_resync(self, meta: SnapshotMeta) -> None:
-        self.log.compact(meta, keep=1_000_000)
+        self.log.compact(meta, keep=meta.index - self.log.snapshot.index)
 
     def persist_level(self, level: int) -> None:
         """Do nothing: any release may open the in-memory log."""

@@ -12,7 +12,7 @@ from resplock.node.admin_requests import RaiseLevel, SkipCommand
 from resplock.operations import Done, GetString, Granted, NoLeader, SetString
 from resplock.raft.entries import EntryKind
 from resplock.state.table import LockTable
-from tests.node.servers import Caller, Server, Trio, acquire, image, name
+from tests.node.servers import TICK_MS, Caller, Server, Trio, acquire, image, name
 from tests.node.test_consistency_check import pass_until
 
 ALL = {"n1", "n2", "n3"}
@@ -285,3 +285,55 @@ def test_single_node_skips_failing_command(bug: Bug) -> None:
     assert isinstance(granted, Granted)
     assert isinstance(error, CommandError)
     assert not server.node.core.is_degraded
+
+
+LOG_BYTES_MAX = 10_000
+
+
+def write_values(trio: Trio, count: int) -> list[Any]:
+    """Write one value of 1,000 bytes per tick through n1, and return the results so far."""
+    caller = Caller()
+    for _ in range(count):
+        trio["n1"].node.submit(caller, [SetString(name("value"), bytes(1_000))])
+        trio.pass_time(TICK_MS)
+    trio.settle()
+    return caller.results
+
+
+def log_bytes(server: Server) -> int:
+    return sum(len(entry.payload) for entry in server.entries)
+
+
+def fill_log_of_stuck_n3(bug: Bug) -> Trio:
+    """Return a cluster in which only n3 is stuck, and gets no snapshot."""
+    trio = trio_with(bug, log_interval_bytes_max=LOG_BYTES_MAX)
+    bug.strikes = {"n3"}
+    trio.sends_snapshots = False
+    trio["n1"].node.submit(Caller(), [POISON])
+    assert write_values(trio, 300) == [Done()] * 300
+    assert trio["n3"].node.core.is_suspended
+    return trio
+
+
+def test_log_of_stuck_node_is_bounded_until_it_resyncs(bug: Bug) -> None:
+    trio = fill_log_of_stuck_n3(bug)
+    assert LOG_BYTES_MAX <= log_bytes(trio["n3"]) < 2 * LOG_BYTES_MAX
+    trio.sends_snapshots = True
+    pass_until(trio, lambda: are_well(trio))
+    check(trio)
+
+
+def test_stuck_node_with_full_log_recovers_when_quorum_needs_it(bug: Bug) -> None:
+    trio = fill_log_of_stuck_n3(bug)
+    trio.isolated = {"n2"}
+    results = write_values(trio, 1)
+    trio.sends_snapshots = True
+    pass_until(trio, lambda: results == [Done()])
+
+
+def test_node_with_full_log_still_receives_skip_entry(bug: Bug) -> None:
+    trio = trio_with(bug, log_interval_bytes_max=1)
+    trio["n1"].node.submit(Caller(), [POISON])
+    pass_until(trio, lambda: not are_well(trio))
+    pass_until(trio, lambda: are_well(trio))
+    check(trio)

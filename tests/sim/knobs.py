@@ -113,6 +113,8 @@ class Knobs:
     """Whether leaders replicate as they do for hundreds of clients: they send each entry to all followers,
     and defer their own sync (see `Ready.sync`)."""
     snapshot_entries: int = 200
+    log_interval_bytes_max: int = 1 << 40
+    """See `NodeSettings`. A small value makes the leader withhold entries from stuck servers."""
     stream_breaks: float = 0.0
     """The probability per chunk that a snapshot stream breaks."""
     snapshot_chunk_bytes: int = 256 << 10
@@ -486,7 +488,9 @@ def draw_poison_commands(rng: random.Random, knobs: Knobs) -> Knobs:
     lossy = {"membership", "wipe", "damage", "old-copy", "corrupt", "update"}
     if rng.random() < 0.8 or knobs.faults.keys() & lossy or knobs.is_old or knobs.is_former:
         return knobs
-    return replace(knobs, has_failures=True)
+    return replace(
+        knobs, has_failures=True, log_interval_bytes_max=rng.choice((300, 3_000, 1 << 40))
+    )
 
 
 def draw_queues(rng: random.Random, knobs: Knobs) -> Knobs:

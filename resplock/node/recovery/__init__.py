@@ -26,6 +26,7 @@ the state must be replaced, it returns True and `Node` switches the table. A res
 
     coordinator.py         Recovery: connects the modules below
     state_health.py        whether the local state is usable; requesting a resync
+    unapplied_bytes.py     measuring the log that a stuck node cannot compact
     consistency_check.py   comparing the members' digests, on the leader
     state_hasher.py        computing the local digests
     resync.py              resyncing other members, on the leader

@@ -65,7 +65,13 @@ class Recovery:
         self.barriers = barriers = ApplyBarriers()
         """Public only for `next_ms`, which is read for each entry; see `run_barriers`."""
         self.health = StateHealth(
-            core, peers, barriers, requests.pipeline, requests.waiters, requests.reads
+            core,
+            peers,
+            barriers,
+            requests.pipeline,
+            requests.waiters,
+            requests.reads,
+            settings.log_interval_bytes_max,
         )
         self.hasher = StateHasher(core, table, barriers, self.health)
         self.checker = ConsistencyChecker(

@@ -5,8 +5,15 @@ resynced one at a time. A leader that has diverged itself transfers leadership f
 member at which replicated time to stop applying, and takes a snapshot at the same log position. The member
 requests that snapshot until it arrives.
 
-Invariant: a diverged state is replaced only if a majority is consistent with the leader, or an operator has
-declared the leader's state correct.
+A stuck member cannot compact its log. Once it reports that the log is full, the leader withholds further
+entries until the resync, which makes them unnecessary.
+
+Invariants:
+
+- A diverged state is replaced only if a majority is consistent with the leader, or an operator has declared
+  the leader's state correct.
+- The leader withholds entries only from a member that it can resync without committing anything. Otherwise a
+  SKIP entry, or a new leader's first entry, could wait forever for that member's acknowledgment.
 """
 
 from __future__ import annotations
@@ -37,6 +44,7 @@ class ResyncScheduler:
         "_consistency_checker",
         "_core",
         "_degraded_ms",
+        "_full_logs",
         "_last_result",
         "_now_ms",
         "_peers",
@@ -70,6 +78,8 @@ class ResyncScheduler:
         """The local time at which each member last reported an unusable state."""
         self._requests: dict[NodeId, ResyncRequest] = {}
         """The resync requests that have not been served yet."""
+        self._full_logs: dict[NodeId, int] = {}
+        """The members whose last report said that their log is full, with the snapshot index they need."""
         self._awaiting_snapshot: set[NodeId] = set()
         """The members for which a snapshot is being taken."""
         self.needs_snapshot = False
@@ -81,6 +91,7 @@ class ResyncScheduler:
         self.needs_snapshot = False
         self._degraded_ms.clear()
         self._requests.clear()
+        self._full_logs.clear()
         self._awaiting_snapshot.clear()
         self._recipients.clear()
         self._barriers.cancel(_BARRIER)
@@ -168,11 +179,15 @@ class ResyncScheduler:
         if message.term == core.term and (core.is_leader or id == core.leader_id):
             self._degraded_ms[id] = self._now_ms
             self._requests[id] = message
+            self._full_logs.pop(id, None)
+            if message.is_log_full:
+                self._full_logs[id] = message.index
 
     def on_member_recovered(self, id: NodeId) -> None:
         """Record that a member's state is usable again."""
         self._degraded_ms.pop(id, None)
         self._requests.pop(id, None)
+        self._full_logs.pop(id, None)
         self._awaiting_snapshot.discard(id)
 
     def serve_requests(self, now_ms: int, snapshot_index: int) -> None:
@@ -181,6 +196,8 @@ class ResyncScheduler:
         snapshot_index: the index of this node's newest snapshot.
         """
         self._now_ms = now_ms
+        for id in self._core.progress:
+            self._core.withhold_entries(id, self._should_withhold(id))
         if not self._requests or not self._state_health.has_valid_state:
             return
         core = self._core
@@ -200,6 +217,23 @@ class ResyncScheduler:
             elif core.applied_index >= request.index and id not in self._awaiting_snapshot:
                 self._awaiting_snapshot.add(id)
                 self.needs_snapshot = True
+
+    def _should_withhold(self, id: NodeId) -> bool:
+        """Return whether a member's log is full, and it can recover without further entries."""
+        if id not in self._full_logs:
+            return False
+        # A member that has recovered stops repeating its request, and its `ResyncCancel` can be lost.
+        if self._now_ms - self._degraded_ms[id] >= 3 * limits.RESYNC_REQUEST_INTERVAL_MS:
+            return False
+        return self.can_resync(self._full_logs[id])
+
+    def can_resync(self, index: int) -> bool:
+        """Return whether this node can provide a snapshot at or after `index` without committing anything.
+
+        Until a snapshot covers a SKIP entry, a member may need that entry, or the snapshot may be tainted.
+        """
+        core = self._core
+        return not core.is_degraded and core.applied_index >= index and not core.skips
 
     def on_snapshot_sent(self, id: NodeId) -> None:
         """Record that a member has received the snapshot, and verify its resync with a new check."""

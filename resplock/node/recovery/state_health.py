@@ -9,6 +9,8 @@ resynced from the leader (`recovery.resync`), or the failing command is skipped 
   transfers leadership.
 - It serves neither queries nor waiters from its own state. Its clients get their results from the leader.
 - It neither takes nor sends a snapshot of a diverged or partially modified state.
+- While it is stuck, it cannot compact its log. It reports when the unapplied entries exceed their share of
+  the disk, and a leader that can resync it then sends no more.
 
 Invariants:
 
@@ -33,6 +35,7 @@ from resplock.node.cluster.peers import PeerLink, PeerLinks
 from resplock.node.messages import ApplyFailure, CheckVerdict, ResyncCancel, ResyncRequest
 from resplock.node.recovery.apply_barriers import ApplyBarriers
 from resplock.node.recovery.taint import TaintedStateError
+from resplock.node.recovery.unapplied_bytes import UnappliedBytes
 from resplock.node.requests.pipeline import Pipeline
 from resplock.node.requests.reads import Reads
 from resplock.raft.core import RaftCore
@@ -61,6 +64,7 @@ class StateHealth:
         "_requested_ms",
         "_suspended_by",
         "_suspended_ms",
+        "_unapplied_bytes",
         "_waiters",
         "_waived_reason",
         "_waived_until",
@@ -84,6 +88,7 @@ class StateHealth:
         pipeline: Pipeline,
         waiters: Waiters,
         reads: Reads,
+        unapplied_bytes_max: int,
     ) -> None:
         self._core = core
         self._peers = peers
@@ -94,6 +99,7 @@ class StateHealth:
         self._now_ms = self._requested_ms = 0
         self._last_request: tuple[NodeId | None, Term, ApplyFailure | None] = (None, Term(0), None)
         """The leader, term and failure of the last resync request."""
+        self._unapplied_bytes = UnappliedBytes(core, unapplied_bytes_max)
         self._suspended_by: tuple[NodeId | None, Term] = (None, Term(0))
         """The leader, and its term, whose snapshot this node is waiting for."""
         self._suspended_ms = 0
@@ -342,17 +348,27 @@ class StateHealth:
         if leader is None or not leader.release:
             return  # a leader that runs 0.3.0 or older cannot decode the request
         request_key = (*view, self.failure)
+        was_log_full = self._is_log_full
+        if self.failure is not None:
+            self._unapplied_bytes.update()
         if (
             request_key != self._last_request
+            or self._is_log_full != was_log_full
             or now_ms - self._requested_ms >= limits.RESYNC_REQUEST_INTERVAL_MS
         ):
             self._last_request, self._requested_ms = request_key, now_ms
             leader.send(self.resync_request())
 
+    @property
+    def _is_log_full(self) -> bool:
+        return self.failure is not None and self._unapplied_bytes.is_over_limit
+
     def resync_request(self) -> ResyncRequest:
         """Return the resync request to send."""
         core = self._core
-        return ResyncRequest(core.term, self._min_snapshot_index, core.is_suspended, self.failure)
+        return ResyncRequest(
+            core.term, self._min_snapshot_index, core.is_suspended, self.failure, self._is_log_full
+        )
 
     def _cancel_resync_request(self) -> None:
         """Withdraw the resync request, if one was sent to the current leader."""

@@ -88,7 +88,8 @@ class ResyncJob:
 
     def finish(self, meta: SnapshotMeta) -> None:
         """Finish a resync: make `meta` the log's snapshot, and delete the older snapshots."""
-        self._log.compact(meta, through=Index(0))
+        # As after a snapshot of its own. A node that is stuck again and again may never take one.
+        self._log.compact(meta, through=Index(self._log.snapshot.index))
         logger.warning("resynced the state from the leader's snapshot", index=meta.index)
         directory = self._log.snapshot_directory
         self._spawn(in_thread(snapshot_files.remove_before, directory, meta))

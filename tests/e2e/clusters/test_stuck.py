@@ -5,6 +5,7 @@ The error is injected by a wrapper that replaces a handler before it runs the se
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -104,6 +105,23 @@ def test_only_stuck_node_steps_down_and_resyncs(make_cluster: MakeCluster) -> No
         assert cluster.leader() is not cluster["n1"]
         cluster["n1"].wait_for_log("resynced the state from the leader's snapshot")
         cluster.wait_until_healthy()
+        assert is_consistent(cluster)
+
+
+def test_node_that_is_stuck_repeatedly_compacts_its_log(make_cluster: MakeCluster) -> None:
+    """It resyncs each time, and so never applies enough to take a snapshot of its own."""
+    cluster = make_cluster(3, through={"n1": THROUGH}).start()
+    cluster.wait_for_newest_level()
+    cluster.move_leadership("n2")
+    stuck = cluster["n1"]
+    with with_tracebacks(stuck):
+        for count in (1, 2):
+            cluster["n2"].call_when_available("APPEND", "poison", "x")
+            eventually(lambda count=count: stuck.log().count("resynced the state") >= count)
+        assert stuck.terminate() == 0
+        cluster.start()
+        *_, first_index = re.findall(r"log opened.* first_index=(\d+)", stuck.log())
+        assert int(first_index) > 1
         assert is_consistent(cluster)
 
 

@@ -173,8 +173,8 @@ class Disk(MemoryLog):
         self._set_mark()
 
     def record_resync(self, meta: SnapshotMeta) -> None:
-        """Record a resync from the durable snapshot `meta`: keep the log, and delete older snapshots."""
-        self.snapshot = meta
+        """Record a resync from the durable snapshot `meta`: compact the log, and delete older snapshots."""
+        self.compact_through(meta, through=self.snapshot.index)
         self.files = [file for file in self.files if file.meta.index >= meta.index]
 
     def file_at(self, index: int) -> SnapshotFile | None:

@@ -215,6 +215,7 @@ class Process(TurnIO):
             upgrade_after_ms=_UPGRADE_AFTER_MS,
             consistency_check_interval_ms=knobs.compare_every_ms,
             announces_losses=knobs.announces_losses,
+            log_interval_bytes_max=knobs.log_interval_bytes_max,
         )
         config = RaftConfig(
             id=host.id,

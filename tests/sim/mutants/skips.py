@@ -91,6 +91,12 @@ def stuck_leader_does_not_step_down(patch: Patch) -> None:
     patch.setattr(ResyncScheduler, "transfer_leadership", lambda self, now_ms: None)
 
 
+@mutant_with(**WORLD | {"log_interval_bytes_max": 1})
+def stuck_leader_withholds_entries(patch: Patch) -> None:
+    """The members whose logs are full never receive the SKIP entry that would let them continue."""
+    patch.setattr(ResyncScheduler, "can_resync", lambda self, index: True)
+
+
 @mutant_with(**SNAPSHOTS)
 def skipped_command_survives_in_snapshot(patch: Patch) -> None:
     """A node assumes that its snapshot contains no skipped command."""
