@@ -136,12 +136,14 @@ class Store:
         """The current entry's remaining budget of value bytes in replies."""
         self.watched: OrderedDict[LockName, int] = OrderedDict()
         """The latest change number of each recently watched key; see `redis.transactions`."""
+        self.watched_bytes = 0
+        """The total length of the keys in `watched`."""
         self.last_change_number = 0
         """The highest change number in `watched`."""
         self.transaction_steps_left = 0
         """The current entry's remaining budget of transaction steps."""
         self.totals = Totals()
-        self.hold_times = MeanHoldTimes(self.totals)
+        self.hold_times = MeanHoldTimes(self.totals, self.memory)
         self.rates = Rates(self.totals)
         self.interner = Interner()
         """Interns the integers and owners of recently granted locks."""
@@ -246,7 +248,11 @@ class Store:
         """Raise the feature level, effective from the next entry."""
         assert self.feature_level <= level, "feature level must not decrease"
         assert level in levels.KNOWN, levels.unsupported_reason(level)
+        self._set_level(level)
+
+    def _set_level(self, level: int) -> None:
         self.feature_level = level
+        self.memory.bounds_tracked_keys = level >= levels.RELEASE_0_7
 
     def deadline_after(self, ttl_ms: int) -> int:
         """Return the deadline for a TTL that starts now; 0 (no expiry) if the TTL is 0."""
@@ -569,9 +575,9 @@ class Store:
         self.unix_offset_ms = header.unix_offset_ms
         self.set_clock(header.clock_ms)
         self.last_version = header.last_version
-        self.feature_level = header.feature_level
+        self._set_level(header.feature_level)
         self.totals.restore(header.totals)
-        self.hold_times = MeanHoldTimes(self.totals)
+        self.hold_times = MeanHoldTimes(self.totals, self.memory)
         self.rates = Rates(self.totals)
 
     def restore_lock(self, name: LockName, lock: Lock) -> None:
@@ -599,6 +605,7 @@ class Store:
     def check(self) -> None:
         """Assert the invariants by recomputing all derived state. Slow; for tests only."""
         assert len(self.watched) <= limits.WATCHED_MAX, "too many keys are watched"
+        assert self.watched_bytes == sum(map(len, self.watched)), "wrong size of the watched keys"
         assert self.last_change_number == max(self.watched.values(), default=0), (
             "WATCH change number exceeds the change counter"
         )

@@ -48,7 +48,7 @@ def test_floods_fill_no_disk_and_lose_no_lock(tmp_path: Path) -> None:
 @pytest.mark.timeout(3600)
 def test_uncounted_state_fills_no_disk(tmp_path: Path) -> None:
     with small_disk_cluster(tmp_path, SIZE_BYTES, "ext4") as cluster:
-        # `maxmemory` counts neither. At 1 GiB, the watched keys reach their own limit.
+        # `maxmemory` counts neither.
         for kind in ("history", "watched keys"):
             cluster.churn(kind, SIZE_BYTES // 16)
             finish(cluster, kind)

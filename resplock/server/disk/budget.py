@@ -8,6 +8,7 @@ At their peaks, which do not all coincide, the files take these shares:
     37%  four snapshots of up to 1.1 times `data_bytes`: two that are kept, one that is being written, and one
          that is being received, or that was deleted while it is being sent
     25%  the log: four times `log_interval_bytes`, and as much again while RocksDB rewrites it
+     4%  the watched keys and mean hold times in those snapshots, each up to 1/16 of `data_bytes`
      9%  RocksDB's write-ahead log, and deleted entries that wait for a compaction
     10%  the lock history, which shrinks as the free space does
      6%  the ballast file
@@ -26,7 +27,7 @@ from resplock.server.disk.space import disk_space
 
 RECOMMENDED_BYTES_MIN = 900 << 20
 """About what a 1 GiB volume has after formatting. On less, the state that `maxmemory` does not count, such
-as watched keys, can make the snapshots too large.
+as users, can make the snapshots too large.
 """
 _HISTORY_BYTES_MAX = 1 << 30
 _BALLAST_BYTES_MAX = 64 << 20

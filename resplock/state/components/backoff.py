@@ -6,10 +6,12 @@ upper bound, so the mean hold time is a better predictor of when a lock becomes 
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from resplock import limits
 from resplock.operations import BackoffAdvice
+from resplock.state.components.memory import MemoryMeter
 from resplock.state.components.records import Lock
 from resplock.state.components.totals import Totals
 from resplock.types import LockName
@@ -35,11 +37,20 @@ class MeanHoldTimes:
     replicas therefore evict the same entry when the map is full.
     """
 
-    __slots__ = ("_totals", "by_lock")
+    __slots__ = ("_key_bytes", "_memory", "_totals", "by_lock")
 
-    def __init__(self, totals: Totals) -> None:
+    def __init__(self, totals: Totals, memory: MemoryMeter) -> None:
+        self._memory = memory
         self._totals = totals
         self.by_lock: dict[LockName, int] = {}
+        self._key_bytes = 0
+        """The total length of the keys in `by_lock`."""
+
+    def restore(self, items: Iterable[tuple[LockName, int]]) -> None:
+        """Add the means from a snapshot's chunk."""
+        for name, mean_us in items:
+            self.by_lock[name] = mean_us
+            self._key_bytes += len(name)
 
     def observe(self, name: LockName, held_ms: int) -> None:
         """Record a hold that its owner released after `held_ms`."""
@@ -57,9 +68,19 @@ class MeanHoldTimes:
             self._add(name, overall + ((held_us - overall) >> _WEIGHT_SHIFT))
 
     def _add(self, name: LockName, mean_us: int) -> None:
-        if len(self.by_lock) >= limits.MEAN_HOLD_TIMES_MAX:
-            del self.by_lock[next(iter(self.by_lock))]
-        self.by_lock[name] = mean_us
+        by_lock, bytes_max = self.by_lock, self._memory.tracked_key_bytes_max
+        by_lock[name] = mean_us
+        self._key_bytes += len(name)
+        # Collected in one pass, because each new iterator first skips the dict's deleted entries.
+        evicted: list[LockName] = []
+        for oldest in by_lock:
+            count = len(by_lock) - len(evicted)
+            if count <= limits.MEAN_HOLD_TIMES_MAX and self._key_bytes <= bytes_max:
+                break
+            evicted.append(oldest)
+            self._key_bytes -= len(oldest)
+        for oldest in evicted:
+            del by_lock[oldest]
 
     def mean_ms(self, name: LockName) -> int:
         """Return the lock's mean hold time, or else the overall mean, rounded up to at least 1 ms."""

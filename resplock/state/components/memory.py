@@ -4,8 +4,8 @@ Pure and deterministic. `oom` enforces the limit.
 
 Resident memory cannot serve as the measure: it differs between replicas, and CPython seldom returns freed
 memory. Each record is instead charged a fixed overhead plus the length of its strings. The overheads were
-measured with `python -m bench.memory`. State with a small fixed bound, such as users, scripts and watched
-keys, is not counted.
+measured with `python -m bench.memory`. State with a small bound of its own, such as users, scripts and
+watched keys, is not counted.
 
 Invariant: `MemoryMeter.used_bytes` is a function of the replicated records alone, so it is equal on all
 replicas, in both builds, and after a snapshot restore (verified by `LockTable.check`). From feature level
@@ -50,6 +50,9 @@ OUT_OF_MEMORY: Final = Rejected("command not allowed when used memory > 'maxmemo
 
 _UNLIMITED: Final = 1 << 60
 """More than any estimate, and small enough for an unboxed integer in the compiled build."""
+_TRACKED_KEY_BYTES_DIVISOR: Final = 16
+_TRACKED_KEY_BYTES_MIN: Final = 5 << 18
+"""1.25 MiB: one connection can still watch the most keys that it may, each of the greatest length."""
 
 
 def _metadata_bytes(metadata: Metadata) -> int:
@@ -103,6 +106,7 @@ class MemoryMeter:
     __slots__ = (
         "_pressure_bytes",
         "_reserve_bytes",
+        "bounds_tracked_keys",
         "guard_bytes",
         "limits",
         "overshoot_bytes",
@@ -119,6 +123,8 @@ class MemoryMeter:
         """The most that a command may grow the data to if it starts below the limit: half of the reserve."""
         self.guard_bytes = _UNLIMITED
         """The size from which a single command could exceed `overshoot_bytes`; at most the limit."""
+        self.bounds_tracked_keys = False
+        """Whether the feature level is at least RELEASE_0_7; see `tracked_key_bytes_max`."""
         self._pressure_bytes = _UNLIMITED
         self._reserve_bytes = 0
 
@@ -131,6 +137,17 @@ class MemoryMeter:
     def limit_bytes(self) -> int:
         """The enforced limit; 0 if there is none."""
         return 0 if self.threshold_bytes == _UNLIMITED else self.threshold_bytes
+
+    @property
+    def tracked_key_bytes_max(self) -> int:
+        """The limit on the total length of the watched keys, and likewise of the keys with a mean hold time.
+
+        Neither counts as data, because the oldest can be evicted. But both are in every snapshot, so their
+        limit must shrink with the memory limit, which follows the size of the disk.
+        """
+        if not self.bounds_tracked_keys:
+            return _UNLIMITED
+        return max(self.threshold_bytes // _TRACKED_KEY_BYTES_DIVISOR, _TRACKED_KEY_BYTES_MIN)
 
     @property
     def reply_lead_ms(self) -> int:

@@ -9,8 +9,9 @@ renewal, or any kind of removal, including expiry. EXEC carries the numbers that
 any of them has changed.
 
 - A missing key also has a number, so setting and then deleting it counts as a change.
-- Numbers are never reused. Beyond limits.WATCHED_MAX keys, the least recently watched key is evicted.
-  Transactions that watch it abort, and watching it again assigns a new number.
+- Numbers are never reused. Beyond limits.WATCHED_MAX keys or `MemoryMeter.tracked_key_bytes_max`, the least
+  recently watched key is evicted. Transactions that watch it abort, and watching it again assigns a new
+  number.
 - As in Redis, INCRBY 0 and an empty APPEND count as changes.
 - Overdue holds expire before WATCH or EXEC inspects a key.
 - Joining or leaving a lock's queue is not a change.
@@ -96,8 +97,10 @@ def watch_key(store: Store, name: LockName, index: int) -> int:
         return watched[name]
     store.last_change_number += 1
     watched[name] = store.last_change_number
-    if len(watched) > limits.WATCHED_MAX:
-        watched.popitem(last=False)
+    store.watched_bytes += len(name)
+    bytes_max = store.memory.tracked_key_bytes_max
+    while len(watched) > limits.WATCHED_MAX or store.watched_bytes > bytes_max:
+        store.watched_bytes -= len(watched.popitem(last=False)[0])
     return store.last_change_number
 
 

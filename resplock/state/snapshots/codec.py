@@ -249,7 +249,7 @@ def _restore_other_chunk(table: LockTable, chunk: Chunk) -> None:
             for source in chunk.sources:
                 table.scripts.restore(script_sha1(source), source)
         case MeanHoldTimesChunk():
-            table.hold_times.by_lock.update(chunk.items)
+            table.hold_times.restore(chunk.items)
         case LibrariesChunk():
             table.libraries.add(map(Library, chunk.sources), replaces=False)
         case UsersChunk():
@@ -264,6 +264,7 @@ def _restore_other_chunk(table: LockTable, chunk: Chunk) -> None:
                 table.memory.restore(limits)
         case WatchedChunk():
             table.watched.update(chunk.items)
+            table.watched_bytes += sum([len(name) for name, _ in chunk.items])
         case SkippedChunk():
             table.skipped.update(chunk.items)
 

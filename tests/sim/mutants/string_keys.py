@@ -374,9 +374,15 @@ def snapshot_loses_watched_keys(patch: Patch) -> None:
 
     def change(table: LockTable) -> None:
         table.watched.clear()
-        table.last_change_number = 0
+        table.watched_bytes = table.last_change_number = 0
 
     mutate_restored(patch, change)
+
+
+@mutant_with(**STRINGS | {"snapshot_entries": 20, "faults": KILLS})
+def snapshot_loses_size_of_watched_keys(patch: Patch) -> None:
+    """A replica that was restored from a snapshot would evict watched keys later than the others."""
+    mutate_restored(patch, lambda table: setattr(table, "watched_bytes", 0))
 
 
 @mutant_with(**QUEUES)
