@@ -33,6 +33,7 @@ _TRAITS = (
     "expires",
     "key_expires",
     "heals",
+    "times_out",
 )
 
 
@@ -108,6 +109,9 @@ class Remote(Library):
 
     def extend(self, name: str, ttl_s: float) -> None:
         assert self._ask("extend", name, ttl_s)
+
+    def has_timed_out(self, name: str) -> bool:
+        return self.times_out and self._ask("timed_out", name)
 
     def read(self, name: str) -> bool:
         return self._ask("read", name)

@@ -50,6 +50,8 @@ class Library:
     """Whether the key has that TTL. Otherwise, the library's scripts remove expired holders."""
     heals = True
     """Whether a lock expires if its holder never learns that it was granted."""
+    times_out = False
+    """Whether a timer in the client releases the lock after its TTL; see `has_timed_out`."""
     has_key = True
 
     def __init__(self) -> None:
@@ -84,6 +86,10 @@ class Library:
     def extend(self, name: str, ttl_s: float) -> None:
         """Extend the lock's TTL."""
         raise NotImplementedError
+
+    def has_timed_out(self, name: str) -> bool:
+        """Return whether the library's own timer has released this user's latest lock."""
+        return False
 
     def read(self, name: str) -> bool:
         """Try to acquire a read lock, without waiting."""
@@ -137,6 +143,9 @@ class Hands:
 
     def version(self, key: str) -> int:
         return self._library.version(key)
+
+    def has_timed_out(self, key: str) -> bool:
+        return self._library.has_timed_out(key)
 
     def release(self, key: str) -> None:
         # Release only once, because a release that raised an error may still have taken effect.
@@ -257,7 +266,9 @@ class Cases:
             library.release(name)
 
     def work(self) -> str:
-        return Workers(lambda: Hands(self._make()), WORKERS_AFTER_S).run()
+        return Workers(
+            lambda: Hands(self._make()), WORKERS_AFTER_S, has_timed_out=Hands.has_timed_out
+        ).run()
 
 
 def run(make: Callable[[], Library], elsewhere: Callable[[], Library] | None = None) -> None:

@@ -6,7 +6,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from telling import ask, described
 
@@ -36,12 +36,23 @@ class Hands(Protocol):
 class Workers:
     """A group of worker threads."""
 
-    def __init__(self, make: Callable[[], Hands], after_s: float = AFTER_S, kills: int = 1) -> None:
-        """kills: the number of times that the leader is killed."""
+    def __init__(
+        self,
+        make: Callable[[], Hands],
+        after_s: float = AFTER_S,
+        kills: int = 1,
+        has_timed_out: Callable[[Any, str], bool] = lambda hands, key: False,
+    ) -> None:
+        """kills: the number of times that the leader is killed.
+        has_timed_out: whether the library itself has released a worker's lock, which excuses an overlap.
+        """
+        self._has_timed_out = has_timed_out
         self._make = make
         self._after_s = after_s
         self._kills = kills
-        self._inside = Counter[str]()
+        self._inside: dict[str, dict[Hands, str]] = {key: {} for key in KEYS}
+        """The workers that hold each lock, each with an error message if another has joined it."""
+        self._mutex = threading.Lock()
         self._last: dict[str, tuple[int, Hands | None]] = {}
         """The latest fencing token of each lock, and its holder."""
         self._errors = Counter[str]()
@@ -107,18 +118,29 @@ class Workers:
             return False
 
     def _hold(self, hands: Hands, key: str) -> None:
-        self._inside[key] += 1
-        now = time.monotonic()
-        since_s = now - self._taken_at.get(key, now)
-        assert self._inside[key] == 1, f"two hold the lock, granted {since_s:.1f} s apart"
-        self.longest_s = max(self.longest_s, since_s)
-        self._taken_at[key] = now
+        inside = self._inside[key]
+        with self._mutex:
+            now = time.monotonic()
+            since_s = now - self._taken_at.get(key, now)
+            for earlier in inside:
+                inside[earlier] = f"two hold the lock, granted {since_s:.1f} s apart"
+            inside[hands] = ""
+            self.longest_s = max(self.longest_s, since_s)
+            self._taken_at[key] = now
         version = insist(lambda: hands.version(key), self._errors)
-        last, whose = self._last.get(key, (0, None))
-        # A worker whose release failed may still hold the lock.
-        assert version > last or (version == last and whose is hands), "the version does not rise"
-        self._last[key] = version, hands
-        self._inside[key] -= 1
+        has_timed_out = self._has_timed_out(hands, key)
+        with self._mutex:
+            overlap = inside.pop(hands)
+            if has_timed_out:  # the version may be the next holder's
+                self._errors["job timeout"] += 1
+                return
+            assert not overlap, overlap
+            last, whose = self._last.get(key, (0, None))
+            # A worker whose release failed may still hold the lock.
+            assert version > last or (version == last and whose is hands), (
+                "the version does not rise"
+            )
+            self._last[key] = version, hands
 
 
 def insist(what: Callable[[], Value], errors: Counter[str]) -> Value:

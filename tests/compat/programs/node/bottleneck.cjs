@@ -11,24 +11,32 @@ const RATE = { reservoir: 2, reservoirRefreshAmount: 2, reservoirRefreshInterval
 const about = {
   key: "b_{*}_job_weights",
   key_expires: false,
-  // Jobs expire by the clients' clocks, so a worker can lose its lock while a single node restarts.
-  heals: JSON.parse(process.env.COMPAT_RUN).nodes > 1,
+  // A job's own timer frees its slot although the job is still running, on Redis too.
+  times_out: true,
   waits: true,
   extends: false,
   permits: true,
   limits: true,
 };
 
+/** The running jobs of all users. */
+const running = new Set();
+
 serve(about, (client) => {
   const connection = new Bottleneck.IORedisConnection({ client });
   connection.on("error", () => {});
   const limiters = new Map();
   const held = new Map();
+  const latest = new Map();
 
   async function limiter(name, settings) {
     if (!limiters.has(name)) {
       limiters.set(name, new Bottleneck({ id: `{${name}}`, connection, ...settings }));
       limiters.get(name).on("error", () => {});
+      // A job's promise is rejected only after its slot is free, when the next job may already be running.
+      limiters.get(name).on("failed", (error) => {
+        latest.get(name).timedOut = error.message.startsWith("This job timed out");
+      });
     }
     await limiters.get(name).ready();
     return limiters.get(name);
@@ -38,9 +46,13 @@ serve(about, (client) => {
   async function start(name, expiration, settings) {
     const queue = await limiter(name, settings);
     await new Promise((started, failed) => {
+      const state = { name, timedOut: false, overlapped: false };
       const job = () =>
         new Promise((finish) => {
-          held.set(name, () => (finish(), done));
+          for (const other of running) other.overlapped ||= other.name === name && !other.timedOut;
+          running.add(state);
+          latest.set(name, state);
+          held.set(name, () => (running.delete(state), finish(), done));
           started();
         });
       const done = queue.schedule({ expiration }, job);
@@ -57,6 +69,8 @@ serve(about, (client) => {
     wait: (name, ms) => start(name, ms, LOCK),
     permit: attempt(SEMAPHORE),
     limit: async (name, ms) => (await attempt(RATE)(name, ms)) !== false && held.get(name)(),
+    // A timeout does not excuse an overlap that began before it.
+    timed_out: (name) => latest.get(name).timedOut && !latest.get(name).overlapped,
     release: (name) => held.get(name)(),
   };
 });
