@@ -81,7 +81,8 @@ Invariants:
 """
 
 from resplock.node.batches import Client
-from resplock.node.node import Node, NotReadyReason
+from resplock.node.cluster.readiness import NotReadyReason, NotReadySource
+from resplock.node.node import Node
 from resplock.node.settings import NodeSettings
 
-__all__ = ["Client", "NotReadyReason", "Node", "NodeSettings"]
+__all__ = ["Client", "NotReadyReason", "NotReadySource", "Node", "NodeSettings"]

@@ -17,6 +17,7 @@ from resplock.node.cluster.failure_detector import FailureDetector
 from resplock.node.cluster.leader_priority import PriorityPolicy
 from resplock.node.cluster.membership import MembershipManager, PendingRequest
 from resplock.node.cluster.peers import PeerLink, PeerLinks, RemoteBatch, RemoteClient, RemoteReads
+from resplock.node.cluster.readiness import Readiness
 from resplock.node.cluster.upgrade import Upgrade
 from resplock.node.messages import (
     AclOutdated,
@@ -74,6 +75,7 @@ class Leader:
         upgrade: Upgrade,
         recovery: Recovery,
         priorities: PriorityPolicy,
+        readiness: Readiness,
     ) -> None:
         self.core = core
         self.table = table
@@ -86,7 +88,9 @@ class Leader:
         self._recovery = recovery
         self._priorities = priorities
         self.clock = ReplicatedClock()
-        self.membership_manager = MembershipManager(core, upgrade, priorities, requests.replies)
+        self.membership_manager = MembershipManager(
+            core, upgrade, priorities, readiness, requests.replies
+        )
         self.failure_detector = FailureDetector(core.id, requests.incarnation)
         self._fast_path = ContendedFastPath(core, requests.pipeline, requests.reads, table)
         self._clock_is_proposed = False

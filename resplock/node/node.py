@@ -8,7 +8,7 @@ Pure. The package docstring describes how to drive a node, and `TurnDriver` runs
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import NamedTuple, final
+from typing import final
 
 from resplock import levels, limits
 from resplock.errors import CommandError
@@ -20,6 +20,7 @@ from resplock.node.cluster.leader_priority import PriorityPolicy
 from resplock.node.cluster.membership import PendingRequest
 from resplock.node.cluster.peers import PeerLinks
 from resplock.node.cluster.reachability import PROBE_SERIAL_MIN
+from resplock.node.cluster.readiness import NotReadyReason, Readiness
 from resplock.node.cluster.upgrade import Upgrade
 from resplock.node.forwarder import Forwarder
 from resplock.node.initial_token import propose_floor
@@ -81,15 +82,6 @@ from resplock.types import NodeId, TimestampMs
 _ACK_TYPES = (AppendReply, HeartbeatReply)
 
 
-class NotReadyReason(NamedTuple):
-    """A reason why a node must not serve clients, regardless of its Raft state."""
-
-    state: str
-    """The node state to report, as one word; see `resplock.server.health`."""
-    message: str
-    advice: str
-
-
 def _never() -> bool:
     return False
 
@@ -114,8 +106,7 @@ class Node:
         self.table = table
         self.settings = settings
         self.incarnation = incarnation
-        self.not_ready_reason: NotReadyReason | None = None
-        """While this is set, the node as leader proposes no commands, and rejects them with this reason."""
+        self.readiness = Readiness()
         self.has_clock_tokens = False
         """Whether the cluster was formed with `--initial-token clock`. Set it before the node can lead."""
         self._is_caught_up = False
@@ -147,7 +138,15 @@ class Node:
             core, peers, settings.leader_priority, settings.election_timeout_ms
         )
         self._leader = Leader(
-            core, table, peers, requests, admission, upgrade, self.recovery, self.priorities
+            core,
+            table,
+            peers,
+            requests,
+            admission,
+            upgrade,
+            self.recovery,
+            self.priorities,
+            self.readiness,
         )
         self._forwarder = Forwarder(core, table, settings, peers, requests, admission)
         self.applier = Applier(
@@ -615,6 +614,11 @@ class Node:
         self.waiters.set_table(table, self._forwarder.last_pending_serial)
 
     # --- state -----------------------------------------------------------------------------------
+
+    @property
+    def not_ready_reason(self) -> NotReadyReason | None:
+        """While there is one, the node as leader rejects commands and membership changes with it."""
+        return self.readiness.reason
 
     @property
     def clock_ms(self) -> TimestampMs:

@@ -24,7 +24,7 @@ from resplock import __version__, build, compiled, installation, levels, limits
 from resplock.addresses import Address, connectable_host, join_host
 from resplock.config import Settings
 from resplock.errors import ConfigError, StorageError, UnsupportedFormat
-from resplock.node import Node, NodeSettings, NotReadyReason
+from resplock.node import Node, NodeSettings, NotReadyReason, NotReadySource
 from resplock.node.messages import decode, encode
 from resplock.raft.config import UNCOMMITTED_BYTES_MAX, RaftConfig
 from resplock.raft.core import RaftCore
@@ -50,9 +50,15 @@ from resplock.server.history.lifecycle import History
 from resplock.server.lease_promise import LeasePromise
 from resplock.server.membership import bootstrap, peer_port
 from resplock.server.membership.auto_join import AutoJoin, unlisted_reason
-from resplock.server.membership.formation import ClusterFile, has_clock_tokens
+from resplock.server.membership.formation import (
+    START_ADVICE,
+    ClusterFile,
+    Obstacle,
+    has_clock_tokens,
+)
 from resplock.server.membership.join_rounds import ListSource, run_rounds
 from resplock.server.membership.membership_conflict import MembershipConflictDetector
+from resplock.server.membership.provenance import ProvenanceStore
 from resplock.server.memory_limit import set_limit, settle_withheld_limit
 from resplock.server.peers import Identity, Peers
 from resplock.server.peers.tasks import raise_task_error
@@ -134,6 +140,7 @@ class Server:
         self._budget = budget
         self._identity = Identity(Member(NodeId(settings.node_id), directory.uuid), 0)
         self._cluster = known or ClusterFile("")
+        self._provenance = ProvenanceStore(directory.path, directory.uuid, self._fail)
         self._stopping: asyncio.Event | None = None
         self._reloader = reloader
         self._tls = TlsReloader(settings)
@@ -194,17 +201,17 @@ class Server:
         assert self._stopping is not None
         watchdog = Watchdog()
         gc.disable()  # until `_freeze_long_lived_objects`: recovery creates no garbage
+        node = self._load_node(cluster or ClusterFile(""))
         engine = Engine(
-            self._load_node(cluster or ClusterFile("")),
+            node,
             self._log,
             peers,
-            self._adopt_cluster,
+            partial(self._adopt_cluster, node),
             self._allow_level,
             watchdog,
             self._fail,
         )
         engine.recovery.load(self._directory.path)
-        node = engine.node
         set_limit(node, self._settings.maxmemory, self._budget)
         watermark_store = AckWatermarkStore(self._directory.path, node.core, peers, self._fail)
         watermark_store.load()
@@ -221,13 +228,14 @@ class Server:
             node,
             self._identity.member,
             self._settings.cluster,
+            self._provenance.set_verified,
             is_enabled=self._settings.auto_join,
             clock_tokens=self._settings.initial_token == "clock",
         )
         peers.on_probe = auto_join.answer_probe
         if cluster is not None:
             self._check_settings(cluster, node.core.configuration)
-            self._enter_cluster(cluster.cluster_id)
+            self._enter_cluster(node, cluster)
             if self._is_new(cluster):
                 node.upgrade.skip_delay()
             peers.open(self._identity, engine)
@@ -375,31 +383,31 @@ class Server:
         Until then, clients get an error that names the missing nodes.
         """
 
-        def report_waiting(missing: str) -> None:
+        def report_waiting(obstacle: Obstacle) -> None:
             if self._settings.own_address is None:
-                engine.node.not_ready_reason = unlisted_reason(self._identity.member)
-                return
-            engine.node.not_ready_reason = NotReadyReason(
-                "forming",
-                f"the cluster has not formed yet: {missing}",
-                "start all nodes in the --cluster list: a new cluster forms once all of them respond",
-            )
+                reason = unlisted_reason(self._identity.member)
+            else:
+                message = f"the cluster has not formed yet: {obstacle.reason}"
+                reason = NotReadyReason("forming", message, obstacle.advice)
+            engine.node.readiness.set(NotReadySource.FORMATION, reason)
 
-        report_waiting("contacting the other nodes")
+        report_waiting(Obstacle("contacting the other nodes", START_ADVICE))
         cluster = await self._find_cluster(peers, report_waiting)
         if cluster.initial:
             engine.node.bootstrap(Configuration(voters=cluster.initial))
-        engine.node.not_ready_reason = None
-        self._enter_cluster(cluster.cluster_id)
+        engine.node.readiness.set(NotReadySource.FORMATION, None)
+        self._enter_cluster(engine.node, cluster)
         peers.open(self._identity, engine)
         engine.schedule()
 
-    def _enter_cluster(self, cluster_id: str) -> None:
+    def _enter_cluster(self, node: Node, cluster: ClusterFile) -> None:
         """Apply the rules that depend on the cluster. Call this before any Raft message is processed."""
         assert self._auto_join is not None
-        if has_clock_tokens(cluster_id):
+        if has_clock_tokens(cluster.cluster_id):
             self._allow_level(levels.RELEASE_0_6)  # an earlier release would start the tokens at 1
-        self._auto_join.start(cluster_id)
+        if cluster.cluster_id:  # otherwise the node waits for RAFT.ADD, and this runs again
+            self._provenance.load(cluster, node.table.last_version, is_new=self._is_new(cluster))
+        self._auto_join.start(cluster.cluster_id, was_verified=self._provenance.current.is_verified)
 
     async def _join_automatically(self, auto_join: AutoJoin, engine: Engine) -> None:
         """Run the rounds of --auto-join, and restart the server if they call for it."""
@@ -431,19 +439,23 @@ class Server:
         A new data directory may be the replacement for a lost one. In that case, if other machines can reach
         this node, give them time to connect before any lock is granted.
         """
-        conflicts = MembershipConflictDetector(self._directory.path, node, peers, self._fail)
+        provenance = self._provenance.current
+        conflicts = MembershipConflictDetector(
+            self._directory.path, node, peers, provenance.origin, self._fail
+        )
         if self._settings.alone:
             conflicts.clear()
-            return
-        peers.on_foreign_cluster = conflicts.on_handshake
-        conflicts.load()
-        if self._directory.created and self._settings.host not in _LOOPBACK_HOSTS:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(limits.PEER_BACKOFF_MS_MAX / 1000):
-                    await conflicts.confirmed.wait()
+        else:
+            peers.on_foreign_cluster = conflicts.on_handshake
+            conflicts.load()
+            if provenance.awaits_claims and self._settings.host not in _LOOPBACK_HOSTS:
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(limits.PEER_BACKOFF_MS_MAX / 1000):
+                        await conflicts.confirmed.wait()
+        self._provenance.mark_claims_awaited()
 
     async def _find_cluster(
-        self, peers: Peers, report_waiting: Callable[[str], None]
+        self, peers: Peers, report_waiting: Callable[[Obstacle], None]
     ) -> ClusterFile:
         """Determine which cluster this node belongs to, and its initial members."""
         cluster = await bootstrap.find_cluster(
@@ -460,11 +472,11 @@ class Server:
         )
         return cluster
 
-    def _adopt_cluster(self, cluster_id: str) -> None:
+    def _adopt_cluster(self, node: Node, cluster_id: str) -> None:
         """Persist the ID of the cluster that has added this node."""
         self._persist_cluster(ClusterFile(cluster_id, (), self._identity.member))
         self._identity = replace(self._identity, cluster_id=cluster_id)
-        self._enter_cluster(cluster_id)
+        self._enter_cluster(node, self._cluster)
 
     def _persist_voter_count(self, voters: int) -> None:
         """Persist the number of voters, so that the next start knows whether the data is replicated."""
@@ -630,7 +642,7 @@ class Server:
         )
 
 
-def _ignore_progress(_: str) -> None:
+def _ignore_progress(_: Obstacle) -> None:
     pass
 
 

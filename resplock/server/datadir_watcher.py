@@ -14,7 +14,7 @@ import asyncio
 
 import structlog
 
-from resplock.node import NotReadyReason
+from resplock.node import NotReadyReason, NotReadySource
 from resplock.server.engine import Engine
 
 logger = structlog.get_logger()
@@ -35,7 +35,7 @@ class DataDirectoryWatcher:
     async def _take_out_of_service(self) -> None:
         engine, id = self._engine, self._engine.node.core.id
         engine.log.abandon_lost_files()
-        not_ready_reason = engine.node.not_ready_reason = NotReadyReason(
+        not_ready_reason = NotReadyReason(
             "deleted",
             f"the data directory of {id} was deleted or moved while {id} was running, so nothing is durable "
             "here",
@@ -43,6 +43,7 @@ class DataDirectoryWatcher:
             "start it with an empty directory and --join, or with a directory that `resplock restore` "
             "creates from the backup",
         )
+        engine.node.readiness.set(NotReadySource.DATA_DIRECTORY, not_ready_reason)
         logger.error(
             not_ready_reason.message,
             missing=str(engine.log.missing),

@@ -16,6 +16,7 @@ import msgspec
 from resplock.node import Node, NotReadyReason
 from resplock.raft.core import RaftCore
 from resplock.server.clocks import now_ms
+from resplock.server.membership.formation import is_peer_down
 from resplock.server.peers.peers import LinkStatus
 from resplock.server.topology import ClusterView
 from resplock.types import NodeId
@@ -48,12 +49,6 @@ class DataPaths(NamedTuple):
 
 
 _RUNBOOK = "docs/runbooks.md#a-majority-has-lost-data"
-_PEER_DOWN_ERRORS = (
-    *("not connected yet", "connect call failed", "connection refused", "no route to host"),
-    *("the peer closed the connection", "connection reset", "unreachable"),
-    *("timed out", "broken pipe", "host is down", "connection abort", "the peer restarted"),
-)
-"""Connection errors that mean only that the peer is down or unreachable, not that it rejects this node."""
 
 
 class LinkLookup(Protocol):
@@ -225,9 +220,7 @@ def _unreachable(view: ClusterView, link: LinkLookup) -> Health | None:
         status = link(other.id)
         if status is not None and not status.connected:
             reason = status.last_error or "not connected yet"
-            is_rejected = is_rejected or not any(
-                each in reason.lower() for each in _PEER_DOWN_ERRORS
-            )
+            is_rejected = is_rejected or not is_peer_down(reason)
             missing.append(f"{other.id} at {other.address} ({reason})")
     if not missing:
         return None

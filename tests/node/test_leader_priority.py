@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from resplock import levels, limits
-from resplock.node import NotReadyReason
+from resplock.node import NotReadyReason, NotReadySource
 from resplock.node.admin_requests import (
     AddServer,
     AdminRequest,
@@ -145,7 +145,7 @@ def test_node_that_cannot_lead_is_passed_over(trio: Trio, problem: str) -> None:
     if problem == "stopping":
         node.priorities.mark_stopping()
     elif problem == "not ready":
-        node.not_ready_reason = NotReadyReason("deleted", "", "")
+        node.readiness.set(NotReadySource.DATA_DIRECTORY, NotReadyReason("deleted", "", ""))
     elif problem == "stale":
         node.core.mark_stale()
         trio.drops_entries_to = {"n3"}

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from resplock import limits
 from resplock.errors import CommandError
+from resplock.node import NotReadyReason, NotReadySource
 from resplock.node.admin_requests import AddServer, AdminRequest, RemoveServer, TransferLeadership
 from resplock.operations import Done, GetLock, InDoubt, NoLeader
 from resplock.raft.configurations import member_ids
@@ -404,6 +405,21 @@ def test_promotion_does_not_wait_for_blocked_request(trio: Trio) -> None:
     trio.pass_time(2_000)
     assert operator.take() == [Done()]
     assert member_ids(configuration(trio).voters) == ("n1", "n3", "n4")
+
+
+def test_leader_that_is_not_ready_changes_no_member(trio: Trio) -> None:
+    assert ask(trio, "n1", AddServer(member_of("n4"))) == [Done()]
+    before, readiness = configuration(trio), trio["n1"].node.readiness
+    readiness.set(NotReadySource.VERIFICATION, NotReadyReason("verifying", "n1 waits for n9", ""))
+    join(trio, "n4")
+    wiped = trio.wipe("n3")
+    trio["n1"].node.member_seen(wiped)
+    for request in (AddServer(member_of("n5")), RemoveServer(N4)):
+        assert "not changed: n1 waits for n9" in error_text(ask(trio, "n2", request))
+    assert configuration(trio) == before
+    readiness.set(NotReadySource.VERIFICATION, None)
+    trio.pass_time(1_000)
+    assert {wiped, member_of("n4")} <= set(configuration(trio).voters)
 
 
 def test_impossible_replacement_does_not_block_other_changes(trio: Trio) -> None:

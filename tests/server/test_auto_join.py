@@ -36,11 +36,16 @@ def reply(member: Member, cluster_id: str = "", **report: Any) -> Hello:
     return replace(handshake.hello(identity, ConnectionKind.PROBE), join=JoinReport(**report))
 
 
+def start(server: Server, stored: list[bool], *, is_enabled: bool = True) -> AutoJoin:
+    """stored: the persisted states of the verification, newest last."""
+    auto_join = AutoJoin(server.node, N1, LISTED, stored.append, is_enabled=is_enabled)
+    auto_join.start("c", was_verified=stored[-1])
+    return auto_join
+
+
 def alone() -> tuple[Server, AutoJoin]:
     server = Server().lead()
-    auto_join = AutoJoin(server.node, N1, LISTED, is_enabled=True)
-    auto_join.start("c")
-    return server, auto_join
+    return server, start(server, [True])
 
 
 def run_round(server: Server, auto_join: AutoJoin, *replies: Hello) -> None:
@@ -81,6 +86,29 @@ class TestVerification:
             run_round(server, auto_join, stranger, reply(N3))
         assert server.node.not_ready_reason is not None
         assert "n2 does not list n1" in server.node.not_ready_reason.message
+        assert "same --cluster list" in server.node.not_ready_reason.advice
+
+    def test_node_stays_unverified_across_restart_although_it_has_grown(self) -> None:
+        """0.6.0 accepts RAFT.ADD on an unverified node."""
+        server, stored = Server().lead(), [True]
+        start(server, stored)
+        core = server.node.core
+        core.propose_configuration(configurations.with_learner(core.configuration, N2))
+        server.settle()
+        server.start()
+        auto_join = start(server.lead(), stored)
+        for _ in range(3):
+            run_round(server, auto_join, reply(N2), reply(N3, "old"))
+            assert server.node.not_ready_reason is not None
+        assert not stored[-1]
+        for _ in range(2):
+            run_round(server, auto_join, reply(N2), reply(N3))
+        assert (server.node.not_ready_reason, stored[-1]) == (None, True)
+
+    def test_start_without_auto_join_ends_verification(self) -> None:
+        server, stored = Server().lead(), [False]
+        start(server, stored, is_enabled=False)
+        assert (server.node.not_ready_reason, stored[-1]) == (None, True)
 
 
 class TestAddition:

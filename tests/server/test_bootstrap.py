@@ -23,7 +23,7 @@ from resplock.server.disk.datadir import DataDirectory
 from resplock.server.disk.log import Log
 from resplock.server.disk.vote_and_mark import MarkFile
 from resplock.server.membership import bootstrap
-from resplock.server.membership.formation import ClusterFile, decide, new_cluster
+from resplock.server.membership.formation import ClusterFile, Obstacle, decide, new_cluster
 from resplock.server.peers import Hello, Identity, Peers, Unreachable, handshake
 from resplock.server.peers.handshake import ConnectionKind
 from resplock.types import NodeId
@@ -95,8 +95,9 @@ def test_peer_replies_decide_whether_to_form_join_or_wait(one: str, other: str) 
             assert (found.initial, found.me) == ((), ME)
             assert found.cluster_id
         case _:
-            assert isinstance(found, str)
-            assert found
+            assert isinstance(found, Obstacle)
+            assert found.reason
+            assert found.advice
 
 
 def test_all_members_derive_same_cluster_id() -> None:
@@ -133,11 +134,33 @@ def test_different_uuid_yields_different_cluster_id() -> None:
     ],
 )
 def test_decision_to_wait_gives_reason(kind: str, text: str) -> None:
-    assert decide(LISTED, ME, {"n2": hello_from("n2"), "n3": KINDS[kind]("n3")}) == text
+    found = decide(LISTED, ME, {"n2": hello_from("n2"), "n3": KINDS[kind]("n3")})
+    assert isinstance(found, Obstacle)
+    assert found.reason == text
+    assert ("start all nodes" in found.advice) == (kind == "silent"), "the others are running"
+
+
+@pytest.mark.parametrize(
+    ("n2", "n3", "advice"),
+    [
+        (KINDS["told of others"]("n2"), KINDS["told of nobody"]("n3"), ["same --cluster list"]),
+        ("connection refused", KINDS["told of others"]("n3"), ["start all", "same --cluster list"]),
+        (hello_from("n2"), "rejected: it needs TLS", ["correct the settings"]),
+    ],
+)
+def test_advice_covers_each_obstacle_once(
+    n2: Hello | str, n3: Hello | str, advice: list[str]
+) -> None:
+    found = decide(LISTED, ME, {"n2": n2, "n3": n3})
+    assert isinstance(found, Obstacle)
+    for words, part in zip(advice, found.advice.split("; "), strict=True):
+        assert words in part
 
 
 def test_node_waits_for_unreachable_initial_member() -> None:
-    assert decide(LISTED, ME, {"n2": KINDS["added later"]("n2"), "n3": "connection refused"}) == (
+    found = decide(LISTED, ME, {"n2": KINDS["added later"]("n2"), "n3": "connection refused"})
+    assert isinstance(found, Obstacle)
+    assert found.reason == (
         f"n3 at c:13: connection refused; cluster {CLUSTER} exists, but none of its "
         "initial members responds"
     )

@@ -12,8 +12,10 @@ import pytest
 from msgspec.structs import replace
 
 from resplock.errors import StorageError
+from resplock.node.cluster.readiness import Readiness
 from resplock.raft.entries import Member
 from resplock.server.membership.membership_conflict import MembershipConflictDetector
+from resplock.server.membership.provenance import Origin
 from resplock.server.peers import Hello, Identity, Unreachable
 from resplock.server.peers.handshake import ConnectionKind, WireMember, to_wire_member
 from resplock.types import NodeId
@@ -28,17 +30,17 @@ CALL = Hello("theirs", CALLER, 1, ConnectionKind.RAFT, "n2")
 class Standalone:
     """A single-node cluster, and a fake network on which the calling peer replies to probes."""
 
-    def __init__(self, directory: Path, probe_reply: Hello | None, last_version: int = 5) -> None:
+    def __init__(
+        self, directory: Path, probe_reply: Hello | None, origin: Origin = Origin.ALONE
+    ) -> None:
         self.node: Any = SimpleNamespace(
-            not_ready_reason=None,
-            has_clock_tokens=False,
+            readiness=Readiness(),
             core=SimpleNamespace(is_sole_voter=True, configuration=SimpleNamespace(learners=())),
-            table=SimpleNamespace(last_version=last_version),
         )
         self.probed: list[tuple[Any, ...]] = []
         self._answer = probe_reply
         peers: Any = SimpleNamespace(identity=Identity(ME, 1, "mine"), probe=self._probe)
-        self.claims = MembershipConflictDetector(directory, self.node, peers, pytest.fail)
+        self.claims = MembershipConflictDetector(directory, self.node, peers, origin, pytest.fail)
 
     async def _probe(self, host: str, port: int, id: str, certificate: Any) -> Hello:
         self.probed.append((host, port, id, certificate))
@@ -54,7 +56,7 @@ class Standalone:
     async def rest(self) -> str:
         for _ in range(5):
             await asyncio.sleep(0)
-        return self.node.not_ready_reason.state if self.node.not_ready_reason else ""
+        return self.node.readiness.reason.state if self.node.readiness.reason else ""
 
 
 def probe_reply(cluster: str = "theirs", **more: Any) -> Hello:
@@ -69,7 +71,7 @@ async def test_claim_confirmed_by_probe_stops_serving(tmp_path: Path) -> None:
         lone = Standalone(tmp_path, probe_reply(**said))
         assert await lone.hear() == "claimed"
         assert lone.probed == [("10.0.0.1", 17379, "n1", CERTIFICATE)]
-        assert "start it with --join 10.0.0.1:7379" in lone.node.not_ready_reason.advice
+        assert "start it with --join 10.0.0.1:7379" in lone.node.readiness.reason.advice
 
 
 @pytest.mark.parametrize(
@@ -88,9 +90,7 @@ async def test_unconfirmed_claim_is_ignored(tmp_path: Path, said: Hello | None) 
 
 
 async def test_restored_or_multi_node_cluster_ignores_claim(tmp_path: Path) -> None:
-    lone = Standalone(
-        tmp_path, probe_reply(members=(CALLER, LOST)), last_version=1_790_000_000_000_000
-    )
+    lone = Standalone(tmp_path, probe_reply(members=(CALLER, LOST)), Origin.RESTORED)
     assert await lone.hear() == ""
     lone = Standalone(tmp_path, probe_reply(members=(CALLER, LOST)))
     lone.node.core.is_sole_voter = False
@@ -117,6 +117,22 @@ async def test_claim_survives_restart_until_cluster_drops_member(tmp_path: Path)
     released.claims.load()
     assert await released.rest() == ""
     assert os.listdir(tmp_path) == []
+
+
+async def test_stored_claim_applies_although_node_has_learner(tmp_path: Path) -> None:
+    """0.6.0 accepts RAFT.ADD on a claimed node."""
+    assert await Standalone(tmp_path, probe_reply(members=(CALLER, LOST))).hear() == "claimed"
+    again = Standalone(tmp_path, None)
+    again.node.core.configuration.learners = (LOST,)
+    again.claims.load()
+    assert await again.rest() == "claimed"
+
+
+async def test_only_claiming_cluster_can_end_its_claim(tmp_path: Path) -> None:
+    assert await Standalone(tmp_path, probe_reply(members=(CALLER, LOST))).hear() == "claimed"
+    again = Standalone(tmp_path, probe_reply("a third", members=(CALLER,)))
+    again.claims.load()
+    assert await again.hear(replace(CALL, cluster_id="a third")) == "claimed"
 
 
 async def test_unreadable_claim_file_fails_startup(tmp_path: Path) -> None:

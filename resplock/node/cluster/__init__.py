@@ -5,6 +5,7 @@ Pure. These modules decide which changes to ask of Raft; `resplock.raft` makes t
     peers.py             links to peers, and their forwarded requests
     failure_detector.py  detecting nodes that have exited or hang
     reachability.py      which followers can reach each other
+    readiness.py         the reasons why this node must not serve
     membership.py        adding, replacing and promoting members
     leader_priority.py   moving leadership to the voter with the highest priority
     upgrade.py           raising the feature level; upgrade_status.py reports its progress

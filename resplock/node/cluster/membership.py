@@ -12,6 +12,9 @@ in this order of priority:
 - A change that --auto-join suggests is made, if the configuration is still the one that it is based on.
 - The feature level is raised once all members support a newer one (see `upgrade`).
 
+A leader that is not ready (see `readiness`) changes no member. Its cluster may be a second one, which new
+members would then serve.
+
 Requests are idempotent, so after a leader change they are resubmitted to the new leader. The old leader
 replies to those that are already committed, because it may have removed itself and never hear from another
 leader.
@@ -35,6 +38,7 @@ from resplock.node.admin_requests import (
 )
 from resplock.node.batches import Client, Replies
 from resplock.node.cluster.leader_priority import PriorityPolicy
+from resplock.node.cluster.readiness import Readiness
 from resplock.node.cluster.upgrade import Upgrade
 from resplock.operations import Done
 from resplock.raft import configurations
@@ -80,6 +84,7 @@ class MembershipManager:
     __slots__ = (
         "_core",
         "_priorities",
+        "_readiness",
         "_replies",
         "_requests",
         "_seen",
@@ -89,9 +94,15 @@ class MembershipManager:
     )
 
     def __init__(
-        self, core: RaftCore, upgrade: Upgrade, priorities: PriorityPolicy, replies: Replies
+        self,
+        core: RaftCore,
+        upgrade: Upgrade,
+        priorities: PriorityPolicy,
+        readiness: Readiness,
+        replies: Replies,
     ) -> None:
         self._priorities = priorities
+        self._readiness = readiness
         self._core = core
         self._upgrade = upgrade
         self._replies = replies
@@ -145,17 +156,20 @@ class MembershipManager:
     def work(self, now_ms: int) -> None:
         """Take one step on the most urgent change that is possible now."""
         self.is_due = False
-        is_reconciling = self._reconcile_members()
+        is_ready = self._readiness.reason is None
+        is_reconciling = is_ready and self._reconcile_members()
         if self._requests:
             pending = self._requests[0]
             self._process_request(pending, now_ms)
             if pending.rejection is None:
                 return
-        if not is_reconciling:
+        if is_reconciling:
+            return
+        if is_ready:
             self._promote()
             self._follow_suggestion()
-            if self._upgrade.poll(now_ms) and self._raise_level() in _RETRYABLE:
-                self.is_due = True
+        if self._upgrade.poll(now_ms) and self._raise_level() in _RETRYABLE:
+            self.is_due = True
 
     def _process_request(self, pending: PendingRequest, now_ms: int) -> None:
         if pending.deadline_ms is None:
@@ -213,6 +227,8 @@ class MembershipManager:
         if target == core.configuration:
             return Done() if core.membership.index <= core.commit_index else None
         assert target is not None
+        if (reason := self._readiness.reason) is not None:
+            return CommandError(f"the membership was not changed: {reason.message}")
         result = core.propose_configuration(target)
         pending.rejection = result if isinstance(result, ChangeRejection) else None
         if pending.rejection is None or pending.rejection in _RETRYABLE:

@@ -14,6 +14,7 @@ I/O layer.
       unapplied            (resplock.server.recovery.rebuild)
       promise              (resplock.server.lease_promise)
       claimed              (resplock.server.membership.membership_conflict)
+      provenance           (resplock.server.membership.provenance)
       discard              present while the data of a removed server is being deleted
       ballast              (resplock.server.disk.ballast)
       damaged-N/           quarantined data (resplock.server.membership.bootstrap)
@@ -84,6 +85,8 @@ _KNOWN_NAMES = frozenset(
         "promise.new",
         "claimed",
         "claimed.new",
+        "provenance",
+        "provenance.new",
         "ballast",
         "discard",
         "discard.new",

@@ -9,5 +9,6 @@ Changes to the members of a running cluster go through the log; see `resplock.no
     cluster_list         reads --cluster-file
     peer_port            the rules for choosing the peer port
     membership_conflict  detects that another cluster lists this node as a member
+    provenance           persists where the cluster came from, and whether the node is verified
     restore              creates a data directory from another one, or from a snapshot
 """

@@ -14,22 +14,29 @@ Invariants:
 
 - No member is removed, and a new member starts as a learner.
 - A removed ID is added again only after every member has had a list without it.
-- A restored node serves only after all listed nodes were empty or in its cluster at one instant.
+- A restored node serves, or changes its membership, only after all listed nodes were empty or in its cluster
+  at one instant. Only that ends a verification: a restart does not, whatever the members are by then.
 - A node discards its data only after its removal is committed.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from resplock import levels
 from resplock.addresses import ClusterNode
-from resplock.node import Node, NotReadyReason
+from resplock.node import Node, NotReadyReason, NotReadySource
 from resplock.raft import configurations
 from resplock.raft.configurations import blocked_ids, member_ids, tombstone
 from resplock.raft.entries import Configuration, Member
 from resplock.server.membership.formation import (
+    SAME_LIST_ADVICE,
+    Obstacle,
     Replies,
     add_command,
     address_of,
+    combine,
+    data_advice,
     endpoint,
     has_clock_tokens,
     listed_member,
@@ -43,9 +50,11 @@ from resplock.server.peers.handshake import (
     RejectionCode,
 )
 
-VERIFICATION_STATES = ("verifying", "conflict", "unlisted")
-"""The values of `Node.not_ready_reason` that this module sets, and may therefore clear."""
-_CONTACTING = "contacting the other nodes"
+_CONTACTING = Obstacle("contacting the other nodes", "")
+_START_ADVICE = (
+    "start all nodes in the --cluster list with empty data directories, or take the missing ones off "
+    "the list"
+)
 
 
 class AutoJoin:
@@ -56,11 +65,15 @@ class AutoJoin:
         node: Node,
         me: Member,
         listed: tuple[ClusterNode, ...],
+        persist_verified: Callable[[bool], None],
         *,
         is_enabled: bool,
         clock_tokens: bool = False,
     ) -> None:
-        """clock_tokens: whether this node was started with `--initial-token clock`."""
+        """persist_verified: durably stores whether this node is verified, for the next `start`.
+        clock_tokens: whether this node was started with `--initial-token clock`.
+        """
+        self._persist_verified = persist_verified
         self._node = node
         self._me = me
         self._is_enabled = is_enabled
@@ -80,11 +93,18 @@ class AutoJoin:
         self._strangers: list[str] = []
         """The listed nodes that replied from another cluster in the last round."""
 
-    def start(self, cluster_id: str) -> None:
-        """Start working in a cluster. Call this before the node serves clients or accepts links."""
+    def start(self, cluster_id: str, *, was_verified: bool) -> None:
+        """Start working in a cluster. Call this before the node serves clients or accepts links.
+
+        was_verified: the last value that was passed to `persist_verified`; True if there is none.
+        """
         self.cluster_id = cluster_id
         self._node.has_clock_tokens = has_clock_tokens(cluster_id)
-        if self._is_enabled and self._is_alone:
+        if not self._is_enabled:
+            self._persist_verified(
+                True
+            )  # omitting --auto-join is how an operator skips the verification
+        elif self._is_alone or not was_verified:
             self._is_verified = False
             self._verify({node.id: "no reply yet" for node in self._others})
 
@@ -96,7 +116,7 @@ class AutoJoin:
     @property
     def may_change_address(self) -> bool:
         """Whether no peer depends on this node's address, and it serves no clients."""
-        return not (self.cluster_id and self._is_verified)
+        return not self.cluster_id or (self._is_alone and not self._is_verified)
 
     @property
     def _others(self) -> list[ClusterNode]:
@@ -163,8 +183,6 @@ class AutoJoin:
             self._is_verified = False
         if not self._is_verified:
             self._verify(replies)
-        else:
-            self._set_state(None)
         change = None
         if self._node.core.is_leader and self._node.not_ready_reason is None:
             change = self._addition(in_cluster) or self._unlisting(in_cluster)
@@ -244,12 +262,8 @@ class AutoJoin:
             self._is_verified = not self._others or servers == self._previous_servers
             reason = None if self._is_verified else self._verifying(_CONTACTING)
         self._previous_servers = None if self._is_verified else servers
-        self._set_state(reason)
-
-    def _set_state(self, reason: NotReadyReason | None) -> None:
-        current = self._node.not_ready_reason
-        if current is None or current.state in VERIFICATION_STATES:
-            self._node.not_ready_reason = reason
+        self._persist_verified(self._is_verified)
+        self._node.readiness.set(NotReadySource.VERIFICATION, reason)
 
     def _objection(self, replies: Replies) -> NotReadyReason | None:
         """Return why the replies do not rule out another cluster, or None if they do."""
@@ -257,22 +271,28 @@ class AutoJoin:
             return unlisted_reason(self._me)
         if foreign := self._foreign(replies):
             return self._conflict(foreign)
-        problems = [self._problem(node, replies.get(node.id, _CONTACTING)) for node in self._others]
-        return self._verifying("; ".join(filter(None, problems))) if any(problems) else None
+        problems = [self._problem(node, replies.get(node.id)) for node in self._others]
+        return self._verifying(combine(list(filter(None, problems)))) if any(problems) else None
 
-    def _problem(self, node: ClusterNode, reply: Hello | str) -> str:
+    def _problem(self, node: ClusterNode, reply: Hello | str | None) -> Obstacle | None:
         """Return why a listed node could still be, or become, a member of another cluster."""
-        if problem := probe_problem(node, reply):
+        if reply is None:
+            return _CONTACTING
+        if problem := probe_problem(node, reply, _START_ADVICE):
             return problem
         assert isinstance(reply, Hello)
         if reply.cluster_id:
-            return ""
+            return None
         if not reply.empty:
-            return f"{node.id} has data, but has not reported its cluster yet"
+            return Obstacle(
+                f"{node.id} has data, but has not reported its cluster yet", data_advice(node.id)
+            )
         # An empty node forms no cluster as long as it has to ask this one.
         if endpoint(self._me) not in map(endpoint, reply.initial_members):
-            return f"{node.id} does not list {self._me.id}={address_of(self._me)}"
-        return ""
+            return Obstacle(
+                f"{node.id} does not list {self._me.id}={address_of(self._me)}", SAME_LIST_ADVICE
+            )
+        return None
 
     def _conflict(self, foreign: list[str]) -> NotReadyReason:
         me, names = self._me.id, " and ".join(foreign)
@@ -283,13 +303,12 @@ class AutoJoin:
             f"empty data directories; otherwise, do that with {me}, and do not restore it again",
         )
 
-    def _verifying(self, problems: str) -> NotReadyReason:
+    def _verifying(self, obstacle: Obstacle) -> NotReadyReason:
         return NotReadyReason(
             "verifying",
             f"{self._me.id} was restored or has run alone, and waits until every listed node is empty or "
-            f"in its cluster: {problems}",
-            "start all nodes in the --cluster list with empty data directories, or take the missing "
-            "ones off the list",
+            f"in its cluster: {obstacle.reason}",
+            obstacle.advice,
         )
 
     # --- on a node that is not a voter -----------------------------------------------------------

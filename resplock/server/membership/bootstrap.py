@@ -57,6 +57,7 @@ from resplock.server.membership.formation import (
     FORMAT,
     ClusterFile,
     Formation,
+    Obstacle,
     add_command,
     address_of,
     endpoint,
@@ -80,7 +81,7 @@ class _Format(msgspec.Struct, frozen=True):
     format: int
 
 
-def _ignore(_: str) -> None:
+def _ignore(_: Obstacle) -> None:
     pass
 
 
@@ -155,7 +156,7 @@ async def find_cluster(
     me: Member,
     peers: Peers,
     is_empty: bool,
-    report_waiting: Callable[[str], None] = _ignore,
+    report_waiting: Callable[[Obstacle], None] = _ignore,
 ) -> ClusterFile:
     """Return the cluster that this node belongs to, waiting for other nodes to start if necessary.
 
@@ -289,12 +290,13 @@ async def form(
     settings: Settings,
     me: Member,
     peers: Peers,
-    report_waiting: Callable[[str], None] = _ignore,
+    report_waiting: Callable[[Obstacle], None] = _ignore,
 ) -> ClusterFile:
     """Form a cluster with all members in the --cluster list, or find their existing one."""
     source = ListSource(settings)
     formation = Formation(me, clock_tokens=settings.initial_token == "clock")
-    reported, report_due = "", 0.0
+    reported: Obstacle | None = None
+    report_due = 0.0
     while True:
         # Peers see a new list only between rounds, so this node never forms a cluster with an outdated one.
         configured = await source.read()
@@ -310,7 +312,7 @@ async def form(
         if found != reported:
             report_waiting(found)
         if found != reported or time.monotonic() >= report_due:
-            logger.info("waiting for the cluster to form", reason=found)
+            logger.info("waiting for the cluster to form", reason=found.reason, advice=found.advice)
             reported = found
             report_due = time.monotonic() + limits.WARNING_INTERVAL_MS / 1000
         await asyncio.sleep(_PROBE_EVERY_S * peers.rng.uniform(0.5, 1.0))

@@ -14,8 +14,8 @@ Invariants:
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping
-from typing import TypeAlias
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple, TypeAlias
 
 import msgspec
 
@@ -31,8 +31,34 @@ _CLOCK_SUFFIX = "-clock"
 can lead, whatever its own settings are.
 """
 
+_PEER_DOWN_ERRORS = (
+    *("not connected yet", "connect call failed", "connection refused", "no route to host"),
+    *("the peer closed the connection", "connection reset", "unreachable"),
+    *("timed out", "broken pipe", "host is down", "connection abort", "the peer restarted"),
+    *("no reply", "name or service not known", "name resolution", "no address associated"),
+)
+
 Replies: TypeAlias = Mapping[str, Hello | str]
 """The results of one round of probes, by node ID: each node's `Hello`, or the text of the error."""
+
+
+START_ADVICE = "start all nodes in the --cluster list: a new cluster forms once all of them respond"
+SAME_LIST_ADVICE = (
+    "restart the nodes that have the wrong list, so that all have the same --cluster list"
+)
+
+
+class Obstacle(NamedTuple):
+    """Why a node keeps waiting, and what an operator can do about it."""
+
+    reason: str
+    advice: str
+
+
+def combine(obstacles: Sequence[Obstacle]) -> Obstacle:
+    """Return all reasons, and each piece of advice once."""
+    advice = dict.fromkeys(each.advice for each in obstacles if each.advice)
+    return Obstacle("; ".join(each.reason for each in obstacles), "; ".join(advice))
 
 
 class ClusterFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -86,29 +112,32 @@ class Formation:
     def __init__(self, me: Member, *, clock_tokens: bool = False) -> None:
         self._me = me
         self._clock_tokens = clock_tokens
-        self._previous: ClusterFile | str | None = None
+        self._previous: ClusterFile | Obstacle | None = None
 
     def on_round(
         self, configured: tuple[ClusterNode, ...], replies: Replies
-    ) -> ClusterFile | str | None:
+    ) -> ClusterFile | Obstacle | None:
         """Return this node's cluster, or the reason to keep waiting, or None to probe again immediately."""
         found = decide(configured, self._me, replies, clock_tokens=self._clock_tokens)
         previous, self._previous = self._previous, found
         exists = any(isinstance(reply, Hello) and reply.cluster_id for reply in replies.values())
-        return found if isinstance(found, str) or exists or found == previous else None
+        return found if isinstance(found, Obstacle) or exists or found == previous else None
 
 
 def decide(
     configured: tuple[ClusterNode, ...], me: Member, replies: Replies, *, clock_tokens: bool = False
-) -> ClusterFile | str:
+) -> ClusterFile | Obstacle:
     """Return the cluster that one round of probes suggests, or the reason to keep waiting.
 
     configured: the --cluster list.
     replies: the result for every other listed member.
     """
     if endpoint(me) not in [endpoint(listed_member(node)) for node in configured]:
-        return f"{me.id}={address_of(me)} is not in this node's --cluster list"
-    problems: list[str] = []
+        return Obstacle(
+            f"{me.id}={address_of(me)} is not in this node's --cluster list",
+            "add it to the list of all nodes",
+        )
+    problems: list[Obstacle] = []
     in_cluster: list[Hello] = []
     members = [
         msgspec.structs.replace(listed_member(node), uuid=me.uuid)
@@ -119,7 +148,7 @@ def decide(
         reply = replies.get(node.id)
         if node.id == me.id or reply is None:
             continue
-        if problem := probe_problem(node, reply):
+        if problem := probe_problem(node, reply, START_ADVICE):
             problems.append(problem)
             continue
         assert isinstance(reply, Hello)
@@ -132,21 +161,27 @@ def decide(
     if in_cluster:
         return _existing_cluster(me, in_cluster, problems)
     if problems or len(members) < len(configured):
-        return "; ".join(problems)
+        return combine(problems)
     return new_cluster(tuple(members), me, clock_tokens=clock_tokens)
 
 
-def _existing_cluster(me: Member, replies: list[Hello], problems: list[str]) -> ClusterFile | str:
+def _existing_cluster(
+    me: Member, replies: list[Hello], problems: list[Obstacle]
+) -> ClusterFile | Obstacle:
     """Return this node's place in the cluster that the replies come from, or the reason to keep waiting."""
     cluster_id, *others = ids = sorted({reply.cluster_id for reply in replies})
     if others:
         names = " and ".join(ids)
-        return f"the members belong to different clusters, {names}: only one of them can be correct"
+        return Obstacle(
+            f"the members belong to different clusters, {names}: only one of them can be correct",
+            "keep only one cluster: restart the nodes of the other one with empty data directories",
+        )
     for reply in replies:
         # Stay empty, because that cluster may yet be abandoned.
         if reply.join is not None and reply.join.is_verifying:
             waiting = f"{reply.server.id} has the data, and waits for all listed nodes"
-            return "; ".join([waiting, *problems])
+            advice = f"RAFT.HEALTH on {reply.server.id} shows what it is waiting for"
+            return combine([Obstacle(waiting, advice), *problems])
     initial = next((reply.initial_members for reply in replies if reply.initial), ())
     if any((member.id, member.uuid) == (me.id, me.uuid) for member in initial):
         return ClusterFile(cluster_id, initial, me)
@@ -154,40 +189,67 @@ def _existing_cluster(me: Member, replies: list[Hello], problems: list[str]) -> 
     # If every node replied and none knows the initial members, those members are gone.
     if initial or not problems or (current and me.uuid not in current):
         return ClusterFile(cluster_id, (), me)
-    return "; ".join(
-        [*problems, f"cluster {cluster_id} exists, but none of its initial members responds"]
-    )
+    reason = f"cluster {cluster_id} exists, but none of its initial members responds"
+    return combine([*problems, Obstacle(reason, "")])
 
 
-def probe_problem(node: ClusterNode, reply: Hello | str) -> str:
-    """Return why `reply` is not a reply from the listed node, or an empty string if it is."""
+def probe_problem(node: ClusterNode, reply: Hello | str, start_advice: str) -> Obstacle | None:
+    """Return why `reply` is not a reply from the listed node, or None if it is.
+
+    start_advice: the advice if the node seems to be down.
+    """
     if isinstance(reply, str):
-        return f"{node.id} at {node.address.peer_address}: {reply}"
+        reason = f"{node.id} at {node.address.peer_address}: {reply}"
+        if is_peer_down(reply):
+            return Obstacle(reason, start_advice)
+        return Obstacle(reason, "correct the settings or the network problem that the error names")
     if reply.server.id != node.id:
-        return f"{reply.server.id} is at {node.address.peer_address} instead of {node.id}"
-    return ""
+        return Obstacle(
+            f"{reply.server.id} is at {node.address.peer_address} instead of {node.id}",
+            "correct the address in the --cluster list, or the --node-id of the node at that address",
+        )
+    return None
+
+
+def is_peer_down(error: str) -> bool:
+    """Return whether a connection error means only that the peer is down or unreachable.
+
+    Otherwise the peer may be running, and reject this node.
+    """
+    return any(each in error.lower() for each in _PEER_DOWN_ERRORS)
 
 
 def _mismatch(
     node: ClusterNode, configured: tuple[ClusterNode, ...], reply: Hello, clock_tokens: bool
-) -> str:
-    """Return why a server without a cluster cannot be the listed member, or an empty string if it can."""
+) -> Obstacle | None:
+    """Return why a server without a cluster cannot be the listed member, or None if it can."""
     if not reply.empty:
-        return f"{node.id} has data, but does not belong to a cluster"
+        return Obstacle(
+            f"{node.id} has data, but does not belong to a cluster", data_advice(node.id)
+        )
     theirs = {endpoint(member) for member in reply.initial_members}
     mine = {endpoint(listed_member(each)) for each in configured}
     if not theirs:
-        return f"{node.id} was started without --cluster"
+        return Obstacle(f"{node.id} was started without --cluster", SAME_LIST_ADVICE)
     if theirs != mine:
         only_mine, only_theirs = format_endpoints(mine - theirs), format_endpoints(theirs - mine)
-        return (
+        return Obstacle(
             f"{node.id} was started with a different --cluster: this node lists {only_mine or 'nothing'} "
-            f"where it lists {only_theirs or 'nothing'}"
+            f"where it lists {only_theirs or 'nothing'}",
+            SAME_LIST_ADVICE,
         )
     if clock_tokens != (reply.join is not None and reply.join.clock_tokens):
         own, other = ("with", "without") if clock_tokens else ("without", "with")
-        return f"{node.id} was started {other} --initial-token clock, and this node {own} it"
-    return ""
+        return Obstacle(
+            f"{node.id} was started {other} --initial-token clock, and this node {own} it",
+            "restart the nodes that have the wrong value, so that all have the same --initial-token",
+        )
+    return None
+
+
+def data_advice(id: str) -> str:
+    """Return the advice about a node that has data, but reports no cluster."""
+    return f"wait until {id} has started; if it does not, its log says why"
 
 
 def listed_member(node: ClusterNode) -> Member:

@@ -24,20 +24,15 @@ import structlog
 
 from resplock.addresses import split_host
 from resplock.errors import StorageError
-from resplock.node import Node, NotReadyReason
+from resplock.node import Node, NotReadyReason, NotReadySource
 from resplock.server.disk.files import replace_file, storage_errors
-from resplock.server.membership.auto_join import VERIFICATION_STATES
+from resplock.server.membership.provenance import Origin
 from resplock.server.peers import Hello, Peers, Unreachable
 from resplock.server.tls.certificates import Certificate
 
 logger = structlog.get_logger()
 
 _FILE = _STATE = "claimed"
-_RESTORED_TOKEN_MIN = 1_500_000_000_000_000
-"""Fencing tokens at or above this value identify a restored cluster, whose tokens start at the Unix time in
-microseconds. Apart from those formed with `--initial-token clock`, no other cluster can reach it.
-"""
-
 _CHECKS_MAX = 8
 _CHECK_INTERVAL_S = 1.0
 
@@ -55,15 +50,21 @@ class MembershipConflictDetector:
     """Verifies and persists claims by other clusters."""
 
     def __init__(
-        self, directory: Path, node: Node, peers: Peers, fatal: Callable[[Exception], None]
+        self,
+        directory: Path,
+        node: Node,
+        peers: Peers,
+        origin: Origin,
+        fatal: Callable[[Exception], None],
     ) -> None:
         self._path = directory / _FILE
         self._node = node
         self._peers = peers
         self._fatal = fatal
         self._checking: dict[MembershipClaim, asyncio.Task[None]] = {}
-        self._displaced: NotReadyReason | None = None
-        """The node's state before the claim, which applies again if the claim ends."""
+        self._origin = origin
+        self._claim: MembershipClaim | None = None
+        """The confirmed claim that keeps the node out of service."""
         self.confirmed = asyncio.Event()
         """Set once a claim has been confirmed."""
 
@@ -71,19 +72,10 @@ class MembershipConflictDetector:
     def _is_exempt(self) -> bool:
         core = self._node.core
         is_standalone = core.is_sole_voter and not core.configuration.learners
-        has_high_tokens = self._node.table.last_version >= _RESTORED_TOKEN_MIN
-        return not is_standalone or (has_high_tokens and not self._node.has_clock_tokens)
-
-    @property
-    def _is_claimed(self) -> bool:
-        return (
-            self._node.not_ready_reason is not None and self._node.not_ready_reason.state == _STATE
-        )
+        return not is_standalone or self._origin is Origin.RESTORED
 
     def load(self) -> None:
         """Load the claim from the previous run. It stays valid until its cluster removes this node."""
-        if self._is_exempt:
-            return
         with storage_errors(self._path, "read the membership claim"):
             if not self._path.exists():
                 return
@@ -143,27 +135,27 @@ class MembershipConflictDetector:
         members = reply.members or reply.initial
         if any(member.id == me.id and member.uuid != me.uuid for member in members):
             self._accept(claim)
-        elif reply.members and self._is_claimed:
+        elif reply.members and self._claim and self._claim.cluster_id == claim.cluster_id:
             logger.info(
                 "the other cluster no longer lists this node as a member", cluster=claim.cluster_id
             )
             self.clear()
-            self._node.not_ready_reason = self._displaced
+            self._claim = None
+            self._node.readiness.set(NotReadySource.CLAIM, None)
 
     def _accept(self, claim: MembershipClaim) -> None:
-        current = self._node.not_ready_reason
-        # A verification covers only the listed nodes, so it must not hide a claim by another one.
-        if current is not None and current.state not in VERIFICATION_STATES:
-            return
-        self._displaced = current
+        if self._claim is not None:
+            return  # every member of the other cluster keeps connecting
+        self._claim = claim
         me = self._peers.identity.member
-        self._node.not_ready_reason = NotReadyReason(
+        reason = NotReadyReason(
             _STATE,
             f"{claim.node} at {claim.client_address} lists {me.id} as a member of its cluster, whose "
             f"locks are not on this node: {me.id} may have lost its disk",
             f"stop {me.id}, empty its data directory, and start it with --join {claim.client_address}; "
             "or, if this node has the correct data, start it with --alone",
         )
+        self._node.readiness.set(NotReadySource.CLAIM, reason)
         self.confirmed.set()
         logger.error(
             "rejecting commands, because another cluster lists this node as a member",

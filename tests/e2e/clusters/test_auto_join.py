@@ -297,6 +297,62 @@ def test_restored_node_serves_only_after_old_nodes_are_gone(
     assert site.acquire(n1, "lost") > restored
 
 
+def test_unverified_node_rejects_new_members_and_stays_unverified(
+    make_cluster: MakeCluster, tmp_path: Path
+) -> None:
+    """The paused nodes are a quorum of the old cluster."""
+    site = Site(make_cluster(5), listed=5)
+    n1, n2, *old = site.nodes
+    spawn(*site.nodes)
+    site.wait_for_voters(5)
+    site.acquire(n1, "held")
+    backup = tmp_path / "backup"
+    assert run(*COMMAND, "backup", f"--port={n1.port}", str(backup)).status == 0
+    for node in old:
+        node.pause()
+    destroy(n1, n2)
+    restore(n1, backup)
+    spawn(n1, n2)
+    site.wait_for(n1, "verifying")
+    site.wait_for(n2, "forming")
+    assert "not changed: n1 was restored" in str(site.call(n1, "RAFT.ADD", "n2", n2.address))
+    n1.discard()
+    n1.spawn()
+    site.wait_for(n1, "verifying")
+    for node in old:
+        node.resume()
+    site.wait_for(n1, "conflict", "includes n3")
+
+
+def test_verification_outlasts_rollback_that_adds_member(
+    make_cluster: MakeCluster, tmp_path: Path
+) -> None:
+    """0.6.0 opens the directory, and accepts RAFT.ADD although n3 may be in another cluster."""
+    site = Site(make_cluster(3), listed=1)
+    n1, n2, _ = site.nodes
+    current = n1.settings
+    released = {**current, "PYTHONPATH": str(check_out("0.6.0", tmp_path, "resplock"))}
+    n1.settings = released
+    token = site.acquire(n1.start(), "held")
+
+    def restart(settings: dict[str, str]) -> None:
+        assert n1.terminate() == 0
+        site.list_first(3)
+        n1.settings = settings
+        n1.spawn()
+        site.wait_for(n1, "verifying", "n3 at")
+
+    restart(current)
+    restart(released)
+    n2.spawn()
+    site.wait_for(n2, "forming")
+    assert site.call(n1, "RAFT.ADD", "n2", n2.address) == "OK"
+    restart(current)
+    site.list_first(2)
+    site.wait_for_voters(2)
+    assert site.call(n2, "LOCK.CHECK", "held", token) == 1
+
+
 def test_single_node_takes_initial_token_only_when_new(make_server: MakeServer) -> None:
     def acquire(name: str) -> int:
         return int(by_field(server.call("LOCK.ACQUIRE", name, "me"))["version"])

@@ -68,6 +68,18 @@ def test_leader_steps_down_and_rejoins_after_restart(make_cluster: MakeCluster, 
     assert held_by(node, "a") == "me"
 
 
+def test_node_stays_deleted_after_its_cluster_has_formed(make_cluster: MakeCluster) -> None:
+    n1, *others = make_cluster()
+    n1.spawn()
+    n1.wait_for_log("waiting for the cluster to form")
+    delete(n1.data_dir / "log")
+    eventually(lambda: state(n1) == "deleted", "it notices")
+    for node in others:
+        node.spawn()
+    n1.wait_for_log("cluster formed")
+    assert state(n1) == "deleted"
+
+
 def _other_leader(cluster: Cluster, node: ClusterNode) -> ClusterNode | None:
     found = [each for each in cluster if each is not node and each.status()["role"] == "leader"]
     return found[0] if found else None

@@ -65,7 +65,7 @@ def restored_node_serves_immediately(patch: Patch) -> None:
 @mutant("J1", seed=10)
 def restored_node_ignores_unreachable_nodes(patch: Patch) -> None:
     """An unreachable node may be in the old cluster, or restored too."""
-    edit_source(patch, AutoJoin._problem, "return problem", 'return ""')
+    edit_source(patch, AutoJoin._problem, "return problem", "return None")
 
 
 @mutant("J1", seed=2)
@@ -81,7 +81,7 @@ def empty_node_takes_list_for_membership(patch: Patch) -> None:
 
     def decide(configured: Any, me: Any, replies: Any, **options: Any) -> Any:
         found = real(configured, me, replies, **options)
-        if isinstance(found, str) or found.initial:
+        if isinstance(found, formation.Obstacle) or found.initial:
             return found
         return replace(found, initial=tuple(map(formation.listed_member, configured)))
 

@@ -73,6 +73,7 @@ class Pod:
         self._volumes += 1
         self.me = replace(listed_member(self._entry), uuid=f"{self.id}-{self._volumes}")
         self.cluster = ClusterFile("")
+        self._is_verified = True
         self.server = Server(
             (), self.id, uuid=self.me.uuid, snapshot_entries=40, takes_snapshots=True
         )
@@ -92,6 +93,9 @@ class Pod:
             meta, configuration=Configuration(voters=(me,), level=table.feature_level)
         )
 
+    def _persist_verified(self, is_verified: bool) -> None:
+        self._is_verified = is_verified
+
     @property
     def _unix_ms(self) -> int:
         return UNIX_MS + self._clock_offset_ms + self.world.now // MS
@@ -110,7 +114,12 @@ class Pod:
         server.start()
         self.world.note(self.id, f"starts as {self.me.uuid} in {self.cluster.cluster_id[:6]!r}")
         self.auto_join = AutoJoin(
-            server.node, self.me, self.listed, is_enabled=True, clock_tokens=True
+            server.node,
+            self.me,
+            self.listed,
+            self._persist_verified,
+            is_enabled=True,
+            clock_tokens=True,
         )
         self._formation = Formation(self.me, clock_tokens=True)
         self._advertised: tuple[Member, ...] = ()
@@ -139,7 +148,7 @@ class Pod:
 
     def _enter_cluster(self) -> None:
         self._advertised = self.cluster.initial
-        self.auto_join.start(self.cluster.cluster_id)
+        self.auto_join.start(self.cluster.cluster_id, was_verified=self._is_verified)
         if self.server.node.core.is_sole_voter:
             self.server.node.member_seen(self.me)
 
@@ -247,6 +256,10 @@ class PodNetwork:
     def can_reach(self, one: Pod, other: Pod) -> bool:
         is_same_side = (one.id in self.cut_off) == (other.id in self.cut_off)
         return is_same_side and other.is_running and not other.is_paused
+
+    def linked_to(self, pod: Pod) -> list[Pod]:
+        """Return the pods with which a pod has a link."""
+        return [other for other in self.pods.values() if (pod.id, other.id) in self._links]
 
     def disconnect(self, pod: Pod) -> None:
         """Break the links of a pod."""
