@@ -1,0 +1,1 @@
+"""End-to-end tests, by area. Their harnesses are in `tests.framework`."""

@@ -1,4 +1,4 @@
-"""The invariants of the joining simulator, J1 to J6 in tests/README.md. See `joining`."""
+"""The invariants of the joining simulator, J1 to J6 in tests/README.md. See `scenario`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The machines of the joining simulator (see `joining`), and the network between them.
+"""The machines of the joining simulator (see `scenario`), and the network between them.
 
 A pod takes the place of `resplock.server.app`: it starts with or without a cluster file, and runs the
 server's own `Formation`, `AutoJoin`, handshake checks, node and turn. Raft messages move in lockstep, because

@@ -3,7 +3,7 @@
     python -m tests.sim.mutants                    list the mutants and the seeds that detect them
     python -m tests.sim.mutants --search [NAME]    find and record new seeds
 
-A mutant is a function that patches the code under test, and its docstring names the rule that it violates.
+A mutant is a function that patches the code under test, and its docstring describes the bug.
 `mutants.json` records a seed for each. With the mutant, the seed must end in a violation; without it, the
 seed must pass. Any change to the code under test changes every run, so a recorded seed may stop detecting its
 mutant. The tests then try other seeds, which is slower, so record new ones.
