@@ -10,6 +10,11 @@ benchmark.
 redis-benchmark acquires locks in pairs of runs, with and without the feature. The report shows the
 median of the per-pair ratios, with a confidence interval of at least 95%. The CPU columns show the
 server's CPU time in milliseconds per 1,000 locks.
+
+    handshakes  the server's CPU time per TLS connection, compared with Redis's
+
+Each connection makes a TLS 1.3 handshake with a client certificate, sends PING and closes. Both servers
+use the same certificates, and run in alternating order.
 """
 
 from __future__ import annotations
@@ -17,6 +22,8 @@ from __future__ import annotations
 import argparse
 import http.client
 import http.cookiejar
+import socket
+import ssl
 import statistics
 import subprocess
 import sys
@@ -32,6 +39,7 @@ import redis
 from bench.report import confidence_interval
 from bench.servers import (
     BenchError,
+    Redis,
     Resplock,
     data_parent,
     find_program,
@@ -58,10 +66,28 @@ class Server(Resplock):
         self.certificates = DevCertificates(parent / "certs")
 
     def command(self) -> list[str]:
-        files = {name: path for name, path in self.certificates.settings.items() if "file" in name}
-        flags = [f"--{name.replace('_', '-')}={path}" for name, path in files.items()]
+        flags = [f"{flag}={path}" for flag, path in file_flags(self.certificates).items()]
         flags += [f"--tls-port={self.tls_port}", f"--metrics-port={self.metrics_port}"]
         return [*super().command(), *flags]
+
+
+class TlsRedis(Redis):
+    """Redis with a TLS port, and the certificates of `Server`."""
+
+    def __init__(self, parent: Path) -> None:
+        super().__init__(parent)
+        self.tls_port = free_port()
+        self.certificates = DevCertificates(parent / "certs")
+
+    def command(self) -> list[str]:
+        flags = [word for pair in file_flags(self.certificates).items() for word in pair]
+        return [*super().command(), *flags, "--tls-port", str(self.tls_port)]
+
+
+def file_flags(certificates: DevCertificates) -> dict[str, str]:
+    """Return the flags for a server's TLS files, which are the same for resplock and Redis."""
+    files = {name: path for name, path in certificates.settings.items() if "file" in name}
+    return {f"--{name.replace('_', '-')}": str(path) for name, path in files.items()}
 
 
 class Run(NamedTuple):
@@ -191,16 +217,70 @@ def compare(server: Server, options: argparse.Namespace, name: str) -> str:
     )
 
 
+def handshake_cpu_ms(server: Server | TlsRedis, count: int, *, resumes: bool) -> float:
+    """Open `count` TLS connections, one at a time, and return the server's CPU time for each."""
+    directory = server.certificates.directory
+    context = ssl.create_default_context(cafile=directory / "ca.crt")
+    context.load_cert_chain(directory / "client.crt", directory / "client.key")
+
+    def ping(session: ssl.SSLSession | None) -> ssl.SSLSession | None:
+        plain = socket.create_connection((server.host, server.tls_port), 60)
+        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        with context.wrap_socket(plain, server_hostname="localhost", session=session) as connection:
+            connection.sendall(b"PING\r\n")
+            if connection.recv(64) != b"+PONG\r\n":
+                raise BenchError(f"{server.label} did not reply to PING over TLS")
+            if session is not None and not connection.session_reused:
+                raise BenchError(f"{server.label} did not resume the TLS session")
+            return connection.session if resumes else None
+
+    session = ping(None)
+    before_s = server.cpu_s()
+    for _ in range(count):
+        session = ping(session)
+    return (server.cpu_s() - before_s) * 1000 / count
+
+
+def compare_handshakes(server: Server, options: argparse.Namespace) -> Iterator[str]:
+    """Alternate runs on resplock and Redis, and yield the lines of the report."""
+    with TlsRedis(server.parent) as other:
+        yield f"CPU time per TLS connection, in ms; {other.version()}; {ssl.OPENSSL_VERSION}"
+        yield "                Redis   resplock  ratio  interval"
+        for name in ("full", "resumed"):
+            theirs: list[float] = []
+            ours: list[float] = []
+            for pair in range(options.pairs):
+                progress(f"{name} handshakes, pair {pair + 1} of {options.pairs}")
+                sides: list[tuple[list[float], Server | TlsRedis]] = [
+                    (theirs, other),
+                    (ours, server),
+                ]
+                for runs, each in sides if pair % 2 == 0 else reversed(sides):
+                    runs.append(
+                        handshake_cpu_ms(each, options.handshakes, resumes=name == "resumed")
+                    )
+            progress("")
+            ratios = [our / their for our, their in zip(ours, theirs, strict=True)]
+            low, high = confidence_interval(ratios)
+            yield (
+                f"{name:10}  {statistics.median(theirs):9.2f}  {statistics.median(ours):9.2f}"
+                f"  {statistics.median(ratios):5.2f}  {low:.2f} to {high:.2f}"
+            )
+
+
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.extras", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
-    parser.add_argument("--only", choices=EXTRAS, help="measure only this feature")
+    parser.add_argument("--only", choices=[*EXTRAS, "handshakes"], help="measure only this feature")
     parser.add_argument("--connections", type=int, default=64, help="(default: 64)")
     parser.add_argument(
         "--locks", type=int, default=100_000, help="locks per run (default: 100,000)"
     )
     parser.add_argument(
         "--pairs", type=int, default=8, help="pairs of runs per feature (default: 8)"
+    )
+    parser.add_argument(
+        "--handshakes", type=int, default=500, help="TLS connections per run (default: 500)"
     )
     return parser.parse_args()
 
@@ -215,9 +295,13 @@ def main() -> int:
             print(
                 f"{report_header(parent, server.version())}; {options.pairs} pairs in alternating order"
             )
-            print("            without/s     with/s  ratio  interval       CPU    CPU")
-            for name in [options.only] if options.only else EXTRAS:
-                print(compare(server, options, name), flush=True)
+            if options.only != "handshakes":
+                print("            without/s     with/s  ratio  interval       CPU    CPU")
+                for name in [options.only] if options.only else EXTRAS:
+                    print(compare(server, options, name), flush=True)
+            if options.only in (None, "handshakes"):
+                for line in compare_handshakes(server, options):
+                    print(line, flush=True)
     except BenchError as error:
         print(f"bench.extras: {error}", file=sys.stderr)
         return 2

@@ -13,6 +13,7 @@ See RFC 8446 (TLS 1.3) and RFC 5246 (TLS 1.2).
 from __future__ import annotations
 
 import asyncio
+import select
 import ssl
 from typing import Any, Protocol, cast
 
@@ -22,6 +23,8 @@ _HANDSHAKE_RECORD = 22
 """The content type of a handshake record, which is the first byte of every TLS connection."""
 _RECORD_BYTES_MAX = 16 * 1024
 """The maximum plaintext size of a TLS record, and so of one read or write call."""
+_PEER_CLOSED = getattr(select, "POLLRDHUP", select.POLLHUP)
+"""The poll event for a socket whose peer has sent EOF. Only Linux has POLLRDHUP."""
 
 
 class HandshakeScheduler(Protocol):
@@ -59,6 +62,8 @@ class TlsLayer(asyncio.Protocol):
         self._allows_plaintext = allows_plaintext
         self.address = ""
         """The peer's `host:port`, or an empty string if the peer disconnected before that was known."""
+        self.has_sent = False
+        """Whether this side has sent its first handshake message."""
         self._transport: asyncio.Transport | None = None
         self._has_started = not is_server  # the client speaks first
         self._is_waiting = False  # reading is paused until the next handshake step
@@ -116,6 +121,11 @@ class TlsLayer(asyncio.Protocol):
     def advance_handshake(self) -> None:
         """Advance the handshake with the received bytes. This can take a millisecond."""
         if self._transport is None or self._transport.is_closing():
+            return
+        # Reading is paused while a step is queued, so the transport has not noticed if the peer gave up. Only
+        # the first step can be dropped: after its last message, a client may send a command and half-close.
+        if not self.has_sent and _has_peer_closed(self._transport):
+            self._transport.abort()
             return
         try:
             self._tls.do_handshake()
@@ -283,7 +293,18 @@ class TlsLayer(asyncio.Protocol):
     def _send(self) -> None:
         """Send pending TLS protocol data, such as handshake messages and alerts."""
         if self._transport is not None and self._outgoing.pending:
+            self.has_sent = True
             self._transport.write(self._outgoing.read())
+
+
+def _has_peer_closed(transport: asyncio.Transport) -> bool:
+    """Return whether the peer has closed or reset the connection, without reading from it."""
+    sock = transport.get_extra_info("socket")
+    if sock is None:
+        return False
+    poll = select.poll()
+    poll.register(sock.fileno(), _PEER_CLOSED)
+    return bool(poll.poll(0))
 
 
 _REASONS = {

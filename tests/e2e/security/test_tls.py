@@ -417,6 +417,40 @@ def test_certificate_common_name_selects_user(make_server: MakeServer, ports: Po
             assert client.acl_whoami() == user
 
 
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
+def test_session_is_resumed_with_its_user_until_certificates_are_reloaded(
+    make_server: MakeServer, ports: Ports, version: ssl.TLSVersion
+) -> None:
+    port, files = ports.take(), certificates.shared()
+    flags = f"--tls-port={port}", "--tls-auth-clients-user=CN"
+    server = make_server(*flags, *files.flags, port=ports.take()).start()
+    certificate = x509.load_pem_x509_certificate(files.client_files.certificate.read_bytes())
+    [name] = certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
+    assert server.call("ACL", "SETUSER", name.value, "on", "+@all") == "OK"
+    context = files.context()
+    context.maximum_version = version
+
+    def connect(session: ssl.SSLSession | None) -> tuple[ssl.SSLSession | None, bool | None]:
+        with (
+            socket.create_connection(("127.0.0.1", port), 10) as plain,
+            context.wrap_socket(plain, server_hostname="localhost", session=session) as client,
+        ):
+            client.sendall(b"ACL WHOAMI\r\n")
+            assert client.recv(100).split()[1].decode() == name.value
+            return client.session, client.session_reused
+
+    first, _ = connect(None)
+    second, is_resumed = connect(first)
+    assert is_resumed
+    assert connect(first)[1], "many connections can share one ticket"
+    assert connect(second)[1]
+    assert (
+        server.call("CONFIG", "SET", "tls-ca-cert-file", files.client_files.authority.as_posix())
+        == "OK"
+    )
+    assert not connect(second)[1], "a session must not outlive the trust in its CA"
+
+
 class TestPorts:
     def test_port_0_disables_plain_port(self, make_server: MakeServer, ports: Ports) -> None:
         port, files = ports.take(), certificates.shared()

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
+import socket
 import ssl
 from typing import Any
 from unittest import mock
@@ -14,7 +16,7 @@ from structlog.testing import capture_logs
 
 from resplock import limits
 from resplock.config import Settings
-from resplock.server.tls import HandshakeThrottle, TlsLayer, build_contexts, explain
+from resplock.server.tls import HandshakeThrottle, TlsLayer, build_contexts, explain, handshakes
 from tests.framework import certificates
 from tests.server.fakes import LOOPBACK, FakeLoop, FakeTransport
 
@@ -42,10 +44,12 @@ class Port:
 class Client(asyncio.Protocol):
     """A TLS client, and the server-side protocol that records its events."""
 
-    def __init__(self, port: Port, with_certificate: bool = True) -> None:
+    def __init__(
+        self, port: Port, with_certificate: bool = True, sock: socket.socket | None = None
+    ) -> None:
         self.events: list[Any] = []
         layer: Any = TlsLayer(CONTEXT, self, port.handshakes)
-        self.transport = FakeTransport(port.loop, layer, LOOPBACK, ("127.0.0.1", 7380))
+        self.transport = FakeTransport(port.loop, layer, LOOPBACK, ("127.0.0.1", 7380), sock)
         self.incoming, self.outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self.tls = FILES.context(with_certificate).wrap_bio(
             self.incoming, self.outgoing, server_hostname="localhost"
@@ -123,6 +127,73 @@ def test_handshakes_are_spread_over_event_loop_iterations() -> None:
     assert 0 < answered < len(clients)
     port.loop.run()
     assert all(client.transport.sent for client in clients)
+
+
+@pytest.fixture
+def slow_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make each handshake step take 1.1 ms on the throttle's clock."""
+    monkeypatch.setattr(handshakes, "monotonic", itertools.count(step=0.0011).__next__)
+
+
+def burst(port: Port, count: int) -> list[Client]:
+    """Return clients whose first handshake messages are waiting."""
+    clients = [Client(port) for _ in range(count)]
+    for client in clients:
+        client.advance_handshake()
+    return clients
+
+
+def answered(clients: list[Client]) -> int:
+    return sum(bool(client.transport.sent) for client in clients)
+
+
+@pytest.mark.usefixtures("slow_steps")
+def test_new_connection_does_not_wait_for_earlier_burst() -> None:
+    """A holder that must reconnect to renew completes both steps while most of the burst still waits."""
+    port = Port()
+    earlier = burst(port, 100)
+    port.loop.turn()
+    holder = Client(port)
+    for _ in range(2):
+        holder.advance_handshake()
+        port.loop.turn()
+        holder.hear()
+    assert holder.events == ["made"]
+    assert answered(earlier) < 15
+
+
+@pytest.mark.usefixtures("slow_steps")
+def test_oldest_handshakes_are_not_starved_by_new_ones() -> None:
+    port = Port()
+    oldest = burst(port, 10)
+    for _ in range(6):
+        burst(port, 10)
+        port.loop.turn()
+    assert answered(oldest) == len(oldest)
+
+
+@pytest.mark.usefixtures("slow_steps")
+def test_handshakes_get_less_time_while_connections_are_being_accepted() -> None:
+    port = Port()
+    clients = burst(port, limits.ACCEPTED_PER_TURN)
+    port.loop.turn()
+    assert answered(clients) == 1
+    port.loop.turn()
+    assert answered(clients) == 1 + limits.TLS_MS_PER_TURN
+
+
+@pytest.mark.parametrize("has_left", [False, True])
+def test_client_that_left_while_queued_costs_no_handshake(has_left: bool) -> None:
+    port = Port()
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        client = Client(port, sock=ours)
+        client.advance_handshake()
+        if has_left:
+            theirs.shutdown(socket.SHUT_WR)
+        port.loop.run()
+    assert (bool(client.transport.sent), client.transport.aborted) == (not has_left, has_left)
+    assert len(port.handshakes) == (not has_left)
 
 
 def test_oldest_pending_handshake_is_closed_at_connection_limit() -> None:
