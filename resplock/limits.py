@@ -42,6 +42,10 @@ WAITER_REMOVAL_COST: Final = 8
 """What ending a waiter, or a hold tied to a connection, counts toward `EXPIRATIONS_PER_ENTRY`."""
 ONCLOSE_HOLDS_PER_CLIENT = 10_000
 """ONCLOSE RELEASE holds per connection. Further requests get -BUSY."""
+ONCLOSE_CLIENTS_PER_HOLD = 32
+"""Open connections that one ONCLOSE RELEASE hold or waiter is tied to. Further connections get -BUSY."""
+REACQUISITIONS_PER_HOLD = 16
+"""Non-reentrant acquires of a held lock that LOCK.CANCEL can tell apart. Earlier requests become final."""
 KEEPALIVE_HOLDS_MAX = 20_000
 """Holds that one LOCK.KEEPALIVE may renew inside a transaction, or anywhere below feature level RELEASE_0_3:
 100 ms of work. The command is rejected if the owner has more.
@@ -69,7 +73,9 @@ SCRIPT_STEPS_PER_YIELD: Final = 10_000
 REPLY_CACHE_TTL_MS = 600_000
 """How long the reply to a REQUEST ID is kept for idempotent retries, on the replicated clock."""
 REQUESTS_PER_OWNER = 128
-"""REQUEST IDs kept per owner. The oldest is evicted first."""
+"""REQUEST IDs kept per owner near the memory limit, and always below feature level RELEASE_0_7."""
+REQUESTS_PER_LIGHT_USER = 1_024
+"""In a full cache, an owner or a connection with more REQUEST IDs than this loses its oldest first."""
 REQUESTS_MAX = 400_000
 """REQUEST IDs kept in total, about 0.7 kB each. Clients retry within 15 s, so this covers 26,000 grants per
 second, more than three nodes have reached without pipelining.

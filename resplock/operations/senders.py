@@ -38,6 +38,11 @@ def unpack_sender(packed: bytes) -> Sender | None:
     return Sender(*packed.rsplit(_SEPARATOR, 2)) if packed else None
 
 
+def address_of(packed: bytes) -> bytes:
+    """Return the address in a value from `pack_sender`; empty if the sender is unknown."""
+    return packed[packed.rfind(_SEPARATOR) + 1 :]
+
+
 @Since(levels.RELEASE_0_4)
 class Senders(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=17):
     """The senders of an entry's operations, in order. Encoded after them, but not an operation itself.

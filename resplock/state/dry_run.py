@@ -248,6 +248,7 @@ class DryRun(LockTable):
         self.feature_level = self._table.feature_level
         self.journal = self._table.journal
         self.last_version = self._table.last_version
+        self.restored_version = self._table.restored_version
         self.unix_offset_ms = self._table.unix_offset_ms
         self.script_clock = self._table.script_clock
         self.set_clock(timestamp_ms)

@@ -52,6 +52,7 @@ from resplock.state.components.memory import (
 from resplock.state.components.queues import WaitQueues, sort_key
 from resplock.state.components.rates import Rates
 from resplock.state.components.records import (
+    DEFAULT_TERMS,
     FREE_LOCK,
     NO_EXTRA,
     CooldownHold,
@@ -64,12 +65,13 @@ from resplock.state.components.records import (
     SnapshotHeader,
     earlier_deadline,
     with_indexes,
+    with_reissued_hold,
     with_replaced_hold,
     with_waiters_flag,
     without_holds,
     without_repeatable_release,
 )
-from resplock.state.components.reply_cache import ReplyCache
+from resplock.state.components.reply_cache import ReplyCache, connection_key
 from resplock.state.components.script_cache import ScriptCache
 from resplock.state.components.script_clock import ScriptClock
 from resplock.state.components.sorted_slots import SMALL_SLOT_MAX, SortedSlots
@@ -153,6 +155,8 @@ class Store:
         """The locks that each owner holds."""
         self.on_close_holds: ClientMultiMap[HoldKey] = ClientMultiMap()
         """Each client's ONCLOSE RELEASE holds, which end when its connection closes."""
+        self._former_ties: MultiMap[ClientId, HoldKey] = MultiMap()
+        """The part of `on_close_holds` whose holds are tied only to former clients; see `locks.ties`."""
         self.disconnected: dict[ClientId, None] = {}
         """Disconnected clients that still have waiters or holds, in order of disconnection."""
         self.disconnected_waiters: list[int] = []
@@ -183,6 +187,8 @@ class Store:
         self.script_clock: ScriptClock | None = None
         """The clock for TIME in scripts. None while TIME is Unix time, as it always is below RELEASE_0_3."""
         self.last_version = 0
+        self.restored_version = 0
+        """Holds with fencing tokens up to this one come from a backup; 0 if there was no restore."""
         self.feature_level = levels.FIRST
         """The feature level, which selects the rules that `apply` follows; see `levels`."""
         self.collects_events = False
@@ -211,6 +217,14 @@ class Store:
     def count_keys(self, db: int) -> int:
         """Return the number of keys in a database, for DBSIZE in a script."""
         return self.locks_by_db[db]
+
+    def must_disconnect(self, client: ClientId) -> bool:
+        """Return whether a client's node must close it, so that an ONCLOSE RELEASE hold can end."""
+        return self._former_ties.count(client) > 0
+
+    def connection_of(self, sender: bytes) -> int:
+        """Return the `CachedReply.connection` for a request from this sender."""
+        return connection_key(sender) if self.feature_level >= levels.RELEASE_0_7 else 0
 
     # --- mutations --------------------------------------------------------------------------------
 
@@ -253,6 +267,10 @@ class Store:
     def _set_level(self, level: int) -> None:
         self.feature_level = level
         self.memory.bounds_tracked_keys = level >= levels.RELEASE_0_7
+
+    def mark_restored(self, token_floor: int) -> None:
+        """Declare this state a restored backup, whose later fencing tokens must exceed `token_floor`."""
+        self.last_version = self.restored_version = token_floor
 
     def deadline_after(self, ttl_ms: int) -> int:
         """Return the deadline for a TTL that starts now; 0 (no expiry) if the TTL is 0."""
@@ -316,6 +334,17 @@ class Store:
             self._unindex_on_close(name, old)
             self._index_on_close(name, new)
         self.put(name, lock, with_replaced_hold(lock, old, new))
+
+    def reissue_hold(self, name: LockName, lock: Lock, old: Hold, new: Hold) -> None:
+        """Replace hold `old` with `new`, which has a new fencing token, as a release and a grant."""
+        if self.journal is not None:
+            self.journal.holds_ending(name, lock, [old], "released", b"")
+        self._unindex_on_close(name, old)
+        self._index_on_close(name, new)
+        self.put(name, lock, with_reissued_hold(lock, old, new))
+        self.totals.releases += 1
+        self.add_event("released", name, old.owner, old.version)
+        self.record_grant(name, new.owner, new.version)
 
     def add_hold(self, name: LockName, before: Lock | None, after: Lock, hold: Hold) -> None:
         """Store `after`, which is `before` plus `hold`. Update the indexes and emit the `acquired` event."""
@@ -446,7 +475,7 @@ class Store:
                 lock = self.locks.get(name)
                 self.put(name, lock, with_waiters_flag(lock or FREE_LOCK, has_waiters=True))
         self.queues.add(waiter)
-        if self.disconnected and waiter.client in self.disconnected:
+        if self.disconnected and self.has_disconnected_client(waiter):
             self._index_disconnected_waiters([waiter])
         if self.undo is not None:
             self.undo.waiters.append((None, waiter))
@@ -454,7 +483,7 @@ class Store:
     def replace_waiter(self, old: QueueEntry, new: QueueEntry) -> None:
         """Replace waiter `old` with `new`, which must have the same index, priority, locks and owner."""
         self.queues.replace(old, new)
-        if self.disconnected and new.client in self.disconnected:
+        if self.disconnected and self.has_disconnected_client(new):
             self._index_disconnected_waiters([new])
         if self.undo is not None:
             self.undo.waiters.append((old, new))
@@ -480,13 +509,16 @@ class Store:
 
     def mark_disconnected(self, clients: Iterable[ClientId]) -> None:
         """Mark clients as disconnected. Their waiters must already be in the queues."""
-        waiters: list[QueueEntry] = []
+        indexes: dict[int, None] = {}  # a waiter can be tied to several of the clients
         for client in clients:
             if client not in self.disconnected:
                 self.disconnected[client] = None
-                indexes = self.queues.by_client.unordered_members(client)
-                waiters.extend([self.queues.entries[index] for index in indexes])
-        self._index_disconnected_waiters(waiters)
+                indexes.update(dict.fromkeys(self.queues.by_client.unordered_members(client)))
+        self._index_disconnected_waiters([self.queues.entries[index] for index in indexes])
+
+    def has_disconnected_client(self, waiter: QueueEntry) -> bool:
+        """Return whether a waiter is tied to a client in `disconnected`."""
+        return any(client in self.disconnected for client in waiter.clients)
 
     def _index_disconnected_waiters(self, waiters: list[QueueEntry]) -> None:
         keys = self.disconnected_waiters
@@ -557,12 +589,18 @@ class Store:
             self.events.append(message)
 
     def _index_on_close(self, name: LockName, hold: Hold) -> None:
-        if hold.terms is not None and hold.terms.client is not None:
-            self.on_close_holds.add(hold.terms.client, (name, hold.owner))
+        if (terms := hold.terms) is not None:
+            for client in terms.clients:
+                self.on_close_holds.add(client, (name, hold.owner))
+                if terms.client is None:
+                    self._former_ties.add(client, (name, hold.owner))
 
     def _unindex_on_close(self, name: LockName, hold: Hold) -> None:
-        if hold.terms is not None and hold.terms.client is not None:
-            self.on_close_holds.remove(hold.terms.client, (name, hold.owner))
+        if (terms := hold.terms) is not None:
+            for client in terms.clients:
+                self.on_close_holds.remove(client, (name, hold.owner))
+                if terms.client is None:
+                    self._former_ties.remove(client, (name, hold.owner))
 
     def deadline_of(self, name: LockName) -> int:
         lock = self.locks.get(name)
@@ -576,6 +614,7 @@ class Store:
         self.set_clock(header.clock_ms)
         self.last_version = header.last_version
         self._set_level(header.feature_level)
+        self.restored_version = header.restored_version
         self.totals.restore(header.totals)
         self.hold_times = MeanHoldTimes(self.totals, self.memory)
         self.rates = Rates(self.totals)
@@ -611,6 +650,7 @@ class Store:
         )
         owned: dict[bytes, list[LockName]] = {}
         tied: dict[ClientId, list[HoldKey]] = {}
+        former: set[ClientId] = set()
         by_db, persistent = [0] * limits.DATABASES, [0] * limits.DATABASES
         granted: dict[int, bytes] = {}
         for name, lock in self.locks:
@@ -620,8 +660,11 @@ class Store:
             for hold in lock.holds:
                 if lock.mode < Mode.HASH:
                     owned.setdefault(hold.owner, []).append(name)
-                if hold.terms is not None and hold.terms.client is not None:
-                    tied.setdefault(hold.terms.client, []).append((name, hold.owner))
+                terms = hold.terms or DEFAULT_TERMS
+                for client in terms.clients:
+                    tied.setdefault(client, []).append((name, hold.owner))
+                    if terms.client is None:
+                        former.add(client)
                 assert hold.version <= self.last_version, (
                     "fencing token exceeds the last one issued"
                 )
@@ -635,6 +678,7 @@ class Store:
         for owner, names in owned.items():
             assert self.owners.sorted_members(owner) == sorted(names), "owner index is incorrect"
         assert tied.keys() == self.on_close_holds.keys, "ONCLOSE index has extra or missing clients"
+        assert former == self._former_ties.keys, "index of former ties is incorrect"
         for client, holdings in tied.items():
             assert self.on_close_holds.sorted_members(client) == sorted(holdings), (
                 "ONCLOSE index is incorrect"
@@ -647,7 +691,7 @@ class Store:
             "disconnected waiters are out of order"
         )
         for waiter in self.queues.entries.values():
-            if waiter.client in self.disconnected:
+            if self.has_disconnected_client(waiter):
                 key = sort_key(waiter.options.priority, waiter.index)
                 assert key in disconnected, "disconnected waiter is not indexed"
             for name in waiter.names:

@@ -41,7 +41,7 @@ from resplock.state.components.records import (
     renewed,
 )
 from resplock.state.containers.run_sort import IncrementalSort
-from resplock.state.locks import acquire, cancellation, disconnects, releases
+from resplock.state.locks import acquire, cancellation, disconnects, releases, ties
 from resplock.state.locks.grants import NO_OPTIONS, can_be_granted, confirm_hold, extend, names_of
 from resplock.state.locks.handoffs import promote_deferred
 from resplock.state.redis import (
@@ -214,6 +214,7 @@ class LockTable(Store):
         self.entry_random_count = 0
         self.transaction_steps_left = limits.TRANSACTION_STEPS_PER_ENTRY
         self.reply_bytes_left = limits.ANSWER_BYTES_PER_ENTRY
+        self.reply_cache.start_entry(self.feature_level)
         releases.expire_due(self, first)
         if self.blocked_pops.waits:
             blocking_pops.time_out_due(self)
@@ -360,7 +361,10 @@ class LockTable(Store):
         if type(operation) is _RENEW and type(outcome) is not Renewed:
             self._record_failure(operation, outcome)
         if self.deferred_handoffs is not None:
+            last_version = self.last_version
             promote_deferred(self, index)
+            if type(operation) is ops.Exec and self.last_version > last_version:
+                outcome = transactions.with_promoted(self, operation, outcome, last_version)
         if self.blocked_pops.ready_keys:
             blocking_pops.serve_blocked_clients(self, index)
         return outcome
@@ -403,7 +407,9 @@ class LockTable(Store):
             if self.journal is not None:  # `record_rejection`, inlined for the hot path
                 self.journal.rejected(self, name, owner, lock)
             return self.reject(name, lock)
-        return extend(self, name, lock, lock.holds[0], operation)
+        if lock.holds[0].version <= self.restored_version:  # the hold gets a new fencing token
+            return acquire.acquire_or_queue(self, operation, index)
+        return extend(self, name, lock, lock.holds[0], operation, index)
 
     def acquire_all(self, operation: ops.AcquireAll, index: int) -> ops.Answer:
         """Apply LOCK.MACQUIRE: acquire all of the locks or none of them."""
@@ -423,8 +429,8 @@ class LockTable(Store):
         cached = self.reply_cache.get(owner, request)
         if cached is not None:
             return self.replay_cached_reply(cached, operation, index)
-        last_version = self.last_version
-        if operation.options is None and isinstance(operation, Acquire):
+        was_held = self.owners.has(owner, names[0])
+        if operation.options is None and isinstance(operation, Acquire) and not was_held:
             outcome = self.acquire(replace(operation, request=b""), index)  # cannot queue
         else:
             outcome = acquire.acquire_or_queue(self, operation, index)
@@ -435,7 +441,7 @@ class LockTable(Store):
             is_revocable = (
                 self.feature_level >= levels.RELEASE_0_6
                 and isinstance(outcome, Granted)
-                and (outcome.version > last_version or (operation.options or NO_OPTIONS).reentrant)
+                and (not was_held or (operation.options or NO_OPTIONS).reentrant)
             )
             self.reply_cache.add(
                 owner,
@@ -445,6 +451,7 @@ class LockTable(Store):
                 index=index,
                 timestamp_ms=self.clock_ms,
                 is_revocable=is_revocable,
+                connection=self.connection_of(self.sender),
             )
         return outcome
 
@@ -455,6 +462,9 @@ class LockTable(Store):
 
         If the reply was a grant, claim the hold, or return `Lost` if the hold has ended. An ID that was used
         for other locks is rejected, so that their grant cannot be mistaken for a grant of these locks.
+
+        If only some locks of a LOCK.MACQUIRE are lost, the others stay held: this command may be a late copy,
+        and the owner may be using them. A client that gets `Lost` releases them, or cancels the request.
         """
         outcome = cached.outcome
         if outcome == cancellation.CANCELLED and self.feature_level >= levels.RELEASE_0_6:
@@ -463,14 +473,17 @@ class LockTable(Store):
             return cancellation.REQUEST_REUSED
         if not isinstance(outcome, Granted):
             return outcome
+        options = operation.options or NO_OPTIONS
         held: list[tuple[LockName, Hold]] = []
         for name in cached.names:
             hold = self._current_hold(name, operation.owner, outcome.version, index)
             if hold is None:
                 return ops.Lost(outcome.version)
+            if hold.terms is not None and ties.exceeds_limit(hold.terms.clients, options):
+                return ties.TOO_MANY_TIES
             held.append((name, hold))
         for name, hold in held:
-            confirm_hold(self, name, hold, operation.options or NO_OPTIONS)
+            confirm_hold(self, name, hold, options)
         return outcome
 
     def grant(
@@ -715,8 +728,13 @@ class LockTable(Store):
         """Execute one command of a transaction."""
         if isinstance(step, LoggedQuery):
             return transactions.evaluate_in_apply(self, step.query, index)
-        if self.deferred_handoffs is not None and isinstance(step, _LOCK_OPERATIONS):
-            # The reply to a LOCK command reports its handoff, and depends on the earlier ones.
+        is_deferring = self.deferred_handoffs is not None
+        if (
+            is_deferring
+            and self.feature_level < levels.RELEASE_0_7
+            and isinstance(step, _LOCK_OPERATIONS)
+        ):
+            # At this level, a LOCK command completes the earlier handoffs, and performs its own immediately.
             promote_deferred(self, index)
             outcome = self.apply_transaction_step(step, index)
             self.deferred_handoffs = []

@@ -81,6 +81,7 @@ class BufferedReplyCache(ReplyCache):
         index: int,
         timestamp_ms: int,
         is_revocable: bool = False,
+        connection: int = 0,
     ) -> None:
         self.buffered[request_key(owner, request)] = CachedReply(
             owner,
@@ -92,6 +93,7 @@ class BufferedReplyCache(ReplyCache):
             tuple(names[1:]),
             0,
             is_revocable,
+            connection,
         )
 
     def update(self, cached: CachedReply) -> None:
@@ -107,6 +109,11 @@ class BufferedReplyCache(ReplyCache):
             self.buffered[key] = cached
         else:
             self.inner.update(cached)
+
+    def has_owner(self, owner: bytes) -> bool:
+        return self.inner.has_owner(owner) or any(
+            cached.owner == owner for cached in self.buffered.values()
+        )
 
     def of_owner(self, owner: bytes) -> list[CachedReply]:
         buffered = [cached for cached in self.buffered.values() if cached.owner == owner]
@@ -126,6 +133,7 @@ class BufferedReplyCache(ReplyCache):
                 each.names,
                 each.outcome,
                 is_revocable=each.is_revocable,
+                connection=each.connection,
                 index=each.index,
                 timestamp_ms=each.deadline_ms,
             )

@@ -6,6 +6,7 @@ Every query is a full scan.
 
 from __future__ import annotations
 
+from binascii import crc32
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
@@ -35,6 +36,7 @@ from resplock.operations import (
     Done,
     Eval,
     Exec,
+    ExecResult,
     ExpireOverdue,
     Granted,
     GrantedWithSlot,
@@ -89,6 +91,31 @@ Edge = tuple[bytes, LockName, bytes]
 
 
 @dataclass
+class Use:
+    """An acquire that was granted a hold, or a release that left it held."""
+
+    kind: str
+    """One of "create", "reenter", "rely" (acquire again without REENTRANT) and "release"."""
+    request: Remembered | None = None
+    """The acquire's cached reply, if a cancellation can remove it."""
+    is_recorded: bool = False
+    """Whether it counts toward limits.REACQUISITIONS_PER_HOLD."""
+    has_minimum: bool = False
+    """Whether the hold had a minimum hold time at this release."""
+
+
+def count_after(history: list[Use]) -> int:
+    """Return the reentrancy count that these commands produce."""
+    count = 0
+    for use in history:
+        if use.kind == "release":
+            count -= 1
+        else:
+            count = max(count, 1) if use.kind == "rely" else count + 1
+    return count
+
+
+@dataclass
 class ModelHold:
     name: LockName
     owner: bytes
@@ -110,6 +137,15 @@ class ModelHold:
     number: int | None = None
     asked: Acquire | AcquireAll | None = None
     """The command that it was granted to."""
+    copies: list[ClientId] = field(default_factory=list)
+    """The connections, besides `client`, that sent the request that last tied the hold."""
+    former: list[ClientId] = field(default_factory=list)
+    """The open connections that a new acquire has taken the tie from."""
+    history: list[Use] = field(default_factory=list)
+    """The acquires and releases that determine `count`, without the canceled ones."""
+
+    def clients(self) -> list[ClientId]:
+        return [*self.former, *filter(None, [self.client]), *self.copies]
 
     def end(self) -> int:
         return min(self.deadline or FOREVER, self.claim or FOREVER)
@@ -143,6 +179,8 @@ class ModelPlace:
     commands: tuple[Acquire | AcquireAll, ...]
     """Those that have had the place, one after the other."""
     grace: int = 0
+    copies: tuple[ClientId, ...] = ()
+    connection: bytes = b""
 
     def end(self) -> int:
         return min(self.deadline, self.grace or FOREVER)
@@ -151,13 +189,14 @@ class ModelPlace:
         return -self.options.priority, self.index
 
 
-@dataclass
+@dataclass(eq=False)
 class Remembered:
     at: int
     names: tuple[LockName, ...]
     outcome: Answer
     adds: bool = False
     """Whether the request added an acquisition that its cancellation removes."""
+    connection: bytes = b""
 
 
 @dataclass
@@ -189,6 +228,8 @@ class Model:
     remembered: dict[tuple[bytes, bytes], Remembered] = field(default_factory=dict)
     reply_lead: int = 0
     """How early `remembered` expires near the memory limit. Set it before the entry is applied."""
+    connections: dict[int, bytes] = field(default_factory=dict)
+    """The address of each command's client, by index. Set it before the entry is applied."""
     last_version: int = 0
     expired: int = 0
     ends_left: int = 0
@@ -244,9 +285,23 @@ class Model:
             self.settle(*settled_first(operation, self.level), repeat=True)
             if self.level >= levels.RELEASE_0_6 and isinstance(operation, Compound):
                 self.deferred = []
-            outcomes.append(self.run(operation))
+            outcome, last_version = self.run(operation), self.last_version
             self.serve_deferred()
+            outcomes.append(self.with_promoted(operation, outcome, last_version))
         return outcomes
+
+    def with_promoted(self, operation: Operation, outcome: Answer, last_version: int) -> Answer:
+        """Let each release in a transaction name another waiter that got its lock afterward."""
+        if self.level < levels.RELEASE_0_7 or not isinstance(outcome, ExecResult):
+            return outcome
+        if not isinstance(operation, Exec) or outcome.results is None:
+            return outcome
+        new, results = [each for each in self.holds if each.version > last_version], []
+        for step, result in zip(operation.steps, outcome.results, strict=True):
+            named = [each for each in new if result == Released() and each.name == step.name]
+            results.append(Released(0, named[0].owner) if named else result)
+            new = [each for each in new if not named or each is not named[0]]
+        return ExecResult(tuple(results))
 
     def end_next(self) -> bool:
         """Carry out the first end, if it is due."""
@@ -281,7 +336,9 @@ class Model:
         self.serve(names or ())
 
     def run_step(self, step: Operation) -> Answer:
-        """Run one command of a transaction. A LOCK command serves waiters immediately."""
+        """Run one command of a transaction. Before release 0.7, a LOCK command served waiters."""
+        if self.level >= levels.RELEASE_0_7:
+            return self.run(step)
         if self.deferred is None or not isinstance(step, LockOperation | QueueOperation):
             return self.run(step)
         self.serve_deferred()
@@ -507,9 +564,20 @@ class Model:
         holds = [self.hold_of(name, operation.owner) for name in answer.names]
         if any(hold is None or hold.version != answer.outcome.version for hold in holds):
             return Lost(answer.outcome.version)
+        options = operation.options or AcquireOptions()
+        if any(has_too_many(hold.clients(), options) for hold in holds):
+            return Busy("")
         for hold in holds:
             assert hold is not None
-            self.heard(hold, operation.options or AcquireOptions())
+            if self.level < levels.RELEASE_0_7:
+                self.heard(hold, options)
+                continue
+            if options.on_close and (hold.clients() or hold.claim):
+                hold.former = [each for each in hold.former if each != options.client]
+                hold.client = hold.client or options.client
+                if options.client not in hold.clients():
+                    hold.copies.append(options.client)
+            self.heard(hold, AcquireOptions())
         return answer.outcome
 
     def remember(
@@ -520,14 +588,31 @@ class Model:
         outcome: Answer,
         *,
         adds: bool = True,
+        connection: bytes | None = None,
     ) -> None:
         adds = adds and isinstance(outcome, Granted) and self.level >= levels.RELEASE_0_6
-        self.remembered[owner, request] = Remembered(self.now, names, outcome, adds)
+        is_current = self.level >= levels.RELEASE_0_7
+        if connection is None:
+            connection = self.connections.get(self.index, b"")
+        reply = Remembered(self.now, names, outcome, adds, connection if is_current else b"")
+        self.remembered[owner, request] = reply
+        for name in names if isinstance(outcome, Granted) and (adds or is_current) else ():
+            self.hold_of(name, owner).history[-1].request = reply
         mine = [key for key in self.remembered if key[0] == owner]
-        if len(mine) > limits.REQUESTS_PER_OWNER:
+        if len(mine) > limits.REQUESTS_PER_OWNER and (self.reply_lead or not is_current):
             del self.remembered[mine[0]]
         if len(self.remembered) > limits.REQUESTS_MAX:
-            del self.remembered[next(iter(self.remembered))]
+            del self.remembered[((is_current and self.heaviest_replies()) or [*self.remembered])[0]]
+
+    def heaviest_replies(self) -> list[tuple[bytes, bytes]]:
+        """Return the requests of the heaviest connection or owner; none if all are light."""
+        users: dict[tuple[int, int | bytes], list[tuple[bytes, bytes]]] = {}
+        for key, reply in self.remembered.items():
+            users.setdefault((1, key[0]), []).append(key)
+            if reply.connection:
+                users.setdefault((0, crc32(reply.connection)), []).append(key)
+        heaviest = users[min(users, key=lambda user: (-len(users[user]), user))]
+        return heaviest if len(heaviest) > limits.REQUESTS_PER_LIGHT_USER else []
 
     def cancel(self, operation: Cancel) -> Answer:
         """Apply LOCK.CANCEL. With REQUEST, this implements I28 and I29."""
@@ -545,20 +630,30 @@ class Model:
         if name not in before.names:
             return SOME
         self.remembered[owner, request] = Remembered(
-            before.at, before.names, Unblocked("cancelled")
+            before.at, before.names, Unblocked("cancelled"), False, before.connection
         )
+        is_current = self.level >= levels.RELEASE_0_7
+        may_be_undone = before.adds or (is_current and isinstance(before.outcome, Granted))
         count = 0
-        for each in before.names if before.adds else ():
+        for each in before.names if may_be_undone else ():
             self.settle(each)
             hold = self.hold_of(each, owner)
-            if hold is None or hold.version != before.outcome.version:
-                continue
-            count, hold.count = 1, hold.count - 1
-            if not hold.count:
-                self.drop(hold)
-                self.tell("released", each, owner, hold.version, b"unclaimed")
-                self.serve([each])
+            if hold is not None and hold.version == before.outcome.version:
+                count |= self.undo(hold, before)
         return Cancelled(count)
+
+    def undo(self, hold: ModelHold, request: Remembered) -> bool:
+        """Recount a hold as if a request had never arrived. Return whether that lowers the count."""
+        before = hold.count
+        hold.history = [use for use in hold.history if use.request is not request]
+        hold.count = count_after(hold.history) if self.level >= levels.RELEASE_0_7 else before - 1
+        if hold.count <= 0:
+            self.drop(hold)
+            self.tell("released", hold.name, hold.owner, hold.version, b"unclaimed")
+            if any(use.has_minimum for use in hold.history):
+                self.close(hold, released=False)
+            self.serve([hold.name])
+        return hold.count < before
 
     def ask(self, operation: Acquire | AcquireAll) -> Answer:
         names, options = names_of(operation), operation.options or AcquireOptions()
@@ -567,6 +662,8 @@ class Model:
         mine = [hold for name in names if (hold := self.hold_of(name, operation.owner))]
         if self.contradicts(names, mine, options):
             return SOME
+        if any(has_too_many(hold.clients(), options) for hold in mine):
+            return Busy("")
         if mine:
             for hold in mine:
                 self.extend(hold, operation)
@@ -634,6 +731,7 @@ class Model:
             options,
             options.client,
             (operation,),
+            connection=self.connections.get(self.index, b""),
         )
 
     def answer(self, place: ModelPlace) -> Answer:
@@ -655,9 +753,16 @@ class Model:
             return SOME
         if options.limit and options.permits != place.options.permits:
             return SOME
+        copies = []
+        if self.level >= levels.RELEASE_0_7 and options.on_close and not options.blocking:
+            copies = [] if place.ticket else self.clients_of(place)
+            copies = [each for each in copies if each != options.client]
+        if has_too_many(copies, options):
+            return Busy("")
         asked = self.new_place(operation)
         newer = replace(
             asked,
+            copies=tuple(copies),
             index=place.index,
             metadata=asked.metadata or place.metadata,
             options=structs.replace(options, priority=place.options.priority),
@@ -681,8 +786,9 @@ class Model:
         return answer
 
     def ways(self, place: ModelPlace) -> list[ModelPlace]:
-        """The queue of the lock that blocks a waiter."""
-        return self.queue(next(name for name in place.names if not self.is_free(name, place)))
+        """The queue of the lock that blocks a waiter; all of its queues if its handoff is deferred."""
+        blocked = [name for name in place.names if not self.is_free(name, place)]
+        return [each for name in blocked[:1] or place.names for each in self.queue(name)]
 
     # --- deadlocks -------------------------------------------------------------------------------
 
@@ -771,6 +877,8 @@ class Model:
                     at_least=options.at_least_ms,
                     number=number,
                     asked=asked.commands[-1] if isinstance(asked, ModelPlace) else asked,
+                    copies=list(asked.copies) if isinstance(asked, ModelPlace) else [],
+                    history=[Use("create")],
                 )
             )
             self.tell("acquired", name, asked.owner, self.last_version)
@@ -792,21 +900,40 @@ class Model:
         hold.delay = options.delay_ms or hold.delay
         hold.at_least = max(options.at_least_ms, hold.at_least)
         if options.on_close:
-            hold.client = options.client
+            if self.level >= levels.RELEASE_0_7:
+                hold.former = [each for each in hold.clients() if each != options.client]
+            hold.client, hold.copies = options.client, []
 
     def extend(self, hold: ModelHold, operation: Acquire | AcquireAll) -> None:
         options, ttl = operation.options or AcquireOptions(), operation.ttl_ms
         self.heard(hold, options)
         hold.count += options.reentrant
-        if not options.reentrant:  # cancellations must leave one acquisition for this command
+        hold.history.append(Use("reenter" if options.reentrant else "rely"))
+        if self.level >= levels.RELEASE_0_7:
+            self.limit_history(hold)
+        elif not options.reentrant:  # cancellations must leave one acquisition for this command
             added = [each for each in self.remembered.values() if each.adds]
             added = [each for each in added if each.outcome.version == hold.version]
             while len(added) >= hold.count:
                 added.pop(0).adds = False
+            for use in hold.history:
+                use.request = use.request if use.request and use.request.adds else None
         if hold.deadline and (not ttl or self.now + ttl >= hold.deadline):
             self.set_ttl(hold, ttl)
         hold.metadata = operation.metadata or hold.metadata
         self.tell("renewed", hold.name, hold.owner, hold.version)
+
+    def limit_history(self, hold: ModelHold) -> None:
+        """Make the oldest requests final if the hold has too many acquires without REENTRANT."""
+        last = hold.history[-1]
+        last.is_recorded = last.kind == "rely" and any(
+            key[0] == hold.owner for key in self.remembered
+        )
+        recorded = [at for at, use in enumerate(hold.history) if use.is_recorded]
+        if len(recorded) > limits.REACQUISITIONS_PER_HOLD:
+            hold.history[recorded[0]].is_recorded = False
+            for use in hold.history[: recorded[1] + 1]:
+                use.request = None
 
     def renew(self, hold: ModelHold, ttl: int) -> int:
         self.heard(hold, AcquireOptions())
@@ -846,6 +973,8 @@ class Model:
             return self.release_spent(operation) or hold
         if hold.count > 1:
             hold.count -= 1
+            has_minimum = hold.at_least > 0 and self.level >= levels.RELEASE_0_7
+            hold.history.append(Use("release", has_minimum=has_minimum))
             self.heard(hold, AcquireOptions())
             return Released(hold.count)
         self.drop(hold)
@@ -985,13 +1114,18 @@ class Model:
 
     def remember_end(self, place: ModelPlace, outcome: Answer) -> None:
         if place.request and (place.owner, place.request) not in self.remembered:
-            self.remember(place.owner, place.request, place.names, outcome)
+            self.remember(
+                place.owner, place.request, place.names, outcome, connection=place.connection
+            )
 
     # --- clients ---------------------------------------------------------------------------------
 
     def attached(self) -> set[ClientId]:
-        clients = {place.client for place in self.places if self.is_attached(place)}
-        return {client for client in clients | {hold.client for hold in self.holds} if client}
+        clients = {client for place in self.places for client in self.clients_of(place)}
+        return clients | {client for hold in self.holds for client in hold.clients()}
+
+    def clients_of(self, place: ModelPlace) -> list[ClientId]:
+        return [place.client, *place.copies] if place.client and self.is_attached(place) else []
 
     def is_attached(self, place: ModelPlace) -> bool:
         return bool(place.ticket) or place.options.on_close
@@ -1004,7 +1138,7 @@ class Model:
     def end_departing(self) -> None:
         """End what belongs to clients that have gone, as far as this entry may."""
         clients = self.departing
-        places = [each for each in self.places if each.client in clients and self.is_attached(each)]
+        places = [each for each in self.places if clients.keys() & set(self.clients_of(each))]
         for place in sorted(places, key=lambda each: (each.options.priority, -each.index)):
             if self.ends_left <= 0:
                 return
@@ -1012,28 +1146,40 @@ class Model:
                 self.ends_left -= limits.WAITER_REMOVAL_COST
                 self.part(place)
         for client in list(clients):
-            tied = [(hold.name, hold.owner) for hold in self.holds if hold.client == client]
+            tied = [(hold.name, hold.owner) for hold in self.holds if client in hold.clients()]
             for name, owner in sorted(tied):
                 if self.ends_left <= 0:
                     return
                 self.settle(name)
                 hold = self.hold_of(name, owner)
-                if hold is not None and hold.client == client:
+                if hold is not None and client in hold.clients():
                     self.ends_left -= limits.WAITER_REMOVAL_COST
-                    self.drop(hold)
-                    self.tell("released", name, owner, hold.version, b"disconnected")
-                    self.delay(hold)
-                    self.serve([name])
+                    self.untie(hold, client)
             del clients[client]
 
+    def untie(self, hold: ModelHold, client: ClientId) -> None:
+        """Release a hold when its last connection has closed."""
+        hold.former = [each for each in hold.former if each != client]
+        current = [each for each in (hold.client, *hold.copies) if each != client]
+        hold.client, *hold.copies = current or [None]
+        if not hold.clients():
+            self.drop(hold)
+            self.tell("released", hold.name, hold.owner, hold.version, b"disconnected")
+            self.delay(hold)
+            self.serve([hold.name])
+
     def part(self, place: ModelPlace) -> None:
+        if left := [each for each in self.clients_of(place) if each not in self.departing]:
+            position = self.places.index(place)
+            self.places[position] = replace(place, client=left[0], copies=tuple(left[1:]))
+            return
         if not place.request:
             self.leave(place, Unblocked("disconnected"), b"disconnected")
             return
         self.end_ticket(place, Unblocked("disconnected"))
         grace = self.now + limits.WAITER_GRACE_MS
         position = self.places.index(place)
-        self.places[position] = replace(place, ticket=0, client=None, grace=grace)
+        self.places[position] = replace(place, ticket=0, client=None, copies=(), grace=grace)
 
     def unblock(self, operation: Unblock) -> Answer:
         for place in self.places:
@@ -1075,6 +1221,11 @@ def names_of(operation: Acquire | AcquireAll) -> tuple[LockName, ...]:
     if isinstance(operation, Acquire):
         return (operation.name,)
     return tuple(dict.fromkeys(operation.names))
+
+
+def has_too_many(clients: list[ClientId], options: AcquireOptions) -> bool:
+    """Return whether an acquire would tie a hold or a waiter to too many connections."""
+    return options.on_close and len({*clients, options.client}) > limits.ONCLOSE_CLIENTS_PER_HOLD
 
 
 def granted(hold: ModelHold, ttl: int, waiters: int) -> Granted:

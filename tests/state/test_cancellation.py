@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import permutations, product
+
 import pytest
 
 from resplock import levels, limits
@@ -143,3 +145,47 @@ def test_cancellations_at_memory_limit_never_use_release_reserve(state: State) -
     assert (outcomes[0], outcomes[-1]) == (Cancelled(0), OUT_OF_MEMORY)
     assert memory.used_bytes <= memory.limits.ceiling_bytes - memory.release_reserve_bytes
     assert state.run(CANCEL) == [Cancelled(1)]
+
+
+@pytest.fixture
+def current() -> State:
+    made = State()
+    made.table.raise_level(levels.RELEASE_0_7)
+    return made
+
+
+@pytest.mark.parametrize("kinds", list(product([None, REENTRANT], repeat=3)))
+@pytest.mark.parametrize("order", list(permutations(range(3))))
+def test_cancellations_leave_count_of_remaining_acquires(
+    current: State, kinds: tuple[AcquireOptions | None, ...], order: tuple[int, ...]
+) -> None:
+    acquires = {n: Acquire(A, b"me", 5_000, b"%d" % n, (), kind) for n, kind in enumerate(kinds)}
+    current.run(*acquires.values())
+    for number in order:
+        current.table = snapshots.restore(iter(image(current.table)))
+        current.run(Cancel(A, b"me", acquires.pop(number).request))
+        control = State()
+        control.run(*acquires.values())
+        assert hold_count(current) == hold_count(control)
+    assert current.owner() is None
+
+
+def hold_count(state: State) -> int:
+    lock = state.table.locks.get(A)
+    return 0 if lock is None else lock.holds[0].reentry_count
+
+
+def test_cancel_keeps_hold_of_acquire_that_is_no_longer_recorded(current: State) -> None:
+    requests = [b"%d" % number for number in range(limits.REACQUISITIONS_PER_HOLD)]
+    current.run(ACQUIRE, Acquire(A, b"me"), *[Acquire(A, b"me", 5_000, each) for each in requests])
+    current.run(CANCEL, *[Cancel(A, b"me", each) for each in requests])
+    assert current.owner() == b"me"
+
+
+def test_minimum_hold_time_applies_if_cancel_follows_release(current: State) -> None:
+    options = ops.ExtendedOptions(reentrant=True, at_least_ms=9_000)
+    acquires = [ops.AcquireExtended(A, b"me", 5_000, each, (), options) for each in (b"done", b"r")]
+    current.run(*acquires, ops.Release(A, b"me"), CANCEL)
+    assert current.owner() is None
+    assert isinstance(current.run(Acquire(A, b"you"), after=8_999)[0], ops.Held)
+    assert isinstance(current.run(Acquire(A, b"you"), after=1)[0], Granted)

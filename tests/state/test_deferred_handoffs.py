@@ -120,7 +120,55 @@ def test_lock_release_in_transaction_reports_its_handoff():
     assert result.results == (ops.Released(promoted=b"waiter"),)
 
 
-def test_lock_command_in_transaction_sees_earlier_handoffs():
+@pytest.mark.parametrize(
+    "steps",
+    [
+        (ops.Del(A), ops.Renew(B, b"me"), ops.SetString(A, b"me", 60_000)),
+        (ops.Release(A, b"me"), ops.SetString(A, b"me", 60_000)),
+    ],
+    ids=["other-key", "release"],
+)
+def test_lock_command_in_transaction_grants_nothing_that_set_overwrites(steps):
+    state = with_waiter(A)
+    [result] = state.run(ops.Exec(steps))
+    assert state.ends() == []
+    assert owner_of(state, A) == b"me"
+    assert ops.Released(promoted=b"waiter") not in result.results
+
+
+def test_del_after_lock_release_in_transaction_does_not_delete_grant():
+    state = with_waiter(A)
+    [result] = state.run(ops.Exec((ops.Release(A, b"me"), ops.Del(A))))
+    assert result.results == (ops.Released(promoted=b"waiter"), ops.Number(0))
+    assert len(granted(state)) == 1
+    assert owner_of(state, A) == b"waiter"
+
+
+def test_each_release_in_transaction_names_another_new_holder():
+    state = State()
+    state.table.raise_level(levels.NEWEST)
+    options = ops.AcquireOptions(limit=3, blocking=False)
+    state.run(*[ops.Acquire(A, owner, options=options) for owner in b"a b c x y".split()])
+    [result] = state.run(ops.Exec(tuple(ops.Release(A, owner) for owner in b"a b c".split())))
+    assert [each.promoted for each in result.results] == [b"x", b"y", None]
+
+
+def test_acquire_after_release_in_transaction_does_not_overtake_waiter():
+    state = with_waiter(A)
+    [result] = state.run(ops.Exec((ops.Release(A, b"me"), ops.Acquire(A, b"me"))))
+    assert isinstance(result.results[1], ops.Held)
+    assert owner_of(state, A) == b"waiter"
+
+
+def test_lock_command_in_transaction_performs_handoffs_below_level_17():
+    """Nodes of 0.6.0 apply the entry this way."""
+    state = with_waiter(A, level=levels.RELEASE_0_6)
+    state.run(ops.Exec((ops.Release(A, b"me"), ops.Del(A))))
+    assert len(granted(state)) == 1
+    assert state.table.locks.get(A) is None
+
+
+def test_rejection_in_transaction_names_waiter_of_pending_handoff():
     state = with_waiter(A)
     [result] = state.run(ops.Exec((ops.Del(A), ops.Acquire(A, b"me"))))
     assert result.results[1].owner == b"waiter"

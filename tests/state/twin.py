@@ -184,6 +184,7 @@ def records(table: LockTable, name: LockName) -> object:
             (
                 *(hold.owner, hold.version, hold.deadline_ms, hold.ttl_ms, hold.metadata),
                 *(hold.semaphore_slot, terms.reentry_count, terms.client, terms.claim_deadline_ms),
+                terms.clients,
             )
             for hold in lock.holds
             for terms in [hold.terms or DEFAULT_TERMS]
@@ -208,7 +209,7 @@ def expected_records(model: Model, name: LockName) -> object:
         [
             (
                 *(hold.owner, hold.version, hold.deadline, hold.ttl, hold.metadata, hold.number),
-                *(hold.count, hold.client, hold.claim),
+                *(hold.count, hold.client, hold.claim, tuple(hold.clients())),
             )
             for hold in model.held(name)
         ],

@@ -55,8 +55,9 @@ _GLOSSARY = Glossary(
       ID takes effect once and gets the original reply, whose `ttl_ms` is relative to the first request.
       Rejections are cached too, so each new attempt needs a new ID.
     * ONCLOSE (default KEEP): Whether to release the lock when the connection closes. If a holder acquires the
-      lock again with RELEASE, the lock is tied to the connection of that request. KEEP is the same as
-      omitting the option, and does not undo an earlier RELEASE.
+      lock again with RELEASE, the lock is tied to the connection of that request; a repeated REQUEST
+      [adds its connection](waiting.md#release-on-disconnect) instead. KEEP is the same as omitting the
+      option, and does not undo an earlier RELEASE.
     * DELAY (default 0): The lock-delay: how long the lock stays unavailable after it expires, is broken or is
       released by a closed connection. It does not apply after LOCK.RELEASE. In a semaphore, only this
       holder's permits and slot stay unavailable. With SLOT, the default is the TTL.
@@ -161,7 +162,8 @@ COMMANDS = (
 
         An owner that acquires its lock again keeps its fencing token (the `version` field), and the TTL is
         never shortened. Omitted options keep their previous values: ONCLOSE RELEASE and DELAY stay in effect
-        for as long as the lock is held.
+        for as long as the lock is held. After `resplock restore`, the first acquire of a restored lock
+        without REENTRANT gets a new token.
 
         With WAIT, the command blocks until the lock is granted or the wait times out. Set your [client's read
         timeout](waiting.md#read-timeouts) higher than WAIT. The queue is fair: a new attempt never overtakes
@@ -205,7 +207,8 @@ COMMANDS = (
         with each other. A waiter joins all the queues with a single entry, and is granted the locks when it
         is first in every queue.
 
-        The locks are exclusive. Each one is released, renewed and expired independently.
+        The locks are exclusive. Each one is released, renewed and expired independently. If a repeated
+        REQUEST gets `lost`, some of the locks may still be held: release them, or cancel the request.
         * key ...: The locks to acquire.
         O(N) where N is the number of keys
     """),

@@ -463,6 +463,9 @@ class Clients:
             return "authentication timeout"
         if self._reads_too_slowly(connection, activity, timestamp_ms):
             return "too many unread replies"
+        client_id = connection.attachment.client_id
+        if client_id is not None and self._engine.node.table.must_disconnect(client_id):
+            return "its ONCLOSE lock was acquired again on a connection that has closed"
         if self._engine.node.is_partitioned:
             if connection.attachment.holds_on_close:
                 return "no leader, so ONCLOSE locks may have been released"

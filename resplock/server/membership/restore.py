@@ -6,6 +6,7 @@ becomes a single-node cluster, which other nodes then join.
 Changes that are missing from the source are lost, so locks that were granted later become free again. Their
 fencing tokens are not reused, so a resource that checks tokens still rejects the earlier holders. Nor are the
 tokens of a cluster that was restored earlier, perhaps from the same backup; see `_fencing_token_floor`.
+Locks that were released later are held again, and get a new token at their owner's next acquire.
 
 Invariants:
 
@@ -120,8 +121,8 @@ def restore_into(
         if source is not None and not accept_clock:
             _check_clock(source, now_ms, table.now.unix_ms)
             now_ms = max(now_ms, table.now.unix_ms)
-        table.last_version = _fencing_token_floor(
-            table.last_version, now_ms * 1000, is_clock_behind=is_clock_behind
+        table.mark_restored(
+            _fencing_token_floor(table.last_version, now_ms * 1000, is_clock_behind=is_clock_behind)
         )
         # The new cluster has no older nodes, and a users file must not wait for a feature level.
         table.raise_level(levels.NEWEST)

@@ -30,6 +30,9 @@ HOLD_OVERHEAD: Final = 320
 """A hold or a cooldown hold, and its entry in the owner index."""
 TERMS_OVERHEAD: Final = 300
 """The options of a hold (`HoldTerms`), and its entry in the ONCLOSE index."""
+TIE_OVERHEAD: Final = 300
+"""A further connection that an ONCLOSE hold or waiter is tied to, and its index entries."""
+REACQUISITION_OVERHEAD: Final = 130
 METADATA_PAIR_OVERHEAD: Final = 160
 COLLECTION_OVERHEAD: Final = 450
 """An empty hash, set, sorted set or list, in addition to its key."""
@@ -65,7 +68,13 @@ def _metadata_bytes(metadata: Metadata) -> int:
 def hold_bytes(hold: Hold) -> int:
     """Return the estimated size of a hold."""
     size = HOLD_OVERHEAD + len(hold.owner) + _metadata_bytes(hold.metadata)
-    return size if hold.terms is None else size + TERMS_OVERHEAD
+    terms = hold.terms
+    if terms is None:
+        return size
+    for each in terms.reacquisitions:
+        size += REACQUISITION_OVERHEAD + len(each.request)
+    further_ties = len(terms.copy_clients) + len(terms.former_clients)
+    return size + TERMS_OVERHEAD + TIE_OVERHEAD * further_ties
 
 
 def wait_bytes(names: tuple[LockName, ...]) -> int:
@@ -84,6 +93,7 @@ def waiter_bytes(waiter: QueueEntry) -> int:
     """
     names, owner_bytes = waiter.names, len(waiter.owner)
     size = wait_bytes(names) + (owner_bytes + _metadata_bytes(waiter.metadata)) * len(names)
+    size += TIE_OVERHEAD * len(waiter.copy_clients) * len(names)
     return size + 2 * (owner_bytes + len(waiter.request)) if waiter.request else size
 
 

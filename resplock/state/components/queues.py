@@ -179,13 +179,13 @@ class WaitQueues:
     def track(self, waiter: QueueEntry) -> None:
         self._memory.used_bytes += waiter_bytes(waiter)
         self.timers.add(waiter.index, waiter.ends_ms)
-        if (client := waiter.client) is not None:
+        for client in waiter.clients:
             self.by_client.add(client, waiter.index)
 
     def untrack(self, waiter: QueueEntry) -> None:
         self._memory.used_bytes -= waiter_bytes(waiter)
         self.timers.remove(waiter.index, waiter.ends_ms)
-        if (client := waiter.client) is not None:
+        for client in waiter.clients:
             self.by_client.remove(client, waiter.index)
 
     def front(self, name: LockName) -> QueueEntry | None:
@@ -245,8 +245,8 @@ class WaitQueues:
                 key = (-waiter.options.priority, index, waiter.owner)
                 by_lock.setdefault(name, []).append(key)
             by_owner.setdefault(waiter.owner, []).append(index)
-            if waiter.client is not None:
-                by_client.setdefault(waiter.client, []).append(index)
+            for client in waiter.clients:
+                by_client.setdefault(client, []).append(index)
         assert by_lock.keys() == self._by_lock.keys(), (
             "queues do not match the locks that have waiters"
         )

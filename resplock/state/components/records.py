@@ -64,6 +64,19 @@ def mode_of(options: AcquireOptions) -> Mode:
     return Mode.SEMAPHORE if options.limit else Mode.EXCLUSIVE
 
 
+class Reacquisition(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """An acquire without REENTRANT of a lock that its owner already held; see `locks.cancellation`.
+
+    - `request`, `index`: the acquire's REQUEST ID, which may be empty, and its log index.
+    - `found_count`: the reentrancy count that it found, without the acquisitions that were canceled since. At
+      0, it has taken the place of the acquire that created the hold.
+    """
+
+    request: bytes
+    index: Natural
+    found_count: Natural
+
+
 class HoldTerms(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """The rarely used properties of a hold. A hold with only default values has no `HoldTerms`.
 
@@ -77,6 +90,12 @@ class HoldTerms(msgspec.Struct, frozen=True, gc=False, array_like=True):
     - `ticket`: the log index of the command that waited for the hold; 0 if none or unknown.
     - `at_least_ms`: the minimum hold time, which keeps other owners out even if the hold ends sooner.
     - `semaphore_slot`: the hold's semaphore slot, unique within the lock; None without SLOT.
+
+    The remaining fields are set only from feature level RELEASE_0_7 on:
+
+    - `copy_clients`, `former_clients`: further connections that the hold is tied to; see `locks.ties`.
+    - `reacquisitions`: the acquires that rely on the hold without adding to `reentry_count`, in log order.
+    - `has_finished_work`: the hold has a minimum hold time, and its owner has released one acquisition.
     """
 
     permits: Natural = 1
@@ -88,6 +107,17 @@ class HoldTerms(msgspec.Struct, frozen=True, gc=False, array_like=True):
     ticket: Natural = 0
     at_least_ms: Natural = 0
     semaphore_slot: Natural | None = None
+    copy_clients: tuple[ClientId, ...] = ()
+    former_clients: tuple[ClientId, ...] = ()
+    reacquisitions: tuple[Reacquisition, ...] = ()
+    has_finished_work: bool = False
+
+    @property
+    def clients(self) -> tuple[ClientId, ...]:
+        """All connections that the hold is tied to. It is released when the last one closes."""
+        if self.client is None:
+            return self.former_clients
+        return (*self.former_clients, self.client, *self.copy_clients)
 
 
 DEFAULT_TERMS = HoldTerms()
@@ -544,6 +574,13 @@ def with_replaced_hold(lock: Lock, old: Hold, new: Hold) -> Lock:
     return _build_lock(holds, next_ms, lock.mode, lock.extra or NO_EXTRA)
 
 
+def with_reissued_hold(lock: Lock, old: Hold, new: Hold) -> Lock:
+    """Like `with_replaced_hold`, for a `new` hold that has the latest fencing token and so comes last."""
+    holds = hold_index.appended(hold_index.removed(lock.holds, [old]), (new,))
+    next_ms = earlier_deadline(earliest_end_ms(holds), lock.cooldown_ends_ms)
+    return _build_lock(holds, next_ms, lock.mode, lock.extra or NO_EXTRA)
+
+
 def without_repeatable_release(lock: Lock, owner: bytes) -> Lock:
     """Return the lock with none of this owner's cooldown holds marked as released.
 
@@ -605,7 +642,8 @@ class QueueEntry(msgspec.Struct, frozen=True, gc=False, array_like=True):
     - `options.client`: the connection of the blocked command.
     - `grace_deadline_ms`: the end of the grace period after the client disconnected; 0 if it has not
       disconnected.
-    - `sender`: the waiting client, for display (see `operations.senders`).
+    - `sender`: the waiting client (see `operations.senders`).
+    - `copy_clients`: further connections that the waiter is tied to; see `locks.ties`.
     """
 
     index: Natural
@@ -620,6 +658,7 @@ class QueueEntry(msgspec.Struct, frozen=True, gc=False, array_like=True):
     enqueued_at: UnixMs
     grace_deadline_ms: Natural = 0
     sender: bytes = b""
+    copy_clients: tuple[ClientId, ...] = ()
 
     @property
     def ends_ms(self) -> int:
@@ -636,6 +675,12 @@ class QueueEntry(msgspec.Struct, frozen=True, gc=False, array_like=True):
         """The connection whose close removes this waiter, or None."""
         options = self.options
         return options.client if self.ticket or options.on_close else None
+
+    @property
+    def clients(self) -> tuple[ClientId, ...]:
+        """All connections that the waiter is tied to. It is detached when the last one closes."""
+        client = self.client
+        return () if client is None else (client, *self.copy_clients)
 
 
 class Element(msgspec.Struct, frozen=True, gc=False, array_like=True):
@@ -679,6 +724,9 @@ class CachedReply(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     `is_revocable` is true if the request added an acquisition that LOCK.CANCEL may remove: it created the
     hold, or incremented its reentrancy count. It is always false below feature level RELEASE_0_6.
+
+    `connection` is the `reply_cache.connection_key` of the client that sent the request; 0 if it is unknown,
+    as it always is below feature level RELEASE_0_7.
     """
 
     owner: bytes
@@ -690,6 +738,7 @@ class CachedReply(msgspec.Struct, frozen=True, gc=False, array_like=True):
     other_names: tuple[LockName, ...] = ()
     sequence: Natural = 0
     is_revocable: bool = False
+    connection: Natural = 0
 
     @property
     def names(self) -> tuple[LockName, ...]:
@@ -730,3 +779,5 @@ class SnapshotHeader(msgspec.Struct, frozen=True, array_like=True):
     unix_offset_ms: int
     last_version: Natural
     totals: TotalsRecord
+    restored_version: Natural = 0
+    """Added in format 6."""

@@ -1,47 +1,136 @@
 """The reply cache that makes acquires with a REQUEST ID idempotent (Raft thesis, section 6.3).
 
-Pure and deterministic. A reply is cached for limits.REPLY_CACHE_TTL_MS on the replicated clock, as long as
-it is among its owner's latest limits.REQUESTS_PER_OWNER and the latest limits.REQUESTS_MAX overall. Releasing
-the hold does not evict the reply: a duplicate of the command may still be in flight through another node, and
+Pure and deterministic. A reply is cached for limits.REPLY_CACHE_TTL_MS on the replicated clock. Releasing the
+hold does not evict the reply: a duplicate of the command may still be in flight through another node, and
 would acquire a lock that no client is waiting for. Near the memory limit, replies expire after
-limits.REPLY_CACHE_TTL_MS_MIN instead, so that they cannot keep a cluster with little data full.
+limits.REPLY_CACHE_TTL_MS_MIN instead, and an owner keeps only limits.REQUESTS_PER_OWNER, so that they cannot
+keep a cluster with little data full.
+
+Beyond limits.REQUESTS_MAX replies, the cache's heaviest user loses its oldest reply. Neither an owner nor a
+connection identifies a client (the SDKs use a new owner for each acquire, and a retry uses a new connection),
+so both count as users. If no user has more than limits.REQUESTS_PER_LIGHT_USER replies, the oldest reply is
+evicted: otherwise, the stale replies of many short connections would displace a busy client's latest ones.
+
+Below feature level RELEASE_0_7, the per-owner limit always applies, and a full cache evicts its oldest reply.
 
 Invariant: an ID has exactly one reply until that reply is evicted, or replaced by a cancellation.
 
 All replies have the same lifetime, so they expire in FIFO order and need no timers. One command can end
 several waits, and `CachedReply.sequence` orders their replies. The FIFO queue is an OrderedDict, because
-reading the first item of a plain dict gets slower with each deletion at its front. The queue and the owner
-index are derived, and rebuilt on restore.
+reading the first item of a plain dict gets slower with each deletion at its front. The queue and the indexes
+by user are derived, and rebuilt on restore.
 """
 
 from __future__ import annotations
 
+from binascii import crc32
 from collections import OrderedDict
 from collections.abc import Sequence
+from itertools import islice
+from typing import Any, Final
 
-from resplock import limits
+from resplock import levels, limits
 from resplock.operations import Answer
+from resplock.operations.senders import address_of
 from resplock.state.components.memory import MemoryMeter, reply_bytes
 from resplock.state.components.records import CachedReply
 from resplock.state.containers.multimap import MultiMap
 from resplock.state.containers.slotmap import SlotMap
 from resplock.types import LockName
 
+_FRONT_LENGTH: Final = 128
+
+
+class _RepliesByUser:
+    """The keys of the cached replies of each owner, or of each connection, oldest first."""
+
+    __slots__ = ("_fronts", "_heavy", "heaviest_count", "members")
+
+    def __init__(self) -> None:
+        self.members: MultiMap[Any, LockName] = MultiMap()
+        self._heavy: dict[int, dict[Any, None]] = {}
+        """The users with more than limits.REQUESTS_PER_LIGHT_USER replies, by their number of replies."""
+        self.heaviest_count = 0
+        """The highest key of `_heavy`; 0 if it is empty."""
+        self._fronts: dict[Any, dict[LockName, None]] = {}
+        """Copies of the first few members of users that have lost replies. They amortize the search for a
+        dict's first item, which passes over all deleted items.
+        """
+
+    def add(self, user: Any, key: LockName) -> None:
+        self.members.add(user, key)
+        count = self.members.count(user)
+        if count > limits.REQUESTS_PER_LIGHT_USER:
+            self._recount(user, count - 1, count)
+
+    def remove(self, user: Any, key: LockName) -> None:
+        count = self.members.count(user)
+        self.members.remove(user, key)
+        if count > limits.REQUESTS_PER_LIGHT_USER:
+            self._recount(user, count, count - 1)
+        if (front := self._fronts.get(user)) is not None:
+            front.pop(key, None)
+            if not front:
+                del self._fronts[user]
+
+    def _recount(self, user: Any, before: int, after: int) -> None:
+        heavy = self._heavy
+        if before > limits.REQUESTS_PER_LIGHT_USER:
+            del heavy[before][user]
+            if not heavy[before]:
+                del heavy[before]
+        if after > limits.REQUESTS_PER_LIGHT_USER:
+            heavy.setdefault(after, {})[user] = None
+        if after > self.heaviest_count or self.heaviest_count not in heavy:
+            self.heaviest_count = after if after in heavy else 0
+
+    def oldest(self, user: Any) -> LockName:
+        """Return the key of a user's oldest reply."""
+        front = self._fronts.get(user)
+        if front is None:
+            first = islice(self.members.unordered_members(user), _FRONT_LENGTH)
+            front = self._fronts[user] = dict.fromkeys(first)
+        return next(iter(front))
+
+    def oldest_of_heaviest(self) -> LockName:
+        """Return the key of the heaviest user's oldest reply. `min` breaks a tie equally on all replicas."""
+        return self.oldest(min(self._heavy[self.heaviest_count]))
+
 
 class ReplyCache:
     """The cached reply for each (owner, REQUEST ID) pair."""
 
-    __slots__ = ("_by_owner", "_index", "_memory", "_sequence", "queue", "replies")
+    __slots__ = (
+        "_by_connection",
+        "_by_owner",
+        "_evicts_heaviest",
+        "_index",
+        "_limits_owners",
+        "_memory",
+        "_sequence",
+        "queue",
+        "replies",
+    )
 
     def __init__(self, memory: MemoryMeter) -> None:
         self._memory = memory
         self.replies: SlotMap[CachedReply] = SlotMap()
-        self._by_owner: MultiMap[bytes, bytes] = MultiMap()  # REQUEST IDs
+        self._by_owner, self._by_connection = _RepliesByUser(), _RepliesByUser()
+        self._evicts_heaviest, self._limits_owners = False, True
         self.queue: OrderedDict[LockName, CachedReply] = OrderedDict()  # oldest first
         self._index, self._sequence = 0, 0  # position of the newest reply
 
     def __len__(self) -> int:
         return len(self.queue)
+
+    def start_entry(self, feature_level: int) -> None:
+        """Select the eviction rules for a log entry."""
+        self._evicts_heaviest = feature_level >= levels.RELEASE_0_7
+        self._limits_owners = not self._evicts_heaviest or self._memory.reply_lead_ms > 0
+
+    def has_owner(self, owner: bytes) -> bool:
+        """Return whether any reply to this owner is cached."""
+        return self._by_owner.members.count(owner) > 0
 
     def get(self, owner: bytes, request: bytes) -> CachedReply | None:
         """Return the cached reply for a REQUEST ID, or None."""
@@ -57,8 +146,9 @@ class ReplyCache:
         index: int,
         timestamp_ms: int,
         is_revocable: bool = False,
+        connection: int = 0,
     ) -> None:
-        """Cache a reply, and evict the oldest one if the per-owner or overall limit is exceeded."""
+        """Cache a reply, and evict another one if the per-owner or overall limit is exceeded."""
         deadline_ms = timestamp_ms + limits.REPLY_CACHE_TTL_MS
         sequence = self._sequence + 1 if index == self._index else 0
         cached = CachedReply(
@@ -71,11 +161,22 @@ class ReplyCache:
             tuple(names[1:]),
             sequence,
             is_revocable,
+            connection,
         )
         self.restore(cached)
-        if self._by_owner.count(owner) > limits.REQUESTS_PER_OWNER:
-            self._evict(owner, self._by_owner.oldest_member(owner))
+        if self._limits_owners and self._by_owner.members.count(owner) > limits.REQUESTS_PER_OWNER:
+            self._evict(self._by_owner.oldest(owner))
         if len(self.queue) > limits.REQUESTS_MAX:
+            self._make_room()
+
+    def _make_room(self) -> None:
+        """Evict the heaviest user's oldest reply, or the oldest reply if there is no heavy user."""
+        users = self._by_connection
+        if self._by_owner.heaviest_count > users.heaviest_count:
+            users = self._by_owner
+        if self._evicts_heaviest and users.heaviest_count:
+            self._evict(users.oldest_of_heaviest())
+        else:
             self._evict_oldest()
 
     def update(self, cached: CachedReply) -> None:
@@ -86,9 +187,7 @@ class ReplyCache:
 
     def of_owner(self, owner: bytes) -> list[CachedReply]:
         """Return an owner's cached replies, oldest first."""
-        requests = self._by_owner.unordered_members(owner)
-        replies = [self.queue[request_key(owner, request)] for request in requests]
-        return sorted(replies, key=lambda cached: (cached.index, cached.sequence))
+        return [self.queue[key] for key in self._by_owner.members.unordered_members(owner)]
 
     def restore(self, cached: CachedReply) -> None:
         """Insert a reply without eviction. Replies must be inserted in their original order."""
@@ -96,7 +195,9 @@ class ReplyCache:
         slot = self.replies.writable(key)
         assert key not in slot, "REQUEST ID already has a cached reply"
         slot[key] = cached
-        self._by_owner.add(cached.owner, cached.request)
+        self._by_owner.add(cached.owner, key)
+        if cached.connection:
+            self._by_connection.add(cached.connection, key)
         self.queue[key] = cached
         self._memory.used_bytes += reply_bytes(cached)
         self._index, self._sequence = cached.index, cached.sequence
@@ -118,14 +219,20 @@ class ReplyCache:
         return 0
 
     def _evict_oldest(self) -> None:
-        oldest = next(iter(self.queue.values()))
-        self._evict(oldest.owner, oldest.request)
+        self._evict(next(iter(self.queue)))
 
-    def _evict(self, owner: bytes, request: bytes) -> None:
-        key = request_key(owner, request)
+    def _evict(self, key: LockName) -> None:
+        cached = self.queue.pop(key)
         del self.replies.writable(key)[key]
-        self._memory.used_bytes -= reply_bytes(self.queue.pop(key))
-        self._by_owner.remove(owner, request)
+        self._memory.used_bytes -= reply_bytes(cached)
+        self._by_owner.remove(cached.owner, key)
+        if cached.connection:
+            self._by_connection.remove(cached.connection, key)
+
+
+def connection_key(sender: bytes) -> int:
+    """Return a short identifier of a sender's connection: the checksum of its address; 0 if it is unknown."""
+    return crc32(address_of(sender))
 
 
 def request_key(owner: bytes, request: bytes) -> LockName:

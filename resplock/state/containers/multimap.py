@@ -80,16 +80,11 @@ class MultiMap(Generic[Key, Member]):
         return sorted(members) if isinstance(members, dict) else [members]
 
     def unordered_members(self, key: Key) -> Iterable[Member]:
-        """Return the members of a key, in an order that differs between replicas."""
+        """Return the members of a key in the order of insertion, which may differ between replicas."""
         members = self._members.get(key)
         if members is None:
             return ()
         return members if isinstance(members, dict) else (members,)
-
-    def oldest_member(self, key: Key) -> Member:
-        """Return the key's earliest added member. The key must have at least one member."""
-        members = self._members[key]
-        return next(iter(members)) if isinstance(members, dict) else members
 
 
 class ClientMultiMap(MultiMap[ClientId, Member]):

@@ -8,5 +8,6 @@ Pure. These modules have no state of their own, and modify the store only throug
     disconnects.py   cleanup after disconnected clients and undelivered grants
     handoffs.py      ending waits, and granting a lock to the next waiter
     grants.py        compatibility rules, rejection details, and the creation of holds
+    ties.py          the connections that an ONCLOSE RELEASE hold is tied to
     deadlocks.py     deadlock detection in the wait-for graph
 """

@@ -14,10 +14,10 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from resplock import limits
+from resplock import levels, limits
 from resplock import operations as ops
 from resplock.state.components.records import Hold, Lock, QueueEntry, mode_of
-from resplock.state.locks import deadlocks, releases
+from resplock.state.locks import deadlocks, releases, ties
 from resplock.state.locks.grants import (
     NO_OPTIONS,
     Acquisition,
@@ -28,6 +28,8 @@ from resplock.state.locks.grants import (
     held_reply,
     is_free_for,
     names_of,
+    needs_new_token,
+    reissue,
 )
 from resplock.state.locks.handoffs import (
     cache_reply,
@@ -65,7 +67,7 @@ def acquire_or_queue(store: Store, operation: Acquisition, index: int) -> ops.An
         if tied_count + len(names) > limits.ONCLOSE_HOLDS_PER_CLIENT:
             return ops.Busy(f"the connection has {tied_count} holds or places ONCLOSE already")
     if held:
-        return _extend_all(store, names, held, operation)
+        return _extend_all(store, names, held, operation, index)
     if all(is_free_for(store, name, options) for name in names):
         return grant(store, names, operation, index, ticket=index if _may_block(options) else 0)
     if not _may_queue(options):
@@ -115,6 +117,7 @@ def _extend_all(
     names: Sequence[LockName],
     held: list[tuple[LockName, Lock, Hold]],
     operation: Acquisition,
+    index: int,
 ) -> ops.Answer:
     """Extend the holds of an owner that acquires locks it already holds.
 
@@ -123,7 +126,15 @@ def _extend_all(
     versions = {hold.version for _, _, hold in held}
     if len(held) < len(names) or len(versions) > 1:
         return ops.Rejected("the owner holds some of these locks already, not all by one grant")
-    outcomes = [extend(store, *each, operation) for each in held]
+    options = operation.options or NO_OPTIONS
+    for _, _, hold in held:
+        if hold.terms is not None and ties.exceeds_limit(hold.terms.clients, options):
+            return ties.TOO_MANY_TIES
+    if needs_new_token(store, held[0][2], options):
+        version = store.next_version(index)
+        outcomes = [reissue(store, *each, operation, version) for each in held]
+    else:
+        outcomes = [extend(store, *each, operation, index) for each in held]
     ttl_ms = min((outcome.ttl_ms for outcome in outcomes if outcome.ttl_ms), default=0)
     return replace(outcomes[0], ttl_ms=ttl_ms, waiters=count_waiters(store, names))
 
@@ -215,12 +226,18 @@ def _acquire_while_queued(
         return held_reply(store, waiter.names, waiter.options, waiter)
     if _modes_differ(options, waiter.options):
         return ops.Rejected("the owner waits for this lock already, in another mode")
+    copy_clients: tuple[ops.ClientId, ...] = ()
+    if store.feature_level >= levels.RELEASE_0_7:
+        copy_clients = ties.inherited_clients(waiter, options)
+    if ties.exceeds_limit(copy_clients, options):
+        return ties.TOO_MANY_TIES
     newer = replace(
         _new_waiter(store, waiter.names, operation, index),
         index=waiter.index,
         metadata=operation.metadata or waiter.metadata,
         options=replace(options, priority=waiter.options.priority),
         enqueued_at=waiter.enqueued_at,
+        copy_clients=copy_clients,
     )
     store.replace_waiter(waiter, newer)
     unblock_superseded(store, waiter, newer, index)

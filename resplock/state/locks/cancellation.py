@@ -3,11 +3,18 @@
 Pure. The acquire may be queued, may have been granted, or may still be on its way through a stalled node.
 The cancellation removes its waiter, undoes its grant, and replaces its cached reply with `CANCELLED`.
 
+Undoing a grant gives the hold the reentrancy count that it would have had without the request. An acquire
+without REENTRANT of a held lock adds nothing to the count, but would have created the hold if the acquires
+before it had never arrived. The hold therefore records it (`Reacquisition`), and it inherits the last of
+their acquisitions when they are canceled.
+
 Invariants:
 
 - While its ID is cached, every later copy of a canceled request gets `CANCELLED`, and has no effect.
-- A cancellation removes only the acquisition that its request added (`CachedReply.is_revocable`), so it never
-  ends a hold that another acquire of the same owner was granted. `grants.extend` upholds this.
+- A cancellation removes only the acquisition that its request added or inherited, so it never ends a hold
+  that another acquire of the same owner was granted. `grants.extend` upholds this.
+- From feature level RELEASE_0_7 on, a hold ends once each of its acquires is canceled or released, in any
+  order, within limits.REACQUISITIONS_PER_HOLD.
 """
 
 from __future__ import annotations
@@ -16,9 +23,16 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from resplock import levels
 from resplock import operations as ops
 from resplock.state.components.memory import OUT_OF_MEMORY, reply_bytes
-from resplock.state.components.records import CachedReply
+from resplock.state.components.records import (
+    DEFAULT_TERMS,
+    CachedReply,
+    HoldTerms,
+    confirmed,
+    terms_or_none,
+)
 from resplock.state.locks import releases
 from resplock.state.locks.acquire import expire_and_find_waiter
 from resplock.state.locks.handoffs import promote, unqueue_and_promote
@@ -46,9 +60,10 @@ def cancel_request(store: Store, operation: ops.Cancel, index: int) -> ops.Cance
         return REQUEST_REUSED
     store.reply_cache.update(replace(cached, outcome=CANCELLED, is_revocable=False))
     granted = cached.outcome
-    if not cached.is_revocable or not isinstance(granted, ops.Granted):
+    may_be_undone = cached.is_revocable or store.feature_level >= levels.RELEASE_0_7
+    if not may_be_undone or not isinstance(granted, ops.Granted):
         return ops.Cancelled(0)
-    undone = [_undo_grant(store, each, owner, granted.version, index) for each in cached.names]
+    undone = [_undo_grant(store, each, cached, granted.version, index) for each in cached.names]
     return ops.Cancelled(int(any(undone)))
 
 
@@ -66,22 +81,51 @@ def _reject_in_advance(
         if memory.used_bytes + size > memory.settle_ceiling() - memory.release_reserve_bytes:
             return OUT_OF_MEMORY
     store.reply_cache.add(
-        owner, request, (name,), CANCELLED, index=index, timestamp_ms=store.clock_ms
+        owner,
+        request,
+        (name,),
+        CANCELLED,
+        index=index,
+        timestamp_ms=store.clock_ms,
+        connection=store.connection_of(store.sender),
     )
     return ops.Cancelled(0)
 
 
-def _undo_grant(store: Store, name: LockName, owner: bytes, version: int, index: int) -> bool:
-    """Remove one acquisition from the hold with this fencing token. Return False if the hold has ended."""
+def _undo_grant(
+    store: Store, name: LockName, cached: CachedReply, version: int, index: int
+) -> bool:
+    """Remove a request from the hold with this fencing token. Return whether that lowered its count."""
     releases.expire_overdue(store, name, index)
     lock = store.locks.get(name)
-    hold = lock.hold_of(owner) if lock is not None else None
+    hold = lock.hold_of(cached.owner) if lock is not None else None
     if lock is None or hold is None or hold.version != version:
         return False
-    if hold.reentry_count > 1:
-        releases.release(store, name, lock, hold, index)
-    else:
-        # The owner has done no work under the lock, so neither DELAY nor ATLEAST applies.
-        releases.end_as_released(store, name, lock, hold, b"unclaimed")
+    terms = _without_request(hold.terms or DEFAULT_TERMS, cached)
+    if not terms.reentry_count:
+        cooldowns = releases.cooldowns_after_cancellation(store, lock, hold)
+        releases.end_as_released(store, name, lock, hold, b"unclaimed", cooldowns)
         promote(store, (name,), index, store.clock_ms + 1)
-    return True
+        return True
+    is_undone = terms.reentry_count < hold.reentry_count
+    after = confirmed(terms) if is_undone else terms_or_none(terms)
+    store.put_hold(name, lock, hold, replace(hold, terms=after))
+    return is_undone
+
+
+def _without_request(terms: HoldTerms, cached: CachedReply) -> HoldTerms:
+    """Return the terms that a hold would have without a request. Their count is 0 if it would have ended."""
+    records, owns_acquisition = list(terms.reacquisitions), cached.is_revocable
+    first_later = len([each for each in records if each.index < cached.index])
+    for position, each in enumerate(records):
+        if each.request == cached.request and each.index == cached.index:
+            first_later, owns_acquisition = position, not records.pop(position).found_count
+            break
+    if not owns_acquisition:
+        return replace(terms, reacquisitions=tuple(records))
+    for position in range(first_later, len(records)):
+        found_count = max(records[position].found_count - 1, 0)
+        records[position] = replace(records[position], found_count=found_count)
+        if not found_count:  # this acquire inherits the acquisition
+            return replace(terms, reacquisitions=tuple(records))
+    return replace(terms, reacquisitions=tuple(records), reentry_count=terms.reentry_count - 1)

@@ -3,7 +3,7 @@
 Pure. A waiter without a REQUEST ID is removed immediately. A waiter with an ID stays queued, without a
 client, for a grace period of limits.WAITER_GRACE_MS. If the owner retries within that time, it keeps its
 position or claims the grant that was made in the meantime. Otherwise, the waiter is removed or the grant is
-released.
+released. A hold or waiter that is tied to several connections only loses the closed one; see `ties`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from resplock import limits
 from resplock.operations import ClientId, Granted, NodeGone, RevokeUndelivered, Unblocked
 from resplock.state.components.queues import log_index_of, sort_key
 from resplock.state.components.records import Hold, Lock, QueueEntry
-from resplock.state.locks import releases
+from resplock.state.locks import releases, ties
 from resplock.state.locks.handoffs import promote, unqueue_and_promote
 from resplock.state.store import Store
 from resplock.types import LockName
@@ -70,20 +70,39 @@ def clean_up_disconnected(store: Store, index: int) -> None:
             releases.expire_overdue(store, name, index)
             if store.on_close_holds.has(client, (name, owner)):
                 store.expiries_left -= limits.WAITER_REMOVAL_COST
-                releases.release_on_close(store, name, owner, index)
+                _untie_hold(store, name, owner, client, index)
         del store.disconnected[client]
+
+
+def _untie_hold(store: Store, name: LockName, owner: bytes, client: ClientId, index: int) -> None:
+    """Remove a closed connection from a hold, and release the hold if that was its last one."""
+    lock = store.locks.get(name)
+    hold = lock.hold_of(owner) if lock is not None else None
+    if lock is not None and hold is not None and hold.terms is not None:
+        terms = ties.without_client(hold.terms, client)
+        if terms.clients:
+            store.put_hold(name, lock, hold, replace(hold, terms=terms))
+            return
+    releases.release_on_close(store, name, owner, index)
 
 
 def disconnected_waiter(store: Store, key: int) -> QueueEntry | None:
     """Return the waiter for a key in `store.disconnected_waiters`, or None if the key is stale."""
     waiter = store.queues.entries.get(log_index_of(key))
-    if waiter is None or waiter.client not in store.disconnected:
+    if waiter is None or not store.has_disconnected_client(waiter):
         return None
     return waiter if sort_key(waiter.options.priority, waiter.index) == key else None
 
 
 def detach_waiter(store: Store, waiter: QueueEntry, index: int) -> None:
     """Remove a disconnected client's waiter, or start its grace period if it has a REQUEST ID."""
+    remaining = [client for client in waiter.clients if client not in store.disconnected]
+    if remaining:
+        options = replace(waiter.options, client=remaining[0])
+        store.replace_waiter(
+            waiter, replace(waiter, options=options, copy_clients=tuple(remaining[1:]))
+        )
+        return
     if not waiter.request:
         unqueue_and_promote(store, waiter, "disconnected", index)
         return
@@ -91,6 +110,7 @@ def detach_waiter(store: Store, waiter: QueueEntry, index: int) -> None:
     detached = replace(
         waiter,
         ticket=0,
+        copy_clients=(),
         options=replace(waiter.options, client=None),
         grace_deadline_ms=store.clock_ms + limits.WAITER_GRACE_MS,
     )

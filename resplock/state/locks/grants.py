@@ -32,6 +32,8 @@ from resplock.state.components.records import (
     LockExtra,
     Mode,
     QueueEntry,
+    Reacquisition,
+    confirmed,
     hold_kind,
     mode_of,
     new_hold,
@@ -40,6 +42,7 @@ from resplock.state.components.records import (
     terms_or_none,
     with_hold,
 )
+from resplock.state.locks import ties
 from resplock.state.store import Store
 from resplock.types import LockName
 
@@ -265,6 +268,8 @@ def grant(
         next_free_slot(store.locks.get(names[0]), options.limit) if options.wants_slot else None
     )
     terms = _new_terms(options, ticket, claim_deadline_ms, semaphore_slot)
+    if terms is not None and isinstance(operation, QueueEntry) and operation.copy_clients:
+        terms = replace(terms, copy_clients=operation.copy_clients)
     deadline_ms = store.deadline_after(ttl_ms)
     sender = operation.sender if isinstance(operation, QueueEntry) else store.sender
     hold = new_hold(
@@ -306,33 +311,90 @@ def _new_terms(
 
 
 def extend(
-    store: Store,
-    name: LockName,
-    lock: Lock,
-    hold: Hold,
-    operation: Acquisition,
+    store: Store, name: LockName, lock: Lock, hold: Hold, operation: Acquisition, index: int
 ) -> Granted:
     """Extend a hold whose owner acquires the lock again. Keep its fencing token, and never shorten it."""
-    ttl_ms, options = operation.ttl_ms, operation.options or NO_OPTIONS
-    deadline_ms = store.deadline_after(ttl_ms)
-    if deadline_ms and (not hold.deadline_ms or deadline_ms < hold.deadline_ms):
-        ttl_ms, deadline_ms = hold.ttl_ms, hold.deadline_ms
-    metadata = operation.metadata or hold.metadata
-    terms = renewed_terms(hold.terms, options, counts_reentry=True)
-    extended = renewed(hold, store.now, deadline_ms, ttl_ms, metadata, terms, store.sender)
+    options = operation.options or NO_OPTIONS
+    extended = _extended(store, hold, operation)
     store.put_hold(name, lock, hold, extended)
-    if not options.reentrant and store.feature_level >= levels.RELEASE_0_6:
-        _protect_from_cancellation(store, hold)
+    if not options.reentrant:
+        if store.feature_level >= levels.RELEASE_0_7:
+            _record_reacquisition(store, name, extended, operation.request, index)
+        elif store.feature_level >= levels.RELEASE_0_6:
+            _protect_from_cancellation(store, hold)
     store.add_event("renewed", name, hold.owner, hold.version)
     return _granted_reply(
         hold, store.remaining_ms(extended, store.clock_ms), count_waiters(store, [name])
     )
 
 
+def _extended(store: Store, hold: Hold, operation: Acquisition) -> Hold:
+    """Return a hold with the TTL, metadata and options of its owner's new acquire."""
+    ttl_ms, options = operation.ttl_ms, operation.options or NO_OPTIONS
+    deadline_ms = store.deadline_after(ttl_ms)
+    if deadline_ms and (not hold.deadline_ms or deadline_ms < hold.deadline_ms):
+        ttl_ms, deadline_ms = hold.ttl_ms, hold.deadline_ms
+    metadata = operation.metadata or hold.metadata
+    terms = hold.terms
+    if terms is not None and options.on_close and options.client is not None:
+        if store.feature_level >= levels.RELEASE_0_7:
+            terms = ties.moved(terms, options.client)
+    terms = renewed_terms(terms, options, counts_reentry=True)
+    return renewed(hold, store.now, deadline_ms, ttl_ms, metadata, terms, store.sender)
+
+
+def needs_new_token(store: Store, hold: Hold, options: AcquireOptions) -> bool:
+    """Return whether an acquire of a held lock must `reissue` the hold instead of extending it.
+
+    A hold from a backup may have been released after the backup was taken, and later holders then had higher
+    tokens. A reentrant acquire is nested in work that still uses the old token.
+    """
+    return hold.version <= store.restored_version and not options.reentrant
+
+
+def reissue(
+    store: Store, name: LockName, lock: Lock, hold: Hold, operation: Acquisition, version: int
+) -> Granted:
+    """Extend a hold from a backup, as a new grant with the fencing token `version`."""
+    extended = _extended(store, hold, operation)
+    terms = replace(extended.terms or DEFAULT_TERMS, reacquisitions=(), has_finished_work=False)
+    if not (operation.options or NO_OPTIONS).on_close:
+        # The old cluster's connections are about to be reported closed, which would end the new grant.
+        terms = replace(terms, client=None, copy_clients=(), former_clients=())
+    new = replace(
+        extended,
+        version=version,
+        acquired_ms=store.clock_ms,
+        acquired_at=store.now.unix_ms,
+        terms=terms_or_none(terms),
+    )
+    store.reissue_hold(name, lock, hold, new)
+    return _granted_reply(
+        new, store.remaining_ms(new, store.clock_ms), count_waiters(store, [name])
+    )
+
+
+def _record_reacquisition(
+    store: Store, name: LockName, hold: Hold, request: bytes, index: int
+) -> None:
+    """Record that an acquire without REENTRANT relies on a hold; see `cancellation`."""
+    if not store.reply_cache.has_owner(hold.owner):
+        return  # no earlier acquire can be canceled, so a plain lock stays plain
+    terms = hold.terms or DEFAULT_TERMS
+    records = (*terms.reacquisitions, Reacquisition(request, index, terms.reentry_count))
+    if len(records) > limits.REACQUISITIONS_PER_HOLD:
+        # A record that has no ID and owns its acquisition absorbs the cancellation of any earlier request.
+        records = (Reacquisition(b"", records[1].index, 0), *records[2:])
+    lock = store.locks.get(name)
+    assert lock is not None, "hold belongs to a nonexistent lock"
+    store.put_hold(name, lock, hold, replace(hold, terms=replace(terms, reacquisitions=records)))
+
+
 def _protect_from_cancellation(store: Store, hold: Hold) -> None:
     """Make sure that canceling the requests that were granted this hold cannot end it.
 
-    An acquire without REENTRANT relies on the hold, but does not add to its reentrancy count.
+    An acquire without REENTRANT relies on the hold, but does not add to its reentrancy count. From feature
+    level RELEASE_0_7 on, `_record_reacquisition` replaces this function.
     """
     revocable = [
         cached
@@ -346,14 +408,18 @@ def _protect_from_cancellation(store: Store, hold: Hold) -> None:
 
 
 def confirm_hold(store: Store, name: LockName, hold: Hold, options: AcquireOptions) -> None:
-    """Mark a hold as confirmed, because its owner has sent a command.
+    """Mark a hold as confirmed, because its owner has repeated the request that was granted it.
 
-    With ONCLOSE RELEASE, the hold is also tied to that command's connection.
+    With ONCLOSE RELEASE, the hold is also tied to that command's connection. Below feature level RELEASE_0_7,
+    that connection replaces the previous one, and the request's other options are applied again.
     """
-    terms, sender = (
-        renewed_terms(hold.terms, options, counts_reentry=False),
-        store.sender or hold.sender,
-    )
+    terms, sender = hold.terms, store.sender or hold.sender
+    if store.feature_level < levels.RELEASE_0_7:
+        terms = renewed_terms(terms, options, counts_reentry=False)
+    elif terms is not None:
+        if options.on_close and options.client is not None:
+            terms = ties.with_copy(terms, options.client)
+        terms = confirmed(terms)
     if terms != hold.terms or sender != hold.sender:
         lock = store.locks.get(name)
         assert lock is not None, "hold belongs to a nonexistent lock"
@@ -373,5 +439,9 @@ def renewed_terms(
             client=options.client if options.on_close else terms.client,
             at_least_ms=max(options.at_least_ms, terms.at_least_ms),
             semaphore_slot=terms.semaphore_slot,
+            copy_clients=terms.copy_clients,
+            former_clients=terms.former_clients,
+            reacquisitions=terms.reacquisitions,
+            has_finished_work=terms.has_finished_work,
         )
     )

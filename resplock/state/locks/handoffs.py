@@ -7,6 +7,7 @@ is cached once it is final.
 
 From feature level RELEASE_0_6 on, a script, a transaction or a Redis command with several keys defers its
 handoffs until it ends. Otherwise, it could overwrite or delete a grant on a key that it has just seen free.
+Below RELEASE_0_7, a LOCK.* write in a transaction is an exception.
 
 The cost of a handoff is independent of the queue length, because `promote` inspects only the head.
 """
@@ -153,5 +154,6 @@ def cache_reply(store: Store, waiter: QueueEntry, outcome: Answer, index: int) -
             outcome,
             index=index,
             timestamp_ms=store.clock_ms,
+            connection=store.connection_of(waiter.sender),
             is_revocable=store.feature_level >= levels.RELEASE_0_6 and isinstance(outcome, Granted),
         )

@@ -204,6 +204,18 @@ def cooldowns_after_release(store: Store, lock: Lock, hold: Hold) -> list[Cooldo
     return [] if cooldown is None else [cooldown]
 
 
+def cooldowns_after_cancellation(store: Store, lock: Lock, hold: Hold) -> list[CooldownHold]:
+    """Return the cooldown hold, if any, for a hold whose last acquisition is canceled now.
+
+    No work was done under that acquisition, so DELAY never applies, and ATLEAST only if another acquisition
+    was released.
+    """
+    if hold.terms is None or not hold.terms.has_finished_work:
+        return []
+    cooldown = _cooldown_for(store, lock, hold, 0, is_released=False)
+    return [] if cooldown is None else [cooldown]
+
+
 def _cooldown_for(
     store: Store, lock: Lock, hold: Hold, delayed_until_ms: int, *, is_released: bool
 ) -> CooldownHold | None:
@@ -236,9 +248,9 @@ def release(store: Store, name: LockName, lock: Lock, hold: Hold, index: int) ->
     terms = hold.terms
     if terms is not None and terms.reentry_count > 1:
         left = terms.reentry_count - 1
-        store.put_hold(
-            name, lock, hold, replace(hold, terms=confirmed(replace(terms, reentry_count=left)))
-        )
+        has_finished_work = terms.at_least_ms > 0 and store.feature_level >= levels.RELEASE_0_7
+        terms = replace(terms, reentry_count=left, has_finished_work=has_finished_work)
+        store.put_hold(name, lock, hold, replace(hold, terms=confirmed(terms)))
         return Released(holds=left)
     store.hold_times.observe(name, store.clock_ms - hold.acquired_ms)
     end_as_released(store, name, lock, hold, b"", cooldowns_after_release(store, lock, hold))

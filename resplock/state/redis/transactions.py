@@ -31,7 +31,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 import msgspec
 from msgspec.structs import replace
 
-from resplock import limits
+from resplock import levels, limits
 from resplock import operations as ops
 from resplock.errors import CommandError
 from resplock.state import queries, undo
@@ -190,6 +190,43 @@ def _run_steps(
     if error:
         return ops.Rejected(f"Transaction discarded because of: {error}", "EXECABORT")
     return OUT_OF_MEMORY if is_too_large else ops.ExecResult(tuple(results))
+
+
+def with_promoted(
+    store: Store, operation: ops.Exec, outcome: ops.Answer, last_version: int
+) -> ops.Answer:
+    """Fill in `promoted` in a transaction's LOCK.RELEASE replies, once its deferred handoffs are done.
+
+    Each release that ended a hold names another of its lock's new holders, in order.
+
+    last_version: the last fencing token before the handoffs.
+    """
+    if store.feature_level < levels.RELEASE_0_7:
+        return outcome
+    if not isinstance(outcome, ops.ExecResult) or outcome.results is None:
+        return outcome
+    results = list(outcome.results)
+    new_holders: dict[LockName, list[bytes]] = {}
+    for position, step in enumerate(operation.steps):
+        if type(step) is not ops.Release or results[position] != ops.Released():
+            continue
+        if step.name not in new_holders:
+            new_holders[step.name] = _holders_after(store, step.name, last_version)
+        if owners := new_holders[step.name]:
+            store.reply_bytes_left -= len(owners[-1])
+            results[position] = ops.Released(promoted=owners.pop())
+    return ops.ExecResult(tuple(results))
+
+
+def _holders_after(store: Store, name: LockName, version: int) -> list[bytes]:
+    """Return the owners of a lock's holds whose fencing tokens exceed `version`, newest first."""
+    lock = store.locks.get(name)
+    owners: list[bytes] = []
+    for hold in reversed(() if lock is None else lock.holds):
+        if hold.version <= version:
+            break
+        owners.append(hold.owner)
+    return owners
 
 
 def is_unchanged(store: Store, name: LockName, number: int, index: int) -> bool:

@@ -15,7 +15,7 @@ from heapq import merge
 from typing import Any, TypeVar
 
 import msgspec
-from msgspec.structs import astuple
+from msgspec.structs import astuple, replace
 
 from resplock import levels
 from resplock.errors import CorruptSnapshot, UnsupportedFormat
@@ -57,7 +57,8 @@ from resplock.state.snapshots.frozen_table import FrozenTable
 from resplock.state.table import LockTable
 from resplock.types import LockName
 
-FORMAT = 5
+FORMAT = 6
+_FORMAT_0_6 = 5
 _FORMAT_0_5 = 4
 _FORMAT_0_4 = 3
 _FORMAT_0_3 = 2
@@ -72,6 +73,10 @@ _ELEMENT_FIELDS_0_3 = 3
 _WAITER_FIELDS_0_3 = 11
 """The five constants above are the field counts of the records in release 0.3."""
 _CACHED_REPLY_FIELDS_0_5 = 8
+_CACHED_REPLY_FIELDS_0_6 = 9
+_HEADER_FIELDS_0_6 = 6
+_TERMS_FIELDS_0_6 = 9
+_WAITER_FIELDS_0_6 = 12
 _INTERNED_MAX = 65_536
 """The maximum number of interned values while a snapshot is being restored."""
 
@@ -106,16 +111,17 @@ class TableSnapshot:
 
     def _encode_chunks(self, frozen: FrozenTable) -> Iterator[bytes]:
         is_0_3 = frozen.feature_level < levels.RELEASE_0_4
-        yield _encoder.encode(
-            SnapshotHeader(
-                format=_format_at(frozen.feature_level),
-                feature_level=frozen.feature_level,
-                clock_ms=frozen.clock_ms,
-                unix_offset_ms=frozen.unix_offset_ms,
-                last_version=frozen.last_version,
-                totals=frozen.totals,
-            )
+        is_0_6 = frozen.feature_level < levels.RELEASE_0_7
+        header = SnapshotHeader(
+            format=_format_at(frozen.feature_level),
+            feature_level=frozen.feature_level,
+            clock_ms=frozen.clock_ms,
+            unix_offset_ms=frozen.unix_offset_ms,
+            last_version=frozen.last_version,
+            totals=frozen.totals,
+            restored_version=frozen.restored_version,
         )
+        yield _encoder.encode(astuple(header)[:_HEADER_FIELDS_0_6] if is_0_6 else header)
         if frozen.skipped and frozen.feature_level >= levels.RELEASE_0_5:
             yield _encoder.encode(SkippedChunk(frozen.skipped))
         if frozen.script_clock is not None:
@@ -124,30 +130,58 @@ class TableSnapshot:
             yield _encoder.encode(UsersChunk([], frozen.users_changed_at))
             yield from _chunks(UsersChunk, frozen.users)
         locks: Iterable[object] = _records(frozen.locks)
-        yield from _chunks(LocksChunk, map(_lock_in_0_3, locks) if is_0_3 else locks)
+        if is_0_6:
+            locks = map(_lock_in_0_3 if is_0_3 else _lock_in_0_6, locks)
+        yield from _chunks(LocksChunk, locks)
         replies: Iterable[object] = _records(frozen.cached_replies)
         if frozen.feature_level < levels.RELEASE_0_6:
             replies = map(_cached_reply_in_0_5, replies)
+        elif is_0_6:
+            replies = map(_cached_reply_in_0_6, replies)
         yield from _chunks(CachedRepliesChunk, replies)
         collections: Iterable[object] = _collection_records(frozen.collections)
         yield from _chunks(
             CollectionsChunk, map(_collection_in_0_3, collections) if is_0_3 else collections
         )
         for kind, records in frozen.lists.items():
-            omits_new_fields = is_0_3 and kind is WaitersChunk
-            yield from _chunks(kind, map(_waiter_in_0_3, records) if omits_new_fields else records)
+            if is_0_6 and kind is WaitersChunk:
+                yield from _chunks(kind, map(_waiter_in_0_3 if is_0_3 else _waiter_in_0_6, records))
+            else:
+                yield from _chunks(kind, records)
 
 
 def _format_at(level: int) -> int:
     """Return the snapshot format version for a feature level."""
-    if level >= levels.RELEASE_0_6:
+    if level >= levels.RELEASE_0_7:
         return FORMAT
+    if level >= levels.RELEASE_0_6:
+        return _FORMAT_0_6
     if level >= levels.RELEASE_0_5:
         return _FORMAT_0_5
     return _FORMAT_0_4 if level >= levels.RELEASE_0_4 else _FORMAT_0_3
 
 
 # --- encodings of older releases: omit the later fields, which have default values ----------------
+
+
+def _cached_reply_in_0_6(record: Any) -> object:
+    key, cached = record
+    return key, astuple(cached)[:_CACHED_REPLY_FIELDS_0_6]
+
+
+def _waiter_in_0_6(waiter: Any) -> object:
+    return astuple(waiter)[:_WAITER_FIELDS_0_6]
+
+
+def _lock_in_0_6(record: Any) -> object:
+    name, lock = record
+    if lock.extra is None:  # a plain lock has no terms
+        return record
+    holds = [
+        replace(hold, terms=astuple(hold.terms)[:_TERMS_FIELDS_0_6]) if hold.terms else hold
+        for hold in lock.holds
+    ]
+    return name, replace(lock, holds=holds)
 
 
 def _cached_reply_in_0_5(record: Any) -> object:

@@ -2,7 +2,8 @@
 
 Pure. A digest covers the logical state, not its encoding. A later release may append a field to a record, so
 trailing fields with default values are omitted. Counters and mean hold times are omitted because only advice
-depends on them, and client descriptions (`sender`) because nothing depends on them.
+depends on them, and client descriptions (`sender`) because they are for display. A waiter's
+description also determines `CachedReply.connection`, which is covered.
 
 Each key has its own digest. Keys are hashed into BUCKETS buckets, and a bucket's digest is the XOR of its
 keys' digests. To identify diverged keys, nodes need to list only the buckets that differ.
@@ -99,6 +100,7 @@ class TableDigest:
             "versions and times": [
                 (frozen.feature_level, frozen.clock_ms, frozen.unix_offset_ms),
                 frozen.last_version,
+                *([frozen.restored_version] if frozen.restored_version else []),
             ],
             TITLES[ScriptClockChunk]: [frozen.script_clock],
             TITLES[UsersChunk]: [frozen.users_changed_at, *frozen.users],

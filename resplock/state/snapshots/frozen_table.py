@@ -35,6 +35,7 @@ class FrozenTable:
         "last_version",
         "lists",
         "locks",
+        "restored_version",
         "script_clock",
         "skipped",
         "totals",
@@ -48,6 +49,7 @@ class FrozenTable:
         self.clock_ms = table.clock_ms
         self.unix_offset_ms = table.unix_offset_ms
         self.last_version = table.last_version
+        self.restored_version = table.restored_version
         self.totals = table.totals.to_record()
         self.script_clock = table.script_clock
         self.skipped = sorted(table.skipped)

@@ -56,6 +56,24 @@ def test_restore_from_stale_survivor_repeats_no_token(
     assert by_field(fresh.call("LOCK.GET", "kept"))["version"] == kept
 
 
+def test_restored_hold_gets_new_token_at_next_acquire(
+    make_server: MakeServer, tmp_path: Path
+) -> None:
+    server, fresh = make_server().start(), make_server()
+    old = by_field(server.call("LOCK.ACQUIRE", "job", "a", "TTL", 0, "REQUEST", "r1"))["version"]
+    backup = tmp_path / "backup"
+    address = f"--host={server.host}", f"--port={server.port}"
+    assert run(*COMMAND, "backup", str(backup), *address).status == 0
+    server.call("LOCK.RELEASE", "job", "a")
+    later = acquire(server, "job", "b")
+    assert restored(backup, fresh).status == 0
+    assert by_field(fresh.start().call("LOCK.RENEW", "job", "a", "VERSION", old))["version"] == old
+    fresh.restart()
+    new = by_field(fresh.call("LOCK.ACQUIRE", "job", "a", "TTL", 0, "REQUEST", "r2"))["version"]
+    assert new > later
+    assert acquire(fresh, "job", "a") == new
+
+
 def test_empty_restore_starts_above_all_earlier_tokens(make_server: MakeServer) -> None:
     """Otherwise, resources that check fencing tokens would reject the new cluster's holders."""
     old = make_server().start()

@@ -7,6 +7,7 @@ import redis
 
 from tests.framework import certificates
 from tests.framework.waiting import eventually
+from tests.framework.wire import by_field
 
 REPLACE_VALUE = "redis.call('DEL', KEYS[1]) redis.call('SET', KEYS[1], ARGV[1])"
 
@@ -47,3 +48,22 @@ def test_waiter_is_not_granted_lock_that_script_or_transaction_sets_again(client
     assert holder.pipeline().delete("orders").exists("orders").execute() == [1, 0]
     assert blocked.read_response()[b"status"] == b"granted"
     assert observer.get("orders") == b"w"
+
+
+def test_lock_command_in_transaction_does_not_expose_grant_to_later_writes(cluster):
+    cluster.wait_for_newest_level()
+    with cluster.leader().wire() as holder, cluster.followers()[0].wire() as waiter:
+        holder.call("LOCK.ACQUIRE", "job", "a")
+        waiter.send("LOCK.ACQUIRE", "job", "b", "WAIT", 60_000)
+        eventually(lambda: holder.map("LOCK.GET", "job")["waiter_count"])
+
+        steps = ("DEL", "job"), ("LOCK.RENEW", "other", "a"), ("SET", "job", "a", "PX", 60_000)
+        holder.pipeline(("MULTI",), *steps, ("EXEC",))
+        info = holder.map("LOCK.GET", "job")
+        assert (info["owner"], info["waiter_count"]) == (b"a", 1)
+
+        steps = ("LOCK.RELEASE", "job", "a"), ("DEL", "job")
+        released, deleted = holder.pipeline(("MULTI",), *steps, ("EXEC",))[-1]
+        assert (by_field(released)["promoted"], deleted) == (b"b", 0)
+        assert by_field(waiter.receive())["status"] == b"granted"
+        assert holder.call("GET", "job") == b"b"

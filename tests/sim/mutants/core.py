@@ -795,7 +795,7 @@ def repeated_acquire_shortens_ttl(patch: Patch) -> None:
     """A repeated acquire with a smaller TTL shortens the hold."""
 
     def extend(
-        self: LockTable, name: LockName, lock: Lock, hold: Hold, operation: Acquire
+        self: LockTable, name: LockName, lock: Lock, hold: Hold, operation: Acquire, index: int
     ) -> Granted:
         self.set_ttl(name, lock, hold, operation.ttl_ms)
         return Granted(hold.version, operation.ttl_ms)

@@ -1,0 +1,73 @@
+"""The connections that an ONCLOSE RELEASE hold is tied to, from feature level RELEASE_0_7 on.
+
+Pure. A command may reach the log long after its connection has closed, through a stalled node. The state
+machine cannot tell it from a live command, so no command may simply take the tie from another connection:
+
+- A repeated REQUEST adds its connection (`HoldTerms.copy_clients`). Any of the copies may be the live one.
+- A new acquire moves the tie, and the previous connections become `HoldTerms.former_clients`. If the new
+  connection closes first, their nodes close them too (`Store.must_disconnect`).
+
+A waiter from LOCK.ENQUEUE collects connections in the same way (`QueueEntry.copy_clients`), and passes them
+on to its hold. A blocked waiter needs none, because a command that loses its waiter gets an error.
+
+Invariant: a disconnect releases a hold only after every connection that was granted it with ONCLOSE RELEASE
+has closed.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from resplock import limits
+from resplock.operations import AcquireOptions, Busy, ClientId
+from resplock.state.components.records import HoldTerms, QueueEntry
+
+TOO_MANY_TIES: Final = Busy(
+    f"ONCLOSE RELEASE already ties the lock to {limits.ONCLOSE_CLIENTS_PER_HOLD} open connections"
+)
+
+
+def exceeds_limit(clients: tuple[ClientId, ...], options: AcquireOptions) -> bool:
+    """Return whether an acquire would add one connection too many. Dropping one instead would be unsafe."""
+    is_full = len(clients) >= limits.ONCLOSE_CLIENTS_PER_HOLD
+    return is_full and options.on_close and options.client not in clients
+
+
+def moved(terms: HoldTerms, client: ClientId) -> HoldTerms:
+    """Return the terms after a new acquire with ONCLOSE RELEASE from `client`."""
+    former = _without(terms.clients, client)
+    return replace(terms, client=client, copy_clients=(), former_clients=former)
+
+
+def with_copy(terms: HoldTerms, client: ClientId) -> HoldTerms:
+    """Return the terms after `client` has repeated a request with ONCLOSE RELEASE."""
+    if client == terms.client or client in terms.copy_clients:
+        return terms
+    if not terms.clients and not terms.claim_deadline_ms:
+        # The owner has claimed the grant without a tie, so its connection is unknown.
+        return terms
+    former = _without(terms.former_clients, client)
+    if terms.client is None:
+        return replace(terms, client=client, former_clients=former)
+    return replace(terms, copy_clients=(*terms.copy_clients, client), former_clients=former)
+
+
+def without_client(terms: HoldTerms, client: ClientId) -> HoldTerms:
+    """Return the terms after `client` has disconnected."""
+    copies, former = _without(terms.copy_clients, client), _without(terms.former_clients, client)
+    if client != terms.client:
+        return replace(terms, copy_clients=copies, former_clients=former)
+    return replace(terms, client=copies[0] if copies else None, copy_clients=copies[1:])
+
+
+def inherited_clients(waiter: QueueEntry, options: AcquireOptions) -> tuple[ClientId, ...]:
+    """Return the connections that stay tied to a waiter when an acquire takes it over."""
+    if waiter.ticket or options.blocking or not options.on_close:
+        return ()
+    return _without(waiter.clients, options.client)
+
+
+def _without(clients: tuple[ClientId, ...], client: ClientId | None) -> tuple[ClientId, ...]:
+    return tuple([each for each in clients if each != client])

@@ -1,0 +1,57 @@
+"""ONCLOSE RELEASE requests that a paused follower submits after their connections have closed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from tests.framework.cluster import Cluster, ClusterNode, paused
+from tests.framework.waiting import eventually
+from tests.framework.wire import Wire, by_field
+
+TIED = ("TTL", 0, "ONCLOSE", "RELEASE")
+
+
+@pytest.fixture
+def live(cluster: Cluster) -> Iterator[Wire]:
+    """A connection to the leader."""
+    cluster.wait_for_newest_level()
+    with cluster.leader().wire() as wire:
+        yield wire
+
+
+def acquire_with_late_request(cluster: Cluster, live: Wire, key: str, late_request: str) -> None:
+    """Acquire a lock on `live`, and return once a late request and its disconnect have been applied."""
+    leader, follower = cluster.leader(), cluster.followers()[0]
+    with follower.wire() as stalled:
+        # The release of this lock shows that the connection's disconnect has been applied.
+        assert stalled.map("LOCK.ACQUIRE", f"{key}/marker", "a", *TIED)["status"] == b"granted"
+        with paused(follower):
+            stalled.send("LOCK.ACQUIRE", key, "a", *TIED, "REQUEST", late_request)
+            stalled.close()
+            granted = live.map("LOCK.ACQUIRE", key, "a", *TIED, "REQUEST", f"{key}/live")
+            assert granted["status"] == b"granted"
+    eventually(lambda: owner_of(leader, f"{key}/marker") is None)
+
+
+def owner_of(node: ClusterNode, key: str) -> bytes | None:
+    info = node.call("LOCK.GET", key)
+    return info and by_field(info)["owner"]
+
+
+def test_late_copy_does_not_release_lock_of_live_connection(cluster: Cluster, live: Wire) -> None:
+    acquire_with_late_request(cluster, live, "copied", "copied/live")
+    assert by_field(cluster.leader().call("LOCK.ACQUIRE", "copied", "b"))["status"] == b"held"
+    assert live.call("PING") == "PONG"
+    live.close()
+    eventually(lambda: owner_of(cluster.leader(), "copied") is None)
+
+
+def test_late_abandoned_request_closes_live_connection_before_release(
+    cluster: Cluster, live: Wire
+) -> None:
+    acquire_with_late_request(cluster, live, "moved", "abandoned")
+    granted = by_field(cluster.leader().call("LOCK.ACQUIRE", "moved", "b", "WAIT", 20_000))
+    assert granted["status"] == b"granted"
+    assert live.receive_until_closed() == []
