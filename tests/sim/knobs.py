@@ -128,6 +128,8 @@ class Knobs:
     behind_max: int = 10_000
     request_remembered_ms: int = 600_000
     requests_per_owner: int = 128
+    requests_max: int = 400_000
+    requests_per_light_user: int = 1_024
     ends_per_entry: int = 10_000
 
     # clients
@@ -200,6 +202,10 @@ class Knobs:
 
     cancels: float = 0.0
     """The share of acquires with a REQUEST that their client cancels on another connection."""
+    late_copies: float = 0.0
+    """The share of acquires with a REQUEST that also arrive later, on a connection that then closes."""
+    has_lock_steps: bool = False
+    """Whether transactions contain LOCK commands."""
 
     pioneers: int = 0
     """The number of clients that use new commands during a rolling upgrade (see `pioneers`)."""
@@ -310,6 +316,8 @@ def draw_all(world: World) -> Knobs:
     knobs = draw_consistency_checks(world.rng("comparisons"), knobs)
     knobs = draw_poison_commands(world.rng("failures"), knobs)
     knobs = draw_recent_upgrade(world.rng("upgrade from 0.4"), knobs)
+    knobs = replace(knobs, late_copies=world.rng("late copies").choice((0.0, 0.0, 0.3)))
+    knobs = replace(knobs, has_lock_steps=world.rng("lock steps").random() < 0.5)
     knobs = replace(knobs, cancels=world.rng("cancels").choice((0.0, 0.1, 0.5)))
     if knobs.has_failures:
         knobs = replace(knobs, has_skip_snapshots=world.rng("has-skip-snapshots").random() < 0.5)

@@ -419,6 +419,8 @@ def _override_limits(knobs: Knobs, world: World) -> Iterator[None]:
         (limits, "APPLY_LAG_MAX", knobs.behind_max),
         (limits, "REPLY_CACHE_TTL_MS", knobs.request_remembered_ms),
         (limits, "REQUESTS_PER_OWNER", knobs.requests_per_owner),
+        (limits, "REQUESTS_MAX", knobs.requests_max),
+        (limits, "REQUESTS_PER_LIGHT_USER", knobs.requests_per_light_user),
         (limits, "EXPIRATIONS_PER_ENTRY", knobs.ends_per_entry),
         (limits, "WAITERS_PER_LOCK", knobs.waiters_per_lock),
         (limits, "WAITER_GRACE_MS", knobs.waiter_grace_ms),

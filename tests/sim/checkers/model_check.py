@@ -37,6 +37,7 @@ from tests.sim.checkers.reply_checks import (
     CancellationChecker,
     ExpiryReplyChecker,
     ReleaseReplyChecker,
+    TieChecker,
     check_transaction_isolation,
 )
 from tests.sim.environment.world import Violation
@@ -61,6 +62,7 @@ class ModelChecker:
         self._expiries = ExpiryReplyChecker(self._names)
         self._releases = ReleaseReplyChecker(self._names)
         self._cancellations = CancellationChecker()
+        self._ties = TieChecker()
         self.model = Model()
 
     def check_entry(self, entry: AppliedEntry, table: LockTable) -> None:
@@ -69,6 +71,7 @@ class ModelChecker:
         self._expiries.check_entry(entry, table)
         self._releases.check_entry(entry, table)
         self._cancellations.check_entry(entry)
+        self._ties.check_entry(entry, table)
         check_transaction_isolation(entry, table)
         model, operations = self.model, entry.operations
         model.level = table.feature_level
@@ -96,6 +99,12 @@ class ModelChecker:
             there = sorted(name for name in self._names if table.locks.get(name) is not None)
             compared.append((there, sorted(model.names())))
             compared += [(records(table, name), expected_records(model, name)) for name in there]
+        if model.connections:
+            cached = [(each.owner, each.request) for each in table.reply_cache.queue.values()]
+            if differing := set(cached) ^ model.remembered.keys():
+                raise Violation(
+                    f"I52: entry {entry.first} wrongly keeps or evicts {sorted(differing)}"
+                )
         for got, wanted in compared:
             if got != wanted:
                 raise Violation(

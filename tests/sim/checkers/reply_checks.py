@@ -2,7 +2,8 @@
 
 They use only commands, replies and events. They depend on neither the state machine's records nor the
 reference model, so they also catch a bug that the two share. I23 and I24 hold from feature level
-RELEASE_0_5 on, and I50 from RELEASE_0_6 on.
+RELEASE_0_5 on, and I50 from RELEASE_0_6 on. RELEASE_0_7 extends I23 to disconnects, and I50 to
+LOCK commands.
 """
 
 from __future__ import annotations
@@ -16,9 +17,12 @@ from resplock import levels
 from resplock.operations import (
     Acquire,
     AcquireAll,
+    Blocked,
     Bulk,
     Cancel,
+    ClientId,
     DelEx,
+    Disconnect,
     Exec,
     ExecResult,
     GetLock,
@@ -28,9 +32,11 @@ from resplock.operations import (
     Held,
     LockInfo,
     LoggedQuery,
+    NodeGone,
     Number,
     Release,
     Released,
+    Renew,
     RevokeUndelivered,
 )
 from resplock.state import queries
@@ -38,7 +44,7 @@ from resplock.state.table import LockTable
 from resplock.types import LockName
 from tests.sim.checkers.entry import AppliedEntry
 from tests.sim.environment.world import Violation
-from tests.sim.workloads.acquire_options import names_of
+from tests.sim.workloads.acquire_options import names_of, options_of
 
 _ENDS = frozenset({"expired", "released", "broken", "deleted"})
 
@@ -110,6 +116,58 @@ class ExpiryReplyChecker:
         """Record a reported deadline, less 1 ms: an overdue hold reports 1 ms, because 0 means no expiry."""
         end_ms = now_ms + ttl_ms - 1 if ttl_ms else math.inf
         self._reported[name, version] = max(end_ms, self._reported.get((name, version), 0))
+
+
+class TieChecker:
+    """I23: a disconnect releases a hold only after all connections that were granted it have closed."""
+
+    def __init__(self) -> None:
+        self._granted: dict[tuple[LockName, int], set[ClientId]] = {}
+        """The open connections that were granted each hold with ONCLOSE RELEASE, by lock and token."""
+        self._untied: set[tuple[LockName, int]] = set()
+        """Holds that were renewed before any such grant. A repeated request does not tie them."""
+        self._waiting: set[tuple[int, ClientId]] = set()
+        """The tickets and connections of the commands that are blocked with ONCLOSE RELEASE."""
+
+    def check_entry(self, entry: AppliedEntry, table: LockTable) -> None:
+        if table.feature_level < levels.RELEASE_0_7:
+            return
+        renewed = {(each.name, each.version) for each in entry.events if each.kind == "renewed"}
+        self._untied |= renewed - self._granted.keys()
+        for operation, outcome in zip(entry.operations, entry.outcomes, strict=True):
+            options = options_of(operation)
+            if options.on_close and isinstance(outcome, Granted):
+                self._add(names_of(operation), outcome.version, options.client)
+            elif options.on_close and isinstance(outcome, Blocked):
+                self._waiting.add((outcome.ticket, options.client))
+        for ended in entry.ended:
+            if (ended.ticket, ended.client) in self._waiting:
+                self._waiting.remove((ended.ticket, ended.client))
+                if isinstance(ended.outcome, Granted):
+                    self._add(ended.names, ended.outcome.version, ended.client)
+        for operation in entry.operations:
+            if isinstance(operation, Disconnect | NodeGone):
+                self._close(operation)
+        for event in entry.events:
+            if event.kind in _ENDS:
+                still_open = self._granted.pop((event.name, event.version), None)
+                if still_open and event.reason == b"disconnected":
+                    raise Violation(f"I23: {event}, but {sorted(still_open)} are still connected")
+
+    def _add(self, names: Sequence[LockName], version: int, client: ClientId) -> None:
+        for name in names:
+            if (name, version) not in self._untied:
+                self._granted.setdefault((name, version), set()).add(client)
+
+    def _close(self, operation: Disconnect | NodeGone) -> None:
+        def is_closed(client: ClientId) -> bool:
+            if isinstance(operation, Disconnect):
+                return client in operation.clients
+            return client.node == operation.node and client.incarnation != operation.incarnation
+
+        for clients in self._granted.values():
+            clients -= set(filter(is_closed, clients))
+        self._waiting = {each for each in self._waiting if not is_closed(each[1])}
 
 
 class ReleaseReplyChecker:
@@ -188,6 +246,8 @@ def check_transaction_isolation(entry: AppliedEntry, table: LockTable) -> None:
         if not isinstance(operation, Exec) or not isinstance(outcome, ExecResult):
             continue
         steps = zip(operation.steps, outcome.results or (), strict=False)  # none if it was aborted
+        if table.feature_level >= levels.RELEASE_0_7:
+            steps = (each for each in steps if not isinstance(each[0], Renew))
         for (write, deleted), (read, value) in pairwise(steps):
             is_release = isinstance(write, DelEx) and deleted == Number(1)
             if is_release and read == LoggedQuery(GetString(write.name)) and value != Bulk(None):

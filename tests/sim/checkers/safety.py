@@ -31,7 +31,9 @@ from resplock.operations import (
     Operation,
     RecordOrigins,
     WaitEnded,
+    decode_batch_with_senders,
 )
+from resplock.operations.senders import address_of
 from resplock.raft.entries import (
     Configuration,
     Entry,
@@ -53,6 +55,7 @@ from tests.sim.checkers.linearizable import NEVER
 from tests.sim.checkers.model_check import ModelChecker
 from tests.sim.environment import canary
 from tests.sim.environment.world import MS, S, Violation
+from tests.sim.knobs import Knobs
 from tests.sim.workloads.acl_users import SETS
 from tests.sim.workloads.acquire_options import options_of
 from tests.sim.workloads.library_scripts import HASHES, SORTED_SETS, is_library_key
@@ -117,6 +120,8 @@ class SafetyChecker:
         self._attribution = attribution.AttributionChecker(
             self._caller_of, is_always_known=knobs.oldest_level >= levels.RELEASE_0_4
         )
+        self._former_since: dict[tuple[object, ...], int] = {}
+        """When each hold was first seen tied only to these former connections."""
         self._granted_at: dict[int, int] = {}
         """When each grant was first applied, by fencing token."""
         self._connections = simulation.connections
@@ -496,6 +501,8 @@ class SafetyChecker:
         self._simulation.rules.check_entry(entry, appended, table)
         entry = self._without_elements(entry, table)
         self._attribution.check(entry, table)
+        if self._simulation.knobs.requests_max < Knobs.requests_max:  # evictions depend on senders
+            self.locks.model.connections = _connections_in(process, first)
         self.locks.check_entry(entry, table)
         self._world.trace.update(_encoder.encode((first, stamp_ms, entry.outcomes)))
         self._world.trace.update(_encoder.encode((entry.ended, entry.events)))
@@ -696,14 +703,22 @@ class SafetyChecker:
         if since < calm_since:
             return
         for hold in self.locks.model.holds:
-            if hold.client is not None:
-                gone = self._connections[hold.client].gone_at
+            if hold.clients():
+                gone = self._untied_at(hold)
                 if max(gone, calm_since) < since - knobs.node_gone_ms * MS:
                     raise Violation(f"H9: {hold} outlives its client")
             elif self._is_undelivered_grant(hold, since - knobs.waiter_grace_ms * MS):
                 raise Violation(
                     f"H9: {hold} was granted to a disconnected client, and never released"
                 )
+
+    def _untied_at(self, hold: ModelHold) -> int:
+        """Return since when only former connections, which their nodes must close, can keep a hold."""
+        if hold.client is None:
+            return self._former_since.setdefault(
+                (hold.name, hold.version, *hold.former), self._world.now
+            )
+        return max(self._connections[client].gone_at for client in (hold.client, *hold.copies))
 
     def _is_undelivered_grant(self, hold: ModelHold, since: int) -> bool:
         """Return whether the hold was granted to a waiter that disconnected before it got the reply."""
@@ -718,6 +733,16 @@ class SafetyChecker:
             connection.has_left
             and max(connection.gone_at, granted_at, self.fault_free_since) < since
         )
+
+
+def _connections_in(process: Process, first: int) -> dict[int, bytes]:
+    """Return the address of each command's client in a log entry, by index."""
+    entry = process.core.log.entry_at(Index(first))
+    assert entry is not None
+    if entry.kind is not EntryKind.BATCH:
+        return {}
+    _, senders = decode_batch_with_senders(entry.payload)
+    return dict(enumerate(map(address_of, senders.per_operation() if senders else ()), first))
 
 
 def _coverage_labels(entry: Applied) -> Iterator[str]:

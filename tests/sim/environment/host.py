@@ -314,6 +314,7 @@ class Process(TurnIO):
         self._store_staleness()
         if self.node.is_partitioned:
             self._close_onclose_connections()
+        self._close_former_connections()
         if not self.is_syncing:
             self._driver.sync_deferred()
 
@@ -408,6 +409,13 @@ class Process(TurnIO):
         if connection.is_attached and not connection.has_left:
             connection.closed_at = self.world.now
             self.node.disconnect(connection.id)
+
+    def _close_former_connections(self) -> None:
+        """Close connections whose ONCLOSE hold has moved to a connection that has closed."""
+        for connection in list(self.connections):
+            if not connection.has_left and self.node.table.must_disconnect(connection.id):
+                self._closed(connection)
+                connection.abort()
 
     def _close_onclose_connections(self) -> None:
         """Close connections with ONCLOSE holds, which a node without a leader must assume have ended."""

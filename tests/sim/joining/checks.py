@@ -23,6 +23,8 @@ class JoiningChecker:
         """The locks that the current cluster must have, with their tokens. None is ever released."""
         self._successor_grants: dict[LockName, int] | None = {}
         """What the next cluster must start with; None unless the operator has asked for a new cluster."""
+        self._restored: list[LockName] = []
+        """The locks that the current cluster has from a backup, and that no client has acquired again."""
         self._retired: set[str] = set()
         self.last_token = 0
         self._members: dict[str, tuple[int, set[NodeId]]] = {}
@@ -75,12 +77,21 @@ class JoiningChecker:
             self._retired.add(self.cluster_id)
             self.cluster_id, self.grants = cluster_id, self._successor_grants
             self._successor_grants = None
+            self._restored = list(self.grants)
             self._removed.clear()
         self.check_grants(pod, up_to=earlier_token)
         if token <= earlier_token:
             raise Violation(f"J3: {pod.id} grants token {token} after {earlier_token}")
         self.grants[name] = token
         self.last_token = max(self.last_token, token)
+
+    def take_restored_lock(self, pod: Pod) -> LockName | None:
+        """Return a lock from the backup for a client to acquire again, which changes its token; or None."""
+        if not self._restored or pod.cluster.cluster_id != self.cluster_id:
+            return None
+        name = self._restored.pop()
+        del self.grants[name]
+        return name
 
     def _check_no_survivor(self, pod: Pod) -> None:
         for node in pod.listed:

@@ -20,6 +20,7 @@ from resplock.raft.entries import Configuration
 from resplock.server.membership import formation, restore
 from resplock.server.membership.auto_join import AutoJoin
 from resplock.server.peers import Hello
+from resplock.state.locks import acquire
 from tests.framework.mutation import Registry
 from tests.sim.joining.scenario import Deployment
 from tests.sim.mutants.mutation import Mutation, Patch, edit_source
@@ -98,6 +99,12 @@ def new_cluster_starts_tokens_at_one(patch: Patch) -> None:
 def restore_continues_from_backup_token(patch: Patch) -> None:
     """A restored cluster repeats the tokens that were granted after the backup."""
     patch.setattr(restore, "_fencing_token_floor", lambda known, _: known)
+
+
+@mutant("J3", seed=1)
+def restored_hold_keeps_its_token(patch: Patch) -> None:
+    """An owner that acquires a lock from the backup again gets a token that is lower than later ones."""
+    patch.setattr(acquire, "needs_new_token", lambda store, hold, options: False)
 
 
 @mutant("J3", seed=2)

@@ -82,8 +82,8 @@ class Pod:
         """Replace the volume with a backup, like `resplock restore`."""
         self.wipe()
         table = restore(iter(chunks))
-        table.last_version = restore_module._fencing_token_floor(
-            table.last_version, self._unix_ms * 1000
+        table.mark_restored(
+            restore_module._fencing_token_floor(table.last_version, self._unix_ms * 1000)
         )
         me = Member(self.id, self.me.uuid)
         self.cluster = new_cluster((me,), me)

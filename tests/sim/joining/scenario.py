@@ -17,6 +17,8 @@ import sys
 from collections import Counter
 from collections.abc import Callable, Iterator
 
+from msgspec.structs import replace
+
 from resplock.node.admin_requests import AddServer, AdminRequest, RemoveServer
 from resplock.operations import Done, Granted, Result
 from resplock.raft.configurations import blocked_ids, member_ids
@@ -42,7 +44,7 @@ class _MajorityLost(Exception):
 
 
 class _Client(Caller):
-    """Acquires one new lock, and reports the grant as soon as it is acknowledged."""
+    """Acquires a new or restored lock, and reports the grant as soon as it is acknowledged."""
 
     def __init__(self, checker: JoiningChecker, pod: Pod, name: LockName) -> None:
         super().__init__()
@@ -102,6 +104,8 @@ class Deployment:
             for pod in self._leaders():
                 self._serial += 1
                 operation = acquire(f"lock/{self._serial}", ttl_ms=0)
+                if self._serial % 4 == 0 and (name := self.checker.take_restored_lock(pod)):
+                    operation = replace(operation, name=name)
                 pod.server.node.submit(_Client(self.checker, pod, operation.name), [operation])
         self.network.step()
         for pod in self.network.active():

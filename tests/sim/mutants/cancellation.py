@@ -9,11 +9,13 @@ from msgspec.structs import replace
 from resplock.node.cluster import admission
 from resplock.operations import Cancelled, type_level
 from resplock.state.components.reply_cache import ReplyCache
-from resplock.state.locks import cancellation, grants
+from resplock.state.locks import cancellation, grants, releases
 from tests.sim.environment.world import S
 from tests.sim.mutants.mutation import QUEUES, Patch, mutant_with, mutate_restored
 
 CANCELS = QUEUES | {"cancels": 0.5, "requests": 0.8}
+REACQUIRES = CANCELS | {"clients": 2, "keys": 2, "cancels": 0.9, "waits": 0.1, "on_close": 0.0}
+"""Knobs for a run in which an owner often acquires its lock again before a cancellation arrives."""
 
 
 @mutant_with(**CANCELS)
@@ -31,7 +33,24 @@ def cancel_keeps_cached_grant(patch: Patch) -> None:
 @mutant_with(**CANCELS)
 def cancel_ends_hold_that_owner_acquired_again(patch: Patch) -> None:
     """I29: canceling the first acquire takes the lock away from a later acquire of the same owner."""
+    patch.setattr(grants, "_record_reacquisition", lambda *_: None)
     patch.setattr(grants, "_protect_from_cancellation", lambda store, hold: None)
+
+
+@mutant_with(**REACQUIRES | {"kinds": ("exclusive",)})
+def hold_outlives_cancellation_of_all_its_acquires(patch: Patch) -> None:
+    """I51: a second acquire makes the first one final, even if the second is canceled too."""
+    patch.setattr(
+        grants,
+        "_record_reacquisition",
+        lambda store, name, hold, request, index: grants._protect_from_cancellation(store, hold),
+    )
+
+
+@mutant_with(**REACQUIRES | {"kinds": ("reentrant",), "at_least": 0.9})
+def cancel_after_release_skips_minimum_hold_time(patch: Patch) -> None:
+    """I20: a job runs again, because a late cancellation ends the hold under which it has run."""
+    patch.setattr(releases, "cooldowns_after_cancellation", lambda store, lock, hold: [])
 
 
 @mutant_with(**CANCELS)

@@ -38,7 +38,14 @@ from resplock.state.store import Store
 from resplock.state.table import LockTable
 from resplock.types import LockName
 from tests.sim.environment.world import MS, S
-from tests.sim.mutants.mutation import QUEUES, STRINGS, Patch, mutant_with, mutate_restored
+from tests.sim.mutants.mutation import (
+    QUEUES,
+    STRINGS,
+    Patch,
+    edit_source,
+    mutant_with,
+    mutate_restored,
+)
 
 KILLS = {"kill": 1500 * MS}
 
@@ -406,6 +413,12 @@ def script_starts_before_overdue_expiries_of_its_keys(patch: Patch) -> None:
 def waiter_is_granted_lock_during_transaction(patch: Patch) -> None:
     """I50: a transaction that frees a key can overwrite the waiter's grant."""
     patch.setattr(table, "_COMPOUND_OPERATIONS", frozenset())
+
+
+@mutant_with(**STRINGS | {"has_lock_steps": True})
+def lock_command_in_transaction_performs_handoffs(patch: Patch) -> None:
+    """I50: a transaction with a LOCK command can overwrite the waiter's grant."""
+    edit_source(patch, LockTable.apply_transaction_step, "levels.RELEASE_0_7", "levels.NEWEST + 1")
 
 
 @mutant_with(**STRINGS)

@@ -253,10 +253,15 @@ class Client:
         self._strings: StringWorkload | None = None
         if knobs.strings:
             self._strings = StringWorkload(
-                self.world.rng(f"strings/{number}"), self.keys, self.owner, knobs.renames
+                self.world.rng(f"strings/{number}"),
+                self.keys,
+                self.owner,
+                knobs.renames,
+                has_lock_steps=knobs.has_lock_steps,
             )
         self._tries_rng: random.Random = self.world.rng(f"tries/{number}")
         self._cancel_rng: random.Random = self.world.rng(f"cancels/{number}")
+        self._copy_rng: random.Random = self.world.rng(f"late copies/{number}")
         self._think_time = knobs.clients * 1_000_000 // knobs.operations_per_s
         self._vanishes = knobs.vanishes
         self.is_watcher = number % 4 == 3
@@ -344,6 +349,9 @@ class Client:
             if self._cancel_rng.random() < self.simulation.knobs.cancels:
                 delay = exponential_delay(self._cancel_rng, self._cancel_rng.choice(_CANCEL_DELAYS))
                 self.world.after(delay, self._cancel, commands[0])
+            if self._copy_rng.random() < self.simulation.knobs.late_copies:
+                delay = exponential_delay(self._copy_rng, self._copy_rng.choice(_CANCEL_DELAYS))
+                self.world.after(delay, self._send_late_copy, commands[0])
 
     # --- choosing commands ------------------------------------------------------------------------
 
@@ -525,6 +533,12 @@ class Client:
         self._send_side_command(Cancel(name, self.owner, command.request))
         if self._cancel_rng.random() < 0.3:
             self._send_side_command(replace(command, metadata=()))
+
+    def _send_late_copy(self, command: Acquire | AcquireAll) -> None:
+        """Send an acquire again, or the same acquire as an earlier attempt that the client abandoned."""
+        if not self.is_stopped:
+            request = command.request if self._copy_rng.random() < 0.7 else self._next_request()
+            self._send_side_command(replace(command, request=request, metadata=()))
 
     def _abandon_wait(self) -> None:
         for call in self._waiting:

@@ -103,10 +103,17 @@ class StringWorkload:
     """Chooses string commands for one client, and tracks the locks that it believes it holds."""
 
     def __init__(
-        self, rng: random.Random, keys: list[LockName], owner: bytes, renames: float
+        self,
+        rng: random.Random,
+        keys: list[LockName],
+        owner: bytes,
+        renames: float,
+        *,
+        has_lock_steps: bool = False,
     ) -> None:
         self.rng = rng
         self._renames = renames
+        self._has_lock_steps = has_lock_steps
         self._keys = keys
         self._owner = owner
         self._values: dict[LockName, bytes] = {}
@@ -173,7 +180,10 @@ class StringWorkload:
             kinds = Rename(names), Rename(names, True), Copy(names), Copy(names, True, moves=True)
             steps.append(self.rng.choice(kinds))
         if name in self._values:
-            steps += [DelEx(name, self._values[name]), LoggedQuery(GetString(name))]
+            steps.append(DelEx(name, self._values[name]))
+            if self._has_lock_steps:  # it fails, because the hold has ended
+                steps.append(Renew(name, self._values[name]))
+            steps.append(LoggedQuery(GetString(name)))
         for each, _ in watched:
             steps.append(SetString(each, b"", self.rng.choice(_TTLS_MS), "NX"))
         return Exec(tuple(steps), watched)

@@ -1,0 +1,57 @@
+"""Mutants of the rules that make a late or repeated request harmless."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from resplock.state.components.reply_cache import ReplyCache
+from resplock.state.locks import ties
+from resplock.state.store import Store
+from tests.sim.environment.world import S
+from tests.sim.mutants.mutation import QUEUES, Patch, edit_source, mutant_with
+
+LATE_COPIES = QUEUES | {"late_copies": 0.5, "requests": 0.8, "on_close": 0.8}
+FULL_CACHE = QUEUES | {"requests": 0.9, "requests_max": 40, "requests_per_light_user": 3}
+
+
+@mutant_with(**LATE_COPIES)
+def repeated_request_takes_onclose_tie(patch: Patch) -> None:
+    """I23: the disconnect of a late copy's connection releases a live holder's lock."""
+    patch.setattr(ties, "with_copy", lambda terms, client: replace(terms, client=client))
+
+
+@mutant_with(**LATE_COPIES)
+def new_acquire_forgets_former_connections(patch: Patch) -> None:
+    """I23: the disconnect of an abandoned request's connection releases a live holder's lock."""
+    patch.setattr(
+        ties,
+        "moved",
+        lambda terms, client: replace(terms, client=client, copy_clients=(), former_clients=()),
+    )
+
+
+@mutant_with(**LATE_COPIES | {"waits": 0.1, "enqueues": 0.9})
+def repeated_enqueue_takes_onclose_tie(patch: Patch) -> None:
+    """I23: the disconnect of a late copy's connection detaches a live client's waiter."""
+    patch.setattr(ties, "inherited_clients", lambda waiter, options: ())
+
+
+@mutant_with(
+    **LATE_COPIES
+    | {"vanishes": 0.0, "operations_per_s": 3, "late_copies": 1.0, "keys": 8, "faulty": 25 * S}
+)
+def former_connection_stays_open(patch: Patch) -> None:
+    """H9: an idle connection keeps a lock whose tie has moved to a connection that has closed."""
+    patch.setattr(Store, "must_disconnect", lambda self, client: False)
+
+
+@mutant_with(**FULL_CACHE)
+def full_cache_evicts_oldest_request(patch: Patch) -> None:
+    """I52: one client's flood makes the other clients' retries count twice."""
+    edit_source(patch, ReplyCache._make_room, "self._evicts_heaviest and", "False and")
+
+
+@mutant_with(**FULL_CACHE | {"requests_per_owner": 2})
+def owner_loses_requests_while_cache_has_room(patch: Patch) -> None:
+    """I52: a pipeline that is sent again counts twice."""
+    edit_source(patch, ReplyCache.add, "self._limits_owners and ", "")
