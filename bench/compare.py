@@ -34,9 +34,9 @@ from bench.servers import (
     BenchError,
     Redis,
     Server,
+    benchmark,
     data_parent,
     report_header,
-    stop_on_sigterm,
 )
 from bench.terminal import progress, report_failures
 
@@ -204,33 +204,27 @@ def parse_options() -> argparse.Namespace:
     return options
 
 
+@benchmark
 def main() -> int:
     options = parse_options()
-    stop_on_sigterm()
     runs: list[Run] = []
-    try:
-        run_once = partial(measure, Lockbench(), options, scripts=options.scripts)
-        parent = data_parent()
-        ours = resplock_of(parent, options.nodes)
-        known: list[Measured] = [Redis(parent), *options.peers, ours]
-        servers = [server for server in known if options.only in (None, server.label)]
-        with ExitStack() as stack:
-            for server in servers:
-                stack.enter_context(server)
-            print(
-                f"{report_header(parent, *(server.version() for server in servers))}; "
-                f"{options.pairs} pairs of {options.seconds:g} s in alternating order"
-            )
-            report = Report(bounds_for(Dataset.load(DATA), options.nodes, options.scripts))
-            for point in options.points:
-                found = measure_point(run_once, servers, point, options.pairs)
-                report.add(point, found)
-                runs += found
-    except BenchError as error:
-        print(f"bench.compare: {error}", file=sys.stderr)
-        return 2
-    except KeyboardInterrupt:
-        return 130
+    run_once = partial(measure, Lockbench(), options, scripts=options.scripts)
+    parent = data_parent()
+    ours = resplock_of(parent, options.nodes)
+    known: list[Measured] = [Redis(parent), *options.peers, ours]
+    servers = [server for server in known if options.only in (None, server.label)]
+    with ExitStack() as stack:
+        for server in servers:
+            stack.enter_context(server)
+        print(
+            f"{report_header(parent, *(server.version() for server in servers))}; "
+            f"{options.pairs} pairs of {options.seconds:g} s in alternating order"
+        )
+        report = Report(bounds_for(Dataset.load(DATA), options.nodes, options.scripts))
+        for point in options.points:
+            found = measure_point(run_once, servers, point, options.pairs)
+            report.add(point, found)
+            runs += found
     report.finish()
     if options.json:
         options.json.write_text(json.dumps([run._asdict() for run in runs], indent=1) + "\n")

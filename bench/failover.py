@@ -34,7 +34,7 @@ from typing import Any, NamedTuple
 from bench.client import Client, checked, encode
 from bench.cluster import Cluster, Member, RaftCluster
 from bench.load import GRANTED, Load, Workload, longest_gap
-from bench.servers import BenchError, data_parent, report_header, stop_on_sigterm
+from bench.servers import BenchError, benchmark, data_parent, report_header
 from bench.terminal import bar, percentile, progress, report_failures
 
 LOAD_BEFORE_S = (0.2, 0.7)
@@ -300,17 +300,11 @@ def measure_all(options: argparse.Namespace) -> list[Result]:
     return results
 
 
+@benchmark
 def main() -> int:
     options = parse_options()
-    stop_on_sigterm()
     gc.disable()  # a collection in this process would look like a server outage
-    try:
-        results = measure_all(options)
-    except (BenchError, OSError) as error:
-        print(f"bench.failover: {error}", file=sys.stderr)
-        return 2
-    except KeyboardInterrupt:
-        return 130
+    results = measure_all(options)
     print("", *replies(results), sep="\n")
     if options.json:
         options.json.write_text(json.dumps([each._asdict() for each in results], indent=1) + "\n")

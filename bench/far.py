@@ -18,7 +18,7 @@ from pathlib import Path
 from bench.cluster import Cluster, Node
 from bench.lockbench import Lockbench, parse_points, parse_result
 from bench.report import Point
-from bench.servers import BenchError, data_parent, report_header, stop_on_sigterm
+from bench.servers import BenchError, benchmark, data_parent, report_header
 from bench.slow_links import SlowLinks
 from bench.terminal import progress
 
@@ -92,25 +92,17 @@ def measure(cluster: Cluster, options: argparse.Namespace) -> None:
         print(f"{point!s:>11} {found['cycles_per_s']:9,.0f} {p50_ms:9.2f} ms {p99_ms:6.2f} ms")
 
 
+@benchmark
 def main() -> int:
     options = parse_options()
-    stop_on_sigterm()
     parent = data_parent()
-    try:
-        with (
-            SlowLinks(NODES, options.delay_ms / 1000) as links,
-            Cluster(
-                parent, NODES, kind=lambda path, id: NamespacedNode(path, id, links)
-            ) as cluster,
-        ):
-            what = f"{options.delay_ms:g} ms one-way delay between nodes"
-            print(f"{report_header(parent, cluster.version())}; {what}")
-            measure(cluster, options)
-    except BenchError as error:
-        print(f"bench.far: {error}", file=sys.stderr)
-        return 2
-    except KeyboardInterrupt:
-        return 130
+    with (
+        SlowLinks(NODES, options.delay_ms / 1000) as links,
+        Cluster(parent, NODES, kind=lambda path, id: NamespacedNode(path, id, links)) as cluster,
+    ):
+        what = f"{options.delay_ms:g} ms one-way delay between nodes"
+        print(f"{report_header(parent, cluster.version())}; {what}")
+        measure(cluster, options)
     return 0
 
 

@@ -24,7 +24,7 @@ from typing import Any
 import redis
 
 from bench.report import confidence_interval
-from bench.servers import BenchError, Resplock, data_parent, report_header, stop_on_sigterm
+from bench.servers import BenchError, Resplock, benchmark, data_parent, report_header
 from bench.terminal import progress
 from resplock.server.history import ranking
 from resplock.server.history.store import DAY_MS, HOUR_MS, ZONE_MS, Store
@@ -293,6 +293,7 @@ def measure_queries(parent: Path, options: argparse.Namespace) -> None:
                 )
 
 
+@benchmark
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m bench.history", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
@@ -304,17 +305,12 @@ def main() -> int:
     parser.add_argument("--pairs", type=int, default=8, help="pairs of runs (default: 8)")
     parser.add_argument("--megabytes", type=int, default=1024, help="store size (default: 1024)")
     options = parser.parse_args()
-    stop_on_sigterm()
-    try:
-        parent = data_parent()
-        print(report_header(parent, Resplock(parent).version()))
-        if options.only != "queries":
-            measure_cpu(parent, options)
-        if options.only != "cpu":
-            measure_queries(parent, options)
-    except BenchError as error:
-        print(f"bench.history: {error}", file=sys.stderr)
-        return 2
+    parent = data_parent()
+    print(report_header(parent, Resplock(parent).version()))
+    if options.only != "queries":
+        measure_cpu(parent, options)
+    if options.only != "cpu":
+        measure_queries(parent, options)
     return 0
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from bench.client import Client
 from bench.cluster import CONVERGENCE_DEADLINE_S, Cluster, Node
 from bench.far import NamespacedNode
-from bench.servers import BenchError, data_parent, report_header, stop_on_sigterm
+from bench.servers import BenchError, benchmark, data_parent, report_header
 from bench.slow_links import SlowLinks
 
 LAYOUTS = {
@@ -73,21 +73,15 @@ def measure(parent: Path, name: str, cycles: int) -> None:
             print(f"{leader.id:>6} {deciles[4]:9.1f} ms {deciles[8]:6.1f} ms", flush=True)
 
 
+@benchmark
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m bench.layouts", description=__doc__)
     parser.add_argument("--cycles", type=int, default=50, help="acquires per row (default: 50)")
     options = parser.parse_args()
     if options.cycles < 10:
         parser.error("--cycles must be at least 10")
-    stop_on_sigterm()
-    try:
-        for name in LAYOUTS:
-            measure(data_parent(), name, options.cycles)
-    except BenchError as error:
-        print(f"bench.layouts: {error}", file=sys.stderr)
-        return 2
-    except KeyboardInterrupt:
-        return 130
+    for name in LAYOUTS:
+        measure(data_parent(), name, options.cycles)
     return 0
 
 

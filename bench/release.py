@@ -34,9 +34,9 @@ from bench.servers import (
     ROOT,
     BenchError,
     Build,
+    benchmark,
     data_parent,
     report_header,
-    stop_on_sigterm,
 )
 from bench.terminal import progress, report_failures
 
@@ -197,23 +197,17 @@ def parse_options() -> argparse.Namespace:
     return options
 
 
+@benchmark
 def main() -> int:
     options = parse_options()
-    stop_on_sigterm()
-    try:
-        release = find_release(options.release)
-        versions = f"release: {release.version()}; checkout: {CHECKOUT.version()}"
-        if release.is_compiled() != CHECKOUT.is_compiled():
-            raise BenchError(f"only one of the versions is compiled ({versions})")
-        header = report_header(data_parent(), versions)
-        print(f"{header}; nodes: {options.nodes}; pairs: {options.pairs}", flush=True)
-        pairs = measure_pairs(release, options)
-        print(format_table(pairs))
-    except (BenchError, OSError) as error:
-        print(f"bench.release: {error}", file=sys.stderr)
-        return 2
-    except KeyboardInterrupt:
-        return 130
+    release = find_release(options.release)
+    versions = f"release: {release.version()}; checkout: {CHECKOUT.version()}"
+    if release.is_compiled() != CHECKOUT.is_compiled():
+        raise BenchError(f"only one of the versions is compiled ({versions})")
+    header = report_header(data_parent(), versions)
+    print(f"{header}; nodes: {options.nodes}; pairs: {options.pairs}", flush=True)
+    pairs = measure_pairs(release, options)
+    print(format_table(pairs))
     interval = "95% confidence interval" if options.pairs >= 6 else "range"
     print(f"CPU is in milliseconds per 1,000 cycles. In parentheses: the {interval}.")
     return report_failures(regressions(pairs)) if options.check else 0

@@ -24,7 +24,7 @@ from bench.compare import SETTLE_S
 from bench.lockbench import REDIS_PY, Lockbench, parse_result
 from bench.publish import table
 from bench.report import Point
-from bench.servers import CHECKOUT, BenchError, data_parent, report_header, stop_on_sigterm
+from bench.servers import CHECKOUT, BenchError, benchmark, data_parent, report_header
 from bench.terminal import progress
 
 CLUSTER_SIZES = (3, 5)
@@ -131,18 +131,12 @@ def parse_options() -> argparse.Namespace:
     return options
 
 
+@benchmark
 def main() -> int:
     options = parse_options()
-    stop_on_sigterm()
-    try:
-        header = report_header(data_parent(), CHECKOUT.version())
-        print(f"{header}; {options.connections} connections; rounds: {options.rounds}", flush=True)
-        print(format_table(measure_all(options)))
-    except (BenchError, OSError) as error:
-        print(f"bench.scaling: {error}", file=sys.stderr)
-        return 2
-    except KeyboardInterrupt:
-        return 130
+    header = report_header(data_parent(), CHECKOUT.version())
+    print(f"{header}; {options.connections} connections; rounds: {options.rounds}", flush=True)
+    print(format_table(measure_all(options)))
     print(
         "The capacity is an estimate for separate machines: one core of the busiest node, without disk waits."
     )

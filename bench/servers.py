@@ -17,9 +17,8 @@ import sys
 import tempfile
 import time
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
-from types import TracebackType
 from typing import NamedTuple, Self
 
 from bench.process import Process
@@ -104,16 +103,11 @@ class Server(Process):
         try:
             self.start()
         except BaseException:
-            self.__exit__(None, None, None)
+            self.__exit__()
             raise
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.stop(signal.SIGTERM)
         self.remove_directory()
 
@@ -306,6 +300,22 @@ def raise_file_limit(files: int, option: str) -> None:
         )
     if soft != resource.RLIM_INFINITY and soft < files:
         resource.setrlimit(resource.RLIMIT_NOFILE, (files, hard))
+
+
+def benchmark(main: Callable[[], int]) -> Callable[[], int]:
+    """Decorate a benchmark's `main`, so that it returns 2 if the measurement fails, and 130 after Ctrl-C."""
+
+    def run() -> int:
+        stop_on_sigterm()
+        try:
+            return main()
+        except (BenchError, OSError) as error:
+            print(f"bench.{Path(main.__code__.co_filename).stem}: {error}", file=sys.stderr)
+            return 2
+        except KeyboardInterrupt:
+            return 130
+
+    return run
 
 
 def stop_on_sigterm() -> None:

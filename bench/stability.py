@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 from bench.cluster import Cluster
 from bench.lockbench import Lockbench, parse_point, parse_result
 from bench.report import Point
-from bench.servers import BenchError, data_parent, report_header, stop_on_sigterm
+from bench.servers import benchmark, data_parent, report_header
 from bench.terminal import bar, progress
 
 WATCH_S = 1.0
@@ -135,20 +135,14 @@ def parse_options() -> argparse.Namespace:
     return options
 
 
+@benchmark
 def main() -> int:
     options = parse_options()
-    stop_on_sigterm()
-    try:
-        lockbench = Lockbench()
-        parent = data_parent()
-        with Cluster(parent, options.nodes) as cluster:
-            print(report_header(parent, cluster.version()))
-            result = measure(cluster, lockbench, options.point, options.minutes)
-    except (BenchError, OSError) as error:
-        print(f"bench.stability: {error}", file=sys.stderr)
-        return 2
-    except KeyboardInterrupt:
-        return 130
+    lockbench = Lockbench()
+    parent = data_parent()
+    with Cluster(parent, options.nodes) as cluster:
+        print(report_header(parent, cluster.version()))
+        result = measure(cluster, lockbench, options.point, options.minutes)
     show(options.point, result)
     if options.json:
         options.json.write_text(json.dumps(result._asdict(), indent=1) + "\n")

@@ -16,7 +16,7 @@ from pathlib import Path
 from bench.cluster import resplock_of
 from bench.lockbench import REDIS_PY, REDISSON, Lockbench, parse_result
 from bench.report import Point
-from bench.servers import BenchError, Build, data_parent, stop_on_sigterm
+from bench.servers import BenchError, Build, benchmark, data_parent
 
 NODES = 3
 POINTS = (Point(1), Point(64), Point(16, 16))
@@ -39,13 +39,9 @@ def train(build: Build) -> None:
                 raise BenchError(f"{node.name} completed no lock cycle")
 
 
+@benchmark
 def main() -> int:
-    stop_on_sigterm()
-    try:
-        train(Build(Path(sys.argv[1])))
-    except (BenchError, OSError) as error:
-        print(f"bench.training: {error}", file=sys.stderr)
-        return 2
+    train(Build(Path(sys.argv[1])))
     return 0
 
 

@@ -8,6 +8,9 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.framework.redis_process import RedisProcess
+from tests.resp.real_redis import RealRedis
+
 # No deadline, because the machine may be busy. Print failing examples so that they can be reproduced.
 settings.register_profile(
     "default",
@@ -32,6 +35,21 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if _REDIS_FIXTURES & set(getattr(item, "fixturenames", ())):
             item.add_marker(pytest.mark.needs_redis)
+
+
+@pytest.fixture(scope="module")
+def redis() -> Iterator[RedisProcess]:
+    """A real redis-server, as the reference."""
+    server = RedisProcess()
+    yield server
+    server.stop()
+
+
+@pytest.fixture(scope="module")
+def real_redis() -> Iterator[RealRedis]:
+    """Like `redis`, with open connections that parse the replies."""
+    with RealRedis() as server:
+        yield server
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.framework.fixtures import (
+from tests.framework.fixtures import (  # noqa: F401 - pytest finds them here
     cluster,
     cluster_options,
     make_cluster,
@@ -15,18 +15,6 @@ from tests.framework.fixtures import (
     server,
     shared_cluster,
 )
-
-__all__ = [
-    "cluster",
-    "cluster_options",
-    "make_cluster",
-    "make_server",
-    "own_server",
-    "ports",
-    "pytest_runtest_makereport",
-    "server",
-    "shared_cluster",
-]
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

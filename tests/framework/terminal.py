@@ -9,7 +9,6 @@ import select
 import signal
 import subprocess
 import time
-from types import TracebackType
 
 from tests.framework.process import environment
 from tests.framework.waiting import DEADLINE_S
@@ -34,12 +33,7 @@ class Terminal:
     def __enter__(self) -> Terminal:
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         if self._process.poll() is None:
             self._process.send_signal(signal.SIGKILL)
         self._process.wait()

@@ -5,7 +5,6 @@ reports when the server closes the connection.
 from __future__ import annotations
 
 import socket
-from types import TracebackType
 from typing import Any, BinaryIO
 
 from tests.framework.waiting import DEADLINE_S
@@ -93,12 +92,7 @@ class Wire:
     def __enter__(self) -> Wire:
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
     def close(self) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from types import TracebackType
 from typing import Any
 
 import hiredis
@@ -20,12 +19,7 @@ class RealRedis:
         self.ask("HELLO", "3", protocol=3)
         return self
 
-    def __exit__(
-        self,
-        _kind: type[BaseException] | None,
-        _error: BaseException | None,
-        _trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         for link, _reader in self._links.values():
             link.close()
         self._process.stop()

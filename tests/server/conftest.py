@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 import pytest
 
 from resplock.server.clients import turn_budget
-from tests.framework.redis_process import RedisProcess
 from tests.server.fakes import FakeServer
 
 
@@ -23,11 +20,3 @@ def endless_turns(monkeypatch: pytest.MonkeyPatch) -> None:
 def server() -> FakeServer:
     """A server whose engine runs only when the test drives it."""
     return FakeServer()
-
-
-@pytest.fixture(scope="module")
-def redis() -> Iterator[RedisProcess]:
-    """A real redis-server, as the reference."""
-    server = RedisProcess()
-    yield server
-    server.stop()

@@ -6,7 +6,6 @@ sorted set.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from random import Random
 
 import hiredis
@@ -116,13 +115,6 @@ READ_ALL_KEYS = b"""return {
     redis.call('hgetall', KEYS[1]), redis.call('lrange', KEYS[2], 0, -1),
     redis.call('zrange', KEYS[3], 0, -1, 'withscores'), redis.call('pttl', KEYS[1])
 }"""
-
-
-@pytest.fixture(scope="module")
-def redis() -> Iterator[RedisProcess]:
-    found = RedisProcess()
-    yield found
-    found.stop()
 
 
 @pytest.mark.parametrize(

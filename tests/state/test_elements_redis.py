@@ -6,7 +6,7 @@ They are sent alone, in transactions and in scripts.
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any
 
 import hiredis
@@ -37,12 +37,6 @@ UNORDERED = ("SUNION", "SINTER", "SDIFF", "SPOP", "SRANDMEMBER", "HRANDFIELD", "
 SOON = "0.001"
 TIMEOUTS = [SOON, SOON, SOON, "-1", "x"]
 CALL = b"return redis.pcall(unpack(ARGV))"
-
-
-@pytest.fixture(scope="module")
-def real_redis() -> Iterator[RealRedis]:
-    with RealRedis() as server:
-        yield server
 
 
 class Both:

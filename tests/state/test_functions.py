@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-import pytest
-
 from resplock import levels, limits
 from resplock.errors import CommandError
 from resplock.operations import (
@@ -30,12 +28,6 @@ from resplock.state import queries
 from resplock.types import lock_name
 from tests.resp.real_redis import RealRedis, parsed
 from tests.state.transactions import Run
-
-
-@pytest.fixture(scope="module")
-def real_redis():  # type: ignore[no-untyped-def]
-    with RealRedis() as server:
-        yield server
 
 
 def library(name: str, *lines: str) -> str:

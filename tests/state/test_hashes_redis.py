@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -16,12 +15,6 @@ KEYS = ["a", "b", "c"]
 WORDS = ["f", "g", "h", "", "12", "-7", "3.5", "9223372036854775807"]
 NUMBERS = ["5", "-3", "0", "9223372036854775807", "x", "1.5"]
 UNORDERED = ("HGETALL", "HKEYS", "HVALS", "SMEMBERS")
-
-
-@pytest.fixture(scope="module")
-def real_redis() -> Iterator[RealRedis]:
-    with RealRedis() as server:
-        yield server
 
 
 def command(rng: random.Random) -> list[str]:

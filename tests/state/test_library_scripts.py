@@ -321,13 +321,6 @@ def same(ours: Any, theirs: Any) -> bool:
     return bool(ours == theirs)
 
 
-@pytest.fixture(scope="module")
-def redis() -> Iterator[RedisProcess]:
-    found = RedisProcess()
-    yield found
-    found.stop()
-
-
 @pytest.fixture
 def servers(redis: RedisProcess) -> Iterator[Servers]:
     with redis.connect() as link:

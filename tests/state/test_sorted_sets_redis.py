@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import pytest
 
@@ -16,12 +16,6 @@ MEMBERS = ["m", "n", "o", "", "12", "z"]
 SCORES = ["1", "-2.5", "0", "0.25", "7", "inf", "-inf", "x", "1e3"]
 BOUNDS = ["-inf", "+inf", "0", "(0", "1", "(7", "(-2.5", "x", "3"]
 PLACES = ["0", "1", "-1", "-2", "5", "-9", "x"]
-
-
-@pytest.fixture(scope="module")
-def real_redis() -> Iterator[RealRedis]:
-    with RealRedis() as server:
-        yield server
 
 
 def of_sorted_sets(rng: random.Random) -> list[str]:

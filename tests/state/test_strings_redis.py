@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Iterator
 from typing import Any
 
 import hiredis
@@ -32,12 +31,6 @@ FLOAT_DIGITS = 17
 """Beyond this many digits, Redis's floats may lose precision, but our decimals do not."""
 TIME_UNIT_MS = {"TTL": 1000, "PTTL": 1, "EXPIRETIME": 1000, "PEXPIRETIME": 1}
 """Milliseconds per unit, for commands that reply with a time."""
-
-
-@pytest.fixture(scope="module")
-def real_redis() -> Iterator[RealRedis]:
-    with RealRedis() as server:
-        yield server
 
 
 class Ours:

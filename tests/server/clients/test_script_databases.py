@@ -40,13 +40,6 @@ def log() -> Iterator[None]:
         yield
 
 
-@pytest.fixture(scope="module")
-def redis() -> Iterator[RedisProcess]:
-    process = RedisProcess()
-    yield process
-    process.stop()
-
-
 def server_at(level: int = levels.NEWEST) -> FakeServer:
     server = FakeServer()
     server.engine.raise_level(level)

@@ -22,13 +22,6 @@ def log() -> Iterator[None]:
         yield
 
 
-@pytest.fixture(scope="module")
-def redis() -> Iterator[RedisProcess]:
-    process = RedisProcess()
-    yield process
-    process.stop()
-
-
 COMMANDS = [
     *(b"get", b"set", b"del", b"mget", b"eval", b"client", b"client|id", b"config", b"config|get"),
     *(
