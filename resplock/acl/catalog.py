@@ -70,3 +70,7 @@ KEYLESS_IN_SCRIPTS: Mapping[bytes, AclCommand] = {
 evaluates the user's rules against these entries during `apply`. Changing an entry therefore needs a new
 feature level.
 """
+
+LOCK_CANCEL = AclCommand("lock.cancel", frozenset({"lock", "write", "fast"}))
+LOCK_KEEPALIVE = AclCommand("lock.keepalive", frozenset({"lock", "write", "slow"}))
+"""Two commands whose keys are checked during `apply`, so that changing them needs a new feature level too."""

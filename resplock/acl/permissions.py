@@ -205,6 +205,14 @@ class Permissions:
             if any(rule.pattern == b"*" and rule.reads for rule in each.selector.keys)
         )
 
+    def may_write_all(self, command: AclCommand | None = None) -> bool:
+        """Return whether the user may write all keys with `command`, or with any command if that is None."""
+        return any(
+            command is None or each.allows_command(command, ())
+            for each in self._checkers
+            if any(rule.pattern == b"*" and rule.writes for rule in each.selector.keys)
+        )
+
     def may_write(self, key: bytes) -> bool:
         """Return whether any selector allows writing the key, regardless of the command."""
         return any(checker.allows_key(KeyAccess(key, False, True)) for checker in self._checkers)

@@ -70,12 +70,14 @@ class Deadlock(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=46):
 class Cancel(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=9):
     """LOCK.CANCEL: remove the owner from a lock's queue, or cancel the acquire with the ID `request`.
 
-    Answers: Cancelled; NotWaiting without `request`, and Rejected with it.
+    Answers: Cancelled; NotWaiting without `request`; Rejected.
     """
 
     name: LockName
     owner: bytes
     request: Annotated[bytes, Since(levels.RELEASE_0_6, "LOCK.CANCEL with REQUEST")] = b""
+    user: Annotated[bytes, Since(levels.RELEASE_0_7, "LOCK.CANCEL by a restricted user")] = b""
+    """The user who needs permission for all keys of the canceled acquire; empty for no restrictions."""
 
 
 class Cancelled(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=47):
@@ -93,11 +95,13 @@ class NotWaiting(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=44)
 class Unblock(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=12):
     """CLIENT UNBLOCK: end a connection's wait as a timeout, or as Unblocked with `error`.
 
-    Answer: Cancelled.
+    Answers: Cancelled or Rejected.
     """
 
     client: ClientId
     error: bool = False
+    user: Annotated[bytes, Since(levels.RELEASE_0_7, "CLIENT UNBLOCK by a restricted user")] = b""
+    """The user who needs permission for the awaited keys; empty for no restrictions."""
 
 
 class Unblocked(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=43):

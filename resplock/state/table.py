@@ -41,7 +41,7 @@ from resplock.state.components.records import (
     renewed,
 )
 from resplock.state.containers.run_sort import IncrementalSort
-from resplock.state.locks import acquire, cancellation, disconnects, releases, ties
+from resplock.state.locks import acquire, authorization, cancellation, disconnects, releases, ties
 from resplock.state.locks.grants import NO_OPTIONS, can_be_granted, confirm_hold, extend, names_of
 from resplock.state.locks.handoffs import promote_deferred
 from resplock.state.redis import (
@@ -54,7 +54,7 @@ from resplock.state.redis import (
     transactions,
 )
 from resplock.state.store import Slot, Store
-from resplock.types import LockName, NodeId, key_of
+from resplock.types import LockName, NodeId
 
 # The compiled build loads a `Final` directly, but looks up an imported class by name on every use.
 _ACQUIRE: Final = Acquire
@@ -614,9 +614,8 @@ class LockTable(Store):
             yield
         renewed = 0
         user = operation.user
-        permissions = self.users.permissions(user) if user else None
         for number, name in enumerate(sort.all(), 1):
-            if permissions is None or permissions.may_write(key_of(name)):
+            if not user or authorization.may_keep_alive(self, user, name):
                 renewed += self._keep_alive_one(name, operation, index)
             if number % limits.KEEPALIVE_HOLDS_PER_YIELD == 0:
                 yield
@@ -688,12 +687,16 @@ class LockTable(Store):
         return _DONE
 
     def cancel(self, operation: ops.Cancel, index: int) -> ops.Answer:
+        if operation.user and (denied := authorization.cancel_denial(self, operation)) is not None:
+            return denied
         if operation.request:
             return cancellation.cancel_request(self, operation, index)
         return acquire.cancel(self, operation, index)
 
     def unblock(self, operation: ops.Unblock, index: int) -> ops.Answer:
         """Apply CLIENT UNBLOCK to a lock wait, or else to a blocking pop."""
+        if operation.user and (denied := authorization.unblock_denial(self, operation)) is not None:
+            return denied
         unblocked = acquire.unblock(self, operation, index)
         return unblocked if unblocked.count else blocking_pops.unblock(self, operation)
 

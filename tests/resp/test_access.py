@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from resplock.acl.catalog import KEYLESS_IN_SCRIPTS
+from resplock.acl.catalog import KEYLESS_IN_SCRIPTS, LOCK_CANCEL, LOCK_KEEPALIVE
 from resplock.redis.key_access import READ_COMMANDS, WRITE_COMMANDS
 from resplock.resp.access import COMMAND_CATALOG, SCRIPT_CALLABLE_COMMANDS, accessed_keys
 from resplock.resp.commands import COMMANDS
@@ -33,6 +33,6 @@ def test_invalid_eval_call_accesses_no_keys() -> None:
     assert accessed_keys(COMMANDS[b"EVAL"], [b"EVAL", b"x", b"9", b"a"]) == []
 
 
-def test_keyless_script_commands_match_acl_catalog() -> None:
-    for name, subject in KEYLESS_IN_SCRIPTS.items():
-        assert subject == COMMAND_CATALOG[name.decode().lower()]
+def test_commands_checked_during_apply_match_acl_catalog() -> None:
+    for subject in (*KEYLESS_IN_SCRIPTS.values(), LOCK_CANCEL, LOCK_KEEPALIVE):
+        assert subject == COMMAND_CATALOG[subject.name]

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+from resplock.acl.permissions import Permissions
 from resplock.errors import CommandError
-from resplock.operations import Cancelled, ClientId, Result, Unblock
+from resplock.operations import Cancelled, ClientId, Result, Unblock, User
 from resplock.resp.binder import LocalCall
 from resplock.resp.quoting import verbatim
 from resplock.resp.values import VerbatimString
@@ -15,7 +16,8 @@ from resplock.server.clients.dispatch import NO_REPLY, REPLIES_LATER
 from resplock.server.clients.listing import client_line
 from resplock.server.handlers.context import OK, Handler, ServerContext
 from resplock.server.handlers.fanout import FanoutCommand
-from resplock.types import NodeId
+from resplock.state.locks.authorization import awaited_keys
+from resplock.types import NodeId, key_of
 
 
 def client_info(context: ServerContext, connection: Connection, _: LocalCall) -> Any:
@@ -43,9 +45,15 @@ def client_list(
 # --- CLIENT KILL ---------------------------------------------------------------------------------
 
 
-def kill_for_peer(context: ServerContext, call: LocalCall) -> int:
-    """Run CLIENT KILL for another node: close this node's matching connections, and return their number."""
+def kill_for_peer(context: ServerContext, call: LocalCall, user: bytes | None = None) -> int:
+    """Run CLIENT KILL for another node: close this node's matching connections, and return their number.
+
+    user: the caller's user, unless it may write all keys.
+    """
     victims = list(_matching(context, None, call.values))
+    if user is not None:
+        permissions = Permissions(context.clients.auth.get(user) or User(user))
+        victims = [each for each in victims if _may_close(context, permissions, each)]
     for victim in victims:
         victim.abort()
     return len(victims)
@@ -58,7 +66,10 @@ def client_kill(
     user = call.values["user"]
     if user is not None and context.clients.auth.get(user) is None:
         raise CommandError(f"No such user '{verbatim(user)}'")
+    permissions = caller.access.permissions
     victims = list(_matching(context, caller, call.values))
+    if not permissions.may_write_all():
+        victims = [each for each in victims if _may_close(context, permissions, each)]
     count = len(victims) + sum(others)
     reply: object = count
     if call.values["address"] is not None:  # the legacy form, without filters
@@ -73,6 +84,16 @@ def client_kill(
     caller.output.reply(reply)
     caller.close()
     return NO_REPLY
+
+
+def _may_close(context: ServerContext, permissions: Permissions, victim: Connection) -> bool:
+    """Return whether a user may write all keys whose holds and waits would end with a connection."""
+    client, table = victim.attachment.client_id, context.engine.node.table
+    if client is None:
+        return True
+    names = awaited_keys(table, client)
+    names += [name for name, _ in table.on_close_holds.unordered_members(client)]
+    return all(permissions.may_write(key_of(name)) for name in names)
 
 
 def _matching(
@@ -127,7 +148,7 @@ def client_unblock(
     is_error = call.values["unblock_type"] == "ERROR"
     operation = Unblock(ClientId(NodeId(node), incarnation, serial), is_error)
     caller.mark_outstanding()
-    context.engine.submit(_UnblockRequest(caller), [operation])
+    context.engine.submit(_UnblockRequest(caller), [caller.access.with_user(operation)])
     return REPLIES_LATER
 
 
@@ -150,6 +171,6 @@ class _UnblockRequest:
 HANDLERS: dict[str, Handler] = {"CLIENT INFO": client_info}
 FANOUT_COMMANDS: dict[str, FanoutCommand] = {
     "CLIENT LIST": FanoutCommand(local_client_lines, client_list),
-    "CLIENT KILL": FanoutCommand(kill_for_peer, client_kill),
+    "CLIENT KILL": FanoutCommand(kill_for_peer, client_kill, kill_for_peer),
     "CLIENT UNBLOCK": FanoutCommand(find_blocked, client_unblock),
 }

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 import structlog
@@ -31,6 +31,10 @@ logger = structlog.get_logger()
 LocalStep: TypeAlias = Callable[[ServerContext, LocalCall], Any]
 """Runs a command on this node's clients on behalf of another node. The result must be msgpack-encodable."""
 _Responses: TypeAlias = dict[NodeId, msgspec.Raw]
+_AS_USER: Final = b"AS-USER"
+"""Precedes a user's name and a command in a request for `FanoutCommand.run_as`. Releases before 0.7.0 treat
+it as an unknown command, and so do nothing.
+"""
 
 
 class FanoutCommand(NamedTuple):
@@ -40,6 +44,8 @@ class FanoutCommand(NamedTuple):
     merge: Callable[..., Any]
     """A local command handler whose optional last argument is a sequence of the other nodes' `run_local`
     results."""
+    run_as: Callable[[ServerContext, LocalCall, bytes], Any] | None = None
+    """Replaces `run_local` if the command can affect keys, and the caller's user may not write all keys."""
 
 
 class _PendingFanout:
@@ -67,8 +73,11 @@ class Fanout:
 
     def run(self, connection: Connection, call: LocalCall) -> Any:
         """Run a command on all nodes. Return the reply value, NO_REPLY or REPLIES_LATER."""
-        context, merge = self._context, self._commands[call.command.name].merge
-        recipients = self._send(call.argv)
+        context, command, argv = self._context, self._commands[call.command.name], call.argv
+        merge, access = command.merge, connection.access
+        if command.run_as is not None and not access.permissions.may_write_all():
+            argv = [_AS_USER, access.user.name, *argv]
+        recipients = self._send(argv)
         if not recipients:
             return merge(context, connection, call, ())
 
@@ -146,12 +155,18 @@ class Fanout:
 
     def _run_local(self, argv: list[bytes]) -> Any:
         """Return this node's response to a request, or None if this node cannot parse the command."""
+        user = None
+        if argv[0] == _AS_USER and len(argv) > 2:
+            user, argv = argv[1], argv[2:]
         try:
             call = find(argv).bind(argv, 0)
         except CommandError:
             return None  # the sender may run a newer release
         assert isinstance(call, LocalCall)
-        return self._commands[call.command.name].run_local(self._context, call)
+        command = self._commands[call.command.name]
+        if user is not None and command.run_as is not None:
+            return command.run_as(self._context, call, user)
+        return command.run_local(self._context, call)
 
     def _complete(self, serial: int) -> None:
         """Complete a fan-out with the responses that have arrived."""

@@ -4,6 +4,7 @@ Pure. These modules have no state of their own, and modify the store only throug
 
     acquire.py       acquiring a lock, joining its queue, and canceling a wait
     cancellation.py  canceling an acquire by its REQUEST ID
+    authorization.py permissions for the keys that a command affects without naming them
     releases.py      ending holds: release, expiry, LOCK.BREAK and disconnect
     disconnects.py   cleanup after disconnected clients and undelivered grants
     handoffs.py      ending waits, and granting a lock to the next waiter

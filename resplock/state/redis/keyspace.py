@@ -141,7 +141,8 @@ def randomkey(store: Store, query: ops.RandomKey) -> ops.Bulk:
     if not _key_count(store, query.db):
         return ops.Bulk(None)
     store.local_random_count += 1
-    rng, key_filter = random.Random(store.local_random_count), _KeyFilter(query.db)
+    rng = random.Random(store.local_random_count)
+    key_filter = _KeyFilter(query.db, may_read=store.users.read_filter(query.user))
     left = limits.SCAN_EXAMINED_MAX
     start = rng.randrange(limits.SLOTS)
     for first, last in ((start, limits.SLOTS), (0, start)):
@@ -152,6 +153,8 @@ def randomkey(store: Store, query: ops.RandomKey) -> ops.Bulk:
             keys = [name for name in sample if key_filter(name, _existing_lock(store, name))]
             if keys:
                 return ops.Bulk(key_of(rng.choice(keys)))
+    if query.user and left > 0:
+        return ops.Bulk(None)  # the user may read none of the keys
     raise CommandError("no key of this database is among those that were looked at: use SCAN")
 
 

@@ -355,3 +355,17 @@ def test_user_can_log_in_and_get_status_without_leader(make_cluster: MakeCluster
         assert client.call("AUTH", "ops", "secret") == "OK"
         assert error_code(client.call("GET", "k")) == "CLUSTERDOWN"
         assert error_code(client.call("FUNCTION", "DUMP")) == "CLUSTERDOWN"
+
+
+def test_client_kill_checks_keys_of_connections_on_other_nodes(make_cluster: MakeCluster) -> None:
+    cluster = make_cluster(2, "--election-timeout-ms=2000").start()
+    here, there = cluster.followers()[0], cluster.leader()
+    assert here.call_when_available("ACL", "SETUSER", "u", "on", ">pw", "~own", "+@all") == "OK"
+    with here.wire() as killer, there.wire() as own, there.wire() as other:
+        assert killer.call("AUTH", "u", "pw") == "OK"
+        counts = []
+        for key, holder in (("own", own), ("other", other)):
+            holder.call("LOCK.ACQUIRE", key, "me", "ONCLOSE", "RELEASE")
+            counts.append(killer.call("CLIENT", "KILL", "ID", holder.call("CLIENT", "ID")))
+        assert counts == [1, 0]
+        assert other.call("EXISTS", "other") == 1

@@ -15,11 +15,12 @@ from typing import Final
 from msgspec.structs import replace
 
 from resplock import levels, limits
-from resplock.acl.permissions import Denial, Permissions
+from resplock.acl.permissions import Denial, DenialReason, Permissions
 from resplock.acl.rules import FULL_ACCESS, password_hash
 from resplock.errors import CommandError
 from resplock.node import Node
 from resplock.operations import (
+    Cancel,
     Eval,
     Exec,
     FCall,
@@ -29,9 +30,11 @@ from resplock.operations import (
     ListLocks,
     Operation,
     Query,
+    RandomKey,
     Scan,
     Sort,
     SortRo,
+    Unblock,
     User,
 )
 from resplock.redis import sorting
@@ -48,10 +51,13 @@ from resplock.types import LockName, key_of, lock_name
 DEFAULT_USER: Final = b"default"
 """The user of clients that have not authenticated as another user."""
 
-_CHECKED_AT_APPLY: Final = (Eval, FCall, KeepAlive)
+_CHECKED_AT_APPLY: Final = (Eval, FCall, KeepAlive, Cancel, Unblock)
 """Operations whose keys are not known in advance, so permissions are checked when they are applied."""
-_CARRY_USER_NAME: Final = (*_CHECKED_AT_APPLY, ListLocks, Keys, Scan)
+_CARRY_USER_NAME: Final = (*_CHECKED_AT_APPLY, ListLocks, Keys, Scan, RandomKey)
+_CARRY_USER_NAME_SINCE_0_7: Final = (Cancel, Unblock, RandomKey)
 _QUEUE_COMMANDS: Final = frozenset({"LOCK.ACQUIRE", "LOCK.MACQUIRE", "LOCK.ENQUEUE", "LOCK.CANCEL"})
+_DELETE_ALL_KEYS: Final = ("FLUSHALL", "FLUSHDB")
+"""Unlike Redis, resplock requires permission for all keys, because they would free other users' locks."""
 _ONE_KEY: Final = (KeySpec(1),)
 
 
@@ -114,6 +120,7 @@ class Access:
             for name, bind in WRITE_BINDERS[self.level].items()
             if (command := COMMANDS[name.upper()]).key_specs == _ONE_KEY
             if command.group is not Group.SCRIPTING
+            if command.name != "LOCK.CANCEL"  # it may affect further keys
             if not self.permissions.denial(COMMAND_CATALOG[command.full_name], [name], (), ())
         }
 
@@ -156,12 +163,17 @@ class Access:
         if self.has_full_access:
             return None
         subject = COMMAND_CATALOG[command.full_name]
-        return self.permissions.denial(
+        denial = self.permissions.denial(
             subject,
             argv[len(command.words) - 1 :],
             accessed_keys(command, argv),
             accessed_channels(command, argv),
         )
+        if denial is None and command.name in _DELETE_ALL_KEYS:
+            return (
+                None if self.permissions.may_write_all(subject) else Denial(DenialReason.KEY, b"*")
+            )
+        return denial
 
     def admit(self, bound: BoundCommand, node: Node) -> BoundCommand:
         """Enforce the user's lock and waiter quotas, and return the command adapted to the user's
@@ -188,7 +200,19 @@ class Access:
                 raise CommandError(denied)
         if isinstance(bound, GetLock | ListLocks) and self.hides_addresses:
             bound = replace(bound, hides_addresses=True)
-        return replace(bound, user=self.user.name) if isinstance(bound, _CARRY_USER_NAME) else bound
+        if isinstance(bound, _CARRY_USER_NAME) and self._has_user_field(bound):
+            if not self.user.name:  # in an operation, the empty name means "no restrictions"
+                raise CommandError(
+                    "this command needs a user with a name, or with full access", "NOPERM"
+                )
+            return replace(bound, user=self.user.name)
+        return bound
+
+    def _has_user_field(self, request: object) -> bool:
+        """Return whether the feature level lets one of `_CARRY_USER_NAME` name its user."""
+        return self.level >= levels.RELEASE_0_7 or not isinstance(
+            request, _CARRY_USER_NAME_SINCE_0_7
+        )
 
     def still_allows(self, previous: Access, command: Command, argv: list[bytes]) -> bool:
         """Return whether a command that was admitted under the `previous` permissions is still
@@ -218,7 +242,8 @@ class Access:
         if isinstance(operation, Exec):
             return replace(operation, steps=tuple(map(self.with_user, operation.steps)))
         if isinstance(operation, _CHECKED_AT_APPLY) and not operation.user:
-            return replace(operation, user=self.user.name)
+            if self._has_user_field(operation):
+                return replace(operation, user=self.user.name)
         return operation
 
     @property
