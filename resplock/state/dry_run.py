@@ -182,7 +182,9 @@ class ReadOnlyScripts(ScriptCache):
     def get(self, sha: bytes) -> Program | None:
         return self._inner.peek(sha)
 
-    def add(self, sha: bytes, source: bytes, dialect: Dialect) -> Program:
+    def add(
+        self, sha: bytes, source: bytes, dialect: Dialect, is_single_use: bool = False
+    ) -> Program:
         raise WouldChange
 
 

@@ -215,7 +215,7 @@ class UndoLog:
         """Changes to waiters, as (before, after) pairs."""
         self.change_numbers: list[tuple[LockName, int]] = []
         """Changed watched keys, each with its previous change number."""
-        self.flushed_scripts: list[bytes] | None = None
+        self.flushed_scripts: tuple[list[bytes], list[tuple[bytes, bytes]]] | None = None
         """The scripts that were cached before the first SCRIPT FLUSH; None if there was no flush."""
         self.journal_records: list[Callable[[], None]] = []
         """The journal's deferred calls, which run once the changes can no longer be rolled back."""
@@ -280,7 +280,7 @@ def roll_back(store: Store, savepoint: Savepoint) -> None:
     for key in list(undo.reply_cache.buffered)[savepoint.cached_replies :]:
         del undo.reply_cache.buffered[key]
     if undo.flushed_scripts is not None and not savepoint.has_flushed_scripts:
-        store.scripts.undo_clear(undo.flushed_scripts)
+        store.scripts.undo_clear(*undo.flushed_scripts)
         undo.flushed_scripts = None
     store.libraries = savepoint.libraries
     store.totals.restore(savepoint.totals)

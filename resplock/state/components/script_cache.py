@@ -1,12 +1,27 @@
 """The script cache for EVAL, EVALSHA and SCRIPT LOAD, keyed by SHA1.
 
 Pure. All replicas cache the same scripts in the same order. Compiled programs are derived from the sources.
+
+From feature level RELEASE_0_7 on, each script is charged to the ACL user that has sent it, and a full cache
+evicts the least recently used script of the heaviest user. The scripts that several users have sent form one
+more account, so that no user can take over another user's script and then flood it out. So do the scripts
+whose sender is unknown, which below that level are all scripts.
+
+Invariant: a script is never evicted while its account has less than 1/(2n) of each limit, less the size of
+the new script, where n is the number of accounts.
 """
 
 from __future__ import annotations
 
+from collections import deque
+from typing import Final
+
 from resplock import limits
 from resplock.script import Dialect, Program, script_sha1
+
+_SHARED: Final = b""
+_UNKNOWN: Final = b"\0?"
+"""Two special accounts. A user's account is the prefix of its senders: the name and a null byte."""
 
 
 class ScriptCache:
@@ -19,6 +34,8 @@ class ScriptCache:
     def __init__(self) -> None:
         self._sources: dict[bytes, bytes] = {}
         self._programs: dict[bytes, Program] = {}
+        self._accounts: dict[bytes, bytes] = {}
+        """The account of each script whose sender is known, by SHA1."""
         self._bytes = 0
         self._last_used = b""
         """The SHA1 that `get` last moved to the end of the order, if it is still there."""
@@ -30,6 +47,22 @@ class ScriptCache:
     def sources(self) -> list[bytes]:
         """Return all sources, the least recently used first."""
         return list(self._sources.values())
+
+    def accounts(self) -> list[tuple[bytes, bytes]]:
+        """Return the SHA1 and the account of each script whose sender is known, sorted."""
+        return sorted(self._accounts.items())
+
+    def charge(self, sha: bytes, sender: bytes) -> None:
+        """Record that a client has loaded or run a cached script. sender: see `operations.senders`."""
+        account = self._accounts.get(sha)
+        if account is None:
+            self._accounts[sha] = sender.partition(b"\0")[0] + b"\0"
+        elif not sender.startswith(account):
+            self._accounts[sha] = _SHARED
+
+    def restore_accounts(self, accounts: list[tuple[bytes, bytes]]) -> None:
+        """Restore a result of `accounts`, for the scripts that are cached."""
+        self._accounts.update([each for each in accounts if each[0] in self._sources])
 
     def get(self, sha: bytes) -> Program | None:
         """Return the script with this SHA1 and mark it as most recently used; None if it is not cached."""
@@ -45,48 +78,88 @@ class ScriptCache:
             program = self._programs[sha] = Program(self._sources[sha])
         return program
 
-    def add(self, sha: bytes, source: bytes, dialect: Dialect) -> Program:
-        """Compile and cache a new script. Raises CompileError."""
+    def add(
+        self, sha: bytes, source: bytes, dialect: Dialect, is_single_use: bool = False
+    ) -> Program:
+        """Compile and cache a new script. Raises CompileError.
+
+        is_single_use: whether it must neither evict nor precede the most recently used scripts.
+        """
         program = Program(source, dialect)
+        self._make_room(len(source), is_single_use)
         self._programs[sha] = program
         self.restore(sha, source)
+        if is_single_use:
+            self.demote(sha)
         return program
 
     def restore(self, sha: bytes, source: bytes) -> None:
         """Cache the source of a script that some node has already compiled, evicting others if necessary."""
+        self._make_room(len(source), False)
         self._sources[sha] = source
         self._last_used = b""
         self._bytes += len(source)
-        while len(self._sources) > limits.SCRIPTS_MAX or self._bytes > limits.SCRIPTS_BYTES_MAX:
-            oldest = next(iter(self._sources))
-            self._bytes -= len(self._sources.pop(oldest))
-            self._programs.pop(oldest, None)
+
+    def _make_room(self, size: int, spares_recent: bool) -> None:
+        """Evict scripts until a new one of `size` bytes fits, by count and then by size."""
+        if len(self._sources) >= limits.SCRIPTS_MAX:
+            self._evict_heaviest(1, spares_recent, by_size=False)
+        if (excess := self._bytes + size - limits.SCRIPTS_BYTES_MAX) > 0:
+            self._evict_heaviest(excess, spares_recent, by_size=True)
+
+    def _evict_heaviest(self, excess: int, spares_recent: bool, *, by_size: bool) -> None:
+        """Evict at least `excess` scripts or bytes, each time from the account that has the most."""
+        evictable = len(self._sources) - (len(self._recent()) if spares_recent else 0)
+        weights: dict[bytes, int] = {}
+        candidates: dict[bytes, deque[bytes]] = {}
+        for position, (sha, source) in enumerate(self._sources.items()):
+            account = self._accounts.get(sha, _UNKNOWN)
+            if account not in weights:
+                weights[account], candidates[account] = 0, deque()
+            weights[account] += len(source) if by_size else 1
+            if position < evictable:
+                candidates[account].append(sha)
+        while excess > 0:
+            _, account = max([(weights[each], each) for each in candidates if candidates[each]])
+            sha = candidates[account].popleft()
+            size = len(self._sources.pop(sha))
+            self._programs.pop(sha, None)
+            self._accounts.pop(sha, None)
+            self._bytes -= size
+            weights[account] -= size if by_size else 1
+            excess -= size if by_size else 1
+
+    def _recent(self) -> list[bytes]:
+        """Return the SHA1s of the most recently used scripts, up to half of each limit, the latest first."""
+        recent: list[bytes] = []
+        bytes_left = limits.SCRIPTS_BYTES_MAX // 2
+        for sha, source in reversed(self._sources.items()):
+            bytes_left -= len(source)
+            if bytes_left < 0 or len(recent) == limits.SCRIPTS_MAX // 2:
+                break
+            recent.append(sha)
+        return recent
 
     def demote(self, sha: bytes) -> None:
-        """Move a new script behind the most recently used ones, up to half of each limit."""
+        """Move a new script behind the most recently used ones."""
         source = self._sources.pop(sha)
         self._last_used = b""
-        protected: list[tuple[bytes, bytes]] = []
-        bytes_left = limits.SCRIPTS_BYTES_MAX // 2
-        for other, other_source in reversed(self._sources.items()):
-            bytes_left -= len(other_source)
-            if bytes_left < 0 or len(protected) == limits.SCRIPTS_MAX // 2:
-                break
-            protected.append((other, other_source))
+        recent = self._recent()
         self._sources[sha] = source
-        for other, other_source in reversed(protected):
-            del self._sources[other]
-            self._sources[other] = other_source
+        for other in reversed(recent):
+            self._sources[other] = self._sources.pop(other)
 
-    def undo_clear(self, sources: list[bytes]) -> None:
+    def undo_clear(self, sources: list[bytes], accounts: list[tuple[bytes, bytes]]) -> None:
         """Cache these scripts again, to roll back a `clear`."""
         for source in sources:
             sha = script_sha1(source)
             if sha not in self._sources:
                 self.restore(sha, source)
+        self.restore_accounts(accounts)
 
     def clear(self) -> None:
         """Remove all scripts."""
         self._sources.clear()
         self._programs.clear()
+        self._accounts.clear()
         self._bytes = 0

@@ -59,13 +59,19 @@ def eval_script(store: Store, operation: ops.Eval, index: int) -> _Outcome:
     try:
         if operation.by_sha:
             sha = operation.script  # almost always in lower case already
-            program = store.scripts.get(sha) or store.scripts.get(sha.lower())
+            if (program := store.scripts.get(sha)) is None:
+                sha = sha.lower()
+                program = store.scripts.get(sha)
         else:
-            program = _program_for_source(store, operation.script)
+            sha = script_sha1(operation.script)
+            # Until it is used again, a new script is evicted before the active ones.
+            is_single_use = store.feature_level >= levels.RELEASE_0_6
+            program = _get_or_compile(store, sha, operation.script, is_single_use)
     except CompileError as error:
         return _unsupported_reply(error)
     if program is None:
         return _NO_SCRIPT
+    _charge_sender(store, sha)
     flags = program.flags
     # Native scripts skip the per-command ACL checks, so restricted users need the interpreter.
     native = None if operation.user else NATIVE_BY_SHAPE.get(program.fingerprint)
@@ -112,16 +118,10 @@ def _may_overdraw(store: Store, operation: ops.Eval) -> bool:
     return program is not None and program.fingerprint in NATIVE_BY_SHAPE
 
 
-def _program_for_source(store: Store, source: bytes) -> Program:
-    """Return the script of an EVAL. Until it is used again, a new one is evicted before the active ones."""
-    sha = script_sha1(source)
-    known = store.scripts.get(sha)
-    if known is not None:
-        return known
-    program = _get_or_compile(store, sha, source)
-    if store.feature_level >= levels.RELEASE_0_6:
-        store.scripts.demote(sha)
-    return program
+def _charge_sender(store: Store, sha: bytes) -> None:
+    """Count a cached script toward the share of the sender's user. A `DryRun` has no sender."""
+    if store.sender and store.feature_level >= levels.RELEASE_0_7:
+        store.scripts.charge(sha, store.sender)
 
 
 def _run(
@@ -188,16 +188,17 @@ def script_load(store: Store, operation: ops.ScriptLoad, index: int) -> ops.Scri
         return _BUSY
     sha = script_sha1(operation.script)
     try:
-        _get_or_compile(store, sha, operation.script)
+        _get_or_compile(store, sha, operation.script, False)
     except CompileError as error:
         return _unsupported_reply(error)
+    _charge_sender(store, sha)
     return encode_reply(sha)
 
 
 def script_flush(store: Store, operation: ops.ScriptFlush, index: int) -> ops.Done:
     """Apply SCRIPT FLUSH."""
     if store.undo is not None and store.undo.flushed_scripts is None:
-        store.undo.flushed_scripts = store.scripts.sources()
+        store.undo.flushed_scripts = (store.scripts.sources(), store.scripts.accounts())
     store.scripts.clear()
     return _DONE
 
@@ -349,7 +350,7 @@ def _unsupported_reply(error: CompileError) -> ops.ScriptReply:
     return encode_reply(ErrorReply(text.encode().replace(b"\r", b" ").replace(b"\n", b" ")))
 
 
-def _get_or_compile(store: Store, sha: bytes, source: bytes) -> Program:
+def _get_or_compile(store: Store, sha: bytes, source: bytes, is_single_use: bool) -> Program:
     """Return a script from the cache, or compile and cache it, which costs steps.
 
     A `DryRun` aborts instead of compiling, and is charged `_FAILED_COMPILE_STEPS`.
@@ -359,7 +360,7 @@ def _get_or_compile(store: Store, sha: bytes, source: bytes) -> Program:
         return known
     store.script_steps_left -= _FAILED_COMPILE_STEPS
     try:
-        program = store.scripts.add(sha, source, _dialect(store))
+        program = store.scripts.add(sha, source, _dialect(store), is_single_use)
     except CompileError as error:
         store.script_steps_left += _FAILED_COMPILE_STEPS - _failed_compile_steps(store, error)
         raise

@@ -74,6 +74,12 @@ class ScriptsChunk(msgspec.Struct, frozen=True, array_like=True, tag=6):
     sources: list[bytes]
 
 
+class ScriptAccountsChunk(msgspec.Struct, frozen=True, array_like=True, tag=23):
+    """A batch of script SHA1s with their accounts; see `ScriptCache`. Added in format 6."""
+
+    items: list[tuple[bytes, bytes]]
+
+
 class LibrariesChunk(msgspec.Struct, frozen=True, array_like=True, tag=8):
     """The sources of a batch of function libraries, in load order."""
 
@@ -144,6 +150,7 @@ class UsersFileChunk(msgspec.Struct, frozen=True, array_like=True, tag=22):
 
 Chunk: TypeAlias = (
     ScriptsChunk
+    | ScriptAccountsChunk
     | LocksChunk
     | CachedRepliesChunk
     | MeanHoldTimesChunk
@@ -166,6 +173,7 @@ TITLES: Final[dict[type[Chunk], str]] = {
     UsersFileChunk: "the users file",
     LibrariesChunk: "functions",
     ScriptsChunk: "scripts",
+    ScriptAccountsChunk: "the users of scripts",
     ScriptClockChunk: "the clock of scripts",
     WaitersChunk: "clients that wait for locks",
     BlockedPopsChunk: "clients that wait for items",

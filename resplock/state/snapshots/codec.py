@@ -43,6 +43,7 @@ from resplock.state.snapshots.chunks import (
     LocksChunk,
     MeanHoldTimesChunk,
     MemoryLimitsChunk,
+    ScriptAccountsChunk,
     ScriptClockChunk,
     ScriptsChunk,
     SkippedChunk,
@@ -282,6 +283,8 @@ def _restore_other_chunk(table: LockTable, chunk: Chunk) -> None:
         case ScriptsChunk():
             for source in chunk.sources:
                 table.scripts.restore(script_sha1(source), source)
+        case ScriptAccountsChunk():
+            table.scripts.restore_accounts(chunk.items)
         case MeanHoldTimesChunk():
             table.hold_times.restore(chunk.items)
         case LibrariesChunk():

@@ -16,6 +16,7 @@ from resplock.state.snapshots.chunks import (
     LibrariesChunk,
     MeanHoldTimesChunk,
     MemoryLimitsChunk,
+    ScriptAccountsChunk,
     ScriptsChunk,
     UsersFileChunk,
     WaitersChunk,
@@ -71,6 +72,8 @@ class FrozenTable:
         """All remaining records, by snapshot chunk type."""
         if table.memory.limits != NO_LIMITS:  # older releases have no digest for this part
             self.lists[MemoryLimitsChunk] = [table.memory.limits]
+        if accounts := table.scripts.accounts():  # restored after the scripts
+            self.lists[ScriptAccountsChunk] = accounts
         if table.users.file.revision:
             self.lists[UsersFileChunk] = [table.users.file]
 

@@ -639,7 +639,8 @@ class SafetyChecker:
         )
         answers = list(table.reply_cache.queue.values())
         places = [*table.queues.entries.values(), *table.disconnected]
-        means, scripts = list(table.hold_times.by_lock.items()), table.scripts.sources()
+        means = list(table.hold_times.by_lock.items())
+        scripts = (table.scripts.sources(), table.scripts.accounts())
         watched = list(table.watched.items())
         elements = (
             [items_of(table, name) for name in KEYS],

@@ -20,3 +20,9 @@ def single_use_scripts_evict_loaded_script(patch: Patch) -> None:
 def slow_scripts_starve_native_unlock(patch: Patch) -> None:
     """I47: an unlock gets -BUSY, which lock libraries do not retry."""
     patch.setattr(scripts, "_may_overdraw", lambda store, operation: False)
+
+
+@mutant_with(**SCRIPT_FLOODS)
+def load_flood_evicts_script_of_other_user(patch: Patch) -> None:
+    """I46: the cache evicts the least recently used script, whoever has filled it."""
+    patch.setattr(ScriptCache, "charge", lambda self, sha, sender: None)
