@@ -1,29 +1,35 @@
 /**
  * Acquire a lock despite lost replies, failovers and long waits.
  *
- * The first request does not wait, so it can use the shared connection. A request ID makes each
+ * The first request does not wait, so an uncontended lock needs only one connection. A request ID makes each
  * request idempotent, and keeps its queue position when it is resent to another node.
  *
  * Invariants:
  * - A request that ends without a lock gives up its queue position and any grant.
- * - An owner is granted at most one lock, so a late command cannot affect a later one, even after the
+ * - The client uses at most one grant per owner, so a late command cannot affect a later one, even after the
  *   server has forgotten the request.
  */
 
 import { randomUUID } from "node:crypto";
+import { Call } from "./call.js";
 import type { Cancellations } from "./cancellations.js";
-import { REPLY_TIMEOUT_MS } from "./connection.js";
 import { hasCode, isLockGone, LockHeldError, UnavailableError } from "./errors.js";
-import { type Grant, renewal } from "./lock.js";
-import { Call, type Limits, type Nodes } from "./nodes.js";
+import { type Grant, localDeadline, renewal, renewalLimits } from "./lock.js";
+import type { Limits, Nodes } from "./nodes.js";
 import { acquireArguments, checkDuration, type LockOptions } from "./options.js";
 import type { Command } from "./resp.js";
 import { Interrupt, now } from "./time.js";
+import type { Waits } from "./waits.js";
 
 /** The server's limit on WAIT. */
 const WAIT_MAX_MS = 600_000;
-/** After this long without a reply, a wait moves to another node, in case this one is hung. */
-const SLICE_MS = 15_000;
+const DRIFT_FRACTION = 0.02;
+/** How long after the wait limit a reply is still accepted. */
+const OVERRUN_MS = 2_000;
+/** Node.js runs a timer with a longer delay immediately. */
+const TIMER_MAX_MS = 2 ** 31 - 1;
+/** How many grants of a try-lock may expire in transit. */
+const TRY_REQUESTS_MAX = 3;
 /** A grant that may be older than this fraction of its TTL is renewed before it is used. */
 const CONFIRM_AFTER_FRACTION = 0.1;
 
@@ -40,28 +46,39 @@ type Reply = { status: "granted"; version: number; slot?: number } | { status: "
 
 export class Acquisition {
   readonly #nodes: Nodes;
+  readonly #waits: Waits;
+  readonly #cancellations: Cancellations;
   readonly #name: string;
   /** Unique to one attempt, so two tasks exclude each other, and a counter can number requests. */
   #owner = "";
   readonly #ttlMs: number;
   readonly #arguments: Command;
+  readonly #waitMs: number;
   readonly #deadline: number;
-  readonly #limits: Limits;
+  readonly #limits: Limits & { deadline: number };
   readonly #interrupt = new Interrupt();
   #requestId = 0;
   /** The current request, while the server may have a waiter or a grant for it. */
   #call: Call | undefined;
+  /** Set once a grant has expired in transit. */
+  #expiry: Error | undefined;
 
-  constructor(nodes: Nodes, name: string, options: LockOptions) {
+  constructor(nodes: Nodes, waits: Waits, cancellations: Cancellations, name: string, options: LockOptions) {
     if (typeof name !== "string") throw new TypeError(`a lock name must be a string, but is ${name}`);
     const waitMs = checkDuration("waitMs", options.waitMs ?? Infinity, 0);
+    const { nodeCount, retryTimeoutMs } = nodes.policy;
     this.#nodes = nodes;
+    this.#waits = waits;
+    this.#cancellations = cancellations;
     this.#name = name;
     this.#ttlMs = Math.ceil(checkDuration("ttlMs", options.ttlMs ?? 30_000, 100));
     this.#arguments = acquireArguments(options);
+    this.#waitMs = waitMs;
     this.#deadline = now() + waitMs;
     // An attempt that does not wait is still retried, for as long as the retry timeout allows.
-    this.#limits = waitMs ? { deadline: this.#deadline } : {};
+    this.#limits = waitMs
+      ? { deadline: this.#deadline, patienceMs: (waitMs + OVERRUN_MS) / (nodeCount + 1) }
+      : { deadline: now() + retryTimeoutMs };
   }
 
   /** Make `run` throw `reason`. */
@@ -69,20 +86,25 @@ export class Acquisition {
     this.#interrupt.trigger(reason);
   }
 
-  async run(cancellations: Cancellations): Promise<Grant> {
+  async run(): Promise<Grant> {
+    const limitMs = this.#waitMs + OVERRUN_MS;
+    const hasLimit = this.#waitMs > 0 && limitMs <= TIMER_MAX_MS;
+    // If the event loop was blocked, the reply may be in the socket. Immediates run after it is read.
+    const timer = hasLimit ? setTimeout(() => setImmediate(() => this.#giveUp()), limitMs) : undefined;
     try {
-      const grant = await this.#acquire(cancellations);
+      const grant = await this.#acquire();
       this.#interrupt.throwIfTriggered();
       return grant;
     } catch (error) {
-      if (this.#call?.mayHaveExecuted) await cancellations.cancel(this.#name, this.#owner, this.#requestId);
+      await this.#cancel();
       throw error;
+    } finally {
+      clearTimeout(timer);
     }
   }
 
-  async #acquire(cancellations: Cancellations): Promise<Grant> {
-    const lossDeadline = Math.max(this.#deadline, now() + this.#nodes.retryTimeoutMs);
-    for (let polls = 0; ; ) {
+  async #acquire(): Promise<Grant> {
+    for (let polls = 0, expiries = 0; ; ) {
       this.#owner = newOwner();
       let call = this.#newRequest();
       let reply = (await this.#nodes.send(this.#command(0), call, this.#limits)) as Reply;
@@ -91,12 +113,13 @@ export class Acquisition {
         const outcome = await this.#wait(call);
         if (outcome === "queue full") {
           // The server does not remember this error, so a delayed copy could still join the queue.
-          if (call.mayHaveExecuted) await cancellations.cancel(this.#name, this.#owner, this.#requestId);
+          await this.#cancel();
           const delayMs = Math.min(advisedDelayMs(reply, polls++), this.#deadline - now());
           await this.#interrupt.sleep(Math.max(delayMs, 0));
-          continue;
+          if (now() < this.#deadline) continue;
+        } else {
+          reply = outcome;
         }
-        reply = outcome;
       }
       if (reply.status === "granted") {
         const grant = await this.#confirm(reply.version, reply.slot, call.firstSentAt);
@@ -104,13 +127,25 @@ export class Acquisition {
       } else if (reply.status !== "lost") {
         this.#call = undefined;
         // A timeout before the deadline means CLIENT UNBLOCK, unless the longest WAIT has elapsed.
-        if (now() < this.#deadline && now() - call.lastSentAt >= WAIT_MAX_MS) continue;
+        if (now() < this.#deadline && now() - call.sentAt >= WAIT_MAX_MS * (1 - DRIFT_FRACTION)) continue;
         throw new LockHeldError(this.#name, reply.owner, reply.retry_after_ms);
       }
-      if (now() >= lossDeadline) {
-        throw new UnavailableError(new Error("each grant ended before its reply arrived"));
-      }
+      this.#call = undefined;
+      this.#expiry ??= new Error("each grant expired before its reply arrived; use a longer TTL");
+      const mayRetry = this.#waitMs > 0 || ++expiries < TRY_REQUESTS_MAX;
+      if (!mayRetry || now() >= this.#limits.deadline) throw new UnavailableError(this.#expiry);
     }
+  }
+
+  #giveUp(): void {
+    const cause = this.#expiry ?? this.#call?.failure ?? new Error("no reply arrived within waitMs");
+    this.stop(new UnavailableError(cause));
+  }
+
+  async #cancel(): Promise<void> {
+    const call = this.#call;
+    this.#call = undefined;
+    if (call?.mayHaveExecuted) await this.#cancellations.cancel(this.#name, this.#owner, this.#requestId);
   }
 
   /** The server remembers each request's reply, so every new attempt needs a new ID. */
@@ -127,13 +162,10 @@ export class Acquisition {
   }
 
   async #wait(call: Call): Promise<Reply | "queue full"> {
-    const prepare = (): [Command, number] => {
-      // WAIT covers all the remaining time, because the queue position outlives the slice.
-      const waitMs = Math.min(Math.max(Math.ceil(this.#deadline - now()), 1), WAIT_MAX_MS);
-      return [this.#command(waitMs), Math.min(waitMs + REPLY_TIMEOUT_MS, SLICE_MS)];
-    };
+    const command = () =>
+      this.#command(Math.min(Math.max(Math.ceil(this.#deadline - now()), 1), WAIT_MAX_MS));
     try {
-      return (await this.#nodes.sendBlocking(prepare, call, this.#deadline)) as Reply;
+      return (await this.#waits.send({ call, command, deadline: this.#deadline })) as Reply;
     } catch (error) {
       if (hasCode(error, "QUEUEFULL")) return "queue full";
       throw error;
@@ -146,12 +178,14 @@ export class Acquisition {
     if (now() - sentAt <= this.#ttlMs * CONFIRM_AFTER_FRACTION) return grant;
     const call = new Call(this.#interrupt);
     try {
-      await this.#nodes.send(renewal(grant), call, this.#limits);
-      return { ...grant, sentAt: call.lastSentAt };
+      await this.#nodes.send(renewal(grant), call, { ...this.#limits, ...renewalLimits(this.#ttlMs) });
     } catch (error) {
       if (isLockGone(error)) return undefined;
       throw error;
     }
+    if (now() < localDeadline(call.sentAt, this.#ttlMs)) return { ...grant, sentAt: call.sentAt };
+    await this.#cancel(); // the server may still have the lock
+    return undefined;
   }
 }
 

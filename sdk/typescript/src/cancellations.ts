@@ -5,14 +5,17 @@
  * request when it resumes, and no client would release that lock.
  */
 
+import { Call } from "./call.js";
 import { ServerError, UnavailableError } from "./errors.js";
-import { Call, type Nodes } from "./nodes.js";
+import type { Nodes } from "./nodes.js";
 import type { Command } from "./resp.js";
 import { Interrupt, now } from "./time.js";
 
 const TIMEOUT_MS = 1_000;
-/** How long the caller that abandons a request is delayed by retries. */
-const FOREGROUND_MS = 2_000;
+/** How long the caller that abandons a request is delayed. */
+const FOREGROUND_MS = 1_000;
+/** How long a cancellation is retried before it joins those in the background. */
+const FIRST_ATTEMPT_MS = 2_000;
 /** After this long, the server no longer remembers a granted request. */
 const BACKGROUND_MS = 600_000;
 const RETRY_DELAY_MS = 1_000;
@@ -29,16 +32,38 @@ interface Request {
 export class Cancellations {
   readonly #nodes: Nodes;
   readonly #pending: Request[] = [];
+  readonly #firstAttempts = new Set<Promise<void>>();
+  readonly #onFailure: () => void;
 
-  constructor(nodes: Nodes) {
+  /** `onFailure` is called when a waiter may remain in its queue, because it cannot be canceled. */
+  constructor(nodes: Nodes, onFailure: () => void) {
     this.#nodes = nodes;
+    this.#onFailure = onFailure;
   }
 
   /** Never throws. */
-  async cancel(name: string, owner: string, id: number): Promise<void> {
+  cancel(name: string, owner: string, id: number): Promise<void> {
     const request = { name, owner, id, abandonedAt: now() };
-    if (await this.#try(request, now() + FOREGROUND_MS)) return;
-    if (this.#pending.length < PENDING_MAX && this.#pending.push(request) === 1) void this.#retry();
+    return new Promise((resolve) => {
+      const timer = setTimeout(resolve, FOREGROUND_MS);
+      const attempt = this.#try(request, now() + FIRST_ATTEMPT_MS).then((isDone) => {
+        if (!isDone) this.#postpone(request);
+        this.#firstAttempts.delete(attempt);
+        clearTimeout(timer);
+        resolve();
+      });
+      this.#firstAttempts.add(attempt);
+    });
+  }
+
+  /** Wait until each cancellation has been tried. */
+  async flush(): Promise<void> {
+    await Promise.all(this.#firstAttempts);
+  }
+
+  #postpone(request: Request): void {
+    if (this.#pending.length >= PENDING_MAX) this.#onFailure();
+    else if (this.#pending.push(request) === 1) void this.#retry();
   }
 
   /** Send one cancellation at a time, so that an outage does not cause a storm of connections. */
@@ -53,14 +78,14 @@ export class Cancellations {
   /** Return false if the cancellation must be retried. */
   async #try({ name, owner, id }: Request, deadline: number): Promise<boolean> {
     const send = (...command: Command) =>
-      this.#nodes.send(command, new Call(), { timeoutMs: TIMEOUT_MS, deadline }).then(
+      this.#nodes.send(command, new Call(), { patienceMs: TIMEOUT_MS, timeoutMs: TIMEOUT_MS, deadline }).then(
         () => true,
         (error) => (error instanceof ServerError ? false : Promise.reject(error)),
       );
     try {
       if (!(await send("LOCK.CANCEL", name, owner, "REQUEST", id))) {
         // Servers before 0.6.0 reject REQUEST. The owner is never reused, so this is safe to repeat.
-        await send("LOCK.CANCEL", name, owner);
+        if (!(await send("LOCK.CANCEL", name, owner))) this.#onFailure();
         await send("LOCK.RELEASE", name, owner);
       }
       return true;

@@ -5,7 +5,17 @@ import { Cancellations } from "./cancellations.js";
 import { ClientClosedError, LockHeldError, LockLostError } from "./errors.js";
 import { HeldLock, type Lock } from "./lock.js";
 import { Nodes } from "./nodes.js";
-import { type ClientOptions, checkDuration, type LockOptions, parseEndpoint } from "./options.js";
+import {
+  CLIENT_OPTIONS,
+  type ClientOptions,
+  checkDuration,
+  checkOptions,
+  LOCK_OPTIONS,
+  type LockOptions,
+  parseEndpoint,
+} from "./options.js";
+import { waitForLocks } from "./shutdown.js";
+import { Waits } from "./waits.js";
 import { Watcher } from "./watcher.js";
 
 type Work<T> = (lock: Lock) => T | PromiseLike<T>;
@@ -14,20 +24,25 @@ type Work<T> = (lock: Lock) => T | PromiseLike<T>;
 export class Client implements AsyncDisposable {
   readonly #nodes: Nodes;
   readonly #watcher: Watcher;
+  readonly #waits: Waits;
   readonly #cancellations: Cancellations;
   /** What `close` must stop and wait for. */
   readonly #active = new Set<Acquisition | HeldLock>();
+  /** The locks that the caller must release, and may forget. */
+  readonly #unscoped = new Set<HeldLock>();
   #closed: Promise<void> | undefined;
   #onIdle: (() => void) | undefined;
 
   /** Each URL names a node, in the form `redis[s]://[[USER]:PASSWORD@]HOST[:PORT][/DB]`. */
   constructor(urls: string | readonly string[], options: ClientOptions = {}) {
+    checkOptions(options, CLIENT_OPTIONS);
     const endpoints = [urls].flat().map((url) => parseEndpoint(url, options));
     if (endpoints.length === 0) throw new TypeError("at least one URL is required");
     const retryTimeoutMs = checkDuration("retryTimeoutMs", options.retryTimeoutMs ?? 10_000, 0);
     this.#nodes = new Nodes(endpoints, retryTimeoutMs);
     this.#watcher = new Watcher(this.#nodes);
-    this.#cancellations = new Cancellations(this.#nodes);
+    this.#waits = new Waits(this.#nodes, () => this.#watcher.holdsLocks);
+    this.#cancellations = new Cancellations(this.#nodes, () => this.#waits.disconnect());
   }
 
   /**
@@ -67,14 +82,18 @@ export class Client implements AsyncDisposable {
    * Throws `LockHeldError` after `waitMs`, `UnavailableError`, `ServerError`, `ClientClosedError`, or
    * the reason of `signal`.
    */
-  acquire(name: string, options: LockOptions = {}): Promise<Lock> {
-    return this.#acquire(name, options);
+  async acquire(name: string, options: LockOptions = {}): Promise<Lock> {
+    const lock = await this.#acquire(name, options);
+    this.#unscoped.add(lock);
+    if (this.#closed) lock.unref();
+    return lock;
   }
 
   /** Like `acquire`, but return null instead of waiting. */
   async tryAcquire(name: string, options: Omit<LockOptions, "waitMs"> = {}): Promise<Lock | null> {
+    checkOptions(options, LOCK_OPTIONS);
     try {
-      return await this.#acquire(name, { ...options, waitMs: 0 });
+      return await this.acquire(name, { ...options, waitMs: 0 });
     } catch (error) {
       if (error instanceof LockHeldError) return null;
       throw error;
@@ -84,14 +103,24 @@ export class Client implements AsyncDisposable {
   /**
    * Cancel all waits, abort the signals of all held locks, wait until those are released or lost, and
    * disconnect. No lock is taken away from running work, so do not await this while holding one.
+   * If it waits for more than five seconds, a process warning names the locks.
    */
   close(): Promise<void> {
     if (!this.#closed) {
       const idle = new Promise<void>((resolve) => {
         this.#onIdle = resolve;
       });
-      this.#closed = idle.then(() => this.#nodes.close());
-      for (const each of this.#active) each.stop(new ClientClosedError());
+      const disconnected = idle.then(async () => {
+        await this.#cancellations.flush();
+        this.#waits.close();
+        this.#nodes.close();
+      });
+      const heldNames = () =>
+        [...this.#active].flatMap((each) => (each instanceof HeldLock ? [each.name] : []));
+      this.#closed = this.#active.size === 0 ? disconnected : waitForLocks(disconnected, heldNames);
+      for (const lock of this.#unscoped) lock.unref();
+      const reason = new ClientClosedError();
+      for (const each of this.#active) each.stop(reason);
       if (this.#active.size === 0) this.#onIdle?.();
     }
     return this.#closed;
@@ -103,12 +132,14 @@ export class Client implements AsyncDisposable {
 
   async #acquire(name: string, options: LockOptions): Promise<HeldLock> {
     if (this.#closed) throw new ClientClosedError();
-    const acquisition = new Acquisition(this.#nodes, name, options);
+    checkOptions(options, LOCK_OPTIONS);
+    const acquisition = new Acquisition(this.#nodes, this.#waits, this.#cancellations, name, options);
     const stopListening = forwardAbort(options.signal, acquisition);
     this.#active.add(acquisition);
     try {
-      const lock = new HeldLock(this.#nodes, await acquisition.run(this.#cancellations), () => {
+      const lock = new HeldLock(this.#nodes, await acquisition.run(), () => {
         this.#watcher.delete(lock);
+        this.#unscoped.delete(lock);
         this.#forget(lock);
       });
       this.#active.add(lock);

@@ -1,130 +1,220 @@
-/**
- * One pipelined RESP3 connection. It never reconnects or resends, and keeps the process alive only
- * while a reply is outstanding.
- */
+/** One pipelined RESP3 connection. It never reconnects or resends, and does not keep the process alive. */
 
-import * as net from "node:net";
-import * as tls from "node:tls";
+import type { Socket } from "node:net";
+import type { Dialer } from "./dialer.js";
 import { ServerError } from "./errors.js";
 import type { Endpoint } from "./options.js";
 import { type Command, Decoder, encode, Push } from "./resp.js";
 import { now } from "./time.js";
 
 export const REPLY_TIMEOUT_MS = 2_000;
+/** Only urgent commands exceed this many in flight, so a renewal never queues behind more. */
+const WINDOW = 256;
 
-interface Pending {
-  resolve(reply: unknown): void;
-  reject(error: Error): void;
-  timer: NodeJS.Timeout;
+/** One send of a command. Unless it is withdrawn, it ends with either `onReply` or `onFailure`. */
+export interface Request {
+  /** Whether it bypasses the window. */
+  readonly isUrgent: boolean;
+  /** Called when it is about to be written. */
+  onSend(): Command;
+  /** The reply may be a ServerError. */
+  onReply(reply: unknown): void;
+  /** The connection has ended. If the command was sent, it may have been executed. */
+  onFailure(failure: Error): void;
 }
 
-export class Connection {
+export interface Channel {
+  /** For how long a reply has been due, without any data from the node. */
+  readonly silenceMs: number;
+  submit(request: Request): void;
+  /** Do not send the request, unless that has already happened. */
+  withdraw(request: Request): void;
+}
+
+export class Connection implements Channel {
   /** Whether the handshake has succeeded. Until then, a command could run as the wrong user. */
   isReady = false;
   /** Why the connection must not be used for further commands. */
   failure: Error | undefined;
+  lastDataAt = now();
+  /** The smallest round trip so far. */
+  roundTripMs: number | undefined;
   onPush: ((items: unknown[]) => void) | undefined;
-  readonly #socket: net.Socket;
-  readonly #handshake: Promise<void>;
+  /** Called when the handshake has succeeded, and after each later reply. */
+  onProgress: (() => void) | undefined;
+  /** Called once, when `failure` is set. */
+  onFailure: ((failure: Error) => void) | undefined;
+  readonly #socket: Socket;
   readonly #decoder = new Decoder();
-  readonly #pending: Pending[] = [];
+  /** Requests that wait for the handshake, or for room in the window. */
+  readonly #unsent = { urgent: new Set<Request>(), other: new Set<Request>() };
+  readonly #pending: { request: Request; sentAt: number }[] = [];
   #output = "";
-  #lastReplyAt = 0;
+  /** When the connection last went from idle to expecting a reply. */
+  #busySince = Infinity;
+  #timer: NodeJS.Timeout | undefined;
 
-  constructor(readonly endpoint: Endpoint) {
-    this.#socket = connect(endpoint).setNoDelay().unref();
+  /**
+   * The connection closes after `silenceMaxMs` without a reply that is due. `lastStep` extends the
+   * handshake by a command, and a function that returns the failure for its error reply.
+   */
+  constructor(
+    dialer: Dialer,
+    readonly endpoint: Endpoint,
+    public silenceMaxMs: number,
+    lastStep?: [Command, (error: ServerError) => Error],
+  ) {
+    this.#socket = dialer.dial(endpoint).setNoDelay().unref();
+    for (const event of ["connect", "secureConnect", "data"]) {
+      this.#socket.on(event, () => {
+        this.lastDataAt = now();
+      });
+    }
     this.#socket.on("data", (chunk: Buffer) => this.#receive(chunk));
     this.#socket.on("error", (error) => this.close(error));
     this.#socket.on("end", () => this.close(new Error(`${endpoint.address} closed the connection`)));
-    this.#handshake = this.#shakeHands();
-    this.#handshake.catch((error) => this.close(error));
-  }
 
-  /** Wait for the handshake. */
-  ready(timeoutMs = REPLY_TIMEOUT_MS): Promise<void> {
-    const timer = this.#closeIfSilent(timeoutMs);
-    return this.#handshake.finally(() => clearTimeout(timer));
-  }
-
-  /** Send a command, and return its reply. Closes the connection after `timeoutMs` of silence. */
-  send(command: Command, timeoutMs = REPLY_TIMEOUT_MS): Promise<unknown> {
-    return new Promise((resolve, reject) => {
-      if (this.#socket.destroyed) return reject(new Error(`${this.endpoint.address} is disconnected`));
-      // Concurrent tasks share one write, which saves system calls here and on the server.
-      if (!this.#output) process.nextTick(() => this.#flush());
-      this.#output += encode(command);
-      this.#pending.push({ resolve, reject, timer: this.#closeIfSilent(timeoutMs) });
+    const { credentials, database, clientName } = endpoint;
+    const steps: [Command, (error: ServerError) => Error | undefined][] = [
+      [credentials ? ["HELLO", 3, "AUTH", ...credentials] : ["HELLO", 3], (error) => error],
+    ];
+    // The name is optional, and a user may not be allowed to set it.
+    if (clientName) steps.push([["CLIENT", "SETNAME", clientName], () => undefined]);
+    if (database) steps.push([["SELECT", database], (error) => error]);
+    if (lastStep) steps.push(lastStep);
+    steps.forEach(([command, failureOf], index) => {
+      const onReply = (reply: unknown) => {
+        const failure = reply instanceof ServerError && failureOf(reply);
+        if (failure) this.close(failure);
+        else this.isReady = index === steps.length - 1;
+      };
+      this.#write({ isUrgent: true, onSend: () => command, onReply, onFailure: () => {} });
     });
   }
 
-  /** Close the connection once the outstanding replies have arrived. */
-  retire(failure: Error): void {
-    this.failure ??= failure;
-    if (this.#pending.length === 0) this.#socket.destroy();
+  /** A node that is still working through earlier commands is busy, not hung, so any data resets this. */
+  get silenceMs(): number {
+    return Math.max(now() - Math.max(this.#busySince, this.lastDataAt), 0);
   }
 
-  close(failure = new Error("the connection was closed")): void {
-    this.failure ??= failure;
-    this.#socket.destroy();
-    for (const { reject, timer } of this.#pending.splice(0)) {
-      clearTimeout(timer);
-      reject(failure);
+  get isIdle(): boolean {
+    return this.#pending.length === 0;
+  }
+
+  get isClosed(): boolean {
+    return this.#socket.destroyed;
+  }
+
+  submit(request: Request): void {
+    if (this.failure) {
+      request.onFailure(this.failure);
+    } else {
+      this.#unsent[request.isUrgent ? "urgent" : "other"].add(request);
+      this.#fillWindow();
     }
   }
 
-  async #shakeHands(): Promise<void> {
-    const { credentials, database, clientName } = this.endpoint;
-    const hello = this.send(credentials ? ["HELLO", 3, "AUTH", ...credentials] : ["HELLO", 3]);
-    // The name is optional, and a user may not be allowed to set it.
-    if (clientName) this.send(["CLIENT", "SETNAME", clientName]).catch(() => {});
-    await Promise.all([hello, database && this.send(["SELECT", database])]);
-    this.isReady = true;
+  withdraw(request: Request): void {
+    this.#unsent[request.isUrgent ? "urgent" : "other"].delete(request);
+  }
+
+  /** Send a command once, and return its reply. */
+  send(command: Command): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      const onReply = (reply: unknown) => (reply instanceof ServerError ? reject(reply) : resolve(reply));
+      this.submit({ isUrgent: false, onSend: () => command, onReply, onFailure: reject });
+    });
+  }
+
+  /** Send nothing more, and close the connection once the outstanding replies have arrived. */
+  retire(failure: Error): void {
+    if (!this.failure) {
+      this.failure = failure;
+      for (const requests of Object.values(this.#unsent)) {
+        for (const request of requests) request.onFailure(failure);
+        requests.clear();
+      }
+      this.onFailure?.(failure);
+    }
+    if (this.isIdle || !this.isReady) {
+      clearTimeout(this.#timer);
+      this.#socket.destroy();
+    }
+  }
+
+  close(failure = new Error("the connection was closed")): void {
+    const pending = this.#pending.splice(0);
+    this.retire(failure);
+    for (const { request } of pending) request.onFailure(failure);
+  }
+
+  #fillWindow(): void {
+    if (!this.isReady) return;
+    for (const requests of [this.#unsent.urgent, this.#unsent.other]) {
+      for (const request of requests) {
+        if (!request.isUrgent && this.#pending.length >= WINDOW) return;
+        requests.delete(request);
+        this.#write(request);
+      }
+    }
+  }
+
+  #write(request: Request): void {
+    // Concurrent tasks share one write, which saves system calls here and on the server.
+    if (!this.#output) process.nextTick(() => this.#flush());
+    this.#output += encode(request.onSend());
+    this.#pending.push({ request, sentAt: now() });
   }
 
   #flush(): void {
-    if (!this.#socket.destroyed) this.#socket.write(this.#output);
+    if (this.isClosed) return;
+    this.#socket.write(this.#output);
     this.#output = "";
+    this.#busySince = Math.min(this.#busySince, now());
+    if (!this.#timer) this.#closeIfSilent();
+  }
+
+  #closeIfSilent(): void {
+    this.#timer = undefined;
+    if (this.isClosed || this.isIdle || this.silenceMaxMs === Infinity) return;
+    const remainingMs = this.silenceMaxMs - this.silenceMs;
+    if (remainingMs <= 0) {
+      this.close(new SilenceError(this));
+    } else {
+      // If the event loop was blocked, the reply may be in the socket. Immediates run after it is read.
+      this.#timer = setTimeout(() => setImmediate(() => this.#closeIfSilent()), remainingMs).unref();
+    }
   }
 
   #receive(chunk: Buffer): void {
     try {
       for (const message of this.#decoder.feed(chunk)) {
+        if (this.isClosed) return;
         if (message instanceof Push) this.onPush?.(message.items);
         else this.#settle(message);
       }
     } catch (error) {
       this.close(error as Error);
     }
-    if (this.failure) this.retire(this.failure);
+    if (this.failure) {
+      this.retire(this.failure);
+    } else if (this.isReady) {
+      this.#fillWindow();
+      this.onProgress?.();
+    }
   }
 
   #settle(reply: unknown): void {
     const pending = this.#pending.shift();
     if (!pending) throw new Error(`${this.endpoint.address} sent an unexpected reply`);
-    this.#lastReplyAt = now();
-    clearTimeout(pending.timer);
-    if (reply instanceof ServerError) pending.reject(reply);
-    else pending.resolve(reply);
-  }
-
-  /** A node that is still working through earlier commands is busy, not hung, so it gets more time. */
-  #closeIfSilent(timeoutMs: number): NodeJS.Timeout {
-    const check = () => {
-      if (this.#pending.length === 0) return;
-      if (now() - this.#lastReplyAt < timeoutMs)
-        timer.refresh(); // no effect once it is cleared
-      else this.close(new Error(`no reply from ${this.endpoint.address} in ${timeoutMs} ms`));
-    };
-    // If the event loop was blocked, the reply may be in the socket. Immediates run after it is read.
-    const timer = setTimeout(() => setImmediate(check), timeoutMs);
-    return timer;
+    if (this.isIdle) this.#busySince = Infinity;
+    this.roundTripMs = Math.min(this.roundTripMs ?? Infinity, this.lastDataAt - pending.sentAt);
+    pending.request.onReply(reply);
   }
 }
 
-function connect(endpoint: Endpoint): net.Socket {
-  const colon = endpoint.address.lastIndexOf(":");
-  const host = endpoint.address.slice(0, colon).replace(/^\[|\]$/g, "");
-  const port = Number(endpoint.address.slice(colon + 1));
-  if (!endpoint.tls) return net.connect(port, host);
-  return tls.connect({ ...(net.isIP(host) ? {} : { servername: host }), ...endpoint.tls, host, port });
+export class SilenceError extends Error {
+  constructor({ endpoint, silenceMs }: Connection) {
+    super(`no reply from ${endpoint.address} in ${Math.round(silenceMs)} ms`);
+  }
 }

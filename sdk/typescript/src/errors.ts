@@ -71,7 +71,12 @@ export function hasCode(error: unknown, ...codes: string[]): error is ServerErro
 /** Whether a command failed because of its node or connection, so that a retry may succeed. */
 export function isNodeFailure(error: Error): boolean {
   if (!(error instanceof ServerError)) return true;
-  return NODE_CODES.includes(error.code) || error.message.startsWith("ERR max number of clients");
+  return NODE_CODES.includes(error.code) || isConnectionLimit(error);
+}
+
+/** Whether a handshake failed because the node or the user has too many connections. */
+export function isConnectionLimit(error: Error): boolean {
+  return /^(BUSY|ERR max number of clients)/.test(error.message);
 }
 
 /** Whether a renewal or release was rejected because the owner no longer holds the lock. */

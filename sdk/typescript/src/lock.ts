@@ -6,18 +6,17 @@
  * when the command was sent, less a margin for clock drift.
  */
 
-import { REPLY_TIMEOUT_MS } from "./connection.js";
+import { backoffMs, Call } from "./call.js";
 import { isLockGone, LockLostError } from "./errors.js";
-import { Call, type Nodes } from "./nodes.js";
+import type { Limits, Nodes } from "./nodes.js";
 import type { Command } from "./resp.js";
 import { Interrupt, now } from "./time.js";
 
 const MARGIN_FRACTION = 0.02;
 const MARGIN_MS = 2;
 const RENEW_AFTER_FRACTION = 1 / 3;
-/** The fraction of the TTL that one renewal attempt may take, which leaves time for retries. */
-const ATTEMPT_FRACTION = 1 / 6;
-const ATTEMPT_MIN_MS = 250;
+/** The fraction of the TTL after which a renewal is also sent to the next node. */
+const PATIENCE_FRACTION = 1 / 6;
 const BACKOFF_FRACTION = 1 / 12;
 const RELEASE_LOST_TIMEOUT_MS = 1_000;
 
@@ -61,6 +60,14 @@ export function renewal({ name, owner, token, ttlMs }: Grant): Command {
   return ["LOCK.RENEW", name, owner, "VERSION", token, "TTL", ttlMs];
 }
 
+export function renewalLimits(ttlMs: number): Limits {
+  return { patienceMs: ttlMs * PATIENCE_FRACTION, backoffMaxMs: ttlMs * BACKOFF_FRACTION, isUrgent: true };
+}
+
+export function localDeadline(sentAt: number, ttlMs: number): number {
+  return sentAt + ttlMs * (1 - MARGIN_FRACTION) - MARGIN_MS;
+}
+
 export class HeldLock implements Lock {
   readonly name: string;
   readonly owner: string;
@@ -72,7 +79,9 @@ export class HeldLock implements Lock {
   readonly #stopRenewal = new Interrupt();
   #deadline = 0;
   #timer: NodeJS.Timeout | undefined;
-  #renewalError: unknown;
+  #keepsAlive = true;
+  /** The renewal that is in progress. */
+  #renewal: Call | undefined;
   /** Created on demand, because it is expensive and short locks rarely need it. */
   #controller: AbortController | undefined;
   #loss: LockLostError | undefined;
@@ -136,6 +145,12 @@ export class HeldLock implements Lock {
     this.#controller.abort(reason);
   }
 
+  /** Let the process exit between renewals. */
+  unref(): void {
+    this.#keepsAlive = false;
+    this.#timer?.unref();
+  }
+
   /** Mark the lock as lost, unless its release has started: a renewal may fail because of that. */
   lose(cause: Error): void {
     if (this.#loss || this.#release) return;
@@ -150,20 +165,21 @@ export class HeldLock implements Lock {
   }
 
   #expire(): void {
-    const cause = this.#renewalError;
-    const detail = cause instanceof Error ? ` (${cause.message})` : "";
+    const cause = this.#renewal?.failure;
+    const detail = cause ? ` (${cause.message})` : "";
     this.lose(new Error(`it was not renewed in time${detail}`, cause ? { cause } : {}));
   }
 
   #startTtl(sentAt: number): void {
     const { ttlMs } = this.#grant;
-    this.#deadline = sentAt + ttlMs * (1 - MARGIN_FRACTION) - MARGIN_MS;
+    this.#deadline = localDeadline(sentAt, ttlMs);
     this.#setTimer(sentAt + ttlMs * RENEW_AFTER_FRACTION, () => void this.#renew());
   }
 
   #setTimer(at: number, action: () => void): void {
     clearTimeout(this.#timer);
     this.#timer = setTimeout(action, Math.max(Math.floor(at - now()), 0));
+    if (!this.#keepsAlive) this.#timer.unref();
   }
 
   #stopRenewing(): void {
@@ -179,21 +195,20 @@ export class HeldLock implements Lock {
   /** Retry after any error, until the lock is renewed, lost or released. */
   async #renew(): Promise<void> {
     const { ttlMs } = this.#grant;
-    const attemptMs = Math.max(Math.round(ttlMs * ATTEMPT_FRACTION), ATTEMPT_MIN_MS);
-    const limits = { timeoutMs: Math.min(attemptMs, REPLY_TIMEOUT_MS), deadline: 0 };
+    const limits = { ...renewalLimits(ttlMs), retryTimeoutMs: Infinity };
+    const call = new Call(this.#stopRenewal);
+    this.#renewal = call;
     this.#setTimer(this.#deadline, () => this.#expire());
     while (this.#isHeld) {
-      const call = new Call(this.#stopRenewal);
       try {
         await this.#nodes.send(renewal(this.#grant), call, limits);
-        this.#renewalError = undefined;
-        if (this.#isHeld) this.#startTtl(call.lastSentAt);
+        if (this.#isHeld) this.#startTtl(call.sentAt);
+        this.#renewal = undefined;
         return;
       } catch (error) {
         if (isLockGone(error)) return this.lose(error);
-        this.#renewalError = error;
-        const delayMs = Math.min(ttlMs * BACKOFF_FRACTION, 1_000) * (1 - Math.random() / 2);
-        await this.#stopRenewal.sleep(delayMs).catch(() => {});
+        call.failure = error as Error;
+        await this.#stopRenewal.sleep(backoffMs(Infinity, limits.backoffMaxMs)).catch(() => {});
       }
     }
   }
@@ -203,11 +218,15 @@ export class HeldLock implements Lock {
     const call = new Call();
     // The server may still have a lost lock, and the release also ends its lock-delay. The attempt
     // is also how the lock history learns of an overlap.
-    const limits = this.#loss
-      ? { timeoutMs: RELEASE_LOST_TIMEOUT_MS, deadline: now() + RELEASE_LOST_TIMEOUT_MS }
+    const limits: Limits = this.#loss
+      ? {
+          patienceMs: RELEASE_LOST_TIMEOUT_MS,
+          timeoutMs: RELEASE_LOST_TIMEOUT_MS,
+          deadline: now() + RELEASE_LOST_TIMEOUT_MS,
+        }
       : { deadline: this.#deadline };
     try {
-      await this.#nodes.send(command, call, limits);
+      await this.#nodes.send(command, call, { ...limits, isUrgent: true });
     } catch (error) {
       if (!this.#loss && !isLockGone(error)) throw error;
       // After a lost reply, a missing lock means that the earlier attempt released it.

@@ -1,199 +1,167 @@
 /**
- * Send idempotent commands to a cluster, and fail over between its nodes.
+ * Send idempotent commands that do not wait over one shared connection, and fail over between nodes.
  *
- * All commands share one connection, except for a wait in a lock's queue, which blocks its own.
+ * A slow node cannot be told from a hung one. After a silence, a command is therefore also sent to the
+ * next node, the older connection stays open, and the first usable reply wins.
  */
 
-import { Connection, REPLY_TIMEOUT_MS } from "./connection.js";
-import { ClientClosedError, hasCode, isNodeFailure, ServerError, UnavailableError } from "./errors.js";
+import { Backoff, type Call, type RetryPolicy } from "./call.js";
+import { Connection, REPLY_TIMEOUT_MS, SilenceError } from "./connection.js";
+import { Dialer } from "./dialer.js";
+import { ClientClosedError, hasCode, isConnectionLimit, UnavailableError } from "./errors.js";
 import type { Endpoint } from "./options.js";
 import type { Command } from "./resp.js";
-import { Interrupt, now } from "./time.js";
+import { now } from "./time.js";
 
-const BACKOFF_INITIAL_MS = 20;
-const BACKOFF_MAX_MS = 1_000;
-const SPARE_CONNECTIONS_MAX = 8;
-const SPARE_TIMEOUT_MS = 5_000;
+const PATIENCE_MIN_MS = 50;
+const SILENCE_MAX_MS = 10_000;
+const CONNECTIONS_MAX = 4;
+/** Ends the requests that a connection has not sent when another takes its place. It is not a failure. */
+const REPLACED = new Error("the connection was replaced");
 
-/** What is known about the attempts to send one command. */
-export class Call {
-  firstSentAt = Infinity;
-  lastSentAt = Infinity;
-  /** Whether an attempt may have taken effect. An error reply to a later one does not change that. */
-  mayHaveExecuted = false;
-
-  constructor(readonly interrupt = new Interrupt()) {}
-
-  /** Send the command once. */
-  async attempt(connection: Connection, command: Command, timeoutMs: number): Promise<unknown> {
-    if (!connection.isReady) await this.interrupt.race(connection.ready(timeoutMs));
-    this.interrupt.throwIfTriggered();
-    const before = this.mayHaveExecuted;
-    this.mayHaveExecuted = true;
-    this.lastSentAt = now();
-    this.firstSentAt = Math.min(this.firstSentAt, this.lastSentAt);
-    try {
-      return await this.interrupt.race(connection.send(command, timeoutMs));
-    } catch (error) {
-      this.interrupt.throwIfTriggered();
-      if (error instanceof ServerError && error.code !== "INDOUBT") this.mayHaveExecuted = before;
-      throw error;
-    }
-  }
-}
-
-export interface Limits {
-  /** The reply timeout of each attempt. */
+export interface Limits extends Partial<RetryPolicy> {
+  /** The silence after which the next node is tried too. */
+  patienceMs?: number;
+  /** The silence after which the call fails, once its retries have stopped. */
   timeoutMs?: number;
-  /** When retries stop, provided that every node has been tried. */
-  deadline?: number;
+  /** Whether the command overtakes those that are waiting to be sent. */
+  isUrgent?: boolean;
 }
 
 /** A position in the list of nodes. */
-class Route {
+export class Route {
   constructor(
     readonly endpoints: readonly Endpoint[],
-    public index = 0,
-    public endpoint = endpoints[index] as Endpoint,
+    readonly index = 0,
+    readonly endpoint = endpoints[index] as Endpoint,
   ) {}
 
-  /** Move on to the leader that `failure` names, or else to the next node. */
-  advance(failure: Error): void {
+  /** Return the route to the leader that `failure` names, or else to the next node. */
+  after(failure?: Error): Route {
     const leader = hasCode(failure, "MOVED") && /\S+:\d{1,5}$/.exec(failure.message)?.[0];
-    if (leader) {
-      this.endpoint = { ...this.endpoint, address: leader };
-    } else {
-      this.index = (this.index + 1) % this.endpoints.length;
-      this.endpoint = this.endpoints[this.index] as Endpoint;
-    }
+    if (leader) return new Route(this.endpoints, this.index, { ...this.endpoint, address: leader });
+    return new Route(this.endpoints, (this.index + 1) % this.endpoints.length);
   }
 }
 
 export class Nodes {
-  readonly #route: Route;
+  readonly dialer = new Dialer();
+  readonly policy: RetryPolicy;
+  /** The route of the shared connection. */
+  route: Route;
+  /** Set while the last attempt to connect was rejected because there are too many connections. */
+  connectionLimit: Error | undefined;
+  onConnectionLimit: (() => void) | undefined;
   #shared: Connection | undefined;
-  /** Connections whose wait has ended, each with the timer that closes it unless it is reused. */
-  readonly #spares = new Map<Connection, NodeJS.Timeout>();
+  /** The shared connection, and earlier ones that may still reply, oldest first. */
+  readonly #connections = new Set<Connection>();
   #isClosed = false;
 
-  constructor(
-    endpoints: readonly Endpoint[],
-    readonly retryTimeoutMs: number,
-  ) {
-    this.#route = new Route(endpoints);
+  constructor(endpoints: readonly Endpoint[], retryTimeoutMs: number) {
+    this.route = new Route(endpoints);
+    this.policy = { nodeCount: endpoints.length, retryTimeoutMs };
   }
 
   /** Return the shared connection, after replacing it if it has failed. */
   shared(): Connection {
     if (this.#isClosed) throw new ClientClosedError();
-    if (this.#shared?.failure) {
-      this.#route.advance(this.#shared.failure);
-      this.#shared = undefined;
-    }
-    this.#shared ??= new Connection(this.#route.endpoint);
-    return this.#shared;
+    if (!this.#shared) return this.#connect(this.route);
+    return this.#shared.failure ? this.#connect(this.route.after(this.#shared.failure)) : this.#shared;
+  }
+
+  get roundTripMs(): number {
+    return this.#shared?.roundTripMs ?? 0;
+  }
+
+  /** Connect to the next node, if `silent` is still the shared connection. */
+  failOver(silent: Connection): void {
+    if (silent !== this.#shared || silent.failure) return;
+    const open = [...this.#connections].filter((each) => !each.isClosed);
+    // Impatient calls on a slow link must not close every connection before its handshake ends.
+    const hasRoom = open.length < CONNECTIONS_MAX || open.some((each) => each.silenceMs >= REPLY_TIMEOUT_MS);
+    if (hasRoom) this.#connect(this.route.after());
   }
 
   /** Send a command that does not block. Throws ServerError or UnavailableError. */
   async send(command: Command, call: Call, limits: Limits): Promise<unknown> {
     let backoff: Backoff | undefined;
-    for (;;) {
-      const connection = this.shared();
-      try {
-        return await call.attempt(connection, command, limits.timeoutMs ?? REPLY_TIMEOUT_MS);
-      } catch (error) {
-        const failure = nodeFailure(error, call);
-        connection.retire(failure);
-        backoff ??= new Backoff(this, limits);
-        await call.interrupt.sleep(backoff.nextMs(failure));
-      }
-    }
-  }
-
-  /** Like `send`, for a command that blocks. `prepare` returns it, and its timeout, for each attempt. */
-  async sendBlocking(prepare: () => [Command, number], call: Call, deadline: number): Promise<unknown> {
-    const route = new Route(this.#route.endpoints, this.#route.index, this.#route.endpoint);
-    let backoff: Backoff | undefined;
-    for (;;) {
-      const connection = this.#takeSpare(route.endpoint) ?? new Connection(route.endpoint);
-      try {
-        if (!connection.isReady) await call.interrupt.race(connection.ready());
-        const reply = await call.attempt(connection, ...prepare());
-        this.#keepSpare(connection);
-        return reply;
-      } catch (error) {
-        connection.close();
-        const failure = nodeFailure(error, call);
-        route.advance(failure);
-        // A wait is expected to outlast its connections, so only quick failures count as an outage.
-        const hasWaited = connection.isReady && now() - call.lastSentAt > REPLY_TIMEOUT_MS;
-        if (hasWaited && call.lastSentAt < deadline) {
-          backoff = undefined;
+    try {
+      for (let pauseUntil = 0; ; ) {
+        const connection = now() < pauseUntil ? undefined : this.shared();
+        if (connection) call.send(connection, () => command, limits.isUrgent);
+        const outcome = await call.next(connection ? patienceLeftMs(connection, limits) : pauseUntil - now());
+        if (outcome && !outcome.failure) return outcome.reply;
+        let failure: Error;
+        if (outcome) {
+          failure = outcome.failure;
+          if (failure === REPLACED) continue;
+          // BUSY is about a limit of the user or about the command, and not about the connection.
+          if (!hasCode(failure, "BUSY")) (outcome.channel as Connection).retire(failure);
+        } else if (connection && patienceLeftMs(connection, limits) === 0) {
+          failure = call.failure = new SilenceError(connection);
+          this.failOver(connection);
         } else {
-          backoff ??= new Backoff(this, { deadline });
-          await call.interrupt.sleep(backoff.nextMs(failure));
+          pauseUntil = 0;
+          continue;
         }
+        backoff ??= new Backoff({ ...this.policy, ...limits });
+        const delayMs = backoff.nextMs(failure);
+        if (delayMs === undefined)
+          return await lateReply(call, limits.timeoutMs ?? REPLY_TIMEOUT_MS, failure);
+        pauseUntil = outcome || connection === this.#shared ? now() + delayMs : 0;
       }
+    } finally {
+      call.withdraw();
     }
-  }
-
-  get count(): number {
-    return this.#route.endpoints.length;
   }
 
   close(): void {
     this.#isClosed = true;
-    this.#shared?.close();
-    for (const spare of this.#spares.keys()) this.#removeSpare(spare).close();
+    for (const connection of this.#connections) connection.close();
   }
 
-  #takeSpare({ address }: Endpoint): Connection | undefined {
-    for (const spare of this.#spares.keys()) {
-      if (!spare.failure && spare.endpoint.address === address) return this.#removeSpare(spare);
+  #connect(route: Route): Connection {
+    for (const each of this.#connections) if (each.isClosed) this.#connections.delete(each);
+    if (this.#connections.size >= CONNECTIONS_MAX) {
+      const quietest = [...this.#connections].reduce((a, b) => (b.silenceMs > a.silenceMs ? b : a));
+      quietest.close(REPLACED);
+      this.#connections.delete(quietest);
     }
-    return undefined;
-  }
-
-  #keepSpare(connection: Connection): void {
-    if (this.#spares.size < SPARE_CONNECTIONS_MAX) {
-      const close = () => this.#removeSpare(connection).close();
-      this.#spares.set(connection, setTimeout(close, SPARE_TIMEOUT_MS).unref());
-    } else {
-      connection.close();
-    }
-  }
-
-  #removeSpare(connection: Connection): Connection {
-    clearTimeout(this.#spares.get(connection));
-    this.#spares.delete(connection);
+    const connection = new Connection(this.dialer, route.endpoint, SILENCE_MAX_MS);
+    connection.onProgress = () => this.#prefer(connection, route);
+    connection.onFailure = (failure) => {
+      if (connection.isReady || !isConnectionLimit(failure)) return;
+      this.connectionLimit = failure;
+      this.onConnectionLimit?.();
+    };
+    this.#connections.add(connection);
+    this.route = route;
+    this.#shared = connection;
     return connection;
   }
+
+  /** Share the connection that has just made progress, and retire the others. */
+  #prefer(connection: Connection, route: Route): void {
+    this.route = route;
+    this.#shared = connection;
+    this.connectionLimit = undefined;
+    for (const other of this.#connections) {
+      if (other !== connection) other.retire(REPLACED);
+      if (other.isClosed) this.#connections.delete(other);
+    }
+  }
 }
 
-/** Return the error if the call should be retried, and otherwise throw it. */
-function nodeFailure(error: unknown, call: Call): Error {
-  call.interrupt.throwIfTriggered();
-  if (error instanceof Error && isNodeFailure(error)) return error;
-  throw error;
+function patienceLeftMs(connection: Connection, { patienceMs = REPLY_TIMEOUT_MS }: Limits): number {
+  const minMs = Math.max(PATIENCE_MIN_MS, 2 * (connection.roundTripMs ?? 0));
+  return Math.max(Math.max(Math.min(patienceMs, REPLY_TIMEOUT_MS), minMs) - connection.silenceMs, 0);
 }
 
-/** Exponential backoff with jitter, from the first failure of a call. */
-class Backoff {
-  readonly #nodeCount: number;
-  readonly #deadline: number;
-  #failures = 0;
-
-  constructor(nodes: Nodes, { deadline = Infinity }: Limits) {
-    this.#nodeCount = nodes.count;
-    this.#deadline = Math.min(deadline, now() + nodes.retryTimeoutMs);
+/** Wait for the copies that are still outstanding, until all of their connections have timed out. */
+async function lateReply(call: Call, timeoutMs: number, failure: Error): Promise<unknown> {
+  while (call.silenceMs < timeoutMs) {
+    const outcome = await call.next(timeoutMs - call.silenceMs);
+    if (outcome && !outcome.failure) return outcome.reply;
   }
-
-  /** Return the delay before the next attempt, or throw UnavailableError if time is up. */
-  nextMs(failure: Error): number {
-    const limitMs = Math.min(BACKOFF_INITIAL_MS * 2 ** this.#failures++, BACKOFF_MAX_MS);
-    const delayMs = limitMs * (1 - Math.random() / 2);
-    const attemptsMin = this.#nodeCount + (hasCode(failure, "MOVED") ? 1 : 0);
-    if (this.#failures < attemptsMin || now() + delayMs < this.#deadline) return delayMs;
-    throw new UnavailableError(failure);
-  }
+  throw new UnavailableError(failure);
 }

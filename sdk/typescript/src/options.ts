@@ -37,6 +37,20 @@ export interface LockOptions {
   metadata?: Readonly<Record<string, string>> | undefined;
 }
 
+export const CLIENT_OPTIONS = { tls: true, name: true, retryTimeoutMs: true } as const;
+export const LOCK_OPTIONS = {
+  ttlMs: true,
+  waitMs: true,
+  signal: true,
+  shared: true,
+  limit: true,
+  slot: true,
+  priority: true,
+  delayMs: true,
+  atLeastMs: true,
+  metadata: true,
+} as const;
+
 /** A node's address, and what the handshake with it needs. */
 export interface Endpoint {
   /** The host and port, as in a URL. */
@@ -69,6 +83,18 @@ export function parseEndpoint(text: string, { tls, name = defaultName() }: Clien
 
 function defaultName(): string {
   return `${basename(process.argv[1] ?? process.argv0)}@${hostname()}`;
+}
+
+/** Throw unless `options` is an object with only known options. JavaScript callers have no other check. */
+export function checkOptions<T extends object>(options: T, known: Record<keyof T, true>): void {
+  if (typeof options !== "object" || options === null) {
+    throw new TypeError(`the options must be an object, but their type is ${typeof options}`);
+  }
+  for (const name of Object.keys(options)) {
+    if (!Object.hasOwn(known, name)) {
+      throw new TypeError(`unknown option "${name}"; the options are ${Object.keys(known).join(", ")}`);
+    }
+  }
 }
 
 export function checkDuration(option: string, value: number, min: number): number {

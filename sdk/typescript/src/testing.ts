@@ -8,6 +8,7 @@ import { mkdtemp } from "node:fs/promises";
 import type { Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { checkOptions } from "./options.js";
 
 export interface TestServerOptions {
   /** The server's executable. Default: `$RESPLOCK_BIN`, or else `resplock` from the PATH. */
@@ -34,6 +35,7 @@ const SUPERVISOR = `
 
 /** Start a single node on a free loopback port. It never outlives this process. */
 export async function startServer(options: TestServerOptions = {}): Promise<TestServer> {
+  checkOptions(options, { executable: true, args: true, timeoutMs: true });
   const { executable = process.env.RESPLOCK_BIN || "resplock", args = [], timeoutMs = 60_000 } = options;
   const directory = await mkdtemp(join(tmpdir(), "resplock-test-"));
   const serve = [executable, "serve", "--port", "0", "--data-dir", directory, ...args];

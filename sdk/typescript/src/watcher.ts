@@ -5,8 +5,8 @@
  * Errors here do not affect safety, because the next renewal also detects a loss.
  */
 
-import type { Connection } from "./connection.js";
-import { isNodeFailure } from "./errors.js";
+import { type Connection, REPLY_TIMEOUT_MS } from "./connection.js";
+import { hasCode, isNodeFailure } from "./errors.js";
 import type { HeldLock } from "./lock.js";
 import type { Nodes } from "./nodes.js";
 import { now } from "./time.js";
@@ -29,9 +29,14 @@ export class Watcher {
     this.#nodes = nodes;
   }
 
+  get holdsLocks(): boolean {
+    return this.#locks.size > 0;
+  }
+
   add(lock: HeldLock): void {
     this.#locks.set(lock, now());
-    this.#timer ??= setInterval(() => this.#update(), INTERVAL_MS).unref();
+    // After a blocked event loop, the immediate lets replies be read before the silence is judged.
+    this.#timer ??= setInterval(() => setImmediate(() => this.#update()), INTERVAL_MS).unref();
   }
 
   delete(lock: HeldLock): void {
@@ -48,6 +53,7 @@ export class Watcher {
       return;
     }
     const connection = this.#nodes.shared();
+    if (connection.silenceMs >= REPLY_TIMEOUT_MS) this.#nodes.failOver(connection);
     if (!connection.isReady) return;
     if (connection !== this.#connection) {
       this.#connection = connection;
@@ -67,7 +73,8 @@ export class Watcher {
       const isHeld = await connection.send(["LOCK.CHECK", lock.name, lock.token]);
       if (isHeld === 0) lock.lose(new Error("the server has ended it"));
     } catch (error) {
-      if (isNodeFailure(error as Error)) connection.retire(error as Error);
+      // A retry after BUSY would compete with the application's commands for the user's rate limit.
+      if (!hasCode(error, "BUSY") && isNodeFailure(error as Error)) connection.retire(error as Error);
     }
   }
 

@@ -1,18 +1,14 @@
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { getEventListeners, once } from "node:events";
 import { performance } from "node:perf_hooks";
 import { type TestContext, test } from "node:test";
-import { Client, type ClientOptions, type Lock, LockLostError } from "../src/index.js";
-import { FakeNode, GRANTED, hangUp, map, OK, rejection, TOKEN } from "./fake-node.js";
+import { Client, type Lock, LockLostError } from "../src/index.js";
+import { FakeNode, GRANTED, hangUp, map, OK, option, rejection, setUp, TOKEN } from "./fake-node.js";
 
 const LONG = { ttlMs: 600_000 };
 /** Renewed after a second, which leaves two more for a slow machine. */
 const SHORT = { ttlMs: 3_000 };
-
-async function setUp(t: TestContext, options?: ClientOptions) {
-  const node = await FakeNode.start(t);
-  return { node, client: new Client(node.url, options) };
-}
 
 /** Return a function that moves the client's clock forward without running its timers. */
 function controlClock(t: TestContext): (ms: number) => void {
@@ -23,7 +19,6 @@ function controlClock(t: TestContext): (ms: number) => void {
   };
 }
 
-const option = (command: string[], name: string) => command[command.indexOf(name) + 1];
 const aborted = async ({ signal }: Lock) => signal.aborted || once(signal, "abort");
 
 // --- acquiring
@@ -184,6 +179,48 @@ test("close stops the work, but renews the lock until the work returns", async (
   await closing;
   assert.equal(node.commands("LOCK.RELEASE").length, 1);
   await assert.rejects(client.tryAcquire("a"), { name: "ClientClosedError" });
+});
+
+/** Run a program that forgets its lock, and return its output. */
+function closeWithoutRelease(node: FakeNode, before = ""): Promise<{ stdout: string; stderr: string }> {
+  const script = `
+    const client = new (require(${JSON.stringify(require.resolve("../src/index.js"))}).Client)("${node.url}");
+    (async () => {
+      try {
+        const lock = await client.acquire("forgotten", { ttlMs: 3000 });
+        ${before}
+        throw new Error("the work failed");
+      } finally {
+        await client.close();
+      }
+    })();`;
+  return new Promise((resolve) => {
+    execFile(process.execPath, ["--eval", script], { timeout: 60_000 }, (_, stdout, stderr) =>
+      resolve({ stdout, stderr }),
+    );
+  });
+}
+
+test("close with a forgotten lock shows the error, and does not release the lock", async (t) => {
+  const node = await FakeNode.start(t);
+  const { stderr } = await closeWithoutRelease(node);
+  assert.match(stderr, /Error: the work failed/);
+  assert.match(stderr, /ResplockWarning: .*never released: "forgotten"/);
+  assert.deepEqual(node.commands("LOCK.RELEASE"), []);
+});
+
+test("close warns of a lock whose work keeps running, and renews it until its release", async (t) => {
+  const node = await FakeNode.start(t);
+  const work = `
+    const timer = setInterval(() => {}, 100);
+    process.once("warning", () => {
+      lock.throwIfLost();
+      clearInterval(timer);
+      lock.release().then(() => console.log("released"));
+    });`;
+  const { stdout, stderr } = await closeWithoutRelease(node, work);
+  assert.match(stderr, /ResplockWarning: .*is waiting for .*"forgotten".*Error: the work failed/s);
+  assert.equal(stdout, "released\n");
 });
 
 // --- holding and releasing

@@ -2,11 +2,13 @@
 
 import { EventEmitter, once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
+import { performance } from "node:perf_hooks";
 import type { TestContext } from "node:test";
+import { Client, type ClientOptions } from "../src/index.js";
 import { Decoder } from "../src/resp.js";
 
-/** Returns the encoded reply. After null, the connection stays silent. */
-type Handler = (command: string[], socket: Socket) => string | null;
+/** Returns the encoded reply. After null, the connection stays silent, unless the reply is a push. */
+type Handler = (command: string[], socket: Socket) => string | null | Promise<string>;
 
 export function map(fields: Record<string, string | number>): string {
   const value = (each: string | number) => (typeof each === "number" ? `,${each}` : `+${each}`);
@@ -28,8 +30,19 @@ export const hangUp: Handler = (_, socket) => {
   return null;
 };
 
+export const option = (command: string[], name: string) => command[command.indexOf(name) + 1];
+
+/** Return the push that ends a wait. */
+export function waitPush(command: string[], reply: string): string {
+  return `>4\r\n+wait\r\n+${command[2]}\r\n+${option(command, "REQUEST")}\r\n${reply}`;
+}
+
 export class FakeNode {
   url = "";
+  /** Whether it rejects ASYNCWAIT, like a server before 0.7.0. */
+  isOld = false;
+  /** Whether it ignores all commands. */
+  isHung = false;
   readonly sockets: Socket[] = [];
   readonly #commands: string[][] = [];
   readonly #scripts = new Map<string, (Handler | string | null)[]>([["LOCK.ACQUIRE", [GRANTED]]]);
@@ -65,19 +78,57 @@ export class FakeNode {
   #serve(socket: Socket): void {
     const decoder = new Decoder();
     let isSilent = false;
+    let pushesWaits = false;
+    let replies = Promise.resolve();
+    const write = (reply: string | Promise<string>) => {
+      replies = replies.then(async () => void socket.write(await reply));
+    };
     this.sockets.push(socket);
     socket.on("error", () => {});
     socket.on("data", (chunk) => {
       for (const command of decoder.feed(chunk) as string[][]) {
-        if (isSilent) return;
+        if (isSilent || this.isHung) return;
         this.#commands.push(command);
         const script = this.#scripts.get(command[0] as string) ?? [OK];
         const step = script.length > 1 ? script.shift() : script[0];
         const reply = typeof step === "function" ? step(command, socket) : step;
-        if (reply) socket.write(reply);
-        else isSilent = true;
+        if (command.includes("ASYNCWAIT") && this.isOld) {
+          write("-ERR Syntax error in HELLO option\r\n");
+        } else if (pushesWaits && command.includes("WAIT")) {
+          write("+WAITING\r\n");
+          if (reply) void Promise.resolve(reply).then((text) => write(waitPush(command, text)));
+        } else if (reply) {
+          pushesWaits ||= command.includes("ASYNCWAIT");
+          write(reply);
+        } else {
+          isSilent = true;
+        }
         this.#events.emit("command");
       }
     });
   }
+}
+
+export async function setUp(t: TestContext, options?: ClientOptions) {
+  const node = await FakeNode.start(t);
+  return { node, client: new Client(node.url, options) };
+}
+
+/** Return a reply that arrives when the test calls `send`. */
+export function delayed(): { reply: Promise<string>; send: (reply: string) => void } {
+  let send = (_: string) => {};
+  const reply = new Promise<string>((resolve) => {
+    send = resolve;
+  });
+  return { reply, send };
+}
+
+/** Return a function that moves the client's clock forward without running its timers. */
+export function skewClock(t: TestContext): (ms: number) => void {
+  const now = performance.now.bind(performance);
+  let skewMs = 0;
+  t.mock.method(performance, "now", () => now() + skewMs);
+  return (ms) => {
+    skewMs += ms;
+  };
 }

@@ -3,6 +3,7 @@ import { hostname } from "node:os";
 import { test } from "node:test";
 import { Client } from "../src/index.js";
 import { parseEndpoint } from "../src/options.js";
+import { startServer } from "../src/testing.js";
 
 test("URL gives the address, the decoded credentials and the database", () => {
   assert.deepEqual(parseEndpoint("rediss://a%40b:p%2F%C3%A9@[::1]:7000/3", { name: "my app" }), {
@@ -46,4 +47,19 @@ test("invalid lock options are rejected before connecting", async () => {
   await assert.rejects(client.acquire("a", { waitMs: Number.NaN }), /RangeError: waitMs/);
   await assert.rejects(client.acquire("a", { slot: true }), /TypeError: .*limit/);
   await assert.rejects(client.acquire(undefined as never), /TypeError: .*name/);
+});
+
+test("unknown options are rejected by name", async () => {
+  const url = "redis://127.0.0.1:0";
+  const client = new Client(url);
+  const expected = /TypeError: unknown option "ttl"; the options are ttlMs, /;
+  await assert.rejects(client.acquire("a", { ttl: 5_000 } as never), expected);
+  await assert.rejects(client.tryAcquire("a", { ttl: undefined } as never), expected);
+  await assert.rejects(
+    client.withLock("a", { ttl: 5_000 } as never, () => {}),
+    expected,
+  );
+  await assert.rejects(client.tryAcquire("a", 5_000 as never), /TypeError: .*must be an object/);
+  await assert.rejects(startServer({ timeout: 1 } as never), /unknown option "timeout"/);
+  assert.throws(() => new Client(url, { password: "x" } as never), /unknown option "password"/);
 });

@@ -1,0 +1,134 @@
+/** One idempotent command, of which copies may be outstanding on several connections, and its retries. */
+
+import type { Channel, Request } from "./connection.js";
+import { hasCode, isNodeFailure, ServerError } from "./errors.js";
+import type { Command } from "./resp.js";
+import { Interrupt, now } from "./time.js";
+
+const BACKOFF_INITIAL_MS = 20;
+const BACKOFF_MAX_MS = 1_000;
+
+/** How one copy ended: with a usable reply, or with a failure after which a retry may succeed. */
+export type Outcome = { failure?: undefined; reply: unknown } | { failure: Error; channel: Channel };
+
+export class Call {
+  firstSentAt = Infinity;
+  /** When the copy was sent that ended last. */
+  sentAt = Infinity;
+  /** The last reason for a retry. */
+  failure: Error | undefined;
+  /** The copies that were sent and not rejected. */
+  #executions = 0;
+  readonly #outstanding = new Map<Channel, Request>();
+  readonly #ended: { channel: Channel; result: unknown; sentAt: number }[] = [];
+  #wake: (() => void) | undefined;
+
+  constructor(readonly interrupt = new Interrupt()) {}
+
+  /** Whether a copy may have taken effect, or still may. An error reply to another does not change that. */
+  get mayHaveExecuted(): boolean {
+    return this.#executions > 0;
+  }
+
+  /** The shortest silence among the connections that still owe a reply. */
+  get silenceMs(): number {
+    if (this.#ended.length > 0) return 0;
+    return Math.min(...Array.from(this.#outstanding.keys(), (channel) => channel.silenceMs));
+  }
+
+  /** Send a copy, unless this channel already has one. `command` is called at the time of the send. */
+  send(channel: Channel, command: () => Command, isUrgent = false): void {
+    this.interrupt.throwIfTriggered();
+    if (this.#outstanding.has(channel)) return;
+    let sentAt = Infinity;
+    const end = (result: unknown) => {
+      this.#ended.push({ channel, result, sentAt });
+      this.#wake?.();
+    };
+    const request: Request = {
+      isUrgent,
+      onSend: () => {
+        sentAt = now();
+        this.firstSentAt = Math.min(this.firstSentAt, sentAt);
+        this.#executions++;
+        return command();
+      },
+      onReply: (reply) => {
+        if (reply instanceof ServerError && reply.code !== "INDOUBT") this.#executions--;
+        end(reply);
+      },
+      onFailure: end,
+    };
+    this.#outstanding.set(channel, request);
+    channel.submit(request);
+  }
+
+  /**
+   * Return how the next copy ends, or undefined after `timeoutMs`. Throws the interrupt's reason, or an
+   * error that a retry would not fix. A finite wait keeps the process alive.
+   */
+  async next(timeoutMs: number): Promise<Outcome | undefined> {
+    if (this.#ended.length === 0) {
+      let timer: NodeJS.Timeout | undefined;
+      const woken = new Promise<void>((resolve) => {
+        this.#wake = resolve;
+        // If the event loop was blocked, the reply may be in the socket. Immediates run after it is read.
+        if (timeoutMs < Infinity) timer = setTimeout(() => setImmediate(resolve), Math.ceil(timeoutMs));
+      });
+      try {
+        await this.interrupt.race(woken);
+      } finally {
+        clearTimeout(timer);
+      }
+    }
+    this.interrupt.throwIfTriggered();
+    const ended = this.#ended.shift();
+    if (!ended) return undefined;
+    const { channel, result, sentAt } = ended;
+    this.#outstanding.delete(channel);
+    this.sentAt = sentAt;
+    if (!(result instanceof Error)) return { reply: result };
+    if (!isNodeFailure(result)) throw result;
+    this.failure = result;
+    return { failure: result, channel };
+  }
+
+  /** Withdraw the copies that have not been sent yet. A reply to another can still be used later. */
+  withdraw(): void {
+    for (const [channel, request] of this.#outstanding) channel.withdraw(request);
+    this.#outstanding.clear();
+  }
+}
+
+export interface RetryPolicy {
+  /** Each node is tried once, even if that takes longer than the limits below. */
+  nodeCount: number;
+  /** How long to retry after the first failure. */
+  retryTimeoutMs: number;
+  /** When retries stop at the latest. */
+  deadline?: number;
+  backoffMaxMs?: number;
+}
+
+/** Exponential backoff with jitter, from the first failure of a call. */
+export class Backoff {
+  readonly #policy: RetryPolicy;
+  readonly #deadline: number;
+  #failures = 0;
+
+  constructor(policy: RetryPolicy) {
+    this.#policy = policy;
+    this.#deadline = Math.min(policy.deadline ?? Infinity, now() + policy.retryTimeoutMs);
+  }
+
+  /** Return the delay before the next attempt, or undefined if time is up. */
+  nextMs(failure: Error): number | undefined {
+    const delayMs = backoffMs(this.#failures++, this.#policy.backoffMaxMs);
+    const attemptsMin = this.#policy.nodeCount + (hasCode(failure, "MOVED") ? 1 : 0);
+    return this.#failures < attemptsMin || now() + delayMs < this.#deadline ? delayMs : undefined;
+  }
+}
+
+export function backoffMs(earlierFailures: number, maxMs = BACKOFF_MAX_MS): number {
+  return Math.min(BACKOFF_INITIAL_MS * 2 ** earlierFailures, maxMs, BACKOFF_MAX_MS) * (1 - Math.random() / 2);
+}

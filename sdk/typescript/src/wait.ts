@@ -1,0 +1,41 @@
+/** A request that waits in a lock's queue, and when it is retried. */
+
+import { Backoff, type Call } from "./call.js";
+import { REPLY_TIMEOUT_MS } from "./connection.js";
+import { isNodeFailure, UnavailableError } from "./errors.js";
+import type { Nodes } from "./nodes.js";
+import type { Command } from "./resp.js";
+import { now } from "./time.js";
+
+export interface Wait {
+  call: Call;
+  /** Return the LOCK.ACQUIRE, with the time that now remains. */
+  command: () => Command;
+  deadline: number;
+}
+
+/** A wait is expected to outlast its connections, so only quick failures count as an outage. */
+export class WaitRetries {
+  #backoff: Backoff | undefined;
+
+  constructor(
+    readonly nodes: Nodes,
+    readonly wait: Wait,
+  ) {}
+
+  reset(): void {
+    this.#backoff = undefined;
+  }
+
+  /** Wait until the next attempt is due, or throw. `sentAt` is Infinity if the request was not sent. */
+  async pause(failure: Error, sentAt: number): Promise<void> {
+    if (!isNodeFailure(failure)) throw failure;
+    const { call, deadline } = this.wait;
+    call.failure = failure;
+    if (now() - sentAt > REPLY_TIMEOUT_MS && sentAt < deadline) return this.reset();
+    this.#backoff ??= new Backoff({ ...this.nodes.policy, deadline });
+    const delayMs = this.#backoff.nextMs(failure);
+    if (delayMs === undefined) throw new UnavailableError(failure);
+    await call.interrupt.sleep(delayMs);
+  }
+}

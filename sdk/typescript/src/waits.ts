@@ -1,0 +1,197 @@
+/**
+ * Wait in the queues of locks. All waits share one connection, on which the server pushes their replies.
+ *
+ * If that connection fails, each waiter sends the same request on the next one, and keeps its queue
+ * position. Servers before 0.7.0 cannot push replies, so each wait then blocks a connection.
+ */
+
+import { BlockingWaits } from "./blocking-waits.js";
+import { backoffMs } from "./call.js";
+import { type Channel, Connection, REPLY_TIMEOUT_MS, type Request, SilenceError } from "./connection.js";
+import { hasCode, isNodeFailure, ServerError } from "./errors.js";
+import type { Nodes, Route } from "./nodes.js";
+import { now } from "./time.js";
+import { type Wait, WaitRetries } from "./wait.js";
+
+const TICK_MS = 250;
+const HEARTBEAT_AFTER_MS = 2_000;
+const SILENCE_MAX_MS = 8_000;
+/** Half of the longest WAIT. Sending a request again restarts its WAIT, so it keeps its position. */
+const RESEND_AFTER_MS = 300_000;
+/** How long to assume that the servers are old. They may be in a rolling upgrade. */
+const BLOCKING_MS = 60_000;
+const UNSUPPORTED = new Error("the server does not support ASYNCWAIT");
+
+/** A connection on which a request ends with a push. Each waiter has its own owner. */
+class WaitConnection implements Channel {
+  readonly connection: Connection;
+  /** The requests that have been sent, oldest first. */
+  readonly #waiters = new Map<string, { request: Request; sentAt: number }>();
+  readonly #submitted = new Map<Request, Request & { owner?: string }>();
+
+  constructor(nodes: Nodes, route: Route, silenceMaxMs: number, onFailure: (failure: Error) => void) {
+    this.connection = new Connection(nodes.dialer, route.endpoint, silenceMaxMs, [
+      ["HELLO", 3, "ASYNCWAIT"],
+      (error) => (error.code === "ERR" ? UNSUPPORTED : error),
+    ]);
+    this.connection.onPush = ([kind, owner, _id, reply]) => kind === "wait" && this.#end(`${owner}`, reply);
+    this.connection.onFailure = (failure) => {
+      onFailure(failure);
+      for (const { request } of this.#waiters.values()) request.onFailure(failure);
+      this.#waiters.clear();
+    };
+  }
+
+  get silenceMs(): number {
+    return this.connection.silenceMs;
+  }
+
+  submit(request: Request): void {
+    const inOrder: Request & { owner?: string } = {
+      isUrgent: false,
+      onSend: () => {
+        const command = request.onSend();
+        inOrder.owner = `${command[2]}`;
+        this.#waiters.set(inOrder.owner, { request, sentAt: now() });
+        return command;
+      },
+      onReply: (reply) => reply === "WAITING" || this.#end(`${inOrder.owner}`, reply),
+      // A request that has been sent fails together with the other waiters.
+      onFailure: (failure) => inOrder.owner === undefined && request.onFailure(failure),
+    };
+    this.#submitted.set(request, inOrder);
+    this.connection.submit(inOrder);
+  }
+
+  withdraw(request: Request): void {
+    const inOrder = this.#submitted.get(request);
+    if (!inOrder) return;
+    this.#submitted.delete(request);
+    this.#waiters.delete(`${inOrder.owner}`);
+    this.connection.withdraw(inOrder);
+  }
+
+  /** Send a heartbeat, so that a hung node is detected, and keep the longest wait from timing out. */
+  maintain(): void {
+    const { connection } = this;
+    const [oldest] = this.#waiters.values();
+    if (!oldest) return;
+    if (now() - oldest.sentAt >= RESEND_AFTER_MS) {
+      connection.close();
+    } else if (connection.isIdle && now() - connection.lastDataAt >= HEARTBEAT_AFTER_MS) {
+      // Every user may send HELLO, and even an error shows that the node is alive.
+      connection.send(["HELLO", 3]).catch(() => {});
+    }
+  }
+
+  #end(owner: string, reply: unknown): void {
+    const waiter = this.#waiters.get(owner);
+    if (!waiter) return; // it has been canceled, which also undoes a grant
+    this.#waiters.delete(owner);
+    this.#submitted.delete(waiter.request);
+    waiter.request.onReply(reply);
+    // BUSY and INDOUBT concern one request. Other node failures would hit every waiter.
+    if (reply instanceof ServerError && isNodeFailure(reply) && !hasCode(reply, "BUSY", "INDOUBT")) {
+      this.connection.close(reply);
+    }
+  }
+}
+
+export class Waits {
+  readonly #nodes: Nodes;
+  readonly #holdsLocks: () => boolean;
+  readonly #blocking: BlockingWaits;
+  #shared: WaitConnection | undefined;
+  /** Where to connect after a failure. Otherwise, the node of the other commands is used. */
+  #nextRoute: Route | undefined;
+  #connectAt = 0;
+  /** The consecutive connections that failed quickly, and how many of those were silent. */
+  #failures = 0;
+  #timeouts = 0;
+  #blockingUntil = 0;
+  #count = 0;
+  /** Runs while any task waits, and keeps the process alive. */
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(nodes: Nodes, holdsLocks: () => boolean) {
+    this.#nodes = nodes;
+    this.#holdsLocks = holdsLocks;
+    this.#blocking = new BlockingWaits(nodes, () => this.#obstacle());
+    // Renewals need a connection more than waiters do, whose positions outlast a disconnect.
+    nodes.onConnectionLimit = () => {
+      const obstacle = this.#obstacle();
+      if (obstacle && this.#shared) this.#shared.connection.close(obstacle);
+      else if (obstacle) this.#blocking.closeOne(obstacle);
+    };
+  }
+
+  /** Return the reply to a LOCK.ACQUIRE with WAIT. Throws ServerError or UnavailableError. */
+  async send(wait: Wait): Promise<unknown> {
+    const { call } = wait;
+    const retries = new WaitRetries(this.#nodes, wait);
+    if (this.#count === 0) {
+      // An idle connection has no heartbeat, so its node may have hung since the other commands left it.
+      if (this.#shared?.connection.endpoint.address !== this.#nodes.route.endpoint.address) this.disconnect();
+      this.#timer = setInterval(() => this.#shared?.maintain(), TICK_MS);
+    }
+    this.#count++;
+    try {
+      while (now() >= this.#blockingUntil) {
+        const obstacle = this.#shared ? undefined : this.#obstacle();
+        if (obstacle) {
+          await retries.pause(obstacle, Infinity);
+        } else if (!this.#shared && now() < this.#connectAt) {
+          await call.interrupt.sleep(this.#connectAt - now());
+        } else {
+          this.#shared ??= this.#connect();
+          call.send(this.#shared, wait.command);
+          const outcome = await call.next(Infinity);
+          if (!outcome?.failure) return outcome?.reply;
+          if (outcome.failure !== UNSUPPORTED) await retries.pause(outcome.failure, call.sentAt);
+        }
+      }
+      return await this.#blocking.send(wait);
+    } finally {
+      call.withdraw();
+      if (--this.#count === 0) {
+        clearInterval(this.#timer);
+        this.#nextRoute = undefined;
+      }
+    }
+  }
+
+  /** Disconnect, so that the server removes each waiter that does not return. */
+  disconnect(): void {
+    this.#shared?.connection.close();
+  }
+
+  close(): void {
+    this.disconnect();
+    this.#blocking.close();
+  }
+
+  /** Return why waiters must not connect: a holder is trying to get the last connection. */
+  #obstacle(): Error | undefined {
+    return this.#holdsLocks() ? this.#nodes.connectionLimit : undefined;
+  }
+
+  #connect(): WaitConnection {
+    const route = this.#nextRoute ?? this.#nodes.route;
+    const timeoutMs = Math.max(REPLY_TIMEOUT_MS, 4 * this.#nodes.roundTripMs) * 2 ** this.#timeouts;
+    const silenceMaxMs = Math.min(timeoutMs, SILENCE_MAX_MS);
+    const startedAt = now();
+    const shared = new WaitConnection(this.#nodes, route, silenceMaxMs, (failure) => {
+      const { isReady, lastDataAt } = shared.connection;
+      this.#shared = undefined;
+      if (failure === UNSUPPORTED) {
+        this.#blockingUntil = now() + BLOCKING_MS;
+        return;
+      }
+      if (isReady && lastDataAt - startedAt > REPLY_TIMEOUT_MS) this.#failures = this.#timeouts = 0;
+      else if (failure instanceof SilenceError) this.#timeouts++;
+      this.#connectAt = now() + backoffMs(this.#failures++);
+      this.#nextRoute = this.#count > 0 ? route.after(failure) : undefined;
+    });
+    return shared;
+  }
+}
