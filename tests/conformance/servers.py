@@ -58,6 +58,7 @@ class Servers(NamedTuple):
     password: str | None
     directory: Path
     is_secure: bool
+    release: str | None
 
     @property
     def tls_port(self) -> int:
@@ -119,4 +120,5 @@ def start(setup: Setup) -> Iterator[Servers]:
             setup.password,
             directory,
             setup.is_secure,
+            setup.release,
         )

@@ -20,6 +20,9 @@ SLICE = [
     "semaphore_slots",
     "cycle_cost",
     "killed_leader",
+    "waiters_at_connection_limit",
+    "wait_ended_by_operator",
+    "late_commands",
 ]
 
 

@@ -30,8 +30,9 @@ _ON_0_5_0 = (
     "close",
     "thousand_waiters",
     "dead_waiter",
+    "waiter_on_hung_node",
 )
-"""The scenarios that also run against a 0.5.0 server, which has no LOCK.CANCEL with REQUEST."""
+"""The scenarios that also run on a 0.5.0 server, which lacks ASYNCWAIT and LOCK.CANCEL with REQUEST."""
 
 for _name in _ON_0_5_0:
     _setup = SCENARIOS[_name].setup._replace(release="0.5.0")
