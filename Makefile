@@ -46,7 +46,7 @@
 #   make bench-failover    Downtime when the leader is killed, is paused or transfers leadership.
 #   make bench-stability   Spurious elections under full load.
 #   make bench-waiting     Cost of waiters, mass expiry and subscribers.
-#   make bench-extras      Cost of TLS, users and monitoring.
+#   make bench-extras      Cost of TLS and its handshakes, users and monitoring.
 #   make bench-history     CPU cost of the lock history, and queries over a full store.
 #   make bench-client      Client-side cost of resplock.Lock, compared with redis-py's Lock.
 #   make bench-typescript  Lock cycles and client CPU time of the TypeScript SDK, compared with redis-semaphore.

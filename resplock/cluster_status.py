@@ -38,7 +38,7 @@ _DIVERGENCE_ADVICE = (
 )
 _MEMORY_STATES = {
     "full": "; commands that add data are rejected, see docs/runbooks.md: ResplockMemoryHigh",
-    "unenforced": "; the limit is not enforced, see docs/memory.md",
+    "unenforced": "; the limit is not enforced, see docs/sizing.md",
 }
 _NO_LEADER: NodeStatus = {"leader_id": None, "term": 0}
 

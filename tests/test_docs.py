@@ -67,6 +67,16 @@ def test_every_link_resolves(page: Path) -> None:
     assert broken == []
 
 
+def test_pages_that_messages_and_alerts_name_exist() -> None:
+    named = {"docs/memory.md"}  # by `resplock status` of 0.5.0 and 0.6.0
+    for source in [*ROOT.glob("resplock/**/*.py"), *ROOT.glob("deploy/**/*.y*ml")]:
+        named.update(re.findall(r"docs/[\w-]+\.md(?:#[\w-]+)?", source.read_text()))
+    for link in named:
+        name, _, anchor = link.partition("#")
+        assert (ROOT / name).exists(), link
+        assert not anchor or anchor in anchors(ROOT / name), link
+
+
 def exists(code: str) -> bool:
     """Return whether there is the command or flag that a piece of code begins with, if it is one of ours."""
     match code.split():

@@ -95,6 +95,9 @@ def test_runbook_recovers_disks_filled_by_data(tmp_path: Path) -> None:
         cluster.check()
         cluster.free()
         cluster.snapshot()
+        # A node that was no longer short of space has kept its previous snapshot.
+        call(cluster.nodes.leader(), "SET", "any", "key")
+        cluster.snapshot()
         for node in cluster.nodes:
             cluster.wait_for_free_space(node, SIZE_BYTES // 2)
         cluster.restart_all()

@@ -66,7 +66,8 @@ COMMANDS = (
         the queue do not change the key.
 
         A connection can watch at most {limits.WATCHED_PER_CONNECTION} keys. The cluster tracks the
-        {limits.WATCHED_MAX} most recently watched keys; a transaction that watches any other key is aborted.
+        {limits.WATCHED_MAX} most recently watched keys, or fewer if their total length exceeds 1/16 of
+        `maxmemory`; a transaction that watches any other key is aborted.
         * key ...: The keys to watch. They need not exist.
         -> simple string: OK.
         O(N) where N is the number of keys
