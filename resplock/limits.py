@@ -44,6 +44,8 @@ ONCLOSE_HOLDS_PER_CLIENT = 10_000
 """ONCLOSE RELEASE holds per connection. Further requests get -BUSY."""
 ONCLOSE_CLIENTS_PER_HOLD = 32
 """Open connections that one ONCLOSE RELEASE hold or waiter is tied to. Further connections get -BUSY."""
+ONCLOSE_CLIENTS_PER_SHARED_HOLD = 8
+"""The same for a shared lock or a semaphore, all of whose holds must fit into one snapshot chunk."""
 REACQUISITIONS_PER_HOLD = 16
 """Non-reentrant acquires of a held lock that LOCK.CANCEL can tell apart. Earlier requests become final."""
 KEEPALIVE_HOLDS_MAX = 20_000

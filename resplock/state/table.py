@@ -479,7 +479,11 @@ class LockTable(Store):
             hold = self._current_hold(name, operation.owner, outcome.version, index)
             if hold is None:
                 return ops.Lost(outcome.version)
-            if hold.terms is not None and ties.exceeds_limit(hold.terms.clients, options):
+            lock = self.locks.get(name)
+            assert lock is not None, "hold belongs to a nonexistent lock"
+            if hold.terms is not None and ties.exceeds_limit(
+                hold.terms.clients, lock.mode, options
+            ):
                 return ties.TOO_MANY_TIES
             held.append((name, hold))
         for name, hold in held:

@@ -565,7 +565,7 @@ class Model:
         if any(hold is None or hold.version != answer.outcome.version for hold in holds):
             return Lost(answer.outcome.version)
         options = operation.options or AcquireOptions()
-        if any(has_too_many(hold.clients(), options) for hold in holds):
+        if any(has_too_many(hold.clients(), hold.mode, options) for hold in holds):
             return Busy("")
         for hold in holds:
             assert hold is not None
@@ -662,7 +662,7 @@ class Model:
         mine = [hold for name in names if (hold := self.hold_of(name, operation.owner))]
         if self.contradicts(names, mine, options):
             return SOME
-        if any(has_too_many(hold.clients(), options) for hold in mine):
+        if any(has_too_many(hold.clients(), hold.mode, options) for hold in mine):
             return Busy("")
         if mine:
             for hold in mine:
@@ -757,7 +757,7 @@ class Model:
         if self.level >= levels.RELEASE_0_7 and options.on_close and not options.blocking:
             copies = [] if place.ticket else self.clients_of(place)
             copies = [each for each in copies if each != options.client]
-        if has_too_many(copies, options):
+        if has_too_many(copies, mode_of(options), options):
             return Busy("")
         asked = self.new_place(operation)
         newer = replace(
@@ -1223,9 +1223,12 @@ def names_of(operation: Acquire | AcquireAll) -> tuple[LockName, ...]:
     return tuple(dict.fromkeys(operation.names))
 
 
-def has_too_many(clients: list[ClientId], options: AcquireOptions) -> bool:
+def has_too_many(clients: list[ClientId], mode: str, options: AcquireOptions) -> bool:
     """Return whether an acquire would tie a hold or a waiter to too many connections."""
-    return options.on_close and len({*clients, options.client}) > limits.ONCLOSE_CLIENTS_PER_HOLD
+    limit = limits.ONCLOSE_CLIENTS_PER_SHARED_HOLD
+    if mode == "exclusive":
+        limit = limits.ONCLOSE_CLIENTS_PER_HOLD
+    return options.on_close and len({*clients, options.client}) > limit
 
 
 def granted(hold: ModelHold, ttl: int, waiters: int) -> Granted:

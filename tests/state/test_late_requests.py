@@ -107,12 +107,16 @@ def test_late_copy_does_not_tie_grant_that_renewal_has_claimed(state):
 
 
 @pytest.mark.parametrize("request_id", [b"r1", b""])
-def test_connection_beyond_limit_is_rejected(state, request_id):
-    connections = [client(serial) for serial in range(limits.ONCLOSE_CLIENTS_PER_HOLD + 1)]
-    *granted, last = state.run(*[tied(each, request_id) for each in connections])
+@pytest.mark.parametrize(
+    ("shared", "limit"),
+    [(False, limits.ONCLOSE_CLIENTS_PER_HOLD), (True, limits.ONCLOSE_CLIENTS_PER_SHARED_HOLD)],
+)
+def test_connection_beyond_limit_is_rejected(state, request_id, shared, limit):
+    connections = [client(serial) for serial in range(limit + 1)]
+    *granted, last = state.run(*[tied(each, request_id, shared=shared) for each in connections])
     assert all(isinstance(each, ops.Granted) for each in granted)
     assert isinstance(last, ops.Busy)
-    _, again = state.run(close(connections[0]), tied(connections[-1], request_id))
+    _, again = state.run(close(connections[0]), tied(connections[-1], request_id, shared=shared))
     assert isinstance(again, ops.Granted)
 
 

@@ -125,7 +125,7 @@ def test_table_matches_model(run: Entries) -> None:
         twin.step(elapsed, commands)
 
 
-@pytest.mark.parametrize("level", [levels.RELEASE_0_4, levels.NEWEST])
+@pytest.mark.parametrize("level", [levels.RELEASE_0_4, levels.RELEASE_0_6, levels.NEWEST])
 @given(st.integers(0, 2**32))
 @example(4986011)  # a wait with LIMIT 1 for a pool whose limit has been 2 is not a deadlock
 def test_table_matches_model_with_cooldowns_and_slots(level: int, seed: int) -> None:

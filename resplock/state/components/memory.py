@@ -71,8 +71,7 @@ def hold_bytes(hold: Hold) -> int:
     terms = hold.terms
     if terms is None:
         return size
-    for each in terms.reacquisitions:
-        size += REACQUISITION_OVERHEAD + len(each.request)
+    size += REACQUISITION_OVERHEAD * len(terms.reacquisitions)
     further_ties = len(terms.copy_clients) + len(terms.former_clients)
     return size + TERMS_OVERHEAD + TIE_OVERHEAD * further_ties
 

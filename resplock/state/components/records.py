@@ -67,13 +67,15 @@ def mode_of(options: AcquireOptions) -> Mode:
 class Reacquisition(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """An acquire without REENTRANT of a lock that its owner already held; see `locks.cancellation`.
 
-    - `request`, `index`: the acquire's REQUEST ID, which may be empty, and its log index.
+    - `index`: the acquire's log index.
+    - `request_crc`: the CRC-32 of its REQUEST ID, which tells the steps of a transaction apart; 0 for none.
+      The IDs themselves could make a lock too large for a snapshot chunk.
     - `found_count`: the reentrancy count that it found, without the acquisitions that were canceled since. At
       0, it has taken the place of the acquire that created the hold.
     """
 
-    request: bytes
     index: Natural
+    request_crc: Natural
     found_count: Natural
 
 

@@ -127,8 +127,8 @@ def _extend_all(
     if len(held) < len(names) or len(versions) > 1:
         return ops.Rejected("the owner holds some of these locks already, not all by one grant")
     options = operation.options or NO_OPTIONS
-    for _, _, hold in held:
-        if hold.terms is not None and ties.exceeds_limit(hold.terms.clients, options):
+    for _, lock, hold in held:
+        if hold.terms is not None and ties.exceeds_limit(hold.terms.clients, lock.mode, options):
             return ties.TOO_MANY_TIES
     if needs_new_token(store, held[0][2], options):
         version = store.next_version(index)
@@ -229,7 +229,7 @@ def _acquire_while_queued(
     copy_clients: tuple[ops.ClientId, ...] = ()
     if store.feature_level >= levels.RELEASE_0_7:
         copy_clients = ties.inherited_clients(waiter, options)
-    if ties.exceeds_limit(copy_clients, options):
+    if ties.exceeds_limit(copy_clients, mode_of(options), options):
         return ties.TOO_MANY_TIES
     newer = replace(
         _new_waiter(store, waiter.names, operation, index),

@@ -19,6 +19,7 @@ Invariants:
 
 from __future__ import annotations
 
+from binascii import crc32
 from typing import Final
 
 from msgspec.structs import replace
@@ -118,7 +119,7 @@ def _without_request(terms: HoldTerms, cached: CachedReply) -> HoldTerms:
     records, owns_acquisition = list(terms.reacquisitions), cached.is_revocable
     first_later = len([each for each in records if each.index < cached.index])
     for position, each in enumerate(records):
-        if each.request == cached.request and each.index == cached.index:
+        if each.index == cached.index and each.request_crc == crc32(cached.request):
             first_later, owns_acquisition = position, not records.pop(position).found_count
             break
     if not owns_acquisition:

@@ -6,6 +6,7 @@ higher priority, even if the lock is currently free.
 
 from __future__ import annotations
 
+from binascii import crc32
 from collections.abc import Sequence
 
 from msgspec.structs import replace
@@ -381,10 +382,10 @@ def _record_reacquisition(
     if not store.reply_cache.has_owner(hold.owner):
         return  # no earlier acquire can be canceled, so a plain lock stays plain
     terms = hold.terms or DEFAULT_TERMS
-    records = (*terms.reacquisitions, Reacquisition(request, index, terms.reentry_count))
+    records = (*terms.reacquisitions, Reacquisition(index, crc32(request), terms.reentry_count))
     if len(records) > limits.REACQUISITIONS_PER_HOLD:
         # A record that has no ID and owns its acquisition absorbs the cancellation of any earlier request.
-        records = (Reacquisition(b"", records[1].index, 0), *records[2:])
+        records = (Reacquisition(records[1].index, 0, 0), *records[2:])
     lock = store.locks.get(name)
     assert lock is not None, "hold belongs to a nonexistent lock"
     store.put_hold(name, lock, hold, replace(hold, terms=replace(terms, reacquisitions=records)))

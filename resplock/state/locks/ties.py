@@ -22,17 +22,19 @@ from msgspec.structs import replace
 
 from resplock import limits
 from resplock.operations import AcquireOptions, Busy, ClientId
-from resplock.state.components.records import HoldTerms, QueueEntry
+from resplock.state.components.records import HoldTerms, Mode, QueueEntry
 
 TOO_MANY_TIES: Final = Busy(
-    f"ONCLOSE RELEASE already ties the lock to {limits.ONCLOSE_CLIENTS_PER_HOLD} open connections"
+    f"ONCLOSE RELEASE can tie a holder to {limits.ONCLOSE_CLIENTS_PER_HOLD} open connections, or to "
+    f"{limits.ONCLOSE_CLIENTS_PER_SHARED_HOLD} with SHARED or LIMIT"
 )
 
 
-def exceeds_limit(clients: tuple[ClientId, ...], options: AcquireOptions) -> bool:
+def exceeds_limit(clients: tuple[ClientId, ...], mode: Mode, options: AcquireOptions) -> bool:
     """Return whether an acquire would add one connection too many. Dropping one instead would be unsafe."""
-    is_full = len(clients) >= limits.ONCLOSE_CLIENTS_PER_HOLD
-    return is_full and options.on_close and options.client not in clients
+    is_shared = mode is not Mode.EXCLUSIVE
+    limit = limits.ONCLOSE_CLIENTS_PER_SHARED_HOLD if is_shared else limits.ONCLOSE_CLIENTS_PER_HOLD
+    return len(clients) >= limit and options.on_close and options.client not in clients
 
 
 def moved(terms: HoldTerms, client: ClientId) -> HoldTerms:

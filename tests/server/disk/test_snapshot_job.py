@@ -19,7 +19,7 @@ from resplock.raft.entries import SnapshotMeta
 from resplock.server.disk import snapshot_files, snapshot_job
 from resplock.server.disk.snapshot_files import SnapshotWriter
 from resplock.server.disk.snapshot_job import SnapshotJob, SnapshotTaken
-from resplock.state.components.records import Hold, HoldTerms, Lock, Mode
+from resplock.state.components.records import Hold, HoldTerms, Lock, Mode, Reacquisition
 from resplock.state.snapshots import TableSnapshot, restore
 from resplock.types import Index, LockName, NodeId, lock_name
 from tests.node.servers import Server
@@ -290,7 +290,12 @@ def test_longest_record_fits_into_a_chunk() -> None:
         acquired_at=most,
         modified_at=most,
         metadata=((key, value),) * limits.METADATA_PAIRS_MAX,
-        terms=HoldTerms(most, most, most, client, is_unconfirmed=True, claim_deadline_ms=most),
+        terms=HoldTerms(
+            *(most, most, most, client, True, most, most, most, most),
+            copy_clients=(client,) * (limits.ONCLOSE_CLIENTS_PER_SHARED_HOLD - 1),
+            reacquisitions=(Reacquisition(most, most, most),) * limits.REACQUISITIONS_PER_HOLD,
+        ),
+        sender=b"s" * 3 * limits.SENDER_FIELD_BYTES_MAX,
     )
     lock = Lock((hold,) * limits.HOLDERS_PER_LOCK, most, Mode.SHARED)
     name = LockName(b"n" * limits.KEY_BYTES_MAX)

@@ -30,7 +30,7 @@ def cancel_keeps_cached_grant(patch: Patch) -> None:
     patch.setattr(ReplyCache, "update", lambda self, cached: None)
 
 
-@mutant_with(**CANCELS)
+@mutant_with(**REACQUIRES)
 def cancel_ends_hold_that_owner_acquired_again(patch: Patch) -> None:
     """I29: canceling the first acquire takes the lock away from a later acquire of the same owner."""
     patch.setattr(grants, "_record_reacquisition", lambda *_: None)

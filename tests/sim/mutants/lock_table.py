@@ -16,7 +16,7 @@ from resplock.operations import Blocked, Granted
 from resplock.state import snapshots, table
 from resplock.state.components import queues
 from resplock.state.components.records import Hold
-from resplock.state.locks import acquire, deadlocks, disconnects, grants, handoffs, releases
+from resplock.state.locks import acquire, deadlocks, disconnects, grants, handoffs, releases, ties
 from resplock.state.store import Store
 from tests.sim.environment.world import MS
 from tests.sim.mutants.mutation import QUEUES, Patch, mutant_with
@@ -103,6 +103,7 @@ def repeated_acquire_ignores_onclose(patch: Patch) -> None:
         return original(terms, replace(options, on_close=False), counts_reentry=counts_reentry)
 
     patch.setattr(grants, "renewed_terms", renewed_terms)
+    patch.setattr(ties, "moved", lambda terms, client: terms)
 
 
 @mutant_with(**QUEUES)
