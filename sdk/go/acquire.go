@@ -6,22 +6,23 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"time"
 )
 
 const (
-	maxWait = 10 * time.Minute // the server's limit on WAIT
-	// A waiting connection is silent, and so is a hung node. After each slice, the wait therefore moves to the
-	// next node, where the same REQUEST resumes its queue position.
-	waitSlice = 10 * time.Second
+	maxWait  = 10 * time.Minute // the server's limit on WAIT
+	maxTries = 3                // the requests of a TryAcquire whose grants keep expiring
 	// The server remembers a REQUEST for this long, so a later cancellation is useless.
 	cancelTimeout = 10 * time.Minute
 )
 
-// errExpiredGrant means that a grant ended before the caller got it, so the acquire can start again.
-var errExpiredGrant = errors.New("the grant expired before it arrived")
+var (
+	// errExpiredGrant means that a grant ended before the caller got it, so the acquire can start again.
+	errExpiredGrant = fmt.Errorf("%w: each grant expired before its reply arrived; use a longer TTL", ErrUnavailable)
+	// errOverdue ends a call whose time limit has passed, and whose replies are no longer expected.
+	errOverdue = errors.New("no reply within the time limit")
+)
 
 // Acquire waits for the named lock. The caller must call [Lock.Release].
 //
@@ -39,10 +40,11 @@ func (c *Client) TryAcquire(ctx context.Context, name string, options *Options) 
 // acquisition is the state of one call of Acquire or TryAcquire.
 type acquisition struct {
 	Options
-	client   *Client
-	name     string
-	args     []string
-	deadline time.Time // the end of the wait; zero means no limit
+	client     *Client
+	name       string
+	args       []string
+	deadline   time.Time // the end of the wait; zero means no limit
+	waitEndsAt time.Time // the earliest time at which the server can end the current wait as timed out
 }
 
 func (c *Client) acquire(ctx context.Context, name string, options *Options,
@@ -73,39 +75,48 @@ func (c *Client) acquire(ctx context.Context, name string, options *Options,
 	return lock, err
 }
 
-// try requests the lock on the shared connection, without waiting.
-func (a *acquisition) try(ctx context.Context) (*Lock, error) {
-	for {
-		if lock, err := a.request(ctx, a.client.send); err != errExpiredGrant {
-			return lock, err
+// try requests the lock without waiting.
+func (a *acquisition) try(ctx context.Context) (lock *Lock, err error) {
+	for range maxTries {
+		if lock, err = a.request(ctx, a.sendTry); err != errExpiredGrant {
+			break
 		}
 	}
+	return lock, err
 }
 
-// wait joins the queue only if the lock is held, so an uncontended lock needs no connection of its own.
+// wait joins the queue only if the lock is held, so an uncontended lock needs no wait connection.
 func (a *acquisition) wait(ctx context.Context) (*Lock, error) {
 	if a.Wait > 0 {
 		a.deadline = time.Now().Add(a.Wait)
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadlineCause(ctx, a.deadline.Add(replyTimeout), errOverdue)
+		defer cancel()
 	}
-	lock, err := a.try(ctx)
+	lock, err := a.request(ctx, a.sendTry)
+	for err == errExpiredGrant && a.remaining() > 0 {
+		lock, err = a.request(ctx, a.sendTry)
+	}
 	held, isHeld := err.(*HeldError)
 	if !isHeld {
 		return lock, err
 	}
 	for delay, advised := held.RetryAfter, held.advised; a.remaining() > 0; {
 		lock, err = a.request(ctx, a.sendWaiting)
-		if hasCode(err, "QUEUEFULL") {
-			if !sleep(ctx, min(delay, a.remaining())) {
+		_, isHeld = err.(*HeldError)
+		switch {
+		case hasCode(err, "QUEUEFULL"):
+			if !sleep(ctx, min(delay, a.remaining())) && context.Cause(ctx) != errOverdue {
 				return nil, ctx.Err()
 			}
-			delay = advised.next()
-		} else if latest, isHeld := err.(*HeldError); isHeld {
-			held = latest
-		} else if err != errExpiredGrant {
+			err, delay = held, advised.next()
+		case isHeld && time.Now().Before(a.waitEndsAt):
+			return nil, err // an operator has sent CLIENT UNBLOCK
+		case !isHeld && err != errExpiredGrant:
 			return lock, err
 		}
 	}
-	return nil, held
+	return nil, err
 }
 
 func (a *acquisition) remaining() time.Duration {
@@ -115,19 +126,30 @@ func (a *acquisition) remaining() time.Duration {
 	return min(time.Until(a.deadline), maxWait)
 }
 
+// request is one attempt to acquire the lock. Its copies all have the same owner and REQUEST.
+type request struct {
+	*call
+	id       string
+	args     []string // without WAIT
+	waitConn *conn    // the wait connection that it was last sent on, if any
+}
+
+func (a *acquisition) sendTry(ctx context.Context, r *request) (any, error) {
+	return a.client.send(ctx, r.call, r.args...)
+}
+
 // request makes one attempt. Unless it returns a lock, it leaves no waiter or grant behind.
 //
 // Each attempt has a new owner and REQUEST, so a delayed command can never affect a later attempt.
-func (a *acquisition) request(ctx context.Context,
-	send func(context.Context, *call, ...string) (any, error)) (*Lock, error) {
-	id := rand.Text()
-	lock := &Lock{client: a.client, name: a.name, owner: a.client.name + ":" + id, ttl: a.TTL}
-	call := a.client.newCall()
-	call.deadline = a.deadline
-	reply, err := send(ctx, call, slices.Concat([]string{"LOCK.ACQUIRE", a.name, lock.owner, "REQUEST", id}, a.args)...)
+func (a *acquisition) request(ctx context.Context, send func(context.Context, *request) (any, error)) (*Lock, error) {
+	r := &request{call: a.client.newCall(), id: rand.Text()}
+	lock := &Lock{client: a.client, name: a.name, owner: a.client.name + ":" + r.id, ttl: a.TTL}
+	r.args = slices.Concat([]string{"LOCK.ACQUIRE", a.name, lock.owner, "REQUEST", r.id}, a.args)
+	r.deadline = a.deadline
+	reply, err := send(ctx, r)
 	if err != nil {
-		if call.inDoubt {
-			a.client.cancel(a.name, lock.owner, id)
+		if r.inDoubt {
+			a.client.cancel(a.name, lock.owner, r.id, r.waitConn)
 		}
 		return nil, err
 	}
@@ -143,14 +165,17 @@ func (a *acquisition) request(ctx context.Context,
 		}
 		// A repeated REQUEST does not restart the TTL, so it counts from the first send. If that was long ago,
 		// as after a wait, only a renewal gives a useful deadline.
-		lock.ttlStart = call.firstSentAt
+		lock.ttlStart = r.firstSentAt
 		if time.Since(lock.ttlStart) > a.TTL/10 {
-			err = lock.renew(ctx, a.client.newCall())
+			err = lock.renew(ctx, lock.newCall())
 		}
 		if isGone(err) {
 			return nil, errExpiredGrant
 		}
-		if err = cmp.Or(err, ctx.Err()); err == nil {
+		if context.Cause(ctx) != errOverdue { // a grant that has arrived is used, however late
+			err = cmp.Or(err, ctx.Err())
+		}
+		if err == nil {
 			if time.Until(lock.deadline()) > 0 {
 				return lock, nil
 			}
@@ -159,62 +184,45 @@ func (a *acquisition) request(ctx context.Context,
 	default:
 		err = fmt.Errorf("unexpected reply %v", reply)
 	}
-	a.client.cancel(a.name, lock.owner, id)
+	a.client.cancel(a.name, lock.owner, r.id, nil)
 	return nil, err
 }
 
-// sendWaiting is like Client.send, but adds WAIT, and uses a connection of its own.
-func (a *acquisition) sendWaiting(ctx context.Context, call *call, args ...string) (any, error) {
-	for cn := a.client.waitConn(); ; cn = a.client.dial(cn.node + 1) {
-		wait := max(a.remaining(), time.Millisecond)
-		isLastSlice := wait <= waitSlice
-		call.timeout = waitSlice
-		if isLastSlice {
-			call.timeout = wait + replyTimeout
-		}
-		reply, err := call.try(ctx, cn, append(args, "WAIT", milliseconds(wait))...)
-		if isFinal(err) {
-			a.client.recycle(cn)
-			return reply, err
-		}
-		cn.close(net.ErrClosed)
-		// A node that shuts down ends its waits with INDOUBT. Any other error reply counts as a failure.
-		_, isReply := err.(*ServerError)
-		isInterrupted := !isReply || hasCode(err, "INDOUBT")
-		if isInterrupted && !call.lastSentAt.IsZero() && (ctx.Err() != nil || time.Since(call.lastSentAt) > replyTimeout) {
-			// The request was waiting normally, so earlier failures no longer count.
-			call.backoff, call.failingSince, call.failure = newBackoff(), time.Time{}, nil
-			if errors.Is(err, errNoReply) && !isLastSlice {
-				continue
-			}
-		}
-		if err := call.pause(ctx, err); err != nil {
-			return nil, err
-		}
-	}
-}
-
 // cancel withdraws a request that the server may have queued, may have granted, or may receive later.
+// waitConn is the wait connection that may still have its waiter, or nil.
 //
 // It blocks briefly, and then continues in the background: a frozen node may execute the request when it
 // resumes, and no client would release that lock.
-func (c *Client) cancel(name, owner, request string) {
+func (c *Client) cancel(name, owner, request string, waitConn *conn) {
+	// The last resort: a disconnect also removes the waiter. The other waiters resume their positions.
+	disconnect := func() {
+		if waitConn != nil {
+			waitConn.close(errors.New("another wait could not be canceled"))
+		}
+	}
 	select {
 	case c.canceling <- struct{}{}:
 	default:
+		disconnect()
 		return
 	}
 	ctx, finish := context.WithTimeout(c.closed, cancelTimeout)
 	send := func(args ...string) error {
-		_, err := c.send(ctx, &call{timeout: cleanupTimeout, backoff: newBackoff()}, args...)
+		call := c.newCall()
+		call.patience, call.retryTimeout = cleanupTimeout, 0
+		_, err := c.send(ctx, call, args...)
 		return err
 	}
 	c.attempts.Add(1)
 	go func() {
 		defer func() { finish(); <-c.canceling; c.attempts.Done() }()
 		err := send("LOCK.CANCEL", name, owner, "REQUEST", request)
+		if err != nil {
+			disconnect()
+		}
 		if err != nil && isFinal(err) && !hasCode(err, "OOM") { // after OOM, there is nothing to undo
-			// Below feature level 16, REQUEST is an error. At least one of the older commands fails.
+			// Below feature level 16, REQUEST is an error. At least one of the older commands fails. They
+			// cannot affect a later hold, because no other request has this owner.
 			_ = send("LOCK.CANCEL", name, owner)
 			_ = send("LOCK.RELEASE", name, owner)
 		}

@@ -10,17 +10,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"sync"
 	"time"
 )
 
 const (
-	replyTimeout = 2 * time.Second // also limits a handshake
-	closeTimeout = 5 * time.Second // how long Close retries cancellations
-	maxIdleConns = 4               // connections that are kept for later waits
-	maxWatched   = 256             // the server's limit for LOCK.WATCH on one connection
-	maxCanceling = 10_000          // cancellations in progress; beyond that, locks are left to expire
+	replyTimeout = 2 * time.Second       // how long a node may be silent before it is presumed to be hung
+	minPatience  = 50 * time.Millisecond // the least that a call with little time left shortens it to
+	closeTimeout = 5 * time.Second       // how long Close retries cancellations
+	maxWatched   = 256                   // the server's limit for LOCK.WATCH on one connection
+	maxCanceling = 100_000               // cancellations in progress; beyond that, locks are left to expire
 )
 
 // Client is a connection to a cluster. Create one for the whole program.
@@ -29,16 +28,19 @@ type Client struct {
 	name         string
 	retryTimeout time.Duration
 
+	refreshInterval, waitSlice time.Duration // the constants, unless a test has shortened them
+
 	closing, closed       context.Context // done when Close is called, and when it gives up on cancellations
 	setClosing, setClosed context.CancelFunc
 	attempts              sync.WaitGroup // acquires and cancellations in progress
 	canceling, watching   chan struct{}  // semaphores
 	watched               sync.Map       // owner -> *Lock
 
-	mu     sync.Mutex
-	shared *conn   // carries every command that does not block
-	idle   []*conn // were used for waits
-	users  int     // locks and calls that need the connections, plus one until Close
+	commands commandRoute
+	waits    waitRoute
+
+	mu    sync.Mutex
+	users int // locks and calls that need the command connection, plus one until Close
 }
 
 // New returns a client. It connects on first use, so the only error is an invalid configuration.
@@ -50,11 +52,13 @@ func New(config Config) (*Client, error) {
 		return nil, fmt.Errorf("resplock: Config.RetryTimeout must not be negative, got %v", config.RetryTimeout)
 	}
 	c := &Client{
-		name:         clientName(config.Name),
-		retryTimeout: cmp.Or(config.RetryTimeout, 10*time.Second),
-		canceling:    make(chan struct{}, maxCanceling),
-		watching:     make(chan struct{}, maxWatched),
-		users:        1,
+		name:            clientName(config.Name),
+		retryTimeout:    cmp.Or(config.RetryTimeout, 10*time.Second),
+		refreshInterval: refreshInterval,
+		waitSlice:       waitSlice,
+		canceling:       make(chan struct{}, maxCanceling),
+		watching:        make(chan struct{}, maxWatched),
+		users:           1,
 	}
 	for i, text := range config.URLs {
 		n, err := parseURL(text, c.name, config.TLS)
@@ -66,6 +70,8 @@ func New(config Config) (*Client, error) {
 		}
 		c.nodes = append(c.nodes, n)
 	}
+	c.commands = commandRoute{nodes: c.nodes, onPush: c.handlePush}
+	c.waits = waitRoute{nodes: c.nodes, commands: &c.commands, dialing: make(chan struct{}, maxWaitDials), open: map[*conn]bool{}}
 	c.closing, c.setClosing = context.WithCancel(context.Background())
 	c.closed, c.setClosed = context.WithCancel(context.Background())
 	return c, nil
@@ -109,6 +115,7 @@ func (c *Client) Close() error {
 	defer time.AfterFunc(closeTimeout, c.setClosed).Stop()
 	c.attempts.Wait()
 	if isFirst {
+		c.waits.close()
 		c.addUsers(-1)
 	}
 	return nil
@@ -129,53 +136,7 @@ func (c *Client) startAttempt() bool {
 func (c *Client) addUsers(delta int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.users += delta; c.users == 0 && c.shared != nil {
-		for _, cn := range append(c.idle, c.shared) {
-			cn.close(net.ErrClosed)
-		}
-		c.idle = nil
+	if c.users += delta; c.users == 0 {
+		c.commands.close()
 	}
-}
-
-// sharedConn returns the shared connection. After a failure, it moves to the next node.
-func (c *Client) sharedConn() *conn {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.shared == nil {
-		c.shared = c.dial(0)
-	} else if c.shared.ctx.Err() != nil {
-		c.shared = c.dial(c.shared.node + 1)
-	}
-	return c.shared
-}
-
-// waitConn returns a connection for a blocking command, to the node of the shared connection.
-func (c *Client) waitConn() *conn {
-	node := c.sharedConn().node
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for len(c.idle) > 0 {
-		cn := c.idle[0]
-		if c.idle = c.idle[1:]; cn.node == node && cn.ctx.Err() == nil {
-			return cn
-		}
-		cn.close(net.ErrClosed)
-	}
-	return c.dial(node)
-}
-
-// recycle keeps a connection whose wait has ended, which saves the next wait a handshake.
-func (c *Client) recycle(cn *conn) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.idle) < maxIdleConns {
-		c.idle = append(c.idle, cn)
-	} else {
-		cn.close(net.ErrClosed)
-	}
-}
-
-func (c *Client) dial(node int) *conn {
-	node %= len(c.nodes)
-	return dial(node, c.nodes[node], c.handlePush)
 }

@@ -126,6 +126,9 @@ func parseURL(text, name string, tlsConfig *tls.Config) (node, error) {
 	if u.Scheme == "rediss" {
 		n.tls = cmp.Or(tlsConfig.Clone(), &tls.Config{})
 		n.tls.ServerName = cmp.Or(n.tls.ServerName, u.Hostname())
+		if n.tls.ClientSessionCache == nil {
+			n.tls.ClientSessionCache = tls.NewLRUClientSessionCache(1) // a resumed handshake costs less CPU time
+		}
 	} else if tlsConfig != nil {
 		return node{}, errors.New("the scheme must be rediss:// if Config.TLS is set")
 	}

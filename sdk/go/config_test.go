@@ -65,7 +65,8 @@ func FuzzReadValueDoesNotPanic(f *testing.F) {
 	f.Fuzz(func(t *testing.T, input string) {
 		value, _ := readValue(bufio.NewReader(strings.NewReader(input)), 0)
 		message, _ := value.(push)
-		new(Client).handlePush(message)
+		new(Client).handlePush(nil, message)
+		new(waitRoute).handlePush(nil, message)
 		newHeldError(value)
 	})
 }

@@ -11,12 +11,16 @@ import (
 	"time"
 )
 
-// maxDirectWrite is the size of a command that surely fits into an empty socket buffer.
-const maxDirectWrite = 2048
+const (
+	maxDirectWrite = 2048 // the size of a command that surely fits into an empty socket buffer
+	// The acquires and cancellations in flight on one connection, and so the most that precede a renewal.
+	maxPipelined = 256
+)
 
 var errNoReply = errors.New("no reply")
 
-// conn is a pipelined RESP3 connection. It connects in the background, and never reconnects or resends.
+// conn is a pipelined RESP3 connection. It connects in the background, and never reconnects, resends or
+// times out.
 type conn struct {
 	node    int // an index into Client.nodes
 	address string
@@ -24,71 +28,148 @@ type conn struct {
 	close   context.CancelCauseFunc
 	ready   chan struct{} // closed after the handshake
 	wake    chan struct{} // signals the writer
-	socket  net.Conn      // set before ready is closed
+	window  chan struct{} // a semaphore of maxPipelined
+
+	// These are set before ready is closed.
+	socket       net.Conn
+	hasAsyncWait bool // the node has accepted ASYNCWAIT
 
 	mu        sync.Mutex
 	unsent    []byte
-	pending   []chan any // one per command without a reply, in order
-	repliedAt time.Time
+	pending   []pendingCommand // in the order of sending
+	heardAt   time.Time        // the last sign of life, or else the start of the dial
+	roundTrip time.Duration    // the shortest so far
 }
 
-func dial(index int, to node, onPush func(push)) *conn {
-	cn := &conn{node: index, address: to.address, ready: make(chan struct{}), wake: make(chan struct{}, 1)}
+// pendingCommand is a command without a reply.
+type pendingCommand struct {
+	sentAt time.Time
+	done   func(reply any, err error)
+}
+
+// dialOptions has the callbacks of a connection, which run on its reader and must not block.
+type dialOptions struct {
+	delay     time.Duration // before the dial
+	asyncWait bool          // whether to ask for ASYNCWAIT
+	onPush    func(*conn, push)
+	onReply   func(*conn) // also called after the handshake
+}
+
+func dial(index int, to node, options dialOptions) *conn {
+	cn := &conn{
+		node: index, address: to.address, heardAt: time.Now().Add(options.delay),
+		ready: make(chan struct{}), wake: make(chan struct{}, 1), window: make(chan struct{}, maxPipelined),
+	}
 	cn.ctx, cn.close = context.WithCancelCause(context.Background())
-	go func() { cn.close(cn.run(to, onPush)) }()
+	go func() {
+		cn.close(cn.run(to, options))
+		cn.mu.Lock()
+		unanswered := cn.pending
+		cn.pending = nil
+		cn.mu.Unlock()
+		for _, each := range unanswered {
+			each.done(nil, context.Cause(cn.ctx))
+		}
+	}()
 	return cn
 }
 
 // run connects, and then reads until the connection fails.
-func (cn *conn) run(to node, onPush func(push)) error {
-	timeout := time.AfterFunc(replyTimeout, func() { cn.close(cn.noReply()) })
-	defer timeout.Stop()
-	socket, err := new(net.Dialer).DialContext(cn.ctx, "tcp", to.address)
+func (cn *conn) run(to node, options dialOptions) error {
+	sleep(cn.ctx, options.delay)
+	tcp, err := new(net.Dialer).DialContext(cn.ctx, "tcp", to.address)
 	if err != nil {
 		return err
 	}
-	tcp := socket // closing a TLS connection would write, and could block
-	context.AfterFunc(cn.ctx, func() { tcp.Close() })
+	context.AfterFunc(cn.ctx, func() { tcp.Close() }) // closing a TLS connection would write, and could block
+	cn.socket = tcp
 	if to.tls != nil {
-		socket = tls.Client(tcp, to.tls)
+		secure := tls.Client(tcp, to.tls)
+		if err := secure.Handshake(); err != nil {
+			return fmt.Errorf("%s: %w", to.address, err)
+		}
+		cn.socket = secure
 	}
-	in := bufio.NewReader(socket)
+	in := bufio.NewReader(cn.socket)
 	for _, args := range to.handshake {
-		if _, err := socket.Write(appendCommand(nil, args)); err != nil {
-			return fmt.Errorf("%s: %w", to.address, err)
-		}
-		if reply, err := readValue(in, 0); err != nil {
-			return fmt.Errorf("%s: %w", to.address, err)
-		} else if rejection, ok := reply.(*ServerError); ok {
-			return rejection
-		}
-	}
-	timeout.Stop()
-	cn.socket = socket
-	close(cn.ready)
-	go cn.write()
-	return fmt.Errorf("%s: %w", to.address, cn.read(in, onPush))
-}
-
-func (cn *conn) read(in *bufio.Reader, onPush func(push)) error {
-	for {
-		value, err := readValue(in, 0)
-		if err != nil {
+		if err := cn.exchange(in, args...); err != nil {
 			return err
 		}
-		if message, ok := value.(push); ok {
-			onPush(message)
-			continue
+	}
+	if options.asyncWait {
+		err := cn.exchange(in, "HELLO", "3", "ASYNCWAIT")
+		if err != nil && !hasCode(err, "ERR") { // ERR means that the node or its cluster is too old
+			return err
+		}
+		cn.hasAsyncWait = err == nil
+	}
+	close(cn.ready)
+	go cn.write()
+	return fmt.Errorf("%s: %w", to.address, cn.read(in, options))
+}
+
+// exchange sends one command of the handshake, and returns its error.
+func (cn *conn) exchange(in *bufio.Reader, args ...string) error {
+	sentAt := time.Now()
+	if _, err := cn.socket.Write(appendCommand(nil, args)); err != nil {
+		return fmt.Errorf("%s: %w", cn.address, err)
+	}
+	reply, err := readValue(in, 0)
+	if err != nil {
+		return fmt.Errorf("%s: %w", cn.address, err)
+	}
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	cn.recordReply(sentAt)
+	err, _ = reply.(error)
+	return err
+}
+
+// recordReply needs cn.mu.
+func (cn *conn) recordReply(sentAt time.Time) {
+	cn.heardAt = time.Now()
+	if took := cn.heardAt.Sub(sentAt); cn.roundTrip == 0 || took < cn.roundTrip {
+		cn.roundTrip = took
+	}
+}
+
+func (cn *conn) read(in *bufio.Reader, options dialOptions) error {
+	for onReply := options.onReply; ; {
+		if onReply != nil {
+			onReply(cn)
+		}
+		reply, err := cn.readReply(in, options.onPush)
+		if err != nil {
+			return err
 		}
 		cn.mu.Lock()
 		if len(cn.pending) == 0 {
 			cn.mu.Unlock()
-			return fmt.Errorf("reply without a command: %v", value)
+			return fmt.Errorf("reply without a command: %v", reply)
 		}
-		reply := cn.pending[0]
-		cn.pending, cn.repliedAt = cn.pending[1:], time.Now()
+		command := cn.pending[0]
+		cn.pending = cn.pending[1:]
+		cn.recordReply(command.sentAt)
 		cn.mu.Unlock()
-		reply <- value
+		err, _ = reply.(error)
+		command.done(reply, err)
+	}
+}
+
+// readReply returns the next value that is not a push message.
+func (cn *conn) readReply(in *bufio.Reader, onPush func(*conn, push)) (any, error) {
+	for {
+		value, err := readValue(in, 0)
+		message, isPush := value.(push)
+		if err != nil || !isPush {
+			return value, err
+		}
+		if cn.hasAsyncWait { // elsewhere, a push does not show that commands make progress
+			cn.mu.Lock()
+			cn.heardAt = time.Now()
+			cn.mu.Unlock()
+		}
+		onPush(cn, message)
 	}
 }
 
@@ -102,69 +183,68 @@ func (cn *conn) write() {
 			cn.mu.Lock()
 			batch, cn.unsent = cn.unsent, batch[:0]
 			cn.mu.Unlock()
-			cn.send(batch)
+			cn.flush(batch)
 		}
 	}
 }
 
-func (cn *conn) send(commands []byte) {
+func (cn *conn) flush(commands []byte) {
 	if _, err := cn.socket.Write(commands); err != nil {
 		cn.close(err)
 	}
 }
 
-// enqueue queues a command, and returns the channel for its reply.
-func (cn *conn) enqueue(args ...string) <-chan any {
-	reply := make(chan any, 1)
+// send sends a command on a ready connection. done gets its reply or the connection's failure, exactly once,
+// and must not block. If the connection has already failed, send only returns false.
+func (cn *conn) send(done func(reply any, err error), args ...string) bool {
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
-	cn.unsent, cn.pending = appendCommand(cn.unsent, args), append(cn.pending, reply)
+	if cn.ctx.Err() != nil {
+		return false
+	}
+	cn.unsent, cn.pending = appendCommand(cn.unsent, args), append(cn.pending, pendingCommand{time.Now(), done})
 	if len(cn.pending) == 1 && len(cn.unsent) <= maxDirectWrite {
 		// The server has read every earlier command, so this write cannot block. It saves a goroutine switch.
-		cn.send(cn.unsent)
+		cn.flush(cn.unsent)
 		cn.unsent = cn.unsent[:0]
-		return reply
+		return true
 	}
 	select {
 	case cn.wake <- struct{}{}:
 	default:
 	}
-	return reply
+	return true
 }
 
-// do sends a command once, and returns its reply. sentAt is zero if the command was not sent.
-//
-// It closes the connection if the node is silent for the timeout. A node that still replies to earlier
-// commands is only busy, and reconnecting would add to its load.
-func (cn *conn) do(ctx context.Context, timeout time.Duration, args ...string) (_ any, sentAt time.Time, _ error) {
-	timer := time.NewTimer(timeout)
-	defer timer.Stop()
-	ready, reply := cn.ready, (<-chan any)(nil)
-	for ctx.Err() == nil && cn.ctx.Err() == nil {
-		select {
-		case <-ready:
-			ready, sentAt = nil, time.Now()
-			reply = cn.enqueue(args...)
-		case value := <-reply:
-			err, _ := value.(error)
-			return value, sentAt, err
-		case <-timer.C:
-			cn.mu.Lock()
-			left := timeout - time.Since(cn.repliedAt)
-			cn.mu.Unlock()
-			if left > 0 {
-				timer.Reset(left)
-			} else {
-				cn.close(cn.noReply())
-			}
-		case <-cn.ctx.Done():
-		case <-ctx.Done():
-		}
+func ignoreReply(any, error) {}
+
+func (cn *conn) isReady() bool {
+	select {
+	case <-cn.ready:
+		return cn.ctx.Err() == nil
+	default:
+		return false
 	}
-	if ctx.Err() != nil {
-		return nil, sentAt, ctx.Err()
+}
+
+// connStatus is a snapshot of a connection's progress.
+type connStatus struct {
+	silence   time.Duration // since the last sign of life
+	overdue   time.Duration // the part of the silence during which the node has owed a reply
+	roundTrip time.Duration
+	isDrained bool // the handshake and all commands have their replies
+}
+
+func (cn *conn) status() connStatus {
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	s := connStatus{silence: time.Since(cn.heardAt), roundTrip: cn.roundTrip}
+	if len(cn.pending) > 0 {
+		s.overdue = min(s.silence, time.Since(cn.pending[0].sentAt))
+	} else if s.isDrained = cn.isReady(); !s.isDrained {
+		s.overdue = s.silence
 	}
-	return nil, sentAt, context.Cause(cn.ctx)
+	return s
 }
 
 func (cn *conn) noReply() error { return fmt.Errorf("%w from %s", errNoReply, cn.address) }

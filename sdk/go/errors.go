@@ -68,12 +68,16 @@ func hasCode(err error, codes ...string) bool {
 // isGone reports whether a renewal or release referred to a lock that this owner no longer holds.
 func isGone(err error) bool { return hasCode(err, "NOTHELD", "NOTOWNER", "STALE", "WRONGTYPE") }
 
+// isConnectionLimit reports whether a handshake failed because the user or the node has too many connections.
+func isConnectionLimit(err error) bool {
+	reply, ok := err.(*ServerError)
+	return ok && (reply.Code == "BUSY" || strings.HasPrefix(reply.Message, "max number of clients"))
+}
+
 // isFinal reports whether err is a success, or a rejection that a retry on another node would not change.
 func isFinal(err error) bool {
-	reply, ok := err.(*ServerError)
-	if !ok {
+	if _, isReply := err.(*ServerError); !isReply {
 		return err == nil
 	}
-	return !strings.HasPrefix(reply.Message, "max number of clients") && !hasCode(err,
-		"BUSY", "CLUSTERDOWN", "INDOUBT", "LOADING", "MOVED", "NOQUORUM", "TRYAGAIN")
+	return !isConnectionLimit(err) && !hasCode(err, "BUSY", "CLUSTERDOWN", "INDOUBT", "LOADING", "MOVED", "NOQUORUM", "TRYAGAIN")
 }

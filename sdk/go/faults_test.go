@@ -102,7 +102,7 @@ func TestExpiredGrantStartsNewRequest(t *testing.T) {
 
 func TestGrantIsNotReturnedAfterItsDeadline(t *testing.T) {
 	t.Parallel()
-	node := startFake(t, script{"LOCK.ACQUIRE": {slow, ""}, "LOCK.RENEW": {slow, ""}})
+	node := startFake(t, script{"HELLO": {"", silence}, "LOCK.ACQUIRE": {slow, ""}, "LOCK.RENEW": {slow, ""}})
 	lock := MustAcquire(t, clientOf(t, node), "k", &Options{TTL: slowDelay})
 	first := node.received("LOCK.ACQUIRE")[0]
 	if lock.Owner() == first[2] {
@@ -192,7 +192,7 @@ func TestErrDetectsPassedDeadlineWithoutTimer(t *testing.T) {
 
 func TestReconnectWatchesAndChecksAgain(t *testing.T) {
 	t.Parallel()
-	node := startFake(t, script{"LOCK.CHECK": {hangUp, ":0\r\n"}})
+	node := startFake(t, script{"LOCK.CHECK": {hangUp, ":1\r\n", ":0\r\n"}})
 	lock := MustAcquire(t, clientOf(t, node), "k", longTTL)
 	Eventually(t, "the loss", func() bool { return errors.Is(lock.Err(), ErrLost) })
 	Expect(t, "watches", len(node.received("LOCK.WATCH")), 2)

@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -89,7 +89,7 @@ func (l *Lock) sendRelease() error {
 		<-l.stopped // no renewal may follow the release
 	}
 	args := []string{"LOCK.RELEASE", l.name, l.owner, "VERSION", l.version()}
-	call := l.client.newCall()
+	call := l.newCall()
 	if loss := l.Err(); loss != ErrReleased {
 		// The server may still have the lock, and this also ends its lock-delay.
 		ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
@@ -98,7 +98,9 @@ func (l *Lock) sendRelease() error {
 		return loss
 	}
 	call.deadline = l.deadline() // after that, the lock expires anyway
-	_, err := l.client.send(context.Background(), call, args...)
+	ctx, cancel := context.WithDeadlineCause(context.Background(), call.deadline.Add(replyTimeout), errOverdue)
+	defer cancel()
+	_, err := l.client.send(ctx, call, args...)
 	switch {
 	case err == nil, isGone(err) && call.inDoubt: // an earlier send may have succeeded
 		return nil
@@ -124,22 +126,32 @@ func (l *Lock) maintain() {
 func (l *Lock) renewByDeadline() {
 	ctx, cancel := context.WithDeadline(l.ctx, l.deadline())
 	defer cancel()
-	// Short timeouts leave time to try other nodes before the deadline.
-	call := &call{timeout: min(max(l.ttl/6, 50*time.Millisecond), replyTimeout), backoff: newBackoff()}
-	call.backoff.max = min(call.backoff.max, l.ttl/12)
+	call := l.newCall()
+	call.retryTimeout, call.backoff.max = 0, min(call.backoff.max, l.ttl/12)
 	for {
 		err := l.renew(ctx, call)
-		switch {
-		case err == nil:
+		if err == nil {
 			return
-		case isGone(err):
+		}
+		if isGone(err) {
 			l.end(l.lossError(err))
 			return
-		case call.pause(ctx, err) != nil:
+		}
+		if ctx.Err() == nil {
+			call.failure = err
+		}
+		if !sleep(ctx, call.backoff.next()) {
 			l.end(l.lossError(fmt.Errorf("%w: %w", errNotRenewed, cmp.Or(call.failure, errNoReply))))
 			return
 		}
 	}
+}
+
+// newCall returns the call for a renewal or a release. It leaves time to try other nodes before the deadline.
+func (l *Lock) newCall() *call {
+	call := l.client.newCall()
+	call.patience, call.isUrgent = min(max(l.ttl/6, minPatience), replyTimeout), true
+	return call
 }
 
 func (l *Lock) renew(ctx context.Context, call *call) error {
@@ -147,7 +159,7 @@ func (l *Lock) renew(ctx context.Context, call *call) error {
 	if err == nil {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.ttlStart = call.lastSentAt
+		l.ttlStart = call.last.sentAt // the copy that was answered, which may not be the latest
 	}
 	return err
 }
@@ -163,40 +175,47 @@ func (l *Lock) watch() {
 	}
 	c.watched.Store(l.owner, l)
 	defer c.watched.Delete(l.owner)
-	for backoff := newBackoff(); l.ctx.Err() == nil; sleep(l.ctx, backoff.next()) {
-		if isFinal(l.watchOn(c.sharedConn())) {
-			return
-		}
+	for backoff := newBackoff(); l.watchOnce(); {
+		sleep(l.ctx, backoff.next())
 	}
 }
 
-// watchOn returns when the lock has ended or the connection has failed, or after an error reply.
-func (l *Lock) watchOn(cn *conn) error {
+// watchOnce watches the lock on one connection. It returns true if that connection is no longer used.
+func (l *Lock) watchOnce() bool {
+	var used []*conn
+	defer func() {
+		for _, cn := range used {
+			cn.send(ignoreReply, "LOCK.UNWATCH", l.owner)
+		}
+	}()
 	call := l.client.newCall()
-	_, err := call.try(l.ctx, cn, "LOCK.WATCH", l.owner)
-	if !call.lastSentAt.IsZero() {
-		defer cn.enqueue("LOCK.UNWATCH", l.owner)
+	call.retryTimeout, call.onSend = 0, func(cn *conn) {
+		used = append(slices.DeleteFunc(used, func(each *conn) bool { return each == cn || each.ctx.Err() != nil }), cn)
 	}
-	if err != nil {
-		return err
+	if _, err := l.client.send(l.ctx, call, "LOCK.WATCH", l.owner); err != nil {
+		return false
 	}
+	watching := call.last.conn
 	// The lock may have ended before it was watched.
-	isHeld, err := call.try(l.ctx, cn, "LOCK.CHECK", l.name, l.version())
-	if !isFinal(err) {
-		return err
-	} else if isHeld == int64(0) {
+	call.onSend = nil
+	if isHeld, _ := l.client.send(l.ctx, call, "LOCK.CHECK", l.name, l.version()); isHeld == int64(0) {
 		l.end(l.lossError(errors.New("the server ended it")))
 	}
-	select {
-	case <-l.ctx.Done():
-		return nil
-	case <-cn.ctx.Done():
-		return net.ErrClosed
+	if l.ctx.Err() != nil {
+		return false
 	}
+	if current, replaced := l.client.commands.conn(); current == watching {
+		select {
+		case <-l.ctx.Done():
+		case <-watching.ctx.Done():
+		case <-replaced:
+		}
+	}
+	return l.ctx.Err() == nil
 }
 
 // handlePush handles a lost-lock notification: "lock", event, database, key, owner, token and reason.
-func (c *Client) handlePush(message push) {
+func (c *Client) handlePush(_ *conn, message push) {
 	if len(message) < 7 || message[0] != "lock" {
 		return
 	}

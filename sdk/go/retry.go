@@ -27,73 +27,91 @@ func (b *backoff) next() time.Duration {
 
 // sleep returns true after the delay, or false as soon as ctx is done.
 func sleep(ctx context.Context, delay time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(delay):
+	if delay > 0 {
+		select {
+		case <-ctx.Done():
+		case <-time.After(delay):
+		}
 	}
 	return ctx.Err() == nil
 }
 
 // call is an idempotent command, and the state of its retries.
 type call struct {
-	timeout      time.Duration // for each reply
+	patience     time.Duration // how long a node may be silent before the next one is tried as well
 	retryTimeout time.Duration // counted from the first failure; 0 means no limit
-	deadline     time.Time     // no retry starts after it; zero means no limit
+	deadline     time.Time     // no retry starts after it, once every node was tried; zero means no limit
+	nodes        int
 	backoff      backoff
+	isUrgent     bool // a renewal or a release, which no other command of this client may hold up
+	onSend       func(*conn)
 
-	firstSentAt, lastSentAt time.Time
-	inDoubt                 bool // a send without a definite reply may have taken effect
-	failingSince            time.Time
-	failure                 error
-}
-
-// try sends the command once. It closes the connection if another node might do better.
-func (c *call) try(ctx context.Context, cn *conn, args ...string) (any, error) {
-	reply, sentAt, err := cn.do(ctx, c.timeout, args...)
-	_, isReply := err.(*ServerError)
-	if c.lastSentAt = sentAt; !sentAt.IsZero() {
-		c.firstSentAt = cmp.Or(c.firstSentAt, sentAt)
-		c.inDoubt = c.inDoubt || err != nil && (!isReply || hasCode(err, "INDOUBT"))
-	}
-	if isReply && !isFinal(err) && !hasCode(err, "BUSY") {
-		// The connection's other commands get an error without a code, because their outcome is unknown.
-		cn.close(fmt.Errorf("%s: %v", cn.address, err))
-	}
-	return reply, err
-}
-
-// pause backs off after a failure. It returns an error instead if there must be no further retry.
-func (c *call) pause(ctx context.Context, failure error) error {
-	if ctx.Err() == nil {
-		c.failure, c.failingSince = failure, cmp.Or(c.failingSince, time.Now())
-		delay := c.backoff.next()
-		if c.retryTimeout > 0 && time.Since(c.failingSince)+delay > c.retryTimeout ||
-			!c.deadline.IsZero() && time.Until(c.deadline) < delay {
-			return fmt.Errorf("%w: %w", ErrUnavailable, failure)
-		}
-		if sleep(ctx, delay) {
-			return nil
-		}
-	}
-	if c.failure != nil && ctx.Err() == context.DeadlineExceeded {
-		return fmt.Errorf("%w: %w: %w", ctx.Err(), ErrUnavailable, c.failure)
-	}
-	return ctx.Err()
+	firstSentAt  time.Time
+	last         outcome // of the copy that ended last
+	inDoubt      bool    // a copy without a definite reply may have taken effect
+	failures     int
+	failingSince time.Time
+	failure      error
 }
 
 func (c *Client) newCall() *call {
-	return &call{timeout: replyTimeout, retryTimeout: c.retryTimeout, backoff: newBackoff()}
+	return &call{patience: replyTimeout, retryTimeout: c.retryTimeout, nodes: len(c.nodes), backoff: newBackoff()}
 }
 
-// send sends a command on the shared connection, and retries it until it has a final reply.
-func (c *Client) send(ctx context.Context, call *call, args ...string) (any, error) {
-	for {
-		reply, err := call.try(ctx, c.sharedConn(), args...)
-		if isFinal(err) {
-			return reply, err
-		}
-		if err := call.pause(ctx, err); err != nil {
-			return nil, err
-		}
+func (c *call) recordSend(cn *conn, sentAt time.Time) {
+	c.firstSentAt = cmp.Or(c.firstSentAt, sentAt)
+	if c.onSend != nil {
+		c.onSend(cn)
 	}
+}
+
+// record notes how a copy has ended. It closes the connection if another node might do better.
+func (c *call) record(o outcome) {
+	c.last = o
+	_, isReply := o.err.(*ServerError)
+	if !o.sentAt.IsZero() && o.err != nil && (!isReply || hasCode(o.err, "INDOUBT")) {
+		c.inDoubt = true
+	}
+	// After INDOUBT, a wait only needs to be repeated: a late copy of its request may have displaced it.
+	if isReply && !isFinal(o.err) && !hasCode(o.err, "BUSY") && !(hasCode(o.err, "INDOUBT") && o.conn.hasAsyncWait) {
+		// The connection's other commands get an error without a code, because their outcome is unknown.
+		o.conn.close(fmt.Errorf("%s: %v", o.conn.address, o.err))
+	}
+}
+
+// fail returns the delay before the next attempt, or an error if there must be none.
+func (c *call) fail(failure error) (time.Duration, error) {
+	delay := c.backoff.next()
+	c.failures++
+	if !c.deadline.IsZero() && time.Until(c.deadline) < delay && c.failures >= c.nodes {
+		return 0, fmt.Errorf("%w: %w", ErrUnavailable, failure)
+	}
+	return delay, c.checkRetryTimeout(failure, delay)
+}
+
+// timeOut is like fail, for a copy whose reply is overdue but may still arrive.
+func (c *call) timeOut(failure error) error { return c.checkRetryTimeout(failure, 0) }
+
+func (c *call) checkRetryTimeout(failure error, delay time.Duration) error {
+	c.failure, c.failingSince = failure, cmp.Or(c.failingSince, time.Now())
+	if c.retryTimeout > 0 && time.Since(c.failingSince)+delay > c.retryTimeout {
+		return fmt.Errorf("%w: %w", ErrUnavailable, failure)
+	}
+	return nil
+}
+
+// forgetFailures restarts the backoff and the retry timeout.
+func (c *call) forgetFailures() {
+	c.backoff, c.failures, c.failingSince, c.failure = newBackoff(), 0, time.Time{}, nil
+}
+
+// interruption returns the error of a call whose context has ended.
+func (c *call) interruption(ctx context.Context) error {
+	switch {
+	case context.Cause(ctx) == errOverdue:
+		return fmt.Errorf("%w: %w", ErrUnavailable, cmp.Or(c.failure, errOverdue))
+	case c.failure != nil && ctx.Err() == context.DeadlineExceeded:
+		return fmt.Errorf("%w: %w: %w", ctx.Err(), ErrUnavailable, c.failure)
+	}
+	return ctx.Err()
 }

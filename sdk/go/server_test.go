@@ -50,6 +50,42 @@ func TestWithServer(t *testing.T) {
 		group.Wait()
 	})
 
+	t.Run("waiters share a connection and are served in order", func(t *testing.T) {
+		Do(t, client, "ACL", "SETUSER", "few", "on", ">pw", "~*", "+lock.acquire", "+lock.renew", "+lock.release", "max-connections=2")
+		few, order := as(t, "few:pw"), make(chan int, 20)
+		holder := MustAcquire(t, few, t.Name(), &Options{TTL: time.Hour})
+		for i := range cap(order) {
+			go few.WithLock(t.Context(), t.Name(), nil, func(context.Context, *Lock) error { order <- i; return nil })
+			awaitWaiters(t, int64(i+1))
+		}
+		ExpectError(t, holder.Release(), nil)
+		for i := range cap(order) {
+			Expect(t, "waiter", <-order, i)
+		}
+	})
+
+	t.Run("long wait keeps its position when it is repeated", func(t *testing.T) {
+		impatient := as(t, ":secret")
+		SetRefreshInterval(impatient, 20*time.Millisecond)
+		holder, result := MustAcquire(t, client, t.Name(), nil), make(chan error, 1)
+		go func() {
+			result <- impatient.WithLock(t.Context(), t.Name(), nil, func(context.Context, *Lock) error { return nil })
+		}()
+		awaitWaiters(t, 1)
+		first := func(name string) any {
+			return Field(Field(Do(t, client, "LOCK.GET", t.Name(), "WAITERS"), "waiters").([]any)[0], name)
+		}
+		owner := first("owner")
+		Do(t, client, "LOCK.ENQUEUE", t.Name(), "latecomer")
+		for range 3 {
+			timeoutAt := first("timeout_at")
+			Eventually(t, "a new WAIT", func() bool { return first("timeout_at") != timeoutAt })
+		}
+		Expect(t, "first waiter", first("owner"), owner)
+		ExpectError(t, holder.Release(), nil)
+		ExpectError(t, <-result, nil)
+	})
+
 	t.Run("held lock reports its holder", func(t *testing.T) {
 		lock := MustAcquire(t, client, t.Name(), nil)
 		_, tried := client.TryAcquire(t.Context(), t.Name(), nil)

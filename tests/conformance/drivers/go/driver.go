@@ -23,6 +23,7 @@ type request struct {
 	Op, Name           string
 	ID                 int
 	Try, Shared, Slot  bool
+	Unscoped           bool
 	Limit, Priority    int
 	Metadata           map[string]string
 	Count, Tasks, Keys int
@@ -150,6 +151,13 @@ func (j *job) run(r request) error {
 		case <-j.finished.Done():
 		}
 		return nil
+	}
+	if r.Unscoped {
+		lock, err := client.Acquire(j.ctx, r.Name, r.options())
+		if err == nil {
+			emit("started", r.ID, event{"token": strconv.FormatInt(lock.Token(), 10)})
+		}
+		return err
 	}
 	if !r.Try {
 		return client.WithLock(j.ctx, r.Name, r.options(), work)

@@ -1,0 +1,254 @@
+package resplock
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	minDialInterval = 20 * time.Millisecond // however many calls are retrying
+	maxSuspects     = 3
+	suspectTimeout  = 10 * time.Second
+)
+
+var errSuperseded = errors.New("another connection replied first")
+
+// commandRoute provides the command connection, which carries every command that does not wait.
+//
+// A silent node may be hung or only slow. Its connection therefore stays open as a suspect while the next
+// node is dialed, and the connection that replies first is used from then on.
+type commandRoute struct {
+	nodes  []node
+	onPush func(*conn, push)
+
+	mu       sync.Mutex
+	current  *conn
+	replaced chan struct{} // closed when current changes
+	suspects []*conn       // oldest first
+	dialedAt time.Time
+}
+
+// conn returns the command connection, and a channel that is closed when another takes its place.
+func (r *commandRoute) conn() (*conn, <-chan struct{}) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.current == nil {
+		r.dial(0)
+	} else if r.current.ctx.Err() != nil {
+		r.dial(r.current.node + 1)
+	}
+	return r.current, r.replaced
+}
+
+// last returns the node and the round trip time of the latest command connection, which must exist.
+func (r *commandRoute) last() (int, time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.current.node, r.current.status().roundTrip
+}
+
+// suspect dials the next node because cn is silent, unless another call has already done so.
+func (r *commandRoute) suspect(cn *conn) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.current != cn {
+		return
+	}
+	r.suspects = slices.DeleteFunc(r.suspects, func(each *conn) bool { return each.ctx.Err() != nil })
+	if len(r.suspects) == maxSuspects {
+		oldest := r.suspects[0]
+		if oldest.status().overdue < replyTimeout {
+			return // or impatient calls could abort every handshake on a slow link
+		}
+		oldest.close(oldest.noReply())
+		r.suspects = r.suspects[1:]
+	}
+	r.suspects = append(r.suspects, cn)
+	r.dial(cn.node + 1)
+	go func() {
+		for sleep(cn.ctx, suspectTimeout-cn.status().silence) && r.isSuspect(cn) {
+			if cn.status().silence >= suspectTimeout {
+				cn.close(cn.noReply())
+			}
+		}
+	}()
+}
+
+func (r *commandRoute) isSuspect(cn *conn) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Contains(r.suspects, cn)
+}
+
+// onReply returns to a suspect that has replied first, and closes one that is no longer needed.
+func (r *commandRoute) onReply(cn *conn) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch i := slices.Index(r.suspects, cn); {
+	case i < 0:
+	case !r.current.isReady():
+		r.current.close(errSuperseded)
+		r.suspects = slices.Delete(r.suspects, i, i+1)
+		r.use(cn)
+	case cn.status().isDrained:
+		cn.close(errSuperseded)
+	}
+}
+
+func (r *commandRoute) dial(node int) {
+	node %= len(r.nodes)
+	delay := max(minDialInterval-time.Since(r.dialedAt), 0)
+	r.dialedAt = time.Now().Add(delay)
+	r.use(dial(node, r.nodes[node], dialOptions{delay: delay, onPush: r.onPush, onReply: r.onReply}))
+}
+
+func (r *commandRoute) use(cn *conn) {
+	if r.current != nil {
+		close(r.replaced)
+	}
+	r.current, r.replaced = cn, make(chan struct{})
+}
+
+func (r *commandRoute) close() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.current != nil {
+		for _, cn := range append(r.suspects, r.current) {
+			cn.close(net.ErrClosed)
+		}
+	}
+}
+
+// outcome is how one copy of a command has ended. sentAt is zero if the copy could not be sent.
+type outcome struct {
+	conn   *conn
+	sentAt time.Time
+	reply  any
+	err    error
+}
+
+// send sends an idempotent command on the command connection, and retries it until it has a final reply.
+func (c *Client) send(ctx context.Context, call *call, args ...string) (any, error) {
+	if deadline, ok := ctx.Deadline(); ok && !call.isUrgent {
+		call.patience = min(call.patience, max(time.Until(deadline)/time.Duration(call.nodes+1), minPatience))
+	}
+	d := delivery{call: call, route: &c.commands, args: args, outcomes: make(chan outcome, maxSuspects+1)}
+	defer func() { call.inDoubt = call.inDoubt || len(d.unanswered) > 0 }()
+	for notBefore := (time.Time{}); ; {
+		o := d.next(ctx, notBefore)
+		if o.conn == nil {
+			return nil, o.err
+		}
+		call.record(o)
+		// A rejected login says nothing about the copies on other connections.
+		if isFinal(o.err) && (!o.sentAt.IsZero() || len(d.unanswered) == 0) {
+			return o.reply, o.err
+		}
+		if call.isUrgent && o.sentAt.IsZero() && isConnectionLimit(o.err) {
+			c.waits.makeRoom(o.conn.node)
+		}
+		delay, err := call.fail(o.err)
+		if err != nil {
+			return nil, err
+		}
+		notBefore = time.Now().Add(delay)
+	}
+}
+
+// delivery tracks the copies of one command, of which each connection has at most one.
+type delivery struct {
+	*call
+	route      *commandRoute
+	args       []string
+	outcomes   chan outcome // has room for every unanswered copy
+	unanswered []*conn
+}
+
+// next sends a copy no earlier than notBefore, and another whenever the command connection is replaced. It
+// returns the first outcome of any copy, or one without a connection if the call must end.
+func (d *delivery) next(ctx context.Context, notBefore time.Time) outcome {
+	var (
+		cn                      *conn // nil during the backoff
+		replaced, ready, failed <-chan struct{}
+		window                  chan<- struct{}
+	)
+	timer := time.NewTimer(time.Hour)
+	defer timer.Stop()
+	follow := func() {
+		cn, replaced = d.route.conn()
+		ready, failed, window = nil, nil, nil
+		if !slices.Contains(d.unanswered, cn) && len(d.unanswered) < cap(d.outcomes) {
+			ready, failed = cn.ready, cn.ctx.Done()
+		}
+		timer.Reset(d.patience)
+	}
+	if delay := time.Until(notBefore); delay > 0 {
+		timer.Reset(delay)
+	} else if ctx.Err() == nil {
+		follow()
+	}
+	for ctx.Err() == nil {
+		select {
+		case <-ready:
+			if ready = nil; !d.isUrgent {
+				window = cn.window
+			} else if d.sendCopy(cn) {
+				failed = nil
+			}
+		case window <- struct{}{}:
+			if window = nil; d.sendCopy(cn) {
+				failed = nil
+			}
+		case o := <-d.outcomes:
+			d.unanswered = slices.DeleteFunc(d.unanswered, func(each *conn) bool { return each == o.conn })
+			return o
+		case <-failed:
+			if err := context.Cause(cn.ctx); err != errSuperseded {
+				return outcome{conn: cn, err: err}
+			}
+			follow()
+		case <-replaced:
+			if cn.ctx.Err() == nil {
+				follow()
+			} else {
+				replaced = nil // the failure arrives through another case
+			}
+		case <-timer.C:
+			if cn != nil {
+				// A node that still replies to earlier commands is only busy.
+				s := cn.status()
+				if left := max(d.patience, 2*s.roundTrip) - s.overdue; left > 0 {
+					timer.Reset(left)
+					continue
+				}
+				if err := d.timeOut(cn.noReply()); err != nil {
+					return outcome{err: err}
+				}
+				d.route.suspect(cn)
+			}
+			follow()
+		case <-ctx.Done():
+		}
+	}
+	return outcome{err: d.interruption(ctx)}
+}
+
+// sendCopy returns false if the connection has failed. Unless the call is urgent, it holds a place in cn.window.
+func (d *delivery) sendCopy(cn *conn) bool {
+	sentAt, isUrgent, outcomes := time.Now(), d.isUrgent, d.outcomes
+	isSent := cn.send(func(reply any, err error) {
+		if !isUrgent {
+			<-cn.window
+		}
+		outcomes <- outcome{cn, sentAt, reply, err}
+	}, d.args...)
+	if isSent {
+		d.unanswered = append(d.unanswered, cn)
+		d.recordSend(cn, sentAt)
+	}
+	return isSent
+}

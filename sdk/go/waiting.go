@@ -1,0 +1,180 @@
+package resplock
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+const (
+	// A wait that may outlast maxWait is repeated at this interval, which restarts its WAIT.
+	refreshInterval = 3 * time.Minute
+	// A blocked connection is silent, and so is a hung node. After each slice, a blocking wait therefore moves
+	// to a new connection, before the server's grace period for a hung node's waiters has ended.
+	waitSlice = 8 * time.Second
+)
+
+// sendWaiting is like Client.send, but adds WAIT. Each copy of the request resumes its queue position.
+func (a *acquisition) sendWaiting(ctx context.Context, r *request) (any, error) {
+	waits := &a.client.waits
+	waits.follow()
+	for a.waitEndsAt = (time.Time{}); ctx.Err() == nil; {
+		var o outcome
+		if w := waits.join(r.id); w != nil {
+			o = a.awaitPush(ctx, r, w)
+			waits.leave(r.id)
+		} else {
+			o = a.awaitReply(ctx, r)
+		}
+		if o.conn == nil {
+			continue
+		}
+		r.record(o)
+		if r.waitConn == nil { // the wait had a connection of its own
+			waits.recycle(o.conn)
+		}
+		if isFinal(o.err) {
+			return o.reply, o.err
+		}
+		if ctx.Err() != nil {
+			break
+		}
+		delay, err := r.fail(o.err)
+		if err != nil {
+			return nil, err
+		}
+		sleep(ctx, delay)
+	}
+	return nil, r.interruption(ctx)
+}
+
+// sentWait is one copy of a waiting request.
+type sentWait struct {
+	sentAt time.Time
+	wait   time.Duration
+}
+
+// sendWait sends a copy with the remaining time as its WAIT. It returns false if the connection has failed.
+func (a *acquisition) sendWait(r *request, cn *conn, done func(any, error)) (sentWait, bool) {
+	sent := sentWait{time.Now(), max(a.remaining(), time.Millisecond)}
+	if !cn.send(done, slices.Concat(r.args, []string{"WAIT", milliseconds(sent.wait)})...) {
+		return sentWait{}, false
+	}
+	r.recordSend(cn, sent.sentAt)
+	if a.waitEndsAt.IsZero() {
+		a.waitEndsAt = sent.endsAt()
+	}
+	return sent, true
+}
+
+// endsAt allows for clock drift.
+func (s sentWait) endsAt() time.Time { return s.sentAt.Add(s.wait - s.wait/50) }
+
+// finishWait accounts for a copy that has ended. A copy that ended quickly may have got an earlier copy's reply.
+func (a *acquisition) finishWait(r *request, sent sentWait) {
+	if time.Since(sent.sentAt) > replyTimeout { // it was waiting normally
+		r.forgetFailures()
+		a.waitEndsAt = sent.endsAt()
+	}
+}
+
+// awaitPush waits on the shared connection. The outcome has no connection if ctx has ended, or if the server
+// lacks ASYNCWAIT.
+func (a *acquisition) awaitPush(ctx context.Context, r *request, w *waiter) outcome {
+	cn := w.conn
+	select {
+	case <-ctx.Done():
+		return outcome{}
+	case <-cn.ctx.Done():
+	case <-cn.ready:
+		if !cn.hasAsyncWait {
+			a.client.waits.useBlockingWaits(cn)
+			return outcome{}
+		}
+	}
+	r.waitConn = cn
+	onReply := func(_ any, err error) {
+		if _, isRejected := err.(*ServerError); isRejected { // otherwise WAITING, or the connection's failure
+			w.deliver(nil, err)
+		}
+	}
+	sent, isSent := a.sendWait(r, cn, onReply)
+	if !isSent {
+		return outcome{conn: cn, err: context.Cause(cn.ctx)}
+	}
+	defer func() { a.finishWait(r, sent) }()
+	refresh := time.NewTicker(a.client.refreshInterval)
+	defer refresh.Stop()
+	for unanswered := 1; ; {
+		select {
+		case o := <-w.replies:
+			// A refresh displaces the earlier copy with INDOUBT, or is itself rejected with BUSY.
+			if unanswered--; unanswered == 0 || !hasCode(o.err, "BUSY", "INDOUBT") {
+				r.inDoubt = r.inDoubt || unanswered > 0
+				return outcome{cn, sent.sentAt, o.reply, o.err}
+			}
+			r.inDoubt = true
+		case <-refresh.C:
+			if sent.wait == maxWait && unanswered < maxUnanswered {
+				if next, isSent := a.sendWait(r, cn, onReply); isSent {
+					a.finishWait(r, sent)
+					sent = next
+					unanswered++
+				}
+			}
+		case <-cn.ctx.Done():
+			return outcome{cn, sent.sentAt, nil, context.Cause(cn.ctx)}
+		case <-ctx.Done():
+			r.inDoubt = true
+			return outcome{}
+		}
+	}
+}
+
+// awaitReply waits on connections of its own, slice after slice. The outcome has no connection if ctx has
+// ended before one was ready.
+func (a *acquisition) awaitReply(ctx context.Context, r *request) outcome {
+	waits := &a.client.waits
+	r.waitConn = nil
+	select {
+	case waits.dialing <- struct{}{}:
+	case <-ctx.Done():
+		return outcome{}
+	}
+	// Later slices need a new connection, because only its handshake shows that the node is not hung.
+	for mayReuse := true; ; mayReuse = false {
+		cn := waits.blockingConn(ctx, mayReuse)
+		replies := make(chan outcome, 1)
+		sent, isSent := a.sendWait(r, cn, func(reply any, err error) { replies <- outcome{reply: reply, err: err} })
+		if !isSent {
+			return outcome{conn: cn, err: context.Cause(cn.ctx)}
+		}
+		o, hasEnded := a.awaitSlice(ctx, replies)
+		a.finishWait(r, sent)
+		if !hasEnded || ctx.Err() != nil {
+			cn.close(errSuperseded) // it may still be blocked
+		}
+		if hasEnded {
+			return outcome{cn, sent.sentAt, o.reply, o.err}
+		}
+		r.inDoubt = true
+	}
+}
+
+// awaitSlice returns false, with a place in waits.dialing, if the wait must move to a new connection. The old one
+// stays open until then, so that a backlog of dials does not use up the server's grace period.
+func (a *acquisition) awaitSlice(ctx context.Context, replies <-chan outcome) (outcome, bool) {
+	var place chan<- struct{}
+	for slice := time.After(a.client.waitSlice); ; {
+		select {
+		case o := <-replies:
+			return o, true
+		case <-ctx.Done():
+			return outcome{err: ctx.Err()}, true
+		case <-slice:
+			place = a.client.waits.dialing
+		case place <- struct{}{}:
+			return outcome{}, false
+		}
+	}
+}
