@@ -47,8 +47,8 @@ public final class Lock implements AutoCloseable {
             "(CLUSTERDOWN|LOADING|BUSY|NOQUORUM|TRYAGAIN|INDOUBT|MOVED|ERR max number of clients)\\b");
     private static final int DEFAULT_PORT = 7379;
     private static final int WAIT_MS = 600_000;
-    /** After this long, a wait moves to the next node, in case the current one is hung. */
-    private static final int WAIT_REPLY_TIMEOUT_MS = 15_000;
+    /** After this long, a wait moves to the next node, before a hung one costs it its queue position. */
+    private static final int WAIT_REPLY_TIMEOUT_MS = 8_000;
     private static final int REPLY_TIMEOUT_MS = 1_000;
     private static final int RETRY_DELAY_MS = 50;
     private static final int RELEASE_TIMEOUT_MS = 10_000;
@@ -165,7 +165,11 @@ public final class Lock implements AutoCloseable {
             request = UUID.randomUUID();
             List<?> reply = (List<?>) send(WAIT_REPLY_TIMEOUT_MS, NEVER, "LOCK.ACQUIRE",
                     "TTL", ttlMs, "WAIT", WAIT_MS, "REQUEST", request);
-            if (new String((byte[]) reply.get(1)).equals("granted")) {
+            String status = new String((byte[]) reply.get(1));
+            if (status.equals("timeout")) { // each attempt restarts WAIT, so it never elapses
+                throw new JedisDataException("UNBLOCKED the wait for " + name + " was ended by CLIENT UNBLOCK");
+            }
+            if (status.equals("granted")) {
                 long grantedToken = (Long) reply.get(3);
                 try {
                     renew(grantedToken, NEVER); // the grant may be old, so it gives no deadline

@@ -29,6 +29,8 @@ class Feature(Enum):
     """Errors distinguish `rejected` from `unavailable`, and carry the holder, the cause or the code."""
     PROMPT_LOSS = auto()
     """A broken lock is reported before its next renewal."""
+    LATE_REPLIES = auto()
+    """A reply that arrives after the client has tried another connection is still used."""
     LOSS_CHECK = auto()
     """The `check` request."""
     MANY_LOCKS = auto()

@@ -27,7 +27,7 @@ OVERRUN_S = 5.0
 TRY = {"try": True}
 
 
-@scenario()
+@scenario(Feature.LATE_REPLIES)
 def slow_link(trial: Trial) -> None:
     ttl_s = 5
     trial.proxy.latency_s = ttl_s / 10

@@ -11,6 +11,7 @@ HAS = {
     Feature.SEMAPHORE,
     Feature.MINIMUM_HOLD_TIME,
     Feature.PROMPT_LOSS,
+    Feature.LATE_REPLIES,
     Feature.UNCANCELABLE_RELEASE,
 }
 
