@@ -73,7 +73,7 @@ class Proxy(socketserver.ThreadingTCPServer):
         """The names of the commands after which the server has sent something on the same connection."""
         self._commands: list[Command] = []
         self._rules: list[Rule] = []
-        self._tls = tls
+        self.tls = tls
         self._intercept = intercept
         self._is_frozen = False
         self._closed = threading.Event()
@@ -118,9 +118,7 @@ class Proxy(socketserver.ThreadingTCPServer):
             # TLS takes over a duplicate, so that `disconnect` can still shut down the original.
             with (
                 socket.create_connection(("127.0.0.1", port)) as server,
-                self._tls.wrap_socket(request.dup(), True)
-                if self._tls
-                else request.dup() as client,
+                self.tls.wrap_socket(request.dup(), True) if self.tls else request.dup() as client,
             ):
                 for side in (client, server):
                     side.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -7,6 +7,8 @@ import pytest
 from tests.conformance import harness
 from tests.conformance.clients import Client, build
 from tests.conformance.scenarios import SCENARIOS
+from tests.conformance.scenarios.steps import finish, hold
+from tests.conformance.servers import Setup
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
 
@@ -34,3 +36,14 @@ def client(tmp_path_factory: pytest.TempPathFactory) -> Client:
 @pytest.mark.parametrize("name", SLICE)
 def test_typescript_sdk_passes_scenario(name: str, client: Client) -> None:
     harness.run(SCENARIOS[name], [client])
+
+
+def test_new_connection_resumes_tls_session(client: Client) -> None:
+    def reconnect(trial: harness.Trial) -> None:
+        holder = hold(trial)
+        trial.proxy.disconnect()
+        finish(holder)
+        assert trial.proxy.tls.session_stats()["hits"]
+
+    scenario = harness.Scenario("reconnect", reconnect, Setup().secured(), frozenset(), False)
+    harness.run(scenario, [client])

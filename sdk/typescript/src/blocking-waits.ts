@@ -6,6 +6,7 @@
  */
 
 import { Connection, REPLY_TIMEOUT_MS } from "./connection.js";
+import { hasCode } from "./errors.js";
 import type { Nodes, Route } from "./nodes.js";
 import type { Endpoint } from "./options.js";
 import { type Interrupt, now } from "./time.js";
@@ -56,13 +57,18 @@ export class BlockingWaits {
           connection = undefined;
           return outcome.reply;
         }
-        if (outcome) {
+        if (!outcome) {
+          retries.reset();
+          continue;
+        }
+        if (hasCode(outcome.failure, "BUSY")) {
+          this.#keepSpare(connection); // the limit is the user's, so the connection is still good
+        } else {
           this.#leave(route, outcome.failure);
           connection.close();
-          await retries.pause(outcome.failure, call.sentAt);
-        } else {
-          retries.reset();
         }
+        connection = undefined;
+        await retries.pause(outcome.failure, call.sentAt);
       }
     } finally {
       connection?.close();

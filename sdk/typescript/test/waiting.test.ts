@@ -57,14 +57,6 @@ test("waiter on a hung node sends the same request to the next node", async (t) 
   assert.deepEqual(identity(await second.received("LOCK.ACQUIRE")), identity(waits(first)[0]));
 });
 
-test("BUSY resends one wait on the same connection", async (t) => {
-  const { node, client } = await setUp(t);
-  const sockets: Socket[] = [];
-  scriptWaits(node, (_, socket) => (sockets.push(socket) < 3 ? "-BUSY x\r\n" : GRANTED));
-  await cycles(client, 1);
-  assert.equal(new Set(sockets).size, 1);
-});
-
 test("long wait is sent again before its WAIT elapses", async (t) => {
   const { node, client } = await setUp(t);
   const advance = skewClock(t);
@@ -146,6 +138,15 @@ test("blocking wait resumes with the same request", async (t) => {
 });
 
 for (const isOld of [false, true]) {
+  test(`BUSY resends one wait on the same connection (old server: ${isOld})`, async (t) => {
+    const { node, client } = await setUp(t);
+    node.isOld = isOld;
+    const sockets: Socket[] = [];
+    scriptWaits(node, (_, socket) => (sockets.push(socket) < 3 ? "-BUSY x\r\n" : GRANTED));
+    await cycles(client, 1);
+    assert.equal(new Set(sockets).size, 1);
+  });
+
   test(`waiter yields its connection to a holder at the limit (old server: ${isOld})`, async (t) => {
     const { node, client } = await setUp(t);
     node.isOld = isOld;
