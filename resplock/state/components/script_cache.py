@@ -13,7 +13,7 @@ the new script, where n is the number of accounts.
 
 from __future__ import annotations
 
-from collections import deque
+from itertools import islice
 from typing import Final
 
 from resplock import limits
@@ -36,6 +36,9 @@ class ScriptCache:
         self._programs: dict[bytes, Program] = {}
         self._accounts: dict[bytes, bytes] = {}
         """The account of each script whose sender is known, by SHA1."""
+        self._counts: dict[bytes, int] = {}
+        self._sizes: dict[bytes, int] = {}
+        """The number of scripts and their total size, by account."""
         self._bytes = 0
         self._last_used = b""
         """The SHA1 that `get` last moved to the end of the order, if it is still there."""
@@ -56,13 +59,15 @@ class ScriptCache:
         """Record that a client has loaded or run a cached script. sender: see `operations.senders`."""
         account = self._accounts.get(sha)
         if account is None:
-            self._accounts[sha] = sender.partition(b"\0")[0] + b"\0"
+            self._assign(sha, sender.partition(b"\0")[0] + b"\0")
         elif not sender.startswith(account):
-            self._accounts[sha] = _SHARED
+            self._assign(sha, _SHARED)
 
     def restore_accounts(self, accounts: list[tuple[bytes, bytes]]) -> None:
         """Restore a result of `accounts`, for the scripts that are cached."""
-        self._accounts.update([each for each in accounts if each[0] in self._sources])
+        for sha, account in accounts:
+            if sha in self._sources:
+                self._assign(sha, account)
 
     def get(self, sha: bytes) -> Program | None:
         """Return the script with this SHA1 and mark it as most recently used; None if it is not cached."""
@@ -98,36 +103,44 @@ class ScriptCache:
         self._make_room(len(source), False)
         self._sources[sha] = source
         self._last_used = b""
-        self._bytes += len(source)
+        self._tally(sha, 1)
 
     def _make_room(self, size: int, spares_recent: bool) -> None:
         """Evict scripts until a new one of `size` bytes fits, by count and then by size."""
-        if len(self._sources) >= limits.SCRIPTS_MAX:
-            self._evict_heaviest(1, spares_recent, by_size=False)
-        if (excess := self._bytes + size - limits.SCRIPTS_BYTES_MAX) > 0:
-            self._evict_heaviest(excess, spares_recent, by_size=True)
+        spared = len(self._recent()) if spares_recent else 0
+        while len(self._sources) >= limits.SCRIPTS_MAX:
+            self._evict_heaviest(self._counts, spared)
+        while self._bytes + size > limits.SCRIPTS_BYTES_MAX:
+            self._evict_heaviest(self._sizes, spared)
 
-    def _evict_heaviest(self, excess: int, spares_recent: bool, *, by_size: bool) -> None:
-        """Evict at least `excess` scripts or bytes, each time from the account that has the most."""
-        evictable = len(self._sources) - (len(self._recent()) if spares_recent else 0)
-        weights: dict[bytes, int] = {}
-        candidates: dict[bytes, deque[bytes]] = {}
-        for position, (sha, source) in enumerate(self._sources.items()):
-            account = self._accounts.get(sha, _UNKNOWN)
-            if account not in weights:
-                weights[account], candidates[account] = 0, deque()
-            weights[account] += len(source) if by_size else 1
-            if position < evictable:
-                candidates[account].append(sha)
-        while excess > 0:
-            _, account = max([(weights[each], each) for each in candidates if candidates[each]])
-            sha = candidates[account].popleft()
-            size = len(self._sources.pop(sha))
-            self._programs.pop(sha, None)
-            self._accounts.pop(sha, None)
-            self._bytes -= size
-            weights[account] -= size if by_size else 1
-            excess -= size if by_size else 1
+    def _evict_heaviest(self, weights: dict[bytes, int], spared: int) -> None:
+        """Evict the least recently used script of the heaviest account that has one to lose.
+
+        spared: the number of most recently used scripts that must stay.
+        """
+        for _, account in sorted([(weights[each], each) for each in weights], reverse=True):
+            for sha in islice(self._sources, len(self._sources) - spared):
+                if self._accounts.get(sha, _UNKNOWN) == account:
+                    self._tally(sha, -1)
+                    del self._sources[sha]
+                    self._programs.pop(sha, None)
+                    self._accounts.pop(sha, None)
+                    return
+        raise AssertionError("the spared scripts fill the cache")
+
+    def _tally(self, sha: bytes, sign: int) -> None:
+        """Add a cached script to the totals (1), or remove it from them (-1)."""
+        account, size = self._accounts.get(sha, _UNKNOWN), sign * len(self._sources[sha])
+        self._bytes += size
+        self._counts[account] = self._counts.get(account, 0) + sign
+        self._sizes[account] = self._sizes.get(account, 0) + size
+        if not self._counts[account]:
+            del self._counts[account], self._sizes[account]
+
+    def _assign(self, sha: bytes, account: bytes) -> None:
+        self._tally(sha, -1)
+        self._accounts[sha] = account
+        self._tally(sha, 1)
 
     def _recent(self) -> list[bytes]:
         """Return the SHA1s of the most recently used scripts, up to half of each limit, the latest first."""
@@ -162,4 +175,6 @@ class ScriptCache:
         self._sources.clear()
         self._programs.clear()
         self._accounts.clear()
+        self._counts.clear()
+        self._sizes.clear()
         self._bytes = 0
