@@ -187,3 +187,38 @@ def test_no_call_changes_forbidden_key(command: Command) -> None:
                     client.call(*words)
                     server.settle()
                 assert forbidden_state(server) == before, requests
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "SORT own STORE other",
+        "SORT own STORE own STORE other",
+        "SORT own BY STORE STORE other",
+        "SORT own LIMIT 0 1 store other",
+        "SORT own BY other*",
+        "SORT own GET other*",
+        "SORT other STORE own",
+        "SMOVE own other 1",
+        "COPY own other DB 1",
+        "COPY other own REPLACE",
+        "MOVE other 1",
+        "RENAMENX other own",
+        "ZUNIONSTORE own 2 own other",
+        "ZRANGESTORE other own 0 1",
+        "LMPOP 2 own other LEFT",
+    ],
+)
+def test_forbidden_key_in_any_position_is_rejected(line: str) -> None:
+    teams = Teams()
+    argv = [b"EVAL", b"return redis.call(unpack(ARGV))", b"0", *line.encode().split()]
+    [in_script] = ask(teams.server, teams.client, *argv)
+    for reply in (teams.user(line), teams.user(line, in_transaction=True), in_script):
+        assert "permissions" in str(reply)
+
+
+@pytest.mark.parametrize(
+    "line", ["LOCK.MACQUIRE 2 own other me", "LOCK.KEEPALIVE me VERSIONS 2 own 1 other 1"]
+)
+def test_lock_command_needs_permission_for_each_named_key(line: str) -> None:
+    assert str(Teams().user(line)).startswith("NOPERM")
