@@ -110,7 +110,7 @@ class Inquiry:
         where = self._where
         is_owner, is_client = glob.compile(where.owner or b"*"), glob.compile(where.client or b"*")
         for lock in map(parse_lock_info, self._current_locks()):
-            # A lock with a single holder describes the holder in its own fields.
+            # A lock with a single holder describes it in its own fields. A free lock's owner is None.
             for holder in lock.get("holders") or [lock]:
                 if holder["owner"] is not None and is_owner(holder["owner"]):
                     if acquired_by_ms is None or holder["acquired_at"] <= acquired_by_ms:

@@ -315,8 +315,9 @@ class Store:
         counts = {table: self.value(f"SELECT count(*) FROM {table.name}") for table in _WEIGHTS}
         while self._used_bytes() > target_bytes:
             table = max(counts, key=lambda each: counts[each] * _WEIGHTS[each])
-            # The median end, so that a few long holds survive the short ones that were granted around them.
             oldest = min(counts[table] // 10 + 1, 2 * _PRUNE_ROWS)
+            # Delete through the median end of the oldest rows, so that a few long holds survive the short
+            # ones that were granted around them. Negative positions are gaps that must stay.
             through_ms = self.value(
                 f"""SELECT ended_at FROM (
                     SELECT ended_at FROM {table.name} WHERE {table.position} >= 0
