@@ -325,6 +325,7 @@ def draw_all(world: World) -> Knobs:
     knobs = replace(knobs, defers_syncs=world.rng("defers syncs").random() < 0.25)
     knobs = draw_disruptions(world.rng("disruptions"), knobs)
     knobs = draw_disk_images(world.rng("has images"), knobs)
+    knobs = draw_lost_votes(world.rng("lost votes"), knobs)
     knobs = draw_leader_priorities(world.rng("leader priorities"), knobs)
     knobs = draw_memory_limits(world.rng("memory limits"), draw_collection_workloads(world, knobs))
     return draw_script_floods(world.rng("has script floods"), knobs)
@@ -453,6 +454,16 @@ def draw_disk_images(rng: random.Random, knobs: Knobs) -> Knobs:
     if knobs.has_failures:
         return knobs  # an image does not record which commands its server has applied since
     return replace(knobs, faults=knobs.faults | {"images": DISK_IMAGES_INTERVAL})
+
+
+def draw_lost_votes(rng: random.Random, knobs: Knobs) -> Knobs:
+    """Sometimes add the fault that makes a server forget its latest vote (see `lost_votes`)."""
+    excluded = {"membership", "wipe", "damage", "old-copy", "images", "corrupt", "update"}
+    if rng.random() < 0.5 or knobs.servers < 3 or not knobs.faults:
+        return knobs
+    if knobs.faults.keys() & excluded:
+        return knobs
+    return replace(knobs, faults=knobs.faults | {"lost-vote": 3 * S})
 
 
 def draw_leader_isolation(rng: random.Random, knobs: Knobs) -> Knobs:

@@ -230,6 +230,7 @@ class Simulation:
             self.memory.await_recovery()
             self._converge()
             self.memory.check_final_state()
+        self._check_digests_arrive()
         self._check_all()
 
     def _heal(self) -> None:
@@ -343,6 +344,18 @@ class Simulation:
                 if not (is_departing or self.operator.is_busy):
                     return
         raise Violation(f"the replicas do not converge: {self._describe_nodes()}")
+
+    def _check_digests_arrive(self) -> None:
+        """Check that no consistency check waits for its timeout, although all replicas have caught up."""
+        for process in self.processes():
+            checker = process.node.recovery.checker
+            deadline_ms = checker._deadline_ms
+            age_ms = process.mono_ms() - (deadline_ms - limits.CONSISTENCY_CHECK_TIMEOUT_MS)
+            if checker.is_running and age_ms * MS > _SETTLE:
+                self.world.run(self.world.now + _SETTLE)  # a replica may only just have caught up
+                if checker._deadline_ms == deadline_ms:
+                    raise Violation(f"I10: the consistency check of {process.id} has stalled")
+                self._converge()
 
     def _longest_end(self) -> int:
         """Return an upper bound on the remaining waits and grace periods, including a `SideCommand`'s."""

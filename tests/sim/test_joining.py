@@ -21,6 +21,7 @@ def test_recorded_seeds_pass_without_mutants() -> None:
         coverage += deployment.coverage
     events = {
         "discard",
+        "early add",
         "remove",
         "volume",
         "majority lost",

@@ -71,10 +71,6 @@ def test_overdue_expiry_precedes_multi_key_command_that_gets_oom() -> None:
     assert simulate(123404188110).violation == ""
 
 
-def test_diverged_replica_resyncs_promptly_although_digest_is_lost() -> None:
-    assert simulate(548201949302).violation == ""
-
-
 def test_waiting_clients_cover_every_wait_outcome() -> None:
     """An invariant proves nothing about outcomes that never occur."""
     met: Counter[str] = Counter()
@@ -239,7 +235,7 @@ def test_tracing_does_not_change_run() -> None:
 def test_every_fault_kind_is_drawn_by_some_seed() -> None:
     drawn = {kind for seed in range(200) for kind in draw_all(World(seed)).faults}
     of_scenarios = "sever update old-copy images corrupt crash-loop pin maxmemory flap election"
-    assert drawn == {*FAULTS, *of_scenarios.split(), "cut-followers"}
+    assert drawn == {*FAULTS, *of_scenarios.split(), "cut-followers", "lost-vote"}
 
 
 def test_pauses_make_unfenced_resource_lose_updates() -> None:

@@ -174,6 +174,16 @@ class SafetyChecker:
             has = self._simulation.servers[member.uuid].disk.durable_index
             if member.uuid not in known and has < core.term_start:
                 raise Violation(f"{member.id} is promoted to voter with a log that ends at {has}")
+            if member.uuid not in known:
+                self._check_promotion_lag(process, member.id, has)
+
+    def _check_promotion_lag(self, process: Process, id: NodeId, durable_index: int) -> None:
+        """Check that a new voter is less than an election timeout behind what the leader has committed."""
+        end = bisect_right(self._lasts, process.core.commit_index)
+        missing = self.history[bisect_right(self._lasts, durable_index) : end]
+        lag_ms = missing[-1].stamp_ms - missing[0].stamp_ms if missing else 0
+        if lag_ms >= process.node.settings.election_timeout_ms:
+            raise Violation(f"pitfall 16: {id} is promoted to voter {lag_ms} ms behind the leader")
 
     def _check_level(self, process: Process, raised: Configuration) -> None:
         """Check that the leader raises the feature level only if every member is connected and supports

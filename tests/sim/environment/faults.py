@@ -22,6 +22,7 @@ from tests.sim.environment import canary
 from tests.sim.environment.disk import Disk
 from tests.sim.environment.disk_images import DiskImageFault, has_newer_watermark
 from tests.sim.environment.host import VERSIONS, Host, Process
+from tests.sim.environment.lost_votes import LostVoteFault
 from tests.sim.environment.world import MS, exponential_delay
 
 if TYPE_CHECKING:
@@ -59,6 +60,7 @@ class FaultInjector:
             "wipe": self.wipe,
             "old-copy": self.image_disk,
             "images": DiskImageFault(simulation).start,
+            "lost-vote": LostVoteFault(simulation).start,
             "clock-jump": self.jump_clock,
             "membership": self.change_membership,
             "rolling-restart": self.restart_all,

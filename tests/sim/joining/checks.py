@@ -1,15 +1,17 @@
-"""The invariants of the joining simulator, J1 to J6 in tests/README.md. See `scenario`."""
+"""The invariants of the joining simulator, J1 to J6 and J8 in tests/README.md. See `scenario`."""
 
 from __future__ import annotations
 
-from resplock.raft.configurations import member_ids, tombstone
+from resplock.raft.configurations import member_ids, tombstone, with_replacement
 from resplock.raft.entries import Configuration
+from resplock.raft.proposals import check_change
 from resplock.types import LockName, NodeId
 from tests.sim.environment.world import S, Violation, World
 from tests.sim.joining.pods import Pod
 
 _LIST_AGE_MAX = 10 * S
 """How long after it has read a list a leader may still act on it: one slow round, and one pause."""
+_REPLACEMENT_STEPS_MAX = 20
 
 
 class JoiningChecker:
@@ -33,6 +35,9 @@ class JoiningChecker:
         """The IDs that the operator is removing, each with the members that have listed it ever since."""
         self._listed_at: dict[tuple[str, str], int] = {}
         self._tombstones: set[str] = set()
+        self._grown_by_old_release: set[str] = set()
+        self._replacement_steps: dict[NodeId, int] = {}
+        """By leader: for how many successive steps it could have replaced a wiped member."""
 
     # --- the operator's intentions ----------------------------------------------------------------
 
@@ -45,6 +50,9 @@ class JoiningChecker:
 
     def on_add_requested(self, id: NodeId) -> None:
         self._removed.pop(id, None)
+
+    def on_addition_by_old_release(self, pod: Pod) -> None:
+        self._grown_by_old_release.add(pod.cluster.cluster_id)
 
     # --- the nodes' actions -----------------------------------------------------------------------
 
@@ -73,7 +81,7 @@ class JoiningChecker:
                 raise Violation(
                     f"J1: {pod.id} grants locks in cluster {cluster_id[:6]}, beside {self.cluster_id[:6]}"
                 )
-            self._check_no_survivor(pod)
+            self._check_no_survivor(pod, "grants locks")
             self._retired.add(self.cluster_id)
             self.cluster_id, self.grants = cluster_id, self._successor_grants
             self._successor_grants = None
@@ -93,11 +101,11 @@ class JoiningChecker:
         del self.grants[name]
         return name
 
-    def _check_no_survivor(self, pod: Pod) -> None:
+    def _check_no_survivor(self, pod: Pod, action: str) -> None:
         for node in pod.listed:
             other = pod.network.pods[NodeId(node.id)]
             if other.server.log.last_index and other.cluster.cluster_id != pod.cluster.cluster_id:
-                raise Violation(f"J1: {pod.id} grants locks while {other.id} is in another cluster")
+                raise Violation(f"J1: {pod.id} {action} while {other.id} is in another cluster")
 
     def check_grants(self, pod: Pod, up_to: int) -> None:
         """Check that a pod has every acknowledged grant whose token is at most `up_to`."""
@@ -122,6 +130,8 @@ class JoiningChecker:
             return
         self._members[cluster_id] = index, ids
         if cluster_id != self.cluster_id:
+            if ids - known and cluster_id not in self._retired | self._grown_by_old_release:
+                self._check_no_survivor(pod, "adds a member")
             return  # the operator's requests were meant for another cluster
         if lost := sorted(known - ids - self._removed.keys()):
             raise Violation(f"J4: {lost[0]} was removed without an operator")
@@ -137,6 +147,24 @@ class JoiningChecker:
             listers := (members & self._removed[id]) - self._removed.keys()
         ):
             raise Violation(f"J5: {id} has returned, but {min(listers)} has listed it ever since")
+
+    def check_replacement(self, pod: Pod) -> None:
+        """Check, once per step, that a leader does not postpone a replacement that Raft would accept."""
+        node = pod.server.node
+        core, uuids = node.core, {member.id: member.uuid for member in pod.members}
+        is_possible = (
+            core.is_leader
+            and node.not_ready_reason is None
+            and any(
+                uuids.get(other.id, other.me.uuid) != other.me.uuid
+                and check_change(core, with_replacement(core.configuration, other.me)) is None
+                for other in pod.network.linked_to(pod)
+            )
+        )
+        steps = self._replacement_steps.get(pod.id, 0) + 1 if is_possible else 0
+        self._replacement_steps[pod.id] = steps
+        if steps > _REPLACEMENT_STEPS_MAX:
+            raise Violation(f"J8: {pod.id} could replace a wiped member, but does not")
 
     def on_joined(self, ids: list[NodeId]) -> None:
         """Forget the removals of nodes that have returned."""

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from resplock.limits import RESTORE_VERSION_GAP
 from resplock.node import Node
+from resplock.node.cluster.membership import MembershipManager
 from resplock.raft import configurations
 from resplock.raft.entries import Configuration
 from resplock.server.membership import formation, restore
@@ -69,13 +70,25 @@ def restored_node_ignores_unreachable_nodes(patch: Patch) -> None:
     edit_source(patch, AutoJoin._problem, "return problem", "return None")
 
 
-@mutant("J1", seed=2)
+@mutant("J1", seed=4)
 def restored_node_ignores_other_clusters(patch: Patch) -> None:
     """Any reply satisfies a restored node."""
     patch.setattr(AutoJoin, "_foreign", lambda *_: [])
 
 
-@mutant("J2", seed=2)
+@mutant("J1", seed=10)
+def unverified_node_accepts_new_member(patch: Patch) -> None:
+    """RAFT.ADD grows a restored cluster although old pods survive."""
+    edit_source(patch, MembershipManager.change, "self._readiness.reason", "None")
+
+
+@mutant("J1", seed=5)
+def restart_verifies_node_that_is_not_alone(patch: Patch) -> None:
+    """A restart infers from the members whether the node is verified."""
+    edit_source(patch, AutoJoin.start, " or not was_verified", "")
+
+
+@mutant("J2", seed=1)
 def empty_node_takes_list_for_membership(patch: Patch) -> None:
     """Empty nodes that find a cluster start as its voters, instead of waiting to be added as learners."""
     real = formation.decide
@@ -129,7 +142,7 @@ def leader_removes_unresponsive_members(patch: Patch) -> None:
     patch.setattr(AutoJoin, "_addition", addition)
 
 
-@mutant("J5", seed=1)
+@mutant("J5", seed=4)
 def removed_id_returns_with_empty_disk(patch: Patch) -> None:
     """A removed node that is still listed is added again once it has lost its volume."""
     edit_source(patch, AutoJoin._addable, "excluded += blocked_ids(configuration)", "pass")
@@ -162,6 +175,14 @@ def removed_id_is_never_unblocked(patch: Patch) -> None:
 def kept_volume_is_never_discarded(patch: Patch) -> None:
     """A removed node that is listed again stays on its old volume."""
     patch.setattr(AutoJoin, "_invites_back", lambda *_: False)
+
+
+@mutant("J8", seed=30)
+def replacement_waits_for_operator_requests(patch: Patch) -> None:
+    """A removal that needs a wiped member for its quorum holds up that member's replacement."""
+    edit_source(
+        patch, MembershipManager.work, "is_ready and ", "is_ready and not self._requests and "
+    )
 
 
 if __name__ == "__main__":

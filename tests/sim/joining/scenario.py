@@ -6,7 +6,8 @@
 All nodes run with --auto-join and --initial-token clock. The main simulator starts from a formed cluster and
 assumes that there is only one, so this is a separate, lighter scenario. The operator is careless but follows
 the documented steps: lists reach the pods at different times, old pods survive a restore, and a second node
-may be restored by mistake. Meanwhile pods crash, pause, lose their volumes and are partitioned.
+may be restored by mistake, or be sent RAFT.ADD too early. Meanwhile pods crash, pause, lose their volumes and
+are partitioned.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from msgspec.structs import replace
 
 from resplock.node.admin_requests import AddServer, AdminRequest, RemoveServer
 from resplock.operations import Done, Granted, Result
-from resplock.raft.configurations import blocked_ids, member_ids
+from resplock.raft.configurations import blocked_ids, member_ids, with_learner
 from resplock.raft.entries import Configuration, SnapshotMeta
 from resplock.types import LockName
 from tests.node.servers import Caller, acquire, image
@@ -70,6 +71,7 @@ class Deployment:
         """The length of the operator's current list."""
         self._shrinks_to = _PODS_MAX
         self._fault_rng = self.world.rng("faults")
+        self._haste_rng = self.world.rng("haste")
         self._fault_interval = self.rng.choice((500 * MS, 1500 * MS, 4 * S))
         self._slow_probes = self.rng.choice((0.0, 0.02, 0.1))
         self._is_healed = False
@@ -110,6 +112,7 @@ class Deployment:
         self.network.step()
         for pod in self.network.active():
             self.checker.check_membership(pod)
+            self.checker.check_replacement(pod)
 
     # --- the state of the deployment --------------------------------------------------------------
 
@@ -328,6 +331,12 @@ class Deployment:
         yield from self._wait(self._is_complete, "completes")
         size = max(self._size - self.rng.choice((1, 2, 2, 4)), 1)
         self._shrinks_to, leaving = size, self._wanted[size:]
+        if self._haste_rng.random() < (0.8 if size == 2 else 0.1):
+            # With two remaining voters, the last removal needs this pod for its quorum.
+            self._lose_volume(
+                self.pods[size - 1 if self.pods[0] is self._leader() else 0], 500 * MS
+            )
+            yield 200 * MS
         for pod in reversed(leaving):
             self._note("remove", pod.id)
             self.checker.on_removal_requested(pod.id)
@@ -400,6 +409,8 @@ class Deployment:
             if fate != "survives":
                 pod.wipe() if fate == "wiped" else pod.restore(meta, chunks)
                 self._restart(pod, self.rng.randrange(100 * MS, 2 * S))
+        if others and self._haste_rng.random() < 0.5:
+            self._add_too_early(first, others[0], deadline=self.world.now + 3 * S)
         notices_at = self.world.now + self.rng.randrange(S, 6 * S)
 
         def wipe_other_clusters() -> None:
@@ -410,6 +421,21 @@ class Deployment:
                     self._restart(pod, 200 * MS)
 
         yield from self._await_new_cluster("restores the cluster", wipe_other_clusters)
+
+    def _add_too_early(self, restored: Pod, other: Pod, deadline: int) -> None:
+        """Send RAFT.ADD to a restored node that is not serving yet, and then restart it."""
+        node = restored.server.node
+        if restored not in self._leaders() or node.not_ready_reason is None:
+            if self.world.now < deadline:
+                self.world.after(4 * STEP, self._add_too_early, restored, other, deadline)
+            return
+        self._note("early add", other.id)
+        if self._haste_rng.random() < 0.5:
+            node.submit_admin(Caller(), AddServer(other.me))
+        else:  # during a rollback to 0.6.0, which accepts the request
+            self.checker.on_addition_by_old_release(restored)
+            node.core.propose_configuration(with_learner(node.core.configuration, other.me))
+        self.world.after(4 * STEP, self._restart, restored, STEP)
 
     def _finish(self) -> Script:
         """Stop the faults, and check that every voter has every grant."""

@@ -8,13 +8,14 @@ from msgspec.structs import replace
 
 from resplock.node.node import Node
 from resplock.node.recovery.consistency_check import CheckResult, ConsistencyChecker
+from resplock.node.recovery.coordinator import Recovery
 from resplock.node.recovery.resync import ResyncScheduler
 from resplock.node.recovery.state_hasher import StateHasher
 from resplock.raft.entries import SnapshotMeta
 from resplock.raft.replica import NO_VOTE
 from resplock.state.table import LockTable
-from tests.sim.environment.world import S
-from tests.sim.mutants.mutation import Patch, mutant_with
+from tests.sim.environment.world import MS, S
+from tests.sim.mutants.mutation import Patch, edit_source, mutant_with
 
 WORLD = {
     "servers": 3,
@@ -105,3 +106,9 @@ def stale_hash_request_replaces_current_one(patch: Patch) -> None:
         real(self, present, lambda digested: reply(replace(digested, term=wanted.term)))
 
     patch.setattr(StateHasher, "on_request", ask)
+
+
+@mutant_with(**WORLD | {"compare_every_ms": 300, "faults": {"flap": 200 * MS}, "faulty": 3 * S})
+def lost_digest_is_not_resent(patch: Patch) -> None:
+    """I10: a reconnect that the leader does not notice loses a digest, and stalls its check."""
+    edit_source(patch, Recovery.receive, "partial(self._send_digest, peer)", "link.send")

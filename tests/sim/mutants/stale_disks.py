@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from resplock.raft import stale_disk
+from resplock.raft import proposals, stale_disk
 from resplock.raft.core import RaftCore
 from resplock.raft.replica import Replica
 from tests.sim.environment.world import MS, S
@@ -39,3 +39,22 @@ def stale_disk_image_is_not_detected(patch: Patch) -> None:
 def restart_clears_stale_mark(patch: Patch) -> None:
     """Pitfall 26: a stale server that restarts before it has caught up may vote."""
     patch.setattr(RaftCore, "mark_stale", lambda core: None)
+
+
+@mutant_with(**IMAGES | {"faults": {"lost-vote": 300 * MS}})
+def reported_term_does_not_forfeit_vote(patch: Patch) -> None:
+    """Pitfall 26: a server whose image lacks only its latest vote votes again in that term."""
+    patch.setattr(stale_disk, "forfeit_reported_term", lambda replica, term: None)
+
+
+@mutant_with(
+    servers=3,
+    election_timeout_ms=200,
+    append_bytes_max=1,
+    inflight_messages_max=1,
+    snapshot_entries=100_000,
+    faults={"wipe": 3 * S},
+)
+def wiped_server_is_promoted_far_behind(patch: Patch) -> None:
+    """Pitfall 16: a learner is promoted once it has the entry that added it, however old that is."""
+    patch.setattr(proposals, "is_near_commit", lambda replica, match_index: True)
