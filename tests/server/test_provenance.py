@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from resplock.server.disk.datadir import DataDirectory
+from resplock.server.membership import restore
 from resplock.server.membership.formation import ClusterFile, new_cluster
 from resplock.server.membership.provenance import Origin, ProvenanceStore
 from tests.node.servers import member_of
@@ -44,6 +46,17 @@ def test_origin_of_earlier_release_is_derived_once(
     derived = load(tmp_path, cluster, last_token).current
     assert (derived.origin, derived.is_verified, derived.awaits_claims) == (origin, True, False)
     assert load(tmp_path, cluster, CLOCK_TOKEN - last_token).current.origin is origin
+
+
+def test_restore_stores_its_origin_whatever_the_tokens_are(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(restore, "unix_ms", lambda: 1_000)
+    summary = restore.restore_into(tmp_path, N1.id, None)
+    directory = DataDirectory.open(tmp_path, N1.id)
+    directory.close()
+    store = load(tmp_path, last_token=summary.last_version, uuid=directory.uuid)
+    assert store.current.origin is Origin.RESTORED
 
 
 def test_new_single_node_awaits_claims_until_one_start_has_waited(tmp_path: Path) -> None:

@@ -59,6 +59,12 @@ from resplock.server.disk.log import Log, snapshots_directory
 from resplock.server.disk.snapshot_files import SnapshotWriter
 from resplock.server.membership.bootstrap import write_cluster
 from resplock.server.membership.formation import new_cluster
+from resplock.server.membership.provenance import (
+    PROVENANCE_FILE,
+    Origin,
+    Provenance,
+    write_provenance,
+)
 from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.table import LockTable
 from resplock.state.users import Users
@@ -68,7 +74,7 @@ logger = structlog.get_logger()
 
 _READ_BYTES = 1 << 20
 """How many bytes of the log are read into memory at a time."""
-_PARTS = ("snapshots", "log", "cluster", users_marker.NAME, "identity")
+_PARTS = ("snapshots", "log", "cluster", PROVENANCE_FILE, users_marker.NAME, "identity")
 """The parts of a data directory, in the order in which they are moved into the target. The target cannot be
 built under another name and renamed, because it may be a mount point.
 """
@@ -365,6 +371,7 @@ def _write(path: Path, node_id: NodeId, table: LockTable, meta: SnapshotMeta) ->
         directory.allow_level(table.feature_level)
         me = Member(node_id, directory.uuid)
         write_cluster(path, new_cluster((me,), me))
+        write_provenance(path, Provenance(directory.uuid, Origin.RESTORED))
         if len(table.users):
             users_marker.UsersMarker(path).record(
                 has_default=table.users.get(b"default") is not None, is_restored=True
