@@ -303,7 +303,12 @@ def test_unverified_node_rejects_new_members_and_stays_unverified(
     """The paused nodes are a quorum of the old cluster."""
     site = Site(make_cluster(5), listed=5)
     n1, n2, *old = site.nodes
-    spawn(*site.nodes)
+    for node in site.nodes[
+        :-1
+    ]:  # one at a time: five concurrent starts are slow on a small machine
+        node.spawn()
+        site.wait_for(node, "forming")
+    site.nodes[-1].spawn()
     site.wait_for_voters(5)
     site.acquire(n1, "held")
     backup = tmp_path / "backup"
