@@ -13,6 +13,7 @@ from itertools import combinations
 
 from msgspec.structs import replace
 
+from resplock import levels
 from resplock.addresses import Address, ClusterNode
 from resplock.raft.entries import Configuration, HardState, Member, SnapshotMeta
 from resplock.server.membership import restore as restore_module
@@ -85,6 +86,7 @@ class Pod:
         table.mark_restored(
             restore_module._fencing_token_floor(table.last_version, self._unix_ms * 1000)
         )
+        table.raise_level(levels.NEWEST)
         me = Member(self.id, self.me.uuid)
         self.cluster = new_cluster((me,), me)
         self.server.chunks = image(table)
