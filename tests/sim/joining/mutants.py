@@ -177,7 +177,7 @@ def kept_volume_is_never_discarded(patch: Patch) -> None:
     patch.setattr(AutoJoin, "_invites_back", lambda *_: False)
 
 
-@mutant("J8", seed=30)
+@mutant("J8", seed=24)
 def replacement_waits_for_operator_requests(patch: Patch) -> None:
     """A removal that needs a wiped member for its quorum holds up that member's replacement."""
     edit_source(
