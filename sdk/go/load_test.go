@@ -169,6 +169,23 @@ func TestBlockingWaitsDialFewAtOnce(t *testing.T) {
 	}
 }
 
+func TestBlockingWaitsShareHandshakeTimeout(t *testing.T) {
+	t.Parallel()
+	node := startFake(t, script{"HELLO": {"", silence}, "LOCK.ACQUIRE": {held}})
+	client := Connect(t, Config{URLs: []string{node.url}, RetryTimeout: 1})
+	client.waits.blockUntil = time.Now().Add(time.Hour)
+	var results []<-chan error
+	for range 10 * maxWaitDials {
+		results = append(results, acquireInBackground(t.Context(), client, nil))
+	}
+	for _, result := range results {
+		ExpectError(t, <-result, ErrUnavailable)
+	}
+	if count := len(node.received("HELLO")); count > len(results)/2 {
+		t.Fatal(count, "handshakes timed out in turn")
+	}
+}
+
 func TestRejectedCancellationClosesWaitConnection(t *testing.T) {
 	node := startFake(t, script{"LOCK.ACQUIRE": {held, delayed}, "LOCK.CANCEL": {"-NOPERM x\r\n"}})
 	ctx, cancel := context.WithCancel(t.Context())

@@ -26,12 +26,13 @@ func (a *acquisition) sendWaiting(ctx context.Context, r *request) (any, error) 
 		} else {
 			o = a.awaitReply(ctx, r)
 		}
-		if o.conn == nil {
+		if o.conn != nil {
+			r.record(o)
+			if r.waitConn == nil { // the wait had a connection of its own
+				waits.recycle(o.conn)
+			}
+		} else if o.err == nil {
 			continue
-		}
-		r.record(o)
-		if r.waitConn == nil { // the wait had a connection of its own
-			waits.recycle(o.conn)
 		}
 		if isFinal(o.err) {
 			return o.reply, o.err
@@ -78,7 +79,7 @@ func (a *acquisition) finishWait(r *request, sent sentWait) {
 	}
 }
 
-// awaitPush waits on the shared connection. The outcome has no connection if ctx has ended, or if the server
+// awaitPush waits on the shared connection. The outcome is empty if ctx has ended, or if the server
 // lacks ASYNCWAIT.
 func (a *acquisition) awaitPush(ctx context.Context, r *request, w *waiter) outcome {
 	cn := w.conn
@@ -131,15 +132,13 @@ func (a *acquisition) awaitPush(ctx context.Context, r *request, w *waiter) outc
 	}
 }
 
-// awaitReply waits on connections of its own, slice after slice. The outcome has no connection if ctx has
-// ended before one was ready.
+// awaitReply waits on connections of its own, slice after slice. The outcome has no connection if none
+// was dialed.
 func (a *acquisition) awaitReply(ctx context.Context, r *request) outcome {
 	waits := &a.client.waits
 	r.waitConn = nil
-	select {
-	case waits.dialing <- struct{}{}:
-	case <-ctx.Done():
-		return outcome{}
+	if err := waits.awaitDial(ctx); err != nil {
+		return outcome{err: err}
 	}
 	// Later slices need a new connection, because only its handshake shows that the node is not hung.
 	for mayReuse := true; ; mayReuse = false {

@@ -34,6 +34,7 @@ type waitRoute struct {
 	open       map[*conn]bool
 	node       int       // the node to dial next
 	timeouts   int       // consecutive
+	timedOut   *conn     // the latest connection for a blocking wait, if its handshake has timed out
 	notBefore  time.Time // of the next dial
 	blockUntil time.Time // until then, waits use connections of their own
 }
@@ -169,6 +170,27 @@ func (r *waitRoute) useBlockingWaits(cn *conn) {
 	}
 }
 
+// awaitDial takes a place in r.dialing. It fails instead if handshakes have been timing out in the meantime, because a
+// hung cluster would otherwise cost each waiter in line a timeout of its own.
+func (r *waitRoute) awaitDial(ctx context.Context) error {
+	timedOut := func() *conn {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return r.timedOut
+	}
+	before := timedOut()
+	select {
+	case r.dialing <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if cn := timedOut(); cn != nil && cn != before {
+		<-r.dialing
+		return cn.noReply()
+	}
+	return nil
+}
+
 // blockingConn returns a connection for one blocking wait, once it is ready or has failed. The caller must hold
 // a place in r.dialing, which this frees.
 func (r *waitRoute) blockingConn(ctx context.Context, mayReuse bool) *conn {
@@ -189,9 +211,12 @@ func (r *waitRoute) blockingConn(ctx context.Context, mayReuse bool) *conn {
 	case <-cn.ready:
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.timeouts = 0
+		r.timeouts, r.timedOut = 0, nil
 	case <-time.After(timeout - cn.status().silence):
 		cn.close(cn.noReply())
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.timedOut = cn
 	case <-ctx.Done():
 		cn.close(errSuperseded)
 	case <-cn.ctx.Done():
