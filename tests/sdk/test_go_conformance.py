@@ -11,6 +11,7 @@ from tests.conformance.scenarios import SCENARIOS
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
 
 SLICE = ["delayed_acquire", "prompt_loss", "lost_replies", "mutual_tls", "close", "hung_leader"]
+SLICE += ["wait_limit_with_hung_node", "waiters_at_connection_limit"]
 
 
 @pytest.fixture(scope="module")
