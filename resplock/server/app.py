@@ -344,9 +344,7 @@ class Server:
         """Load the users file and start watching it, if one is configured."""
         if self._settings.users_file is None:
             return None
-        watcher = UsersFileWatcher(
-            self._settings.users_file, engine, clients.auth, is_restored=marker.is_restored
-        )
+        watcher = UsersFileWatcher(self._settings.users_file, engine, clients.auth, marker)
         clients.startup_gate.users_file = watcher
         assert self._stopping is not None
         watcher.start(self._stopping)
@@ -509,7 +507,7 @@ class Server:
         try:
             marker.record(
                 has_default=node.table.users.get(DEFAULT_USER) is not None,
-                is_restored=marker.is_restored and bool(clients.startup_gate),
+                is_restored=marker.is_restored(node.table) and bool(clients.startup_gate),
             )
         except StorageError as error:
             self._fail(error)

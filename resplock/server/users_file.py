@@ -26,6 +26,7 @@ from resplock.server.clients.access_control.auth import Authenticator
 from resplock.server.clients.access_control.startup_gate import UsersFileWait
 from resplock.server.clocks import now_ms
 from resplock.server.engine import Engine
+from resplock.server.users_marker import UsersMarker
 from resplock.text_files import decode
 
 logger = structlog.get_logger()
@@ -93,13 +94,10 @@ class UsersFileWatcher:
     """Keeps a running node's users file loaded, and submits it when it is newer."""
 
     def __init__(
-        self, path: Path, engine: Engine, auth: Authenticator, *, is_restored: bool
+        self, path: Path, engine: Engine, auth: Authenticator, marker: UsersMarker
     ) -> None:
-        """Load the file. An error is only reported, so that a bad file cannot keep nodes from restarting.
-
-        is_restored: whether the users come from a backup, and the node has not served clients since.
-        """
-        self._is_restored = is_restored
+        """Load the file. An error is only reported, so that a bad file cannot keep nodes from restarting."""
+        self._marker = marker
         self._invalid_revision = 0
         """The revision of an invalid file; 0 if it is unknown."""
         self._path = path
@@ -246,9 +244,9 @@ class UsersFileWatcher:
             )
         revision = self.local_revision or self._invalid_revision
         is_committed = 0 < revision <= self.committed_revision
-        if self._is_restored and not is_committed:
+        if not is_committed and self._marker.is_restored(self._engine.node.table):
             return UsersFileWait(
-                f"this node was restored, and the backup may contain revoked passwords: {status.problem}",
+                f"this cluster was restored, and the backup may contain revoked passwords: {status.problem}",
                 "correct the users file, or start without --users-file to use the backup's users",
                 rejects_logins=True,
             )

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from resplock.server.disk.files import replace_file, storage_errors
+from resplock.state.table import LockTable
 
 NAME: Final = "users"
 _DEFAULT: Final = b"default"
@@ -36,10 +37,14 @@ class UsersMarker:
         """Whether such a change has defined `default`, so that `requirepass` may be revoked."""
         return _DEFAULT in (self._facts or ())
 
-    @property
-    def is_restored(self) -> bool:
-        """Whether the users come from a backup, and the node has not served clients since."""
-        return _RESTORED in (self._facts or ())
+    def is_restored(self, table: LockTable) -> bool:
+        """Return whether the users may come from a backup, and the node has not served clients with them.
+
+        That includes a node that joins a restored cluster.
+        """
+        if self._facts is None:
+            return table.restored_version > 0 and len(table.users) > 0
+        return _RESTORED in self._facts
 
     def record(self, *, has_default: bool, is_restored: bool) -> None:
         """Persist that there are users. `has_default` stays set, because a restart replays older states."""

@@ -373,6 +373,30 @@ def test_restored_node_with_invalid_file_rejects_passwords_of_backup(
     assert log_in(restored, "app", "new") == "OK", "only the first start after a restore waits"
 
 
+def test_node_that_joins_restored_cluster_needs_valid_file(
+    standalone: ServerProcess, make_cluster: MakeCluster
+) -> None:
+    spawn(standalone)
+    wait_for_login(standalone)
+    cluster = make_cluster(2, "--auto-join", "--election-timeout-ms=2000")
+    restore(standalone, cluster["n1"], "--node-id=n1")
+    for node in cluster:
+        configure(node, users(2, "new", more="user broken +nosuch"))
+        node.spawn()
+    joined = cluster["n2"]
+    joined.wait_for_start_line()
+
+    def is_waiting() -> bool:
+        with joined.wire(password="") as wire:
+            reply = wire.call("AUTH", "app", "old")
+        assert reply != "OK"
+        return "backup may contain revoked passwords" in reply
+
+    eventually(is_waiting, "n2 has the backup's users")
+    mount(joined, users(2, "new"))
+    eventually(lambda: log_in(joined, "app", "new") == "OK", "the corrected file")
+
+
 def test_verifying_node_checks_status_logins_against_its_file(
     standalone: ServerProcess, make_cluster: MakeCluster
 ) -> None:
