@@ -7,6 +7,7 @@ import re
 
 import pytest
 
+from resplock import levels
 from tests.kubernetes.chart import MANIFEST, ROOT
 from tests.kubernetes.images import PREVIOUS_TAG, REPOSITORY
 from tests.kubernetes.site import IMAGE, Release, Site, Workload, documented, pod_spec, until
@@ -50,7 +51,7 @@ def test_upgrade_and_rollback_keep_locks(
     with workload.step("upgrade from 0.5.0"):
         apply(release, MANIFEST.read_text(), IMAGE)
     assert PREVIOUS_TAG not in versions(release)
-    assert "feature level 16" in release.status()["upgrade"]
+    assert f"feature level {levels.NEWEST}" in release.status()["upgrade"]
     with workload.step("rollback of the image"):
         site.run(f"kubectl set image statefulset/resplock resplock={PREVIOUS_IMAGE}")
         site.run("kubectl rollout status statefulset/resplock")
@@ -58,7 +59,7 @@ def test_upgrade_and_rollback_keep_locks(
     assert versions(release) == {PREVIOUS_TAG}
     with workload.step("rollback of the manifest"):
         apply(release, previous_manifest, PREVIOUS_IMAGE)
-    with workload.step("upgrade to level 16"):
+    with workload.step("upgrade to the newest level"):
         apply(release, MANIFEST.read_text(), IMAGE)
         with site.port_forward():
             assert site.run('redis-cli -p 7379 --pass "$PASSWORD" RAFT.UPGRADE') == "OK\n"
