@@ -14,6 +14,7 @@ from tests.conformance.driver import TIMEOUT_S
 from tests.framework import certificates
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.ports import Ports
+from tests.framework.waiting import eventually
 from tests.releases.checkout import check_out
 
 
@@ -109,7 +110,7 @@ def start(setup: Setup) -> Iterator[Servers]:
         if setup.password:
             assert leader.call("ACL", "SETUSER", "default", f">{setup.password}") == "OK"
             for node in cluster:
-                node.password = setup.password
+                _wait_for_password(node, setup.password)
         nodes = sorted(cluster, key=lambda node: node is not leader)
         yield Servers(
             cluster,
@@ -122,3 +123,10 @@ def start(setup: Setup) -> Iterator[Servers]:
             setup.is_secure,
             setup.release,
         )
+
+
+def _wait_for_password(node: ClusterNode, password: str) -> None:
+    """Wait until the node requires the password. A follower applies it after the leader has replied."""
+    with node.wire() as wire:
+        eventually(lambda: wire.call("AUTH", password) == "OK", f"{node.id} accepts the password")
+    node.password = password

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import re
 import select
 import socket
 import socketserver
@@ -68,7 +69,7 @@ class Proxy(socketserver.ThreadingTCPServer):
         self.connections: set[socket.socket] = set()
         """The client's open connections."""
         self.error_replies: list[bytes] = []
-        """Each chunk of data from the server that started with an error reply."""
+        """Each error from the server, including those that are pipelined or inside a push."""
         self.answered: set[str] = set()
         """The names of the commands after which the server has sent something on the same connection."""
         self._commands: list[Command] = []
@@ -162,8 +163,7 @@ class Proxy(socketserver.ThreadingTCPServer):
                 self.answered |= forwarded
                 if fault is Fault.CLOSE_BEFORE_REPLY:
                     return
-                if data.startswith(b"-"):
-                    self.error_replies.append(data)
+                self.error_replies += re.findall(rb"^-[A-Z].*", data, re.MULTILINE)
                 if fault is None:
                     client.sendall(data)
                 continue

@@ -108,9 +108,10 @@ export class Connection implements Channel {
   submit(request: Request): void {
     if (this.failure) {
       request.onFailure(this.failure);
+    } else if (this.isReady && (request.isUrgent || this.#hasRoom)) {
+      this.#write(request);
     } else {
       this.#unsent[request.isUrgent ? "urgent" : "other"].add(request);
-      this.#fillWindow();
     }
   }
 
@@ -148,8 +149,12 @@ export class Connection implements Channel {
     for (const { request } of pending) request.onFailure(failure);
   }
 
+  /** Whether a request that is not urgent can be sent now, without overtaking another. */
+  get #hasRoom(): boolean {
+    return this.#pending.length < WINDOW && this.#unsent.other.size === 0;
+  }
+
   #fillWindow(): void {
-    if (!this.isReady) return;
     for (const requests of [this.#unsent.urgent, this.#unsent.other]) {
       for (const request of requests) {
         if (!request.isUrgent && this.#pending.length >= WINDOW) return;
