@@ -9,5 +9,6 @@ drivers/                one directory per client, with its side of the driver pr
 mutants.py              deliberately broken clients, each of which must fail a scenario
 benchmark.py            10,000 waiters in each driver: `make bench-tasks`
 conformance_clients.py  every scenario against every client: `make conformance`
+test_benchmark.py       the benchmark, with a few waiters
 test_python_clients.py  a short slice that needs only Python: `make test-all`
 """
