@@ -176,15 +176,16 @@ func (d *delivery) next(ctx context.Context, notBefore time.Time) outcome {
 		replaced, ready, failed <-chan struct{}
 		window                  chan<- struct{}
 	)
-	timer := time.NewTimer(time.Hour)
+	timer := time.NewTimer(d.patience)
 	defer timer.Stop()
 	follow := func() {
 		cn, replaced = d.route.conn()
 		ready, failed, window = nil, nil, nil
 		if !slices.Contains(d.unanswered, cn) && len(d.unanswered) < cap(d.outcomes) {
-			ready, failed = cn.ready, cn.ctx.Done()
+			if !d.trySendCopy(cn) {
+				ready, failed = cn.ready, cn.ctx.Done()
+			}
 		}
-		timer.Reset(d.patience)
 	}
 	if delay := time.Until(notBefore); delay > 0 {
 		timer.Reset(delay)
@@ -211,9 +212,11 @@ func (d *delivery) next(ctx context.Context, notBefore time.Time) outcome {
 				return outcome{conn: cn, err: err}
 			}
 			follow()
+			timer.Reset(d.patience)
 		case <-replaced:
 			if cn.ctx.Err() == nil {
 				follow()
+				timer.Reset(d.patience)
 			} else {
 				replaced = nil // the failure arrives through another case
 			}
@@ -231,10 +234,26 @@ func (d *delivery) next(ctx context.Context, notBefore time.Time) outcome {
 				d.route.suspect(cn)
 			}
 			follow()
+			timer.Reset(d.patience)
 		case <-ctx.Done():
 		}
 	}
 	return outcome{err: d.interruption(ctx)}
+}
+
+// trySendCopy is like sendCopy, but first checks that cn is ready and has room. It saves the usual call two selects.
+func (d *delivery) trySendCopy(cn *conn) bool {
+	if !cn.isReady() {
+		return false
+	}
+	if !d.isUrgent {
+		select {
+		case cn.window <- struct{}{}:
+		default:
+			return false
+		}
+	}
+	return d.sendCopy(cn)
 }
 
 // sendCopy returns false if the connection has failed. Unless the call is urgent, it holds a place in cn.window.

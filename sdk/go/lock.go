@@ -98,9 +98,8 @@ func (l *Lock) sendRelease() error {
 		return loss
 	}
 	call.deadline = l.deadline() // after that, the lock expires anyway
-	ctx, cancel := context.WithDeadlineCause(context.Background(), call.deadline.Add(replyTimeout), errOverdue)
-	defer cancel()
-	_, err := l.client.send(ctx, call, args...)
+	call.retryTimeout = min(call.retryTimeout, max(time.Until(call.deadline), replyTimeout))
+	_, err := l.client.send(context.Background(), call, args...)
 	switch {
 	case err == nil, isGone(err) && call.inDoubt: // an earlier send may have succeeded
 		return nil
