@@ -73,9 +73,11 @@ class _Compiled:
             raise BadShebang(problem, self.steps)
 
     def register_functions(self, run: Run) -> dict[bytes, RegisteredFunction]:
+        """Run the library's top-level code, and return the functions that it registers."""
         functions: dict[bytes, RegisteredFunction] = {}
         run.functions = functions
         self._body(run, [])
+        # From now on, `redis.register_function` is an error.
         run.functions = None
         return functions
 
@@ -132,6 +134,7 @@ class Library:
         run = Run([], [], _reject_command, compiled.dialect)
         try:
             function = compiled.register_functions(run)[name].callback
+            # Only the function may call commands; the top-level code above could not.
             run.call_redis = call_redis
             if not dialect.is_extended:
                 run.dialect = dialect
@@ -147,6 +150,7 @@ class Library:
         return reply, run.steps
 
     def _extended(self) -> _Compiled:
+        """Return the code for the extended dialect, or the oldest code if it fails or differs there."""
         if self._newest is None:
             try:
                 self._newest = self._if_equivalent(_Compiled(self.source, NEWEST))
@@ -155,6 +159,7 @@ class Library:
         return self._newest
 
     def _if_equivalent(self, compiled: _Compiled) -> _Compiled:
+        """Return `compiled` if it registers the same functions as the oldest code, else the oldest code."""
         return compiled if compiled.listing() == self._oldest.listing() else self._oldest
 
 

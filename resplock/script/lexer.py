@@ -130,6 +130,7 @@ def _tokens(source: bytes, dialect: Dialect) -> Iterator[Token]:
 
 
 def _quote(raw: bytes) -> str:
+    # Drop the `b` prefix of the bytes literal.
     return repr(raw)[1:]
 
 

@@ -73,6 +73,7 @@ def _parse_set(run: Run, source: bytes, start: int) -> tuple[bytes, int]:
     """Parse the set whose `[` is just before `start`. Return it and its end. Raises BuiltinError."""
     is_negated = source.startswith(b"^", start)
     at = end = start + is_negated
+    # A `]` in the first position is a member of the set, not its end.
     while end < len(source) and (end == at or source[end] != _CLOSING_BRACKET):
         run.spend(_PARSE_STEPS)
         end += 2 if source[end] == _PERCENT else 1
@@ -85,6 +86,7 @@ def _parse_set(run: Run, source: bytes, start: int) -> tuple[bytes, int]:
             at += 2
         elif source[at + 1] == _DASH and at + 2 < end:
             low, high = source[at], source[at + 2]
+            # Shift out the members above `high`, then clear those below `low`.
             mask |= _ALL >> 8 * (255 - high) >> 8 * low << 8 * low
             at += 3
         else:
@@ -124,8 +126,10 @@ class Pattern:
     def __init__(self, run: Run, source: bytes) -> None:
         self._items: list[_Item] = []
         self._starts: list[int] = []
+        """Each capture's start offset in the latest match. `_ends` has the end offsets."""
         self._ends: list[int] = []
         self._unclosed: list[int] = []
+        """The captures whose `)` has not been parsed. Reading one that remains open is an error."""
         self._positions: list[int] = []
         """The captures that are written `()`, and yield a position."""
         run.spend(2 * _PARSE_STEPS)
@@ -136,6 +140,7 @@ class Pattern:
                 at = self._parse_item(run, source, at)
             self._items.append((_ACCEPT, b"", 0))
         except BuiltinError as error:
+            # Defer the error: Lua raises it only if matching reaches this item.
             self._items.append((_MALFORMED, error.text, 0))
         kind, members, _ = next(item for item in self._items if item[0] != _OPEN)
         self._first_set = members if kind == _ONE else None
@@ -167,6 +172,7 @@ class Pattern:
             members, end = _ESCAPE_SETS[second[0]], at + 2
         quantifier = source[end : end + 1]
         kind = _QUANTIFIERS.get(quantifier, _ONE)
+        # `x+` is matched as `xx*`.
         if quantifier == b"+":
             self._items.append((_ONE, members, 0))
         self._items.append((kind, members, 0))
@@ -237,6 +243,7 @@ class Pattern:
                 self._ends[capture] = at
             elif kind == _ACCEPT:
                 return at
+            # The remaining kinds above `_LAZY` are the special items; those up to it are repetitions.
             elif kind > _LAZY:
                 at = self._match_special(run, text, at, items[index - 1])
             elif at == size or not members[text[at]]:
@@ -261,6 +268,7 @@ class Pattern:
         if kind == _AT_END:
             return at if at == len(text) else -1
         if kind == _FRONTIER:
+            # As in Lua, a frontier sees a NUL before the start and after the end of the text.
             before, after = text[at - 1] if at else 0, text[at] if at < len(text) else 0
             return at if operand[after] and not operand[before] else -1
         if kind == _BALANCED:
@@ -269,6 +277,7 @@ class Pattern:
             raise BuiltinError(operand)
         captured = text[self._starts[capture] : self._ends[capture]]
         run.spend(1 + len(captured) // limits.SCRIPT_BYTES_PER_STEP)
+        # A position capture has no text, so a back reference to it never matches.
         is_match = capture not in self._positions and text.startswith(captured, at)
         return at + len(captured) if is_match else -1
 

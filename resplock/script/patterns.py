@@ -35,7 +35,9 @@ evaluator on the C stack, whose limit depends on the version of Python.
 
 def _find(run: Run, arguments: Arguments) -> list[Value]:
     text, source, start = _search_arguments(run, arguments, "find")
+    # Lua looks for special characters with `strpbrk`, which stops at the first NUL.
     head = source.partition(b"\0")[0]
+    # Search for plain text if the `plain` argument is set, or the pattern has no special characters.
     if is_true(optional_argument(arguments, 3)) or head.translate(None, _SPECIALS) == head:
         found = text.find(source, start)
         positions = (len(text) if found < 0 else found) - start
@@ -78,6 +80,7 @@ def _gmatch(run: Run, arguments: Arguments) -> list[Value]:
         span = pattern.search(run, text, start, is_anchored=False)
         if span is None:
             return []
+        # After an empty match, advance by one byte so that the iteration ends.
         start = max(span[1], span[0] + 1)
         return pattern.captures(run, text, span)
 
@@ -86,6 +89,7 @@ def _gmatch(run: Run, arguments: Arguments) -> list[Value]:
 
 def _gsub(run: Run, arguments: Arguments) -> list[Value]:
     text, source = string_argument(arguments, 0, "gsub"), string_argument(arguments, 1, "gsub")
+    # The default is the most matches possible: an empty one at each position, including the end.
     count_max = integer_argument(arguments, 3, "gsub", float(len(text) + 1))
     given = optional_argument(arguments, 2)
     replacement = given if isinstance(given, Table | Function) else to_text(given)

@@ -86,6 +86,7 @@ def _from_table(run: Run, table: Table, depth: int) -> Reply:
     if type(status) is bytes:
         run.charge_reply(len(status))
         return StatusReply(status.translate(_NEWLINES_TO_SPACES))
+    # A plain array has no hash part, so it skips these lookups.
     for kind in _RESP3_ONLY_TYPES if table.hash_part else ():
         if table.get(kind) is not None:
             raise LuaError(table_of(err=b"ERR a reply of the type '%b' is not supported" % kind))

@@ -96,6 +96,7 @@ def _status_reply(run: Run, arguments: Arguments) -> list[Value]:
 def _sha1hex(run: Run, arguments: Arguments) -> list[Value]:
     if len(arguments) != 1:
         raise LuaError(_error_table(b"ERR wrong number of arguments"))
+    # As in Redis, a value that is not a string or a number is hashed as the empty string.
     text = to_text(arguments[0]) or b""
     run.spend(1 + len(text) // limits.SCRIPT_BYTES_PER_STEP)
     return string_result(run, sha1(text, usedforsecurity=False).hexdigest().encode())
@@ -275,6 +276,7 @@ def _pairs(run: Run, arguments: Arguments) -> list[Value]:
 
 
 _PAIR_BYTES = 80
+"""The memory that is charged for each entry in the snapshot that `pairs` takes."""
 
 
 def _next(run: Run, arguments: Arguments) -> list[Value]:
@@ -314,6 +316,7 @@ def _select(run: Run, arguments: Arguments) -> list[Value]:
 def _lua_error(run: Run, arguments: Arguments) -> list[Value]:
     value, level = optional_argument(arguments, 0), integer_argument(arguments, 1, "error", 1.0)
     text = to_text(value)
+    # A BuiltinError gets the script position as a prefix. Lua adds none at level 0 or to other types.
     if text is not None and level > 0:
         raise BuiltinError(text)
     raise LuaError(value)
@@ -353,6 +356,7 @@ def _pcall(run: Run, arguments: Arguments) -> list[Value]:
 
 
 _PCALL_FRAMES = 2
+"""The call depth that a `pcall` uses up."""
 _ARGUMENTS_PER_STEP: Final = 32
 
 
@@ -406,6 +410,7 @@ def _remove(run: Run, arguments: Arguments) -> list[Value]:
     if index < len(items):
         del items[index - 1]
     else:
+        # Unlike `del`, this also trims any nils that would now end the array part.
         table.set(float(index), None)
     return [value]
 
@@ -540,6 +545,7 @@ def _struct_unpack(run: Run, arguments: Arguments) -> list[Value]:
     while index < len(formats):
         size = _format_size(formats, index, "unpack")
         is_text = size == 0
+        # `c0` consumes the preceding value as its length. Past the end, the check below fails instead.
         if is_text and start <= len(data):
             length = to_number(values.pop()) if values else None
             if length is None:

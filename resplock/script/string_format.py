@@ -74,6 +74,7 @@ def _parse_item(template: bytes, start: int) -> tuple[_Item, int]:
     found = _SPECIFICATION.match(template, start)
     assert found is not None
     flags, width, precision, conversion = found.groups()
+    # The pattern reads one flag more than Lua allows, so that the excess is detected here.
     if len(flags) > _FLAGS_MAX:
         raise BuiltinError(b"invalid format (repeated flags)")
     if conversion.isdigit():
@@ -89,6 +90,7 @@ def _convert(run: Run, item: _Item, arguments: Arguments, index: int) -> bytes:
         text = string_argument(arguments, index, "format")
         if item.precision is None and len(text) >= _UNFORMATTED_BYTES_MIN:
             return text
+        # Lua passes the text to C's `sprintf`, and a C string ends at its first NUL.
         return _pad(item, text[: item.precision].partition(b"\0")[0])
     if conversion in _INTEGER_FORMATS:
         return _integer(item, number_argument(arguments, index, "format"))
@@ -98,8 +100,11 @@ def _convert(run: Run, item: _Item, arguments: Arguments, index: int) -> bytes:
         return _quote(run, string_argument(arguments, index, "format"))
     if conversion == b"c":
         code = to_integer(number_argument(arguments, index, "format"))
+        # C casts to int, then to a byte. A number outside the int range becomes -2^31, whose low byte is 0.
         character = bytes([code % 256 if -(2**31) <= code < 2**31 else 0])
+        # Lua measures the formatted item with `strlen`, so it ends at the first NUL.
         return _pad(item, character).partition(b"\0")[0]
+    # Lua's message omits a NUL conversion character, because it is built from C strings.
     raise BuiltinError(b"invalid option '%%%b' to 'format'" % conversion.strip(b"\0"))
 
 
@@ -124,6 +129,7 @@ def _integer(item: _Item, number: float) -> bytes:
         value = to_integer(number)
         prefix = _sign(item, is_negative=value < 0)
     else:
+        # As in C's cast to uint64, a number that is too large becomes 0, and a negative one wraps.
         value = (
             int(number) if 0 <= number < 2**64 else 0 if number > 0 else to_integer(number) % 2**64
         )

@@ -214,6 +214,7 @@ def scan_number(text: bytes, start: int) -> tuple[float | None, int]:
         return None, start
     numeral = found.group()
     if found.lastgroup != "hexadecimal":
+        # strtod accepts a payload, as in `nan(123)`, but Python's `float` does not.
         return float(numeral.partition(b"(")[0]), found.end()
     try:
         return float.fromhex(numeral.decode()), found.end()
@@ -245,6 +246,7 @@ def to_number_in_base(numeral: bytes, base: int) -> float | None:
         total = min(int(digits, base), _UNSIGNED_MAX)
     except ValueError:
         return None
+    # Like strtoul, wrap a negative number around to an unsigned one.
     return float(-total % 2**64 if negative else total)
 
 
@@ -273,6 +275,7 @@ def format_shortest(number: float) -> bytes:
         return b"%d" % int(number)
     sign, digits, exponent = _decompose(abs(number), number < 0)
     point = len(digits) + exponent
+    # The thresholds for scientific notation follow `fpconv_dtoa`, which Redis uses.
     if exponent >= 0 and point < len(digits) + 8:
         return sign + digits + b"0" * exponent
     if exponent < 0 and (exponent > -7 or -2 <= point <= 4):
