@@ -72,6 +72,8 @@ class KeyFinder:
                 found += [(key, spec) for key in argv[at : end : spec.step]]
                 continue
             number = argv[at] if at < len(argv) else b""
+            # The length check keeps huge numerals from `int`; no command has 10^9 words. An invalid count
+            # becomes 0, which the range check below rejects.
             count = int(number) if number.isdigit() and len(number) < 10 else 0
             if not 0 < count <= (len(argv) - at - 1) // spec.step:
                 raise CommandError("Invalid arguments specified for command")
@@ -88,6 +90,7 @@ class KeyFinder:
                 found = at
                 if not self._can_repeat:
                     break
+            # Skip an option's values too, so that a value is never mistaken for the keyword.
             at += self._option_sizes.get(word, 1)
         return found
 
@@ -134,5 +137,6 @@ def _key_specs(arguments: tuple[Argument, ...], index: int) -> Iterator[tuple[in
                 else 0,
             )
             yield position, spec
+        # Options follow the positional arguments in any order, so they do not shift the index.
         if not is_option(argument):
             index += min_words(argument)

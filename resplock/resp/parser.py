@@ -245,6 +245,7 @@ class Parser:
         return found
 
     def _fail(self, text: str) -> None:
+        """Record a protocol error for all later calls, and free the buffers."""
         self._error = text
         self._oversize_error = ""
         self.has_more = self._fast_path_ok = False
@@ -293,6 +294,7 @@ class Parser:
         have = len(self._data) - self._position + len(self._pending)
         if self._searched < 0 or have > self._inline_bytes_max:
             return have >= self._bytes_needed
+        # An inline command needs its LF. Search only the new bytes, so that the total time stays linear.
         searched, self._searched = self._searched, len(self._pending)
         return self._pending.find(b"\n", searched) >= 0
 
@@ -332,6 +334,7 @@ class Parser:
             self._bytes_left = COMMAND_BYTES_MAX
             if count > ARGUMENTS_MAX:
                 self._oversize_error = TOO_MANY_ARGUMENTS.format(most=ARGUMENTS_MAX, sent=count)
+        # As in Redis, an array with a count of 0 or less is ignored. Skip any that follow it too.
         elif ignored := match_empty_commands(data, end + 2):
             self._position = ignored.end()
 
@@ -387,6 +390,7 @@ class Parser:
                     bytes_left -= length
                     skip_bytes = length + 2
                     position = end + 2
+                # Leave the last two bytes, which must be checked to be CRLF.
                 skipped = min(skip_bytes - 2, len(data) - position)
                 position += skipped
                 skip_bytes -= skipped
@@ -482,6 +486,7 @@ def _read_canonical(data: bytes, at: int, arguments: list[bytes]) -> int:
         at += 2
         while (byte := data[at]) != _CR:
             digit = byte - _DIGIT_0
+            # `0 < number` rejects a leading zero, and `at + 2 < size` keeps the next two reads in range.
             if not (0 <= digit <= 9 and 0 < number < _FAST_ARGUMENT_BYTES_MAX and at + 2 < size):
                 return 0
             number = 10 * number + digit
@@ -513,6 +518,7 @@ def split_inline(line: bytes) -> list[bytes]:
     escaped byte stands for itself. In single quotes, only \' is an escape, even after another backslash.
     Raises ProtocolError if a quote is unclosed or the closing quote is not followed by whitespace.
     """
+    # `bytes.split` also splits at VT and FF, which do not end an unquoted argument in Redis.
     if not (b'"' in line or b"'" in line or b"\x0b" in line or b"\x0c" in line):
         return line.split()
     arguments = []

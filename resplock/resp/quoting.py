@@ -31,6 +31,7 @@ def truncate(raw: bytes, max_bytes: int) -> bytes:
 
 def whole_characters(prefix: bytes) -> bytes:
     """Return the start of a longer value, without an incomplete UTF-8 character at its end."""
+    # With `final` false, the decoder leaves an incomplete last character unconsumed.
     _, consumed = codecs.utf_8_decode(prefix, "ignore", False)
     return prefix[:consumed]
 

@@ -55,13 +55,16 @@ class _SyntaxNode:
 
     def __init__(self, start: int, name: str = "") -> None:
         self.start = start
+        """The index of the node's first word in the syntax line."""
         self.name = name
         self.token = ""
+        """The keyword that introduces the node, if any."""
         self.children: list[_SyntaxNode] = []
         self.is_choice = False
         self.optional = False
         self.multiple = False
         self.count: ListLength | None = None
+        """The allowed length, if the node is a counted list."""
 
     @property
     def label(self) -> str:
@@ -157,6 +160,7 @@ class _SyntaxParser:
 
     def _mark_repeated(self, items: list[_SyntaxNode], start: int) -> None:
         """Mark as repeatable the trailing items that the bracket at `start` repeats."""
+        # The words between `[` and the final `...` and `]`.
         repeated_words = self._words[start + 1 : self._position - 2]
         first = start - len(repeated_words)
         repeated = [item for item in items if item.start >= first]
@@ -196,6 +200,7 @@ class _ArgumentBuilder:
         self._where = where
         self._glossary = glossary
         self._used: dict[str, int] = {}
+        """The labels that matched an item, each with the number of times that its `*` lines were used."""
 
     def check_all_used(self) -> None:
         """Raise ValueError if a declared type or a `*` line matches nothing in the syntax line."""
