@@ -40,6 +40,7 @@ def _pop(*, from_front: bool) -> Parse:
         try:
             count = parse_int64(argv[2])
         except CommandError:
+            # Redis reports a non-integer with the same error as a negative count.
             count = -1
         if count < 0:
             raise CommandError("value is out of range, must be positive")

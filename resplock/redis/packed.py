@@ -34,6 +34,7 @@ def decode_listpack(packed: bytes) -> list[bytes]:
     reader, entries = _PackedReader(packed), []
     if reader.unsigned(4) != len(packed):
         raise CommandError(BAD_FORMAT_ERROR)
+    # Skip the entry count: the terminator ends the loop.
     reader.take(2)
     while (first := reader.number(1)) != _END:
         entries.append(_listpack_entry(reader, first))
@@ -61,6 +62,7 @@ def _listpack_entry(reader: _PackedReader, first: int) -> bytes:
         size += (4 if long else 1) + len(entry)
     else:
         raise CommandError(BAD_FORMAT_ERROR)
+    # The trailing field holds `size` in 7 bits per byte. The thresholds are those of `lpEncodeBacklen`.
     reader.take(1 + (size > 127) + (size >= 2**14 - 1) + (size >= 2**21 - 1))
     return entry
 
@@ -73,8 +75,10 @@ def decode_ziplist(packed: bytes) -> list[bytes]:
     reader, entries = _PackedReader(packed), []
     if reader.unsigned(4) != len(packed):
         raise CommandError(BAD_FORMAT_ERROR)
+    # Skip the offset of the last entry and the entry count: the terminator ends the loop.
     reader.take(6)
     while (previous_length := reader.number(1)) != _END:
+        # 0xFE means that the previous entry's length follows in four bytes.
         if previous_length == 0xFE:
             reader.take(4)
         entries.append(_ziplist_entry(reader, reader.number(1)))
@@ -91,6 +95,7 @@ def _ziplist_entry(reader: _PackedReader, first: int) -> bytes:
         return reader.take(reader.number(4))
     if first in _ZIPLIST_INTEGERS:
         return reader.signed(_ZIPLIST_INTEGERS[first])
+    # The integers 0 to 12 are stored in the encoding byte itself.
     if 0xF1 <= first <= 0xFD:
         return b"%d" % (first - 0xF1)
     raise CommandError(BAD_FORMAT_ERROR)

@@ -1,7 +1,7 @@
 """The DUMP and RESTORE payload format: an RDB-encoded body, followed by the RDB version and a CRC-64.
 
 Pure. Redis can read the payloads written here, and this module reads all of Redis's string encodings: raw,
-LZF-compressed and integer. The `values` module builds the data types from these strings.
+LZF-compressed and integer. The `rdb_values` module builds the data types from these strings.
 
 No library is used, because RDB libraries read only whole files, and few checksum libraries have Redis's CRC.
 
@@ -30,6 +30,7 @@ BAD_FORMAT_ERROR: Final = "Bad data format"
 
 def encode_payload(kind: int, values: list[bytes]) -> bytes:
     """Build a payload from strings, each preceded by the type byte `kind`."""
+    # 0x80 introduces a 32-bit length.
     parts = [b"%c\x80%b%b" % (kind, len(value).to_bytes(4, "big"), value) for value in values]
     return append_footer(b"".join(parts))
 
@@ -141,6 +142,8 @@ def _lzf_decompress(packed: bytes, length: int) -> bytes:
     try:
         while len(output) < length:
             control = next(source)
+            # A control byte below 0x20 starts a literal run. Otherwise, its top three bits are a
+            # back-reference's length minus 2, where 7 means that another length byte follows.
             if control < 0x20:
                 output += bytes([next(source) for _ in range(control + 1)])
                 continue
@@ -150,10 +153,11 @@ def _lzf_decompress(packed: bytes, length: int) -> bytes:
             distance = ((control & 0x1F) << 8) + next(source) + 1
             if distance > len(output):
                 break
+            # A reference can overlap its own output, which repeats the window.
             window = output[-distance:]
             output += (window * (count // distance + 1))[:count]
     except StopIteration:
-        pass
+        pass  # truncated input, which the length check rejects
     if len(output) != length:
         raise CommandError(BAD_FORMAT_ERROR)
     return bytes(output)

@@ -73,10 +73,12 @@ def decode_value(payload: bytes) -> RdbValue:
     """Decode and validate a RESTORE payload. Raises CommandError."""
     reader = RdbReader(strip_footer(payload))
     value = _read_value(reader, reader.number(1))
+    # An empty collection cannot exist as a key.
     if not reader.is_at_end or not value.words:
         raise CommandError(BAD_FORMAT_ERROR)
     if max(map(len, value.words)) > ARGUMENT_BYTES_MAX:
         raise CommandError(STRING_TOO_LONG_ERROR)
+    # Only a list may contain duplicates. In a hash, the field names must be unique.
     names = value.words[::2] if value.kind == "hash" else value.words
     if value.kind != "list" and len(set(names)) < len(names):
         raise CommandError(BAD_FORMAT_ERROR)
@@ -149,6 +151,7 @@ def _read_text_score(reader: RdbReader) -> float:
 
 
 _SPECIAL_SCORES: Final = {253: math.nan, 254: math.inf, 255: -math.inf}
+"""The length bytes that stand for a score themselves, with no text after them."""
 
 
 def _sorted_set_value(members: list[bytes], scores: list[float]) -> RdbValue:

@@ -48,6 +48,7 @@ def _parse_double(raw: bytes) -> float:
 def parse_score(raw: bytes) -> float:
     """Parse a score. Raises CommandError if it is malformed, overflows, or underflows to 0."""
     number = _parse_double(raw)
+    # Only `inf` and `infinity` contain an n, so any other infinite result is an overflow.
     if math.isinf(number) and b"n" not in raw and b"N" not in raw:
         raise CommandError(_INVALID_SCORE_ERROR)
     if not number and _NOT_ZERO.match(raw):
@@ -79,6 +80,8 @@ def _parse_score_bound(raw: bytes) -> ops.ScoreBound:
 def _parse_lex_bound(raw: bytes, *, is_first: bool) -> ops.LexBound:
     """Parse a lexicographic range bound: `[member`, `(member`, `-` or `+`."""
     if raw in (b"-", b"+"):
+        # None is unbounded. `+` as the minimum or `-` as the maximum matches nothing, which is encoded as
+        # exclusive.
         return ops.LexBound(None, is_exclusive=(raw == b"+") is is_first)
     if raw[:1] not in (b"[", b"("):
         raise CommandError("min or max not valid string range item")
@@ -219,12 +222,14 @@ def _zrange(
                     backwards = True
                 case _:
                     raise syntax_error()
+        # Redis detects LIMIT by a count other than -1, so it ignores `LIMIT offset -1` here.
         if limit is not None and limit[1] != -1 and not order:
             raise CommandError(
                 "syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX"
             )
         if not order:
             return ops.ZRange(name, parse_int64(first), parse_int64(last), backwards, with_scores)
+        # A reversed range gives its maximum first. Without LIMIT, (0, -1) below selects all members.
         low, high = (last, first) if backwards else (first, last)
         if order == b"BYLEX":
             if with_scores:
@@ -247,6 +252,7 @@ def _zrange(
 
 
 def _zrangestore(argv: list[bytes], db: int) -> ops.ZRangeStore:
+    # Without the first word, the destination takes the place of ZRANGE's command name.
     return ops.ZRangeStore(parse_key(argv[1], db), _zrangestore_source(argv[1:], db))
 
 

@@ -56,13 +56,14 @@ def parse_int64(raw: bytes) -> int:
 
 
 def parse_int64_at_least(raw: bytes, minimum: int, error: str = "") -> int:
-    """Parse an integer of at least `least`. A nonempty `error` replaces the default error messages."""
+    """Parse an integer of at least `minimum`. A nonempty `error` replaces the default error messages."""
     try:
         number = parse_int64(raw)
     except CommandError as cause:
         raise CommandError(error or cause.text) from None
     if number >= minimum:
         return number
+    # "must between" is Redis's wording.
     range_error = f"value is out of range, value must between {minimum} and {INTEGER_MAX}"
     raise CommandError(error or range_error)
 
@@ -149,7 +150,7 @@ class _SetOptions:
     __slots__ = ("amount", "expiry_option", "flags")
 
     def __init__(self, words: list[bytes], allowed: frozenset[bytes]) -> None:
-        """Parse the options, or raise a syntax error. The expiry amount is validated later, by `times`.
+        """Parse the options, or raise a syntax error. The expiry amount is validated later, by `expiry`.
 
         allowed: the accepted options that take no argument.
         """
@@ -196,6 +197,7 @@ def _set(argv: list[bytes], db: int) -> SetString | ops.SetIf:
     name, value = parse_key(argv[1], db), _check_value(argv[2])
     if len(argv) == 3:
         return SetString(name, value)
+    # `__wrapped__` bypasses the cache, so that long option lists are not kept in it.
     parse_options = _set_options if len(argv) <= _CACHED_ARGUMENTS_MAX else _set_options.__wrapped__
     try:
         ttl_ms, condition, at_ms, gives_old = parse_options(*argv[3:])
@@ -271,6 +273,7 @@ def _getex(argv: list[bytes], db: int) -> ops.GetEx:
 
 def _mset(if_absent: bool) -> Parse:
     def parse(argv: list[bytes], db: int) -> ops.MSet:
+        # The command name and the key-value pairs make an odd number of words.
         if len(argv) % 2 == 0:
             raise wrong_arity(argv[0].decode())
         names = tuple([parse_key(key, db) for key in argv[1::2]])
@@ -292,6 +295,7 @@ def _incrby(argv: list[bytes], db: int) -> ops.IncrBy:
 
 def _decrby(argv: list[bytes], db: int) -> ops.IncrBy:
     by = -parse_int64(argv[2])
+    # Only -2^63 has no 64-bit negation.
     if by > INTEGER_MAX:
         raise CommandError("decrement would overflow")
     return ops.IncrBy(parse_key(argv[1], db), by)
@@ -299,6 +303,7 @@ def _decrby(argv: list[bytes], db: int) -> ops.IncrBy:
 
 def _incrbyfloat(argv: list[bytes], db: int) -> ops.IncrByFloat:
     name = parse_key(argv[1], db)
+    # Only validate: the operation carries the number as text.
     parse_decimal(argv[2])
     return ops.IncrByFloat(name, argv[2])
 
@@ -387,6 +392,7 @@ def _restore(argv: list[bytes], db: int) -> ops.Restore | ops.RestoreCollection:
     for word in options:
         option = word.upper()
         if (
+            # Only one of IDLETIME and FREQ is allowed; a second one is a syntax error below.
             option in _EVICTION_OPTIONS
             and not seen & _EVICTION_OPTIONS.keys()
             and (amount := next(options, None))
