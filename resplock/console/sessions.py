@@ -115,6 +115,7 @@ class SessionStore:
         """End a session, and discard the user's password if it was their last session."""
         self._sessions.pop(session.cookie, None)
         user = session.user
+        # The user without credentials is permanent, and has no password to discard.
         if user.credentials is None or any(each.user is user for each in self._sessions.values()):
             return
         if self._users.pop(user.credentials, None) is user:
