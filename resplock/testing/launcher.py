@@ -86,6 +86,7 @@ class Launcher:
         with self._lock:
             if requests.closed:
                 raise ClusterError("the cluster has been closed")
+            # If the launcher has exited, the empty reply below reports it.
             with contextlib.suppress(BrokenPipeError):
                 os.write(requests.fileno(), json.dumps(request).encode() + b"\n")
             reply = replies.readline()
@@ -106,6 +107,7 @@ def main() -> None:
         import resplock.cli.serve
         import resplock.server.app  # noqa: F401 - imported once for all nodes
 
+        # The parent PID changes when the test process dies, even if a fork of it keeps stdin open.
         while os.getppid() == parent_pid:
             if select.select([sys.stdin], [], [], _PARENT_POLL_INTERVAL_S)[0]:
                 request = json.loads(sys.stdin.readline() or '["exit"]')
@@ -115,6 +117,7 @@ def main() -> None:
     except BrokenPipeError:
         pass  # the test process exited before it read the reply
     finally:
+        # A SIGTERM must not interrupt the cleanup.
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
         for node in nodes.values():
             node.kill()
