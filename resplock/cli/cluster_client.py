@@ -36,7 +36,7 @@ class NodeClient:
     """A client for one node. It does not retry: every Redis error raises Unavailable."""
 
     def __init__(self, id: str, target: Target, reply_timeout_s: float) -> None:
-        """reply_timeout_s: the reply timeout."""
+        """id: the node's ID for error messages, or "" if it is not known yet."""
         self.id = id
         self.target = target
         self.client = target.client(reply_timeout_s, connect_s=_CONNECT_TIMEOUT_S, retry=False)
@@ -87,8 +87,10 @@ class ClusterClient:
         self.paused_s = 0.0
         """The length of the most recent write pause."""
         self._paused_at = 0.0
+        # Two threads per node, so that UNPAUSE can be sent while another command is still waiting.
         self._threads = ThreadPoolExecutor(2 * len(self.nodes) or 1)
         self._resuming: list[Future[Any]] = []
+        """The CLIENT UNPAUSE calls, which get time to finish before the connections close."""
 
     def __enter__(self) -> ClusterClient:
         return self
@@ -193,10 +195,12 @@ def exit_on_signals() -> Iterator[None]:
     """Turn SIGINT, SIGTERM and SIGHUP into SystemExit, so that writes are unpaused before the exit."""
 
     def exit_process(number: int, _: FrameType | None) -> None:
+        # The shell's convention for a process that a signal terminated.
         sys.exit(128 + number)
 
     previous = {number: signal.getsignal(number) for number in _EXIT_SIGNALS}
     for number, handler in previous.items():
+        # Keep ignoring a signal that the parent disabled, as nohup(1) does.
         if handler is not signal.SIG_IGN:
             signal.signal(number, exit_process)
     try:

@@ -69,6 +69,7 @@ class Supervisor:
                 return 1 if not self._stopping.is_set() else 0
             exits = [child.exited for child in self._children.values()]
             all_nodes = asyncio.gather(*exits)
+            # Shielded, so that a stop signal does not cancel the `exited` futures, which `_stop` awaits.
             await self._unless_stopped(asyncio.shield(all_nodes))
             return 0 if self._stopping.is_set() else 1
         finally:
@@ -84,6 +85,7 @@ class Supervisor:
             directory = self._data_dir / member.id
             args = ["--node-id", member.id, "--cluster", all_nodes, "--data-dir", str(directory)]
             if self._certificates is not None:
+                # Port 0 disables the plaintext listener, so that TLS can use the member's client port.
                 args += ["--port", "0", "--tls-port", str(member.address.port)]
             child = NodeProcess(member, directory, args, self._common_flags)
             await child.start(environment)
@@ -163,6 +165,7 @@ class Supervisor:
         """Stop all nodes. The leader stops last, so that it keeps serving clients until then."""
         running = [child for child in self._children.values() if not child.exited.done()]
         leader = None
+        # Ask one running node, if there is any. If it knows no leader, all nodes stop together.
         for child in running[:1]:
             leader = await self._leader_known_to(child)
         for child in self._children.values():
@@ -185,6 +188,7 @@ class NodeProcess:
         """
         self.member = member
         self.is_exit_expected = False
+        """Whether the supervisor is stopping the node, so that its exit is not reported."""
         self._directory = directory
         self._args = args
         self._common = common
