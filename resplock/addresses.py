@@ -85,6 +85,7 @@ def is_loopback(host: str) -> bool:
         address = ipaddress.ip_address(host.partition("%")[0])
     except ValueError:
         return False
+    # An IPv4-mapped address, such as ::ffff:127.0.0.1, is judged by its IPv4 address.
     mapped = getattr(address, "ipv4_mapped", None)
     return (mapped or address).is_loopback
 

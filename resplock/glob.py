@@ -53,6 +53,7 @@ def compile(pattern: bytes) -> Matcher:  # named as in `re`
     segments = _literal_segments(elements)
     if segments is None:
         return _shift_and_matcher(elements)
+    # Shortcuts for a pattern without a star, and for `prefix*`.
     if len(segments) == 1:
         return segments[0].__eq__
     if len(segments) == 2 and not segments[1]:
@@ -69,6 +70,7 @@ def parse(pattern: bytes) -> list[frozenset[int] | None]:
         byte = pattern[pos]
         pos += 1
         if byte == _STAR:
+            # Consecutive stars are equivalent to one.
             if not elements or elements[-1] is not None:
                 elements.append(None)
         elif byte == _ANY:
@@ -96,6 +98,7 @@ def _parse_class(pattern: bytes, pos: int) -> tuple[frozenset[int], int]:
             allowed.add(pattern[pos + 1])
             pos += 2
         elif pos + 2 < end and pattern[pos + 1] == _RANGE:
+            # As in Redis, a reversed range such as `[z-a]` is swapped.
             first, last = sorted((byte, pattern[pos + 2]))
             allowed.update(range(first, last + 1))
             pos += 3

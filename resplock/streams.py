@@ -65,11 +65,13 @@ class StandardStream:
     def _run(self) -> None:
         while True:
             item = self._queue.get()
+            # An event comes from `drain`, and marks the end of the lines that it waits for.
             if isinstance(item, threading.Event):
                 self._report_dropped()
                 item.set()
             elif not self._write(item):
                 self._count_dropped()
+            # Report losses only once writes succeed again and the backlog is gone.
             elif self._queue.empty():
                 self._report_dropped()
 
