@@ -43,6 +43,7 @@ def _next(run: Run, arguments: Arguments) -> list[Value]:
     traversal: _Traversal | None = run.library_state.get(table)
     if traversal is None:
         traversal = run.library_state[table] = _Traversal()
+    # List the table only at the start or for an unknown key, so that a traversal takes linear time.
     if previous is None or _hashable(previous) not in traversal.positions:
         traversal.add_new_keys(run, table)
     start = 0 if previous is None else traversal.positions.get(_hashable(previous))

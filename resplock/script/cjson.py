@@ -163,6 +163,7 @@ class _Encoder:
                 return 0
             length = max(length, int(key))
         settings = self._settings
+        # An array is too sparse if it is longer than both limits. A ratio of 0 disables the check.
         if settings.sparse_ratio and length > max(
             len(entries) * settings.sparse_ratio, settings.sparse_safe
         ):
@@ -307,6 +308,11 @@ class _Decoder:
         return found.end()
 
     def _number(self, start: int, *, is_expected: bool) -> str:
+        """Read a number, and return the token's kind.
+
+        is_expected: whether the token starts like a JSON number. Otherwise, only `+1`, `inf` and the like can
+        match.
+        """
         is_invalid = _INVALID_NUMBER.match(self._text, start) is not None
         allows_invalid = self._settings.decode_invalid_numbers == _ON
         if not is_expected and not (is_invalid and allows_invalid):
@@ -361,8 +367,10 @@ def _decode(run: Run, settings: _Settings, arguments: Arguments, name: str) -> l
         raise argument_error(0, name, "expected 1 argument")
     text = string_argument(arguments, 0, name)
     run.spend(len(text) // limits.SCRIPT_BYTES_PER_STEP)
+    # JSON starts with an ASCII character, so cjson takes a NUL in the first two bytes for a wide encoding.
     if len(text) >= 2 and 0 in text[:2]:
         raise BuiltinError(b"JSON parser does not support UTF-16 or UTF-32")
+    # cjson reads a C string, which ends at its first NUL.
     return [_Decoder(run, settings, text.partition(b"\0")[0]).decode()]
 
 

@@ -41,6 +41,7 @@ the Lua function.
 Store: TypeAlias = Callable[[Frame, Value], None]
 
 BREAK: Final[list[Value]] = []
+"""The result of `break`. It is compared by identity, because an empty list is also a bare `return`."""
 _TAIL_CALL: Final = Table()
 """Marks the result of a function that ends in a tail call: [_TAIL_CALL, the callee, its arguments...]."""
 
@@ -147,6 +148,7 @@ def _declare_function(node: syntax.DeclareFunction) -> Execute:
         frame[slot] = make(frame)
 
     def execute_in_cell(frame: Frame) -> None:
+        # The cell must exist before the closure is made, so that the function can capture itself.
         cell: list[Value] = [None]
         frame[slot] = cell
         cell[0] = function = make(frame)
@@ -230,6 +232,7 @@ def _set_field(run: Run, table: Table, key: Value, value: Value, line: int) -> N
 def _check_key(key: Value, line: int) -> None:
     if key is None:
         raise located_error(line, b"table index is nil")
+    # Only NaN differs from itself.
     if key != key:
         raise located_error(line, b"table index is NaN")
 
@@ -325,6 +328,7 @@ def _generic_for(node: syntax.GenericFor) -> Execute:
     stores = [_initialize(local) for local in node.locals]
 
     def execute(frame: Frame) -> list[Value] | None:
+        # Lua pads the list with nils to three values.
         initial = [*values(frame), None, None, None]
         iterator, state, control = initial[0], initial[1], initial[2]
         while True:
@@ -513,6 +517,7 @@ def _tail_call(statement: syntax.Return) -> Execute:
                 else _describe_method(method, callee)
             )
             raise located_error(line, b"attempt to call %b" % described)
+        # A callee without tail calls cannot continue the chain, so it is called directly.
         if callee.until_tail_call is None:
             return _invoke(callee, frame[0], results, line)
         return [_TAIL_CALL, callee, *results]
@@ -662,6 +667,7 @@ def _not(evaluate: Evaluate) -> Evaluate:
 
 def _comparison(node: syntax.Binary) -> Evaluate:
     left, right, line = _expression(node.left), _expression(node.right), node.line
+    # Lua evaluates `a > b` as `b < a`, so its error names the operands in that order.
     compare, is_swapped = _COMPARISONS[node.operator], node.operator in (">", ">=")
 
     def evaluate(frame: Frame) -> Value:
@@ -792,6 +798,7 @@ def _constructor_with_fields(node: syntax.Constructor) -> Evaluate:
     parts = [
         (
             None if key is None else _expression(key),
+            # Only a call in the last position contributes all of its results.
             _values([value]) if value is last else _as_list(_expression(value)),
         )
         for key, value in node.parts

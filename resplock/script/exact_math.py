@@ -41,6 +41,7 @@ def _pow(run: Run, arguments: Arguments) -> list[Value]:
 
 def _fmod(run: Run, arguments: Arguments) -> list[Value]:
     left, right = number_argument(arguments, 0, "fmod"), number_argument(arguments, 1, "fmod")
+    # C returns NaN for these, where Python's `fmod` may raise.
     if right == 0 or math.isnan(right) or not math.isfinite(left):
         return [math.nan]
     run.spend(2 + max(math.frexp(left)[1] - math.frexp(right)[1], 0) // _FMOD_BITS_PER_STEP)

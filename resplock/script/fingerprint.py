@@ -32,9 +32,11 @@ def _field_names(kind: Any) -> tuple[str, ...]:
 
 
 def _serialize(node: Any, names: dict[syntax.Local, int]) -> Iterator[str]:
+    """Yield the parts of a node's shape. `names` numbers the variables in order of appearance."""
     match node:
         case syntax.Local():
             yield f"#{names.setdefault(node, len(names))}"
+        # Parentheses matter only around a call, which they limit to one result.
         case syntax.Parenthesized(inner=inner) if not isinstance(inner, syntax.Call):
             yield from _serialize(inner, names)
         case syntax.Call(

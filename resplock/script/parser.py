@@ -64,8 +64,11 @@ class _Parser:
             extended.UNSUPPORTED_FIELDS if dialect.is_extended else stdlib.UNSUPPORTED_FIELDS
         )
         self._loop_depth = 0
+        """The number of enclosing loops in the current function; `break` needs at least one."""
         self._nesting = 0
+        """The number of open blocks and expressions, which bounds the parser's recursion."""
         self._cost = 0
+        """The steps of the nodes that have been parsed so far in the current block."""
 
     def script(self) -> syntax.FunctionBody:
         try:
@@ -147,12 +150,14 @@ class _Parser:
         self._enter_level()
         if scoped:
             self._scope.open_block()
+        # Each block is charged on entry for its own nodes, so set the enclosing block's cost aside.
         cost, self._cost = self._cost, 1
         statements: list[syntax.Statement] = []
         while self._token.kind not in _BLOCK_TERMINATORS:
             statement = self._statement()
             statements.append(statement)
             self._accept(";")
+            # In Lua 5.1, `return` and `break` must be the last statement of a block.
             if isinstance(statement, syntax.Return | syntax.Break):
                 if self._token.kind not in _BLOCK_TERMINATORS:
                     self._fail_expected("end" if self._nesting > 1 else lexer.END)
@@ -199,6 +204,7 @@ class _Parser:
             return syntax.DeclareFunction(local, function, self._node_height([function]))
         names = self._names(self._name())
         values = self._expressions() if self._accept("=") else []
+        # Declared after the values are parsed, so that `local x = x` reads the outer `x`.
         locals_ = [self._scope.declare(name) for name in names]
         self._cost += self._variables_cost(len(names))
         return syntax.Declare(locals_, values, line, self._node_height(values))
@@ -252,6 +258,7 @@ class _Parser:
         body = self._loop_body()
         body.cost += cost
         self._expect("end")
+        # The condition runs in every iteration, so its cost was added to the body's.
         return syntax.While(condition, body, False, self._node_height([condition, body]))
 
     def _repeat(self) -> syntax.While:
@@ -396,8 +403,11 @@ class _Parser:
         line = operator.line
         if operator.text != "..":
             height = self._node_height([left, right])
+            # `mod` selects the corrected remainder. Older dialects keep theirs, so that old entries replay
+            # alike.
             name = "mod" if operator.text == "%" and self._dialect.is_extended else operator.text
             return syntax.Binary(name, left, right, line, height)
+        # `..` is right-associative, so merge the rest of the chain into one node.
         operands = [left]
         operands.extend(right.operands if isinstance(right, syntax.Concatenation) else [right])
         return syntax.Concatenation(operands, line, self._node_height(operands))

@@ -55,6 +55,7 @@ def _finite_power(run: Run, base: float, exponent: float) -> float:
         return _nearest_double(numerator**count, denominator**count)
     run.spend(_SERIES_STEPS)
     times, divisor = exponent.as_integer_ratio()
+    # base^exponent = e^(exponent * ln(base)) = 2^twos * e^rest, with `rest` below ln(2).
     twos, rest = divmod(_logarithm(numerator, denominator) * times // divisor, _LN_2)
     if abs(twos) > _BINARY_EXPONENT_MAX:
         return math.inf if twos > 0 else 0.0
@@ -73,6 +74,7 @@ def _logarithm(numerator: int, denominator: int) -> int:
     shift = numerator.bit_length() - 1
     mantissa = (numerator << _BITS) >> shift
     twos = shift - (denominator.bit_length() - 1)
+    # Use the nearer power of two, so that the ratio is close to 1 and the series converges quickly.
     if 2 * mantissa < 3 * _ONE:
         return twos * _LN_2 + _log_of_ratio(mantissa, _ONE)
     return (twos + 1) * _LN_2 - _log_of_ratio(2 * _ONE, mantissa)

@@ -22,6 +22,7 @@ from resplock.script.run import CallRedis, Run
 from resplock.script.values import Table, Value, to_display_string
 
 _FINGERPRINT_TOKENS_MAX: Final = 480
+"""Longer scripts get no fingerprint, and so never match a native script."""
 
 
 def script_sha1(source: bytes) -> bytes:
@@ -87,6 +88,7 @@ class Program:
 
         This costs no steps, because only some replicas have to do it.
         """
+        # RELEASE_0_3 compiles every script of the dialects before the extended one.
         tree, _ = parse(self._code, dialect if dialect.is_extended else RELEASE_0_3)
         self._body, self._is_extended = compile_function(tree), dialect.is_extended
 

@@ -129,7 +129,7 @@ class Run:
     def check_string(self, count: int) -> None:
         """Check the size of a string that is still being built. Raises BudgetExceeded."""
         if count > limits.SCRIPT_STRING_BYTES_MAX:
-            self.charge_string(count)
+            self.charge_string(count)  # raises
 
     def charge_reply(self, count: int) -> None:
         """Charge `count` bytes to the reply size budget. Raises BudgetExceeded."""

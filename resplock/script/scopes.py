@@ -25,9 +25,12 @@ class FunctionScope:
         self.has_tail_calls = False
         self._limits_total = limits_total
         self.size = 1
+        """The number of slots in the frame, including slot 0."""
         self.upvalues: list[tuple[int, int]] = []
+        """For each captured variable: (its slot in the enclosing frame, its slot in this frame)."""
         self._blocks: list[dict[str, Local]] = []
         self._captured: dict[Local, Local] = {}
+        """This function's upvalue for each captured variable of the enclosing function."""
         self._in_scope = [0]
         """The number of variables in scope, including shadowed ones, at each level of blocks."""
 

@@ -42,6 +42,7 @@ def split_library(source: bytes, allows_quotes: bool) -> tuple[bytes, bytes]:
         raise BadShebang("Library name was not given")
     if not NAME.fullmatch(names[0]):
         raise BadShebang(INVALID_NAME_ERROR)
+    # Keep the newline, so that the line numbers in errors match the source.
     return names[0], newline + rest
 
 
