@@ -99,6 +99,7 @@ def compile_binder(command: Command) -> tuple[Binder, str]:
     source = "\n".join(writer.lines) + "\n"
     filename = f"<binder of {command.name}>"
     exec(compile(source, filename, "exec"), writer.namespace)
+    # Register the source, so that tracebacks can show its lines.
     linecache.cache[filename] = (len(source), None, source.splitlines(True), filename)
     return writer.namespace["bind"], source
 
@@ -107,17 +108,20 @@ class _BinderGenerator:
     """Generates the source code of one binder.
 
     `static_index` is the argv index of the next word if that index is known statically. Otherwise
-    `static_index` is None, and the generated variable `index_expression` tracks the index at run time.
+    `static_index` is None, and the generated variable `at` tracks the index at run time.
     """
 
     def __init__(self, command: Command) -> None:
         self.command = command
         self.lines: list[str] = []
         self.depth = 0
+        """The indentation level of the next line."""
         self.static_index: int | None = len(command.words)
         self.option_bits: dict[str, int] = {}  # the bit in `seen`, by option label and by target
         self.bits_used = 0
+        """The number of bits assigned in `seen`, the generated mask of the options that were given."""
         self.loops = 0
+        """The number of option loops so far, which makes the names of their keyword tables unique."""
         self.errors = (
             BindErrors(command.name)
             if command.is_native
@@ -183,6 +187,7 @@ class _BinderGenerator:
                 self.emit_line(f"return {self.result_expression({nested.field: 'nested'}, builds)}")
         self.emit_line(f"nested = {self.nested_expression(nested.struct_type, inside, values)}")
         if not nested.always:
+            # Options that only repeat their defaults bind as if they were absent.
             none_given = self.add_global("none_given", nested.struct_type())
             with self.indented(f"if nested == {none_given}:"):
                 self.emit_line(f"return {self.result_expression()}")
@@ -250,6 +255,7 @@ class _BinderGenerator:
             **(extra_fields or {}),
         }
         given: list[str] = []
+        # Pass fields by position until one is left to its default, and by keyword from then on.
         skipped = False
         for field in builds.__struct_fields__:
             if field not in by_field:
@@ -296,6 +302,7 @@ class _BinderGenerator:
                 numbers[token] = number
         self.namespace[table] = numbers
         blocks = [each for each in options if isinstance(each, Block) and each.token]
+        # A keyword that is valid only inside another option gets an error that names that option.
         misplaced = [(part, each) for each in blocks for part in each.parts if part.token]
         for number, (part, _) in enumerate(misplaced, len(options) + 1):
             numbers[part.token.encode()] = number
@@ -324,6 +331,7 @@ class _BinderGenerator:
 
     def emit_option(self, option: Argument, table: str, labels: list[str]) -> None:
         """Emit code for one option whose token has been consumed."""
+        # A repeatable choice is checked for each alternative instead, in `emit_alternatives`.
         if not option.multiple or not isinstance(option, OneOf):
             self.emit_duplicate_check(option, labels)
         if isinstance(option, PureToken):
@@ -333,6 +341,8 @@ class _BinderGenerator:
             self.emit_line("at -= 1")
             self.emit_value(option, 0, is_last=False)
         else:
+            # A choice or a counted list reports its own missing words, so only its first word is checked
+            # here.
             has_own_error = isinstance(option, OneOf) or option.counted
             least = 1 if has_own_error else min_words_if_present(option) - 1
             missing = self.add_global(
@@ -566,7 +576,7 @@ class _BinderGenerator:
         return "at" if self.static_index is None else str(self.static_index)
 
     def use_dynamic_index(self) -> None:
-        """Track the index in the variable `index_expression`, because it is no longer known statically."""
+        """Track the index in the variable `at`, because it is no longer known statically."""
         if self.static_index is not None:
             self.emit_line(f"at = {self.static_index}")
             self.static_index = None

@@ -249,8 +249,8 @@ class Command:
 
     @cached_property
     def bind(self) -> Binder:
-        """The binder: `bind(argv, db)` returns an Operation, Query or Call, or raises CommandError. `db` is
-        from 0 to 15.
+        """The binder: `bind(argv, db)` returns an Operation, Query or LocalCall, or raises CommandError.
+        `db` is from 0 to 15.
         """
         return self._compiled[0]
 
@@ -322,6 +322,7 @@ class Command:
             found.append("raft")
         if self.group in (Group.STRING, Group.HASH, Group.SET, Group.SORTED_SET, Group.LIST):
             found.append(self.group.value.replace("-", ""))
+        # SORT is generic, but Redis lists it under the data types that it sorts, not under `keyspace`.
         if self.group is Group.GENERIC and not is_container and "set" not in self.categories:
             found.append("keyspace")
         if self.group is Group.SCRIPTING and not is_container:

@@ -189,6 +189,7 @@ def _argument_docs(argument: Argument, spec_index: int | None) -> list[dict[str,
         return [_with_token_and_flags(argument, _type_docs(argument, spec_index))]
     items = _type_docs(argument, spec_index)
     number = {"name": argument.counted.name, "type": "integer"}
+    # Reinsert `arguments` after `flags`, to keep Redis's field order.
     inner = items.pop("arguments", None)
     items["flags"] = _simple_set(("multiple",))
     if inner:

@@ -20,6 +20,7 @@ def redact(command: Command, argv: list[bytes]) -> list[bytes]:
                 if word.upper() == b"AUTH":
                     shown[at + 1 : at + 3] = [REDACTED] * len(shown[at + 1 : at + 3])
         case "ACL SETUSER":
+            # These rules add or remove a password (`>`, `<`) or its hash (`#`, `!`).
             shown[3:] = [REDACTED if word[:1] in b"><#!" and word else word for word in argv[3:]]
         case "CONFIG SET":
             for at in range(2, len(argv) - 1, 2):

@@ -148,6 +148,7 @@ def _verbatim_2(value: VerbatimString) -> bytes:
 
 def _verbatim_3(value: VerbatimString) -> bytes:
     text = value.text.encode()
+    # The length includes the four bytes of `txt:`.
     return b"=%d\r\ntxt:%b\r\n" % (len(text) + 4, text)
 
 
@@ -299,6 +300,7 @@ def _map_encoder(fields: tuple[Field, ...], protocol: int) -> Encoder:
         if (convert := _field_encoder(field, protocol)) is not None
     ]
     read: Callable[[Any], Any] = attrgetter(*[field.attribute for field in varying])
+    # With one attribute, `attrgetter` returns a bare value, which `encode_map` could not convert.
     if len(varying) == 1:
         assert not conversions, varying
         return lambda outcome: template % read(outcome)
@@ -458,6 +460,7 @@ def _scripted_2(outcome: ops.ScriptReply) -> bytes:
 
 
 def _scripted_3(outcome: ops.ScriptReply) -> bytes:
+    # `resp3` is empty if the reply is the same in both protocols.
     return outcome.resp3 or outcome.resp2
 
 
@@ -474,6 +477,7 @@ def _done(_outcome: ops.Done) -> bytes:
 
 
 def _keepalive(outcome: ops.KeepAliveResult) -> bytes:
+    # Without a list of lost locks, the reply is the number of renewed holds.
     if outcome.lost is None:
         return _integer(outcome.renewed)
     keys = b"".join([_bulk(key_of(name)) for name in outcome.lost])

@@ -27,6 +27,7 @@ def parse_integer(raw: bytes) -> int | None:
     digits = raw[1:] if raw.startswith(b"-") else raw
     if not digits.isdigit() or len(digits) > INTEGER_DIGITS_MAX:
         return None
+    # Reject leading zeros and `-0`.
     if digits.startswith(b"0") and len(raw) > 1:
         return None
     return int(raw)
