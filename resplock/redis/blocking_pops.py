@@ -30,6 +30,7 @@ def parse_timeout_ms(raw: bytes) -> int:
     wait_ms = Decimal(raw.decode()) * 1000
     if wait_ms > INTEGER_MAX:
         raise CommandError("timeout is out of range")
+    # A value between -1 and 0 ms rounds up to 0, so it is not negative.
     if wait_ms <= -1:
         raise CommandError("timeout is negative")
     return int(wait_ms.to_integral_value(ROUND_CEILING))

@@ -106,6 +106,7 @@ def random_element_parser(kind: ops.CollectionType, with_values: bytes = b"") ->
         count = parse_int64_at_least(argv[2], -INTEGER_MAX)
         if len(argv) > 4 or (len(argv) == 4 and argv[3].upper() != (with_values or None)):
             raise syntax_error()
+        # Redis's limit: with values, the reply has twice `count` elements, which must fit in 64 bits.
         if len(argv) == 4 and abs(count) > INTEGER_MAX // 2:
             raise CommandError("value is out of range")
         return ops.RandomElements(name, kind, count, len(argv) == 4)

@@ -61,7 +61,7 @@ def _sintercard(argv: list[bytes], db: int) -> ops.InterCard:
 def _parse_numkeys(
     argv: list[bytes], pos: int, db: int
 ) -> tuple[tuple[LockName, ...], list[bytes]]:
-    """Parse `numkeys key [key ...]`, starting at `argv[at]`. Return the keys and the remaining arguments."""
+    """Parse `numkeys key [key ...]`, starting at `argv[pos]`. Return the keys and the remaining arguments."""
     count = parse_int64(argv[pos])
     if count < 1:
         command = argv[0].decode().lower()
@@ -96,6 +96,7 @@ def _parse_aggregation(
             pos += 1
         else:
             raise syntax_error()
+    # Weights of 1 are the default, which is stored as an empty tuple.
     if weights == (1.0,) * len(weights):
         weights = ()
     return ops.Aggregation(weights, cast(Literal["SUM", "MIN", "MAX"], aggregate)), with_scores

@@ -39,6 +39,7 @@ def parse_pattern(pattern: bytes) -> Pattern | None:
 def acl_error(request: Sort | SortRo) -> str:
     """Return the ACL error for a user without read access to all keys; empty if the SORT does not need it."""
     query = request.query if isinstance(request, Sort) else request
+    # A BY pattern without `*` reads no keys.
     option = "BY" if b"*" in (query.by_pattern or b"") else "GET" if query.get_patterns else ""
     return f"{option} option of SORT denied due to insufficient ACL permissions." if option else ""
 
