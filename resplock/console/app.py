@@ -144,6 +144,7 @@ class Console:
 
     async def _log_in_without_password(self, request: Request) -> Session:
         """Start a session without a password. Raises HTTPException, AuthFailed or Unreachable."""
+        # Log in first: if the cluster has a password, this raises AuthFailed, and no denial applies.
         session = await self._store.log_in(None)
         if reason := self._anonymous_denial(request):
             await self._store.log_out(session)
@@ -175,6 +176,7 @@ class Console:
     async def handle_auth_failure(self, request: Request, error: Exception) -> Response:
         """Reply 401 because the cluster rejected the credentials, and end all sessions that use them."""
         session = await self._store.find(request.cookies.get(self._cookie, ""))
+        # A failed login concerns the new credentials, not those of the browser's current session.
         if session is not None and not request.url.path.endswith("/api/login"):
             await self._store.log_out_user(session.user)
         return json_response({"error": str(error)}, 401)

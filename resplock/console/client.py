@@ -183,6 +183,7 @@ class ClusterClient:
                 "protocol": 3,
                 "socket_timeout": timeout_s,
                 "socket_connect_timeout": _REPLY_TIMEOUT_S,
+                # `execute` retries instead, because it must know if an attempt may have taken effect.
                 "retry": Retry(NoBackoff(), 0),
                 "max_connections": CONNECTIONS_MAX,
                 "timeout": _REPLY_TIMEOUT_S,
@@ -205,6 +206,7 @@ def _classify_or_raise(error: Exception, was_retried: bool = False) -> ErrorKind
 
 def _describe_error(error: Exception) -> str:
     """Return a one-line description of an error."""
+    # redis-py wraps socket errors in long messages; the original has the plain reason.
     cause = error.__cause__ or error.__context__
     if isinstance(cause, OSError) and cause.strerror:
         return cause.strerror.lower()

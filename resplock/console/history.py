@@ -34,6 +34,7 @@ _FIT_MIN_MS = 1000
 _FIT_REACH_MS = 120_000
 """How far a fitted range reaches back from the latest hold, at least, if there is no incident."""
 _FIT_EMPTY_MS = 900_000
+"""The length of the fitted range for a lock without records."""
 _OVERLAP_PRECEDENCE_MS = 86_400_000
 """A fitted range shows an overlap instead of a lost hold that is up to this much later."""
 
@@ -290,6 +291,7 @@ async def event_log(client: Client, key: bytes, clock: Callable[[], float]) -> E
         return EventLog([], 0, str(error))
     both = _hold_events(holds.records), _queue_events(waits.records)
     events = list(heapq.merge(*both, key=lambda event: -event.at_ms))
+    # `since_ms` is at least 1, because 0 means that there is no history.
     return EventLog(events[:EVENTS_MAX], max([1, *(gap.to_ms for gap in holds.gaps)]), "")
 
 
@@ -299,6 +301,7 @@ def _hold_events(holds: list[history.Hold]) -> list[LockEvent]:
     for hold in holds:
         owner, version = readable(hold.owner), hold.version
         events.append(((version, 0, 0), LockEvent(hold.acquired_at, "acquired", owner, version)))
+        # Sort keys are (token, phase, tiebreak). A hold without an end token sorts as the newest.
         last_version = hold.end_version or float("inf")
         if hold.renewed_at:
             event = LockEvent(hold.renewed_at, "renewed", owner, version)
@@ -375,6 +378,7 @@ def _coverage(*searches: history.Search[Any]) -> Coverage:
         gaps.append(Gap(history.explain_gap(summary, readable), _spans(group)))
     nodes: dict[str, str] = {}
     for search in searches:
+        # A node's first problem is kept, even if it replied to another search.
         nodes |= {id: status for id, status in search.nodes.items() if nodes.get(id, "ok") == "ok"}
     return Coverage("", gaps, history.describe_nodes(nodes))
 

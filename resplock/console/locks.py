@@ -184,6 +184,7 @@ async def break_lock(client: Client, key: bytes, version: int, reason: str) -> N
 def parse_lock(reply: Reply, shown: int = 1) -> Lock:
     """Convert a reply to a `Lock`, with at most `shown` holders and `shown` waiters."""
     holders = reply.get(b"holders")
+    # Without a `holders` list, the reply itself describes the only hold, if there is one.
     if holders is None:
         holders = [reply] if reply[b"owner"] is not None else []
     return Lock(

@@ -111,6 +111,7 @@ class Observer:
                     f"internal error in the console (this is a bug, please report it): {error!r}"
                 )
                 self.overview.problem = problem
+                # Log a recurring error only once.
                 if problem != logged:
                     _logger.exception("failed to poll the cluster: internal error")
                     logged = problem
@@ -135,6 +136,7 @@ class Observer:
         sample = Sample(now_ms, {}, {}, {})
         view = Overview(problem="", contended=self.overview.contended)
         entry = await self._execute_if_permitted("RAFT.STATUS")
+        # If the user may not run RAFT.STATUS, assume a leader, so that LOCK.STATS is still tried.
         has_leader = entry is None or await self._poll_nodes(_decode(entry), view, sample)
         view.stats = await self._stats() if has_leader else {}
         sample.waiters = view.stats.get("waiters")

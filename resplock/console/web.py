@@ -130,6 +130,7 @@ async def read_body(request: Request, kind: type[Body]) -> Body:
 def int_param(request: Request, name: str, allowed: Sequence[int] = range(2**53)) -> int:
     """Return an integer query parameter, or 0 if it is missing. Raises HTTPException."""
     text = request.query_params.get(name, "0")
+    # The default range is that of JavaScript's exact integers, which have at most 16 digits.
     if not (text.isdecimal() and len(text) < 17 and int(text) in allowed):
         raise HTTPException(400, f"{name} must be an integer from 0 to {allowed[-1]}, got {text!r}")
     return int(text)
