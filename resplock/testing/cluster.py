@@ -206,7 +206,7 @@ class Node:
 
     def stop(self) -> None:
         """Shut the node down gracefully with SIGTERM, and wait until it has exited."""
-        self.resume()
+        self.resume()  # a paused process cannot handle SIGTERM
         self._terminate(signal.SIGTERM)
 
     def start(self) -> None:
