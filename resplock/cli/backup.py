@@ -69,6 +69,7 @@ def backup(file: Path, target: Target, keep: int) -> None:
     click.echo(
         f"{file}: {locks:,} lock{'s' if locks != 1 else ''} up to log index {int(snapshot['index']):,}, "
         f"{int(snapshot['bytes']):,} bytes",
+        # Keep the summary out of a backup that goes to stdout.
         err=is_stdout,
     )
 
@@ -143,7 +144,7 @@ def _open_temporary(file: Path) -> IO[bytes]:
                     copy.truncate(0)
                 return copy
         except (BlockingIOError, FileNotFoundError):
-            pass
+            pass  # another backup is using this file or has renamed it, so try the next name
         except BaseException:
             copy.close()
             raise

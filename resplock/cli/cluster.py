@@ -115,6 +115,7 @@ def _check_cluster_size(data_dir: Path, members: list[ClusterNode]) -> None:
     sizes = {number: file.size for number, file in files.items() if file and file.size}
     if not sizes:
         return
+    # `sizes` maps node numbers to the cluster size that each has stored. `last` is the largest of either.
     requested, last = len(members), max(*sizes, *sizes.values())
     omits_members = requested < min(sizes.values()) and requested < max(sizes)
     if requested <= last and not omits_members:

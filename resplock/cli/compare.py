@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 _ATTEMPTS_MAX = 4
 """The maximum number of attempts. Locks that expire between snapshots cause transient differences."""
 _NOT_COMPARED = 2
+"""The exit status if the comparison failed."""
 
 
 @click.command(cls=SectionedCommand, context_settings=options.SETTINGS_CONTEXT)
@@ -74,6 +75,7 @@ def _compare(cluster: ClusterClient) -> bool:
         with cluster.writes_paused():
             snapshots = cluster.take_snapshots()
         diff = SnapshotDiff(names, list(map(_chunks, cluster.nodes, snapshots)))
+        # Keep only the differences that every attempt has found.
         persistent = diff.differences.keys() & (
             diff.differences if persistent is None else persistent
         )

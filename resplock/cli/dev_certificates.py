@@ -121,6 +121,7 @@ def _builder(
         .issuer_name(issuer)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
+        # Backdated by a day for clock skew. With negative `days`, the start still precedes the end.
         .not_valid_before(min(now, now + datetime.timedelta(days)) - datetime.timedelta(days=1))
         .not_valid_after(now + datetime.timedelta(days))
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
@@ -152,6 +153,7 @@ def _write(
         (".crt", certificate.public_bytes(serialization.Encoding.PEM), 0o644),
     ):
         path = directory / f"{name}{suffix}"
+        # Create a new file, because `mode` does not apply to an existing one.
         path.unlink(missing_ok=True)
         with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as file:
             file.write(data)

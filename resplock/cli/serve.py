@@ -34,10 +34,12 @@ class Serve(options.SettingsCommand):
         **extra: Any,
     ) -> click.Context:
         """Parse the command line. Raises UsageError, or logs it and exits if the log format is JSON."""
+        # Click consumes `args`, so keep a copy for a second attempt.
         words = [*args]
         try:
             return super().make_context(info_name, args, parent, **extra)
         except click.UsageError as error:
+            # Parse again and ignore errors, only to find the log format.
             lenient_context = super().make_context(
                 info_name,
                 words,
@@ -107,6 +109,7 @@ def _check(context: click.Context, settings: Settings) -> int:
 
     from resplock.server.preflight import PreflightResult, check, derived_defaults
 
+    # Silence the server's log, so that the output has only the results.
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
     results = asyncio.run(check(settings))
     results += [PreflightResult("warning", text) for text in options.password_warnings(context)]

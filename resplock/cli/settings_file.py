@@ -115,6 +115,7 @@ def _syntax_error(path: Path, text: str, reason: str) -> str:
     number = re.search(r" \(at line (\d+), column \d+\)$", reason)
     lines = text.rstrip().split("\n")
     where = min(int(number[1]) if number else len(lines), len(lines))
+    # tomllib's "Cannot ..." errors are about duplicate keys and tables, not about the line's syntax.
     advice = "" if reason.startswith("Cannot") else _suggest_fix(lines[where - 1])
     return f"{path}, line {where}: not valid TOML: {reason}{advice and '. ' + advice}"
 

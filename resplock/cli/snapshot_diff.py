@@ -103,6 +103,7 @@ class SnapshotDiff:
             for stream, at in zip(self._streams, sort_keys, strict=True)
         ]
         has_elements, _, name = sort_key
+        # A collection also has a lock record, which is the one that is counted.
         self.keys += not has_elements
         is_later_part = any(isinstance(each, CollectionPart) and each.start for each in records)
         if is_later_part and name in self.differences:
@@ -191,6 +192,7 @@ class _SnapshotCursor:
             case _:
                 digest = self._digests.setdefault(type(chunk), blake2b(digest_size=4))
                 for value in msgspec.structs.astuple(chunk):
+                    # Digest item by item, so that chunk boundaries do not matter.
                     for item in value if isinstance(value, list) else [value]:
                         digest.update(msgspec.msgpack.encode(item))
 

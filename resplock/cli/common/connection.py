@@ -253,6 +253,7 @@ class _Values:
             # RESPLOCK_TLS is set, so the credentials in the environment must not be sent in plaintext.
             user = user if self._is_flag("user") else None
             password = password if self._is_flag("password") else None
+        # A login in the URL overrides the environment's user, but not --user.
         has_login = "username" in arguments or "password" in arguments
         if user and (self._is_flag("user") or not has_login):
             arguments["username"] = user
@@ -266,6 +267,8 @@ class _Values:
         files: dict[str, Path | None] = {}
         # RESPLOCK_KEY applies only together with --cert or RESPLOCK_CERT.
         has_certificate = "ssl_certfile" in arguments and not self._is_flag("cert")
+        # `needs_flag`: the variable is ignored, because the URL supplies the file or there is no certificate
+        # for the key.
         for name, argument, needs_flag in (
             ("cacert", "ssl_ca_certs", "ssl_ca_certs" in arguments),
             ("cert", "ssl_certfile", has_certificate),
@@ -334,6 +337,7 @@ def _first_reachable(targets: Sequence[Target]) -> Target:
 
     for target in targets[:-1]:
         with suppress(redis.RedisError), target.client(_PROBE_TIMEOUT_S, retry=False) as client:
+            # A node that denies PING has still replied.
             with suppress(redis.exceptions.NoPermissionError):
                 client.ping()
             return target

@@ -42,6 +42,7 @@ def or_from(companion: str) -> Callback:
             return value
         if _is_given(context, parameter.name):
             raise _both(context, parameter, companion)
+        # The file's callback ran first and stored the secret. Keep it, and mark it as explicitly set.
         context.set_parameter_source(parameter.name, ParameterSource.COMMANDLINE)
         secret: str = context.params[parameter.name]
         return secret

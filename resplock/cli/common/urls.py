@@ -17,6 +17,7 @@ from resplock.errors import ConfigError
 _SEPARATOR = re.compile(r"[,\s]+(?=rediss?://)", re.IGNORECASE)
 """Matches between two URLs. A comma anywhere else may be part of a password."""
 _ENDS_IN_PASSWORD = re.compile(r"password=[^&]*$")
+"""Matches a URL whose last query parameter is a password, where a trailing comma must be kept."""
 _URL_DEFAULT_PORT = 6379
 """The port that redis-py, like other Redis clients, uses for a URL without one."""
 
@@ -58,7 +59,7 @@ def _check_syntax(url: str) -> None:
         is_malformed = parts.scheme in ("redis", "rediss") and _has_unescaped_password(parts)
         if not is_malformed and "," in parts.netloc.rpartition("@")[2]:
             raise ConfigError("each URL in a list must start with redis:// or rediss://")
-        _ = parts.port
+        _ = parts.port  # raises ValueError for an invalid port
     except ValueError:
         is_malformed = True
     if is_malformed:

@@ -67,5 +67,5 @@ def resolve_dash_h(command: click.Command, args: list[str]) -> list[str]:
                     f"Unexpected argument {following!r}: for '{command.name}', -h shows the help.{hint}"
                 )
         if word in flags_with_value:
-            next(words, None)
+            next(words, None)  # skip the option's value, which may itself be `-h`
     return args
