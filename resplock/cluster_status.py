@@ -217,6 +217,7 @@ def _build_row(
         if peer["snapshot_in_progress"]:
             row.link += ", receiving a snapshot"
     if isinstance(status, StatusUnavailable):
+        # Keep a problem that the leader reports; otherwise, show why this client got no status.
         row.link = row.link if row.link not in ("", "up", "up, TLS") else str(status)
         return row
     row.role = "removed" if status["removed"] else status["role"]

@@ -200,6 +200,7 @@ def _probable_host(settings: Settings) -> str:
         return settings.host
     for node in settings.cluster:
         name, dot, domain = node.address.host.partition(".")
+        # If hosts are named after node IDs, as in a StatefulSet, this node probably has the same domain.
         if name == node.id:
             return settings.node_id + dot + domain
     return socket.gethostname()
@@ -227,6 +228,7 @@ def _resolve_from_cluster(
             raise ConfigError(
                 f"{flag} {configured} conflicts with --cluster, where {settings.node_id} is {own}"
             )
+    # Keep listening on all addresses; the listed host is only the one that others connect to.
     if settings.host in WILDCARD_HOSTS and "host" in explicit:
         del listed["host"]
     return _check_distinct_ports(msgspec.structs.replace(settings, **listed))

@@ -147,6 +147,7 @@ def _source(direct_url: str, recorded: str) -> Path | str | None:
             return None
         if "vcs_info" in origin:
             user, _, host = url.netloc.rpartition("@")
+            # Drop credentials, except for the user name that SSH needs.
             login = f"{user.partition(':')[0]}@" if user and url.scheme == "ssh" else ""
             # pip 23 needs a host in git+file URLs. With one, uv builds twice.
             if not host and recorded != "uv":
@@ -158,6 +159,7 @@ def _source(direct_url: str, recorded: str) -> Path | str | None:
         path = Path(unquote(url.path), origin.get("subdirectory", ""))
         if url.path.endswith(".tar.gz"):
             return f"file://{url.path}"
+        # The client and compiled packages are built from subdirectories of the clone.
         roots = (path, path.parent) if path.name in ("client", "compiled") else (path,)
         clones = [root for root in roots if (root / "compiled" / "pyproject.toml").is_file()]
         return clones[0] if clones else None
