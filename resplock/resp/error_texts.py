@@ -98,6 +98,7 @@ REWORDED: Final = {
 def reword(text: str) -> str:
     """Return the client-facing wording of an error text, or the text itself if it has no entry."""
     reason = text.removeprefix(_TRANSACTION_DISCARDED)
+    # A literal `{}` from client input could match a template that has more placeholders than numbers.
     template = None if "{" in reason else REWORDED.get(_NUMBER.sub("{}", reason))
     if template is None:
         return text

@@ -317,6 +317,7 @@ def _replies(command: Command, linked_fields: dict[tuple[Field, ...], str]) -> I
             yield from _fields(own, "    ")
             yield f"    - the other fields as in {linked_fields[others]}"
             continue
+        # A reply that adds one field to an earlier reply lists only that field.
         if others[:-1] in linked_fields:
             yield from _fields(own, "    ")
             yield f"    - the other fields as in {linked_fields[others[:-1]]}, followed by:"

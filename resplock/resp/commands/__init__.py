@@ -130,6 +130,7 @@ _SUGGESTIONS = Suggestions(COMMANDS)
 
 
 def _unknown_command(argv: list[bytes]) -> CommandError:
+    # Quote the arguments as Redis does: as C strings, and only until QUOTED_BYTES_MAX bytes are used.
     arguments = b""
     for word in argv[1:]:
         left = QUOTED_BYTES_MAX - len(arguments)

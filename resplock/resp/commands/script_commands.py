@@ -29,9 +29,11 @@ def _eval_parser(*, by_sha: bool = False, read_only: bool = False) -> Parse:
         try:
             names, arguments = _parse_keys_and_arguments(argv, db)
         except CommandError:
+            # Redis checks the length of the SHA1 before the keys, so that error takes precedence.
             if by_sha and len(argv[1]) != _SHA_BYTES:
                 raise CommandError("No matching script. Please use EVAL.", "NOSCRIPT") from None
             raise
+        # Key names include their database, so `db` is needed only without keys.
         if not names:
             return ops.Eval(argv[1], names, arguments, by_sha, read_only, db=db)
         return ops.Eval(argv[1], names, arguments, by_sha, read_only)
@@ -75,6 +77,7 @@ def _fcall_parser(*, read_only: bool) -> Parse:
         except CommandError:
             raise CommandError("Bad number of keys provided") from None
         names, arguments = _parse_keys_and_arguments(argv, db)
+        # Key names include their database, so `db` is needed only without keys.
         return ops.FCall(argv[1], names, arguments, read_only, db=0 if names else db)
 
     return parse
