@@ -137,6 +137,7 @@ _SCRIPT_REASONS_0_1: Final = {
 
 def explanation(command: bytes, subcommand: bytes = b"") -> str:
     """Return the reason, in parentheses, why a command is unsupported; empty if it is not listed in `WHY`."""
+    # A single word with a space, such as "MODULE LOAD", must not match a subcommand's entry.
     if b" " in command:
         return ""
     why = WHY.get((b"%b %b" % (command, subcommand) if subcommand else command).upper())
@@ -149,6 +150,7 @@ def script_rejection(command: bytes, level: int = levels.NEWEST) -> str | None:
     why = _SCRIPT_REASONS.get(name)
     if level < levels.RELEASE_0_3:
         why = _SCRIPT_REASONS_0_1.get(name, why)
+    # A single word with a space must not match a subcommand's entry.
     if why is None or b" " in name:
         return None
     return f"resplock {why}: no {name.decode()}, see {REFERENCE_PATH}"
