@@ -82,4 +82,5 @@ class BlockingPopResult(msgspec.Struct, frozen=True, gc=False, array_like=True, 
             return len(self.item)
         if isinstance(self.popped, PoppedItems):
             return sum(map(len, self.popped.items))
+        # A score takes 8 bytes.
         return sum([len(member) + 8 for member, _ in self.popped.pairs])

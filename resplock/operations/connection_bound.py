@@ -21,4 +21,5 @@ def is_connection_bound(operation: Operation) -> bool:
     if type(operation) not in _WITH_OPTIONS:
         return False
     options = cast("Acquire", operation).options
+    # ONCLOSE holds and blocking waits end with the connection; a LOCK.ENQUEUE entry alone does not.
     return options is not None and (options.on_close or (options.blocking and options.wait_ms > 0))

@@ -63,6 +63,7 @@ def required_level(request: msgspec.Struct) -> Since:
     required = type_level(type(request))
     for name, default, declared in _relevant_fields(type(request)):
         value = getattr(request, name)
+        # An older release that ignores the field behaves as if it had its default.
         if value == default:
             continue
         required = _higher(_higher(required, declared), _nested_level(value))

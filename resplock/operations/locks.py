@@ -67,9 +67,9 @@ class Acquire(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1):
     """LOCK.ACQUIRE and LOCK.ENQUEUE: acquire a lock, or extend the owner's existing hold.
 
     Answers: Granted or Held; Lost if this REQUEST was already granted and that hold has ended; Rejected if
-        the
-    lock is held in another mode; Busy. A request that waits can also get Blocked (Queued for LOCK.ENQUEUE),
-    QueueFull or Deadlock. After Blocked, a `WaitEnded` delivers Granted, TimedOut or Unblocked.
+    the lock is held in another mode; Busy. A request that waits can also get Blocked (Queued for
+    LOCK.ENQUEUE), QueueFull or Deadlock. After Blocked, a `WaitEnded` delivers Granted, TimedOut or
+    Unblocked.
     """
 
     name: LockName

@@ -35,6 +35,7 @@ def pack_sender(user: bytes, name: bytes, address: str) -> bytes:
 
 def unpack_sender(packed: bytes) -> Sender | None:
     """Unpack a value from `pack_sender`. Return None if it is empty, which means an unknown sender."""
+    # Split from the right, because only the user name can contain the separator.
     return Sender(*packed.rsplit(_SEPARATOR, 2)) if packed else None
 
 

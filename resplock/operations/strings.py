@@ -52,9 +52,8 @@ class SetString(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=20):
       retry after a lost reply (`--retry-safe-prefix`).
 
     Answers: Done; Number 1 with `returns_count`; Bulk with the old value with `returns_old_value`; WrongType.
-        If the
-    condition fails: Number 0 with `returns_count`, the old value with `returns_old_value`, and otherwise a
-    null Bulk.
+    If the condition fails: Number 0 with `returns_count`, the old value with `returns_old_value`, and
+    otherwise a null Bulk.
     """
 
     name: LockName
@@ -204,8 +203,7 @@ class Lcs(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=31):
     """LCS: get the longest common subsequence of two values.
 
     Answers: Bulk; Number with the length if `reply_kind` is LEN; LcsMatches with the ranges of at least
-        `min_match_length`
-    bytes if `reply_kind` is IDX; WrongType; Rejected if it would take too long.
+    `min_match_length` bytes if `reply_kind` is IDX; WrongType; Rejected if it would take too long.
     """
 
     names: tuple[LockName, LockName]

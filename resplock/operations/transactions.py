@@ -65,6 +65,7 @@ class Exec(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=82):
             for name in (getattr(command, "name", None), *getattr(command, "names", ())):
                 if name is not None:
                     return LockName(name)
+        # Without any key, use the empty key of database 0.
         return self.watched[0][0] if self.watched else LockName(b"\0")
 
 
@@ -133,6 +134,7 @@ Result: TypeAlias = Answer | NodeFailure | CommandError
 
 def keys_read_by(query: Operation | Query) -> tuple[LockName, ...]:
     """Return the keys that a query reads; empty if it may read any key."""
+    # BY and GET patterns can name any key.
     if isinstance(query, SortRo) and (query.by_pattern is not None or query.get_patterns):
         return ()
     names: tuple[LockName, ...] | None = getattr(query, "names", None)
