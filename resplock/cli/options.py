@@ -60,9 +60,11 @@ def setting(
     derived: dict[str, Any] = {"default": default, "show_default": default != ""}
     if parse is not None:
         derived["callback"] = _parse_callback(parse, default)
+        # Click's default must be text; for any other, the callback returns it when it gets None.
         derived["default"] = default if isinstance(default, str) else None
     elif isinstance(default, bool):
         derived["is_flag"] = True
+        # A flag that is on by default also needs a --no- form.
         flag += f"/--no-{flag[2:]}" if default else ""
     elif get_origin(kind) is Literal:
         derived["type"] = Keyword(*get_args(kind))
