@@ -54,6 +54,7 @@ def hash_slot(name: LockName) -> int:
     tag_start = name.find(b"{")
     if tag_start > 0:
         tag_end = name.find(b"}", tag_start + 1)
+        # As in Redis, an empty tag `{}` does not count.
         if tag_end > tag_start + 1:
             return crc_hqx(name[tag_start + 1 : tag_end], crc_hqx(name[:1], 0)) % SLOTS
     return crc_hqx(name, 0) % SLOTS
