@@ -10,15 +10,17 @@ from tests.safety import history_files
 
 DOCS = Path(__file__).parents[2] / "docs"
 PAGE = (DOCS / "safety.md").read_text()
+TEST_DEFINITIONS = {".py": "def {}(", ".go": "func {}(", ".ts": '("{}",'}
 
 
 def test_each_documented_safety_bug_links_existing_test() -> None:
     rows = re.findall(r"^\| (?!Bug |---).*", (DOCS / "safety-bugs.md").read_text(), re.MULTILINE)
     assert rows
     for row in rows:
-        link = re.search(r"\[`(\w+)`\]\((\.\./tests/\S+\.py)\) \|$", row)
+        link = re.search(r"\[`([^`]+)`\]\((\.\./\S+)\) \|$", row)
         assert link, f"no test is named: {row}"
-        assert f"def {link[1]}(" in (DOCS / link[2]).read_text(), link[0]
+        source = DOCS / link[2]
+        assert TEST_DEFINITIONS[source.suffix].format(link[1]) in source.read_text(), link[0]
 
 
 def test_rules_cited_by_safety_page_exist() -> None:
