@@ -118,7 +118,9 @@ class SessionStore:
         # The user without credentials is permanent, and has no password to discard.
         if user.credentials is None or any(each.user is user for each in self._sessions.values()):
             return
-        if self._users.pop(user.credentials, None) is user:
+        # If this session had already ended, the credentials may belong to a later login by now.
+        if self._users.get(user.credentials) is user:
+            del self._users[user.credentials]
             await _close_user(user)
 
     async def close(self) -> None:

@@ -45,6 +45,18 @@ async def test_user_client_is_closed_with_last_session(
     assert (await store.log_in(ANN)).user is not first.user
 
 
+async def test_repeated_logout_leaves_later_login_to_be_closed(
+    store: SessionStore, clients: list[FakeClient]
+) -> None:
+    ended = await store.log_in(ANN)
+    await store.log_out(ended)
+    later = await store.log_in(ANN)
+    await store.log_out(ended)
+    assert not clients[1].is_closed
+    await store.log_out(later)
+    assert clients[1].is_closed
+
+
 async def test_session_limit_evicts_least_recently_used(
     store: SessionStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
