@@ -23,6 +23,7 @@ from resplock.client.process import PerProcess
 from resplock.client.protocol.abandoned import Cancellation, PendingCancellations
 from resplock.client.protocol.acquisition import (
     Acquisition,
+    Connections,
     DeadlockError,
     Grant,
     LockTimeoutError,
@@ -51,7 +52,7 @@ LostT = TypeVar("LostT")
 _Shared = TypeVar("_Shared")
 
 
-class Runtime(Scheduler, Protocol[LostT]):
+class Runtime(Scheduler, Connections, Protocol[LostT]):
     """The operations that are implemented differently for threads and for asyncio."""
 
     def enable_discovery(self) -> None:
@@ -242,6 +243,7 @@ class LockBase(Generic[LostT]):
             owner,
             self._settings,
             self._dependencies,
+            self._runtime,
             deadline=deadline,
             named_owners=self._runtime.shared(NamedOwners) if is_named else None,
         )

@@ -63,4 +63,10 @@ def stop_if_forked(steps: Generator[Any, Any, Any], started_in: int) -> None:
     """
     if started_in != process_key():
         steps.close()
+        raise_if_forked(started_in)
+
+
+def raise_if_forked(started_in: int) -> None:
+    """Raise ForkedError, unless the caller started in this process."""
+    if started_in != process_key():
         raise ForkedError("The process was forked during this call, which continues in the parent")

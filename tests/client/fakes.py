@@ -29,11 +29,13 @@ from resplock.client.protocol.effects import (
     LockMutex,
     Receive,
     Send,
+    SharedWait,
     Sleep,
 )
 from resplock.client.protocol.hold import LostBase
 from resplock.client.protocol.loss_listener import LossListener
 from resplock.client.protocol.options import LockSettings, parse_options
+from resplock.client.protocol.retries import Skipped
 
 VERSION = 7
 
@@ -138,9 +140,13 @@ class FakeRuntime:
     """Runs rules in virtual time. Commands get the scripted `answers` in order, and then `otherwise`.
 
     An answer is a reply, an exception to raise, or a function that computes either from the command.
+    Unless the runtime `shares_waits`, a blocking acquire skips its first try, and blocks a connection.
     """
 
-    def __init__(self, *answers: Any, otherwise: Any = None) -> None:
+    def __init__(self, *answers: Any, otherwise: Any = None, shares_waits: bool = False) -> None:
+        self.shares_waits = shares_waits
+        self.nodes = 1
+        self.wait_resets = 0
         self.now = 1000.0
         self.answers = list(answers)
         self.otherwise = otherwise
@@ -206,11 +212,18 @@ class FakeRuntime:
                 self.advance(effect.seconds)
             elif isinstance(effect, LockMutex):
                 effect.mutex.acquire()
-            elif isinstance(effect, Send):
+            else:
                 try:
-                    answer = self._answer(effect)
+                    answer = self._answer(self._accept(effect))
                 except BaseException as raised:  # noqa: BLE001 - thrown into the rule
                     error = raised
+
+    def _accept(self, effect: Send | SharedWait) -> Send:
+        if isinstance(effect, Send) and not effect.try_for:
+            return effect
+        if not self.shares_waits:
+            raise Skipped
+        return effect if isinstance(effect, Send) else effect.command(self.now)
 
     def _answer(self, call: Send) -> Any:
         self.calls.append((self.now, call))
@@ -221,7 +234,7 @@ class FakeRuntime:
         if callable(answer):
             answer = answer(call.args)
         if answer is NO_REPLY:
-            self.advance(call.timeout_s)
+            self.advance(max(min(call.timeout_s, call.deadline - self.now), 0.001))
             raise exceptions.TimeoutError("no reply")
         if isinstance(answer, BaseException):
             raise answer
@@ -231,6 +244,12 @@ class FakeRuntime:
 
     def clock(self) -> float:
         return self.now
+
+    def node_count(self) -> int:
+        return self.nodes
+
+    def reset_waits(self) -> None:
+        self.wait_resets += 1
 
     def may_poll(self) -> bool:
         return True
@@ -325,8 +344,13 @@ class FakeLock(LockBase[LostBase]):
         super().__init__(runtime, target or Target("lock"), parsed, dependencies(runtime))
         self.runtime = runtime
 
-    def acquire(self, blocking: bool | None = None, blocking_timeout: float | None = None) -> bool:
-        return self.runtime.run(self._acquire(self._caller, blocking, blocking_timeout, b"me"))
+    def acquire(
+        self,
+        blocking: bool | None = None,
+        blocking_timeout: float | None = None,
+        token: bytes | None = b"me",
+    ) -> bool:
+        return self.runtime.run(self._acquire(self._caller, blocking, blocking_timeout, token))
 
     def release(self) -> None:
         self.runtime.run(self._release(self._caller))

@@ -127,17 +127,15 @@ class TestQueue:
         assert runtime.sent == [f"{WAIT} 600000 REQUEST r1"]
 
     def test_wait_is_resent_in_slices_with_same_request_id(self) -> None:
-        """Each slice uses a new connection and the remaining wait. The first is short, to detect a hung
-        server.
-        """
+        """Each slice uses a new connection and the remaining wait."""
         runtime, got = attempt(
             NO_REPLY, NO_REPLY, After(4.0, granted()), renewed(), blocking_timeout=60.0
         )
         assert got
         assert runtime.sent[:3] == [
             f"{WAIT} 60000 REQUEST r1",
-            f"{WAIT} 58000 REQUEST r1",
-            f"{WAIT} 54000 REQUEST r1",
+            f"{WAIT} 52000 REQUEST r1",
+            f"{WAIT} 44000 REQUEST r1",
         ]
         assert runtime.slept == []
 

@@ -23,8 +23,6 @@ pytestmark = pytest.mark.e2e
 DEFAULT = naming.default_name()
 HOST = socket.gethostname()
 ROOT = Path(__file__).parents[2]
-POOL_SIZES = pytest.mark.parametrize("max_connections", [10, 1], ids=["pooled", "outside_pool"])
-"""A pool of one connection has no room for an acquire that may wait."""
 PRINT_HOLDER = """
 import os, redis, resplock
 client = redis.Redis(port=int(os.environ["PORT"]), decode_responses=True)
@@ -50,12 +48,11 @@ def denials(server: ServerProcess, user: str) -> dict[str, int]:
         }
 
 
-@POOL_SIZES
 @pytest.mark.parametrize("protocol", [2, 3])
 async def test_holder_has_default_name_and_protocol_is_kept(
-    program: Program, server: ServerProcess, name: str, max_connections: int, protocol: int
+    program: Program, server: ServerProcess, name: str, protocol: int
 ) -> None:
-    client = program.client(server.port, max_connections=max_connections, protocol=protocol)
+    client = program.client(server.port, protocol=protocol)
     async with program.lock(client, name) as lock:
         assert holder_name(server, name) == DEFAULT
         await lock.reacquire()
@@ -90,10 +87,9 @@ async def test_reconnected_connection_is_named_again(
         await maybe_await(r.connection_pool.disconnect())
 
 
-@POOL_SIZES
 @pytest.mark.parametrize("source", ["argument", "url", "connect_hook"])
 async def test_configured_name_is_kept(
-    program: Program, server: ServerProcess, name: str, max_connections: int, source: str
+    program: Program, server: ServerProcess, name: str, source: str
 ) -> None:
     def hook(connection: Any) -> None:
         connection.on_connect()
@@ -111,9 +107,10 @@ async def test_configured_name_is_kept(
         "connect_hook": ("", {"redis_connect_func": async_hook if program.is_async else hook}),
     }[source]
     url = f"redis://127.0.0.1:{server.port}{query}"
-    client = program.module.Redis.from_url(url, max_connections=max_connections, **options)
-    async with program.lock(program.keep(client), name):
-        assert holder_name(server, name) == "billing"
+    client = program.module.Redis.from_url(url, **options)
+    server.call("LOCK.ACQUIRE", f"{name}/awaited", "other", "TTL", 300)
+    async with program.lock(program.keep(client), name), program.lock(client, f"{name}/awaited"):
+        assert holder_name(server, name) == holder_name(server, f"{name}/awaited") == "billing"
 
 
 async def test_client_setname_wins_before_and_after_first_lock(
@@ -125,16 +122,13 @@ async def test_client_setname_wins_before_and_after_first_lock(
             assert holder_name(server, name) == chosen
 
 
-@POOL_SIZES
 async def test_user_without_client_commands_is_named_and_denied_once(
-    program: Program, own_server: ServerProcess, name: str, max_connections: int
+    program: Program, own_server: ServerProcess, name: str
 ) -> None:
-    user = f"locks-{program.is_async}-{max_connections}"  # the process remembers denied users
+    user = f"locks-{program.is_async}"  # the process remembers denied users
     own_server.call("ACL", "SETUSER", user, "on", ">secret", "~*", "+@lock")
     for _ in range(3):
-        client = program.client(
-            own_server.port, username=user, password="secret", max_connections=max_connections
-        )
+        client = program.client(own_server.port, username=user, password="secret")
         async with program.lock(client, name):
             assert holder_name(own_server, name) == DEFAULT
     assert denials(own_server, user) == {"client|getname": 1}
@@ -151,18 +145,6 @@ async def test_pooled_connection_is_named_once(
                 pass
     sent = b"".join(requests)
     assert [sent.count(each) for each in (b"GETNAME", b"SETNAME", b"LOCK.ACQUIRE")] == [1, 1, 5]
-
-
-async def test_single_use_connection_sends_name_with_its_command(
-    program: Program, server: ServerProcess, name: str
-) -> None:
-    requests: list[bytes] = []
-    with proxy(server.port, requests.append) as port:
-        lock = program.lock(program.client(port, max_connections=1), name)
-        await lock.acquire()
-        [named] = [each for each in requests if b"NAME" in each.replace(b"LIB-NAME", b"")]
-        await lock.release()
-    assert b"LOCK.ACQUIRE" in named
 
 
 @pytest.mark.parametrize("rejected", [b"GETNAME", b"SETNAME"], ids=["get", "set"])

@@ -15,7 +15,7 @@ import redis
 import resplock
 from resplock.client.lock_base import new_id
 from resplock.client.protocol.effects import clock as now
-from resplock.client.runtime import sync_runtime
+from resplock.client.runtime import sync_platform
 from resplock.client.runtime.threads import TimerThread, WorkerPool, current_threads
 from tests.framework.process import ServerProcess
 from tests.framework.waiting import DEADLINE_S, eventually
@@ -218,7 +218,7 @@ class TestLocks:
         self, client: Any, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         """redis-py before version 8 has no timeout for a single reply."""
-        monkeypatch.setattr(sync_runtime, "SUPPORTS_READ_TIMEOUT", False)
+        monkeypatch.setattr(sync_platform, "SUPPORTS_READ_TIMEOUT", False)
         with resplock.Lock(client, "threads/older"):
             other = resplock.Lock(client, "threads/older", thread_local=False)
             assert not in_a_thread(lambda: other.acquire(blocking_timeout=0.01))

@@ -15,6 +15,8 @@ from redis.exceptions import LockError
 
 import resplock
 from resplock.client.protocol import acquisition
+from resplock.client.runtime.async_platform import AsyncPlatform
+from resplock.client.runtime.sync_platform import SyncPlatform
 from tests.client.programs import Program, maybe_await
 from tests.framework.fixtures import MakeServer
 from tests.framework.process import ServerProcess
@@ -67,12 +69,19 @@ async def test_wait_outlasts_socket_timeout_of_client(
     await second.release()
 
 
-async def test_sliced_wait_keeps_queue_position(
-    server: ServerProcess, program: Program, name: str, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("is_shared", [True, False], ids=["shared", "sliced"])
+async def test_repeated_wait_keeps_queue_position(
+    server: ServerProcess,
+    program: Program,
+    name: str,
+    monkeypatch: pytest.MonkeyPatch,
+    is_shared: bool,
 ) -> None:
-    """Later waiters stay behind it, although it repeats its request on other connections."""
-    for slice_s in ("FIRST_SLICE_S", "SLICE_S"):
-        monkeypatch.setattr(acquisition, slice_s, 0.1)
+    """Later waiters stay behind it, although it repeats its request."""
+    for interval in ("REPEAT_INTERVAL_S", "SLICE_S"):
+        monkeypatch.setattr(acquisition, interval, 0.1)
+    for platform in (SyncPlatform, AsyncPlatform):
+        monkeypatch.setattr(platform, "may_share_waits", lambda _: is_shared)
     r = program.client(server.port)
     holder, early, late = (program.lock(r, name, thread_local=False) for _ in range(3))
     await holder.acquire()
@@ -135,9 +144,8 @@ async def test_client_unblock_raises_lock_error(
     waiting = asyncio.create_task(background(program, lock))
     await until_waiting(server, name)
     lines = server.call("CLIENT", "LIST").decode().splitlines()
-    (mine,) = (line for line in lines if "name=waits" in line)
-    client_id = re.search(r"id=(\d+)", mine)[1]
-    assert server.call("CLIENT", "UNBLOCK", client_id, "ERROR") == 1
+    ids = [re.search(r"id=(\d+)", line)[1] for line in lines if "name=waits" in line]
+    assert sum(server.call("CLIENT", "UNBLOCK", each, "ERROR") for each in ids) == 1
     with pytest.raises(LockError, match="CLIENT UNBLOCK"):
         await waiting
 

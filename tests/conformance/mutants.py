@@ -60,7 +60,7 @@ def cancel_omits_request() -> None:
 
 @mutant("cancel_during_grant_on_0_5_0", "the client undoes the grant")
 def cancel_has_no_fallback() -> None:
-    def steps(cancellation: abandoned.Cancellation, *_: Any, was_queued: bool) -> Any:
+    def steps(cancellation: abandoned.Cancellation, *_: Any, **__: Any) -> Any:
         yield from abandoned._try(cancellation.command)
         return True
 

@@ -21,6 +21,7 @@ SLICE = [
     "two_tasks_one_key",
     "acl_user",
     "mutual_tls",
+    "late_commands",
 ]
 
 pytestmark = pytest.mark.timeout(300)

@@ -71,7 +71,7 @@ def test_respawned_workers(check: Check, name: str, keeps_startup_lock: bool) ->
 
 @pytest.mark.parametrize("name", ["uwsgi", "gunicorn-gevent-preload", "uvicorn"])
 def test_password_and_tls(check: Check, name: str) -> None:
-    # A renewal attempt may take a sixth of the TTL, which must cover a TLS handshake on a busy machine.
+    # The TTL must cover a TLS handshake on a busy machine.
     check(name, is_secure=True, keeps_startup_lock=False, ttl_s=15.0)
 
 

@@ -7,16 +7,17 @@ background: a frozen node may execute the acquire when it resumes, and no client
 
 from __future__ import annotations
 
+import math
 import threading
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from redis.exceptions import OutOfMemoryError
 
 from resplock import limits
 from resplock.client.protocol.commands import Name, parse_lock_info, release, text
-from resplock.client.protocol.effects import Args, Dependencies, Send, Sleep, Steps
+from resplock.client.protocol.effects import Args, Attempts, Dependencies, Send, Sleep, Steps
 from resplock.client.protocol.named_owners import NamedOwners
 from resplock.client.protocol.retries import (
     COMMAND_ERRORS,
@@ -26,7 +27,7 @@ from resplock.client.protocol.retries import (
     is_node_error,
 )
 
-_TIMEOUT_S = 1.0
+TIMEOUT_S = 1.0
 """The reply timeout of each command. It bounds the delay for the caller that abandons the attempt."""
 RETRY_S = limits.REPLY_CACHE_TTL_MS / 1000
 """How long a cancellation is retried. After that, the server no longer remembers a granted request."""
@@ -35,24 +36,31 @@ PENDING_MAX = 10_000
 
 
 class Cancellation(NamedTuple):
-    """An abandoned acquire of the locks `names`."""
+    """An abandoned acquire of the locks `names`.
+
+    on_failure: called if the request cannot be canceled, and may therefore stay in the queue.
+    """
 
     names: Sequence[Name]
     owner: bytes
     request: str
+    on_failure: Callable[[], None] = lambda: None
 
-    def steps(self, named_owners: NamedOwners | None, *, was_queued: bool) -> Steps[bool]:
+    def steps(
+        self, named_owners: NamedOwners | None, *, was_queued: bool, deadline: float = math.inf
+    ) -> Steps[bool]:
         """Try once to cancel the acquire, and return whether a server handled the cancellation.
 
         A server that rejects the command, as it does below feature level 16, gets the older commands instead.
         They cannot stop an acquire that arrives later, and are not retried. `named_owners` is None for a
         generated owner, which never has a later hold and can therefore be released without a fencing token.
         """
-        error = yield from _try(self.command)
+        error = yield from _try(self.command, deadline)
         if error is None or isinstance(error, OutOfMemoryError):  # OOM: there was nothing to undo
             return True
         if is_node_error(error):
             return False
+        self.on_failure()
         if was_queued:
             error = yield from _try(("LOCK.CANCEL", self.names[0], self.owner))
         for name in self.names:
@@ -67,7 +75,7 @@ class Cancellation(NamedTuple):
     def _release_by_token(self, name: Name, named_owners: NamedOwners) -> Steps[Exception | None]:
         """Release the owner's hold on `name`, unless another lock object uses it. Return any error."""
         try:
-            reply = yield Send(("LOCK.GET", name), _TIMEOUT_S)
+            reply = yield Send(("LOCK.GET", name), TIMEOUT_S)
         except COMMAND_ERRORS as error:
             return error
         info = {} if reply is None else parse_lock_info(reply)
@@ -88,10 +96,12 @@ class Cancellation(NamedTuple):
         return ("LOCK.CANCEL", self.names[0], self.owner, "REQUEST", self.request)
 
 
-def _try(args: Args) -> Steps[Exception | None]:
+def _try(
+    args: Args, deadline: float = math.inf, attempts: Attempts | None = None
+) -> Steps[Exception | None]:
     """Send a command once, and return its error, if any."""
     try:
-        yield Send(args, _TIMEOUT_S)
+        yield Send(args, TIMEOUT_S, deadline=deadline, attempts=attempts)
     except COMMAND_ERRORS as error:
         return error
     return None
@@ -109,10 +119,12 @@ class PendingCancellations:
     def add(self, cancellation: Cancellation, now: float) -> bool:
         """Queue a cancellation. Return whether the caller must start `retry`."""
         with self._mutex:
-            if len(self._pending) < PENDING_MAX:
+            if has_room := len(self._pending) < PENDING_MAX:
                 self._pending.append((cancellation, now + RETRY_S))
             must_start, self._is_retrying = not self._is_retrying, True
-            return must_start
+        if not has_room:
+            cancellation.on_failure()
+        return must_start
 
     def clear(self) -> None:
         """Give up all queued cancellations."""
@@ -123,13 +135,18 @@ class PendingCancellations:
         """Send the queued cancellations in order, until none is left."""
         backoff = RetryBackoff(dependencies.rng)
         handled: Cancellation | None = None
+        last, attempts = None, Attempts()
         try:
             while (cancellation := self._next(handled, dependencies.clock())) is not None:
-                error = yield from _try(cancellation.command)
+                if cancellation is not last:
+                    last, attempts = cancellation, Attempts()
+                error = yield from _try(cancellation.command, attempts=attempts)
                 if error is not None and is_node_error(error):
                     yield Sleep(backoff.next_s(dependencies.clock()))
                 else:
                     handled = cancellation
+                    if error is not None and not isinstance(error, OutOfMemoryError):
+                        cancellation.on_failure()
         except BaseException:  # the task was canceled, so the next `add` must start another one
             self._is_retrying = False
             raise

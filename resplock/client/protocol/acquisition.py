@@ -4,12 +4,14 @@ Pure: see `effects`. The REQUEST id makes an attempt idempotent, however often i
 client disconnects, the server keeps its queue entry for a few seconds. A request with the same owner and
 REQUEST id resumes that entry, or receives the grant that was made in the meantime.
 
-A wait is therefore split into slices: after each slice, the client closes the connection and resends the
-request on another. The server caches a final reply (held, timed out) by REQUEST id, so a new attempt needs a
-new id.
+A blocking acquire first tries without WAIT, which is cheapest if the lock is free. It then waits on the
+connection that all waiters share. If the server is too old for that, the wait blocks a connection of its own,
+and is split into slices: after each slice, the request is resent on another connection. The server caches a
+final reply (held, timed out) by REQUEST id, so a new attempt needs a new id.
 
 Invariants:
 
+- A call with a deadline starts no new request after it, and gives up on the last one `OVERRUN_S` later.
 - An attempt that ends without a hold, for any reason, gives up its queue entry and any grant; see
   `abandoned`.
 - A grant is given up by its fencing token, and the next request is sent only after a server has replied to
@@ -20,21 +22,27 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 from redis.exceptions import LockError, TimeoutError
 
 from resplock import limits
+from resplock.client.protocol import abandoned
 from resplock.client.protocol.abandoned import Cancellation
 from resplock.client.protocol.commands import AnyTarget, Fields, fields, release, renew, text
 from resplock.client.protocol.effects import (
+    PATIENCE_S,
     REPLY_TIMEOUT_S,
     Args,
+    Attempts,
     Dependencies,
+    Priority,
     Send,
+    SharedWait,
     Sleep,
     Steps,
 )
+from resplock.client.protocol.hold import margin_s
 from resplock.client.protocol.named_owners import NamedOwners
 from resplock.client.protocol.options import LockSettings
 from resplock.client.protocol.retries import (
@@ -42,18 +50,21 @@ from resplock.client.protocol.retries import (
     AdvisedBackoff,
     ErrorKind,
     RetryBackoff,
+    Skipped,
     Unsent,
     classify,
+    is_node_error,
     send_with_retries,
     unwrap,
 )
 
-SLICE_S = 15.0
-"""The maximum duration of a slice, which bounds the time to detect an unresponsive server."""
-FIRST_SLICE_S = 2.0
-"""The duration of the first slice; each later slice doubles it. A short first slice gives a quick failover
-from a server that does not reply even though the lock is free.
-"""
+SLICE_S = 8.0
+"""The maximum duration of a slice. A waiter must leave a hung node before the server drops its position."""
+OVERRUN_S = 2.0
+"""How long after the deadline a reply is still used."""
+REPEAT_INTERVAL_S = 180.0
+"""How often a shared wait is repeated, which restarts its WAIT before the server's limit is reached."""
+_NONBLOCKING_REQUESTS_MAX = 3
 _WAIT_MIN_S = 0.001
 """The WAIT to request if the deadline has passed but the last request got no reply."""
 _WAIT_MAX_S = limits.WAIT_MS_MAX / 1000
@@ -95,6 +106,16 @@ def timeout_error(target: AnyTarget, rejection: Fields | None) -> LockTimeoutErr
     return error
 
 
+class Connections(Protocol):
+    """What an acquisition needs to know about its client."""
+
+    def node_count(self) -> int:
+        """Return how many nodes the client can try."""
+
+    def reset_waits(self) -> None:
+        """Close the connection that the waiters share. They resume their waits on a new one."""
+
+
 class Grant(NamedTuple):
     """A granted lock.
 
@@ -122,6 +143,7 @@ class Acquisition:
         token: bytes,
         settings: LockSettings,
         dependencies: Dependencies,
+        connections: Connections,
         *,
         deadline: float,
         named_owners: NamedOwners | None = None,
@@ -138,10 +160,21 @@ class Acquisition:
         self._dependencies = dependencies
         self._clock = dependencies.clock
         self._deadline = deadline
-        self._blocks = deadline > self._clock()
+        self._connections = connections
+        now = self._clock()
+        self._blocks = deadline > now
+        self._give_up_at = deadline + OVERRUN_S if self._blocks else math.inf
+        self._patience_s = PATIENCE_S if self._blocks else REPLY_TIMEOUT_S
+        self._nodes = self._errors = self._expired_grants = 0
+        if self._give_up_at < math.inf:  # leave time to try every node
+            self._nodes = connections.node_count()
+            self._patience_s = min(PATIENCE_S, (self._give_up_at - now) / (self._nodes + 1))
         self._waits = self._blocks and settings.queues
         self._poll_backoff: AdvisedBackoff | None = None
-        self._slice_s = FIRST_SLICE_S
+        self._is_queuing = False
+        """Whether requests have WAIT, because the first try is over."""
+        self._is_shared = False
+        """Whether the last send used the shared connection."""
         self.last_reply: Fields | None = None
         self.unconfirmed_cancellation: Cancellation | None = None
         """The cancellation of this attempt, if no server has replied to it. The caller must retry it."""
@@ -153,7 +186,8 @@ class Acquisition:
         `on_grant` receives the grant, and becomes responsible for releasing it.
 
         Raises DeadlockError if waiting would deadlock, LockError after CLIENT UNBLOCK, and redis-py's
-        exceptions if the command is rejected or no server replies for `retry_timeout_s`.
+        exceptions if the command is rejected, no server replies for `retry_timeout_s`, or the grants expire
+        before they arrive.
         """
         try:
             grant = yield from self._run()
@@ -170,9 +204,15 @@ class Acquisition:
 
     def _cancel(self) -> Steps[None]:
         cancellation = Cancellation(self._target.names, self._token, self._request)
+        if self._is_shared:
+            cancellation = cancellation._replace(on_failure=self._connections.reset_waits)
         if self._may_have_executed:  # set first, in case a second interrupt ends the command
             self.unconfirmed_cancellation = cancellation
-        if (yield from cancellation.steps(self._named_owners, was_queued=self._waits)):
+        deadline = self._clock() + abandoned.TIMEOUT_S
+        steps = cancellation.steps(
+            self._named_owners, was_queued=self._is_queuing, deadline=deadline
+        )
+        if (yield from steps):
             self.unconfirmed_cancellation = None
 
     def _run(self) -> Steps[Grant | None]:
@@ -186,43 +226,64 @@ class Acquisition:
                 )
                 if self._is_retired(version):
                     yield from self._release(version)
-                    self._new_request()
                 elif self._is_recent(grant):
                     return grant
                 elif confirmed := (yield from self._confirm(grant)):
                     return confirmed
                 else:
-                    yield from self._restart_after_loss(version)
+                    yield from self._give_up_grant(version)
             elif status == "lost":
-                yield from self._restart_after_loss(int(reply["version"]))
+                yield from self._give_up_grant(int(reply["version"]))
+            elif status == "held" and self._waits:
+                if self._clock() >= self._deadline:
+                    return None
+                self._is_queuing = True
             elif status == "held":
                 if not (yield from self._backoff_before_poll(reply)):
                     return None
-                self._new_request()
-            else:
-                if not self._may_wait_longer:
-                    return None
-                self._new_request()
+            elif not self._may_wait_longer:
+                return None
+            self._new_request()
 
     # --- one request -----------------------------------------------------------------------------
 
     def _new_request(self) -> None:
         self._request = self._dependencies.new_id()
         self._first_sent_at = math.inf
+        self._attempts = Attempts()
         self._in_doubt = False
         """Whether the server may have a queue entry or a hold that this attempt must clean up."""
         self._may_have_executed = False
         """Whether an earlier send of this request may have taken effect."""
 
-    def _restart_after_loss(self, version: int) -> Steps[None]:
-        """Start a new request because the grant was lost.
+    def _give_up_grant(self, version: int) -> Steps[None]:
+        """Release a grant that ended before it could be used. Raises TimeoutError if the call is over.
 
-        With several locks, release them all first: the server does not grant the set again while this owner
-        still holds part of it.
+        The release ends the lock-delay, which would block the next request. With several locks, the server
+        also does not grant the set again while this owner still holds part of it.
         """
-        if len(self._target.names) > 1:
-            yield from self._release(version)
-        self._new_request()
+        self._expired_grants += 1
+        try:
+            # The lock-delay of a named owner's grant may protect the work of an earlier acquisition.
+            if self._named_owners is None or len(self._target.names) > 1:
+                yield from self._release(version)
+        except COMMAND_ERRORS as error:
+            if is_node_error(error) and not self._may_restart:
+                raise self._expiry_error() from error
+            raise
+        if not self._may_restart:
+            raise self._expiry_error()
+
+    @property
+    def _may_restart(self) -> bool:
+        if self._blocks:
+            return self._clock() < self._deadline
+        return self._expired_grants < _NONBLOCKING_REQUESTS_MAX
+
+    def _expiry_error(self) -> TimeoutError:
+        return TimeoutError(
+            f"each grant of {self._target.title!r} expired before its reply arrived; use a longer TTL"
+        )
 
     def _is_retired(self, version: int) -> bool:
         owners = self._named_owners
@@ -237,7 +298,9 @@ class Acquisition:
         for name in self._target.names:
             args = release(name, self._token, version)
             try:
-                yield from send_with_retries(args, self._dependencies, retry_timeout_s)
+                yield from send_with_retries(
+                    args, self._dependencies, retry_timeout_s, Priority.HOLDER, self._give_up_at
+                )
             except COMMAND_ERRORS as error:
                 if classify(error) is not ErrorKind.HOLD_GONE:
                     raise
@@ -250,16 +313,15 @@ class Acquisition:
         while True:
             started_at = self._clock()
             try:
-                reply = yield (command := self._command(started_at))
+                reply = yield from self._send_once(started_at)
             except COMMAND_ERRORS as error:
                 backoff = backoff or self._new_backoff()
                 self._may_have_executed |= classify(error) is ErrorKind.IN_DOUBT
-                if self._is_end_of_slice(error, command, started_at):
+                self._in_doubt = self._may_have_executed
+                if self._was_waiting(error, started_at):
                     backoff.reset()
-                    self._slice_s = min(2 * self._slice_s, SLICE_S)
-                    continue
-                if self._clock() - started_at > REPLY_TIMEOUT_S and not isinstance(error, Unsent):
-                    backoff.reset()  # the connection was healthy until this error
+                    if self._is_end_of_slice(error):
+                        continue
                 yield from self._backoff_or_raise(error, backoff)
             except (
                 BaseException
@@ -271,28 +333,62 @@ class Acquisition:
                 self._in_doubt = self._may_have_executed = parsed["status"] == "granted"
                 return parsed
 
-    def _command(self, now: float) -> Send:
+    def _send_once(self, now: float) -> Steps[Any]:
+        """Send the request in the cheapest way that the runtime accepts."""
         if self._first_sent_at == math.inf:
             self._first_sent_at = now
-        wait_s, timeout_s = 0.0, REPLY_TIMEOUT_S
-        if self._waits:
-            # WAIT covers all remaining time, not just this slice: the queue entry outlives the slice.
-            wait_s = min(max(self._deadline - now, _WAIT_MIN_S), _WAIT_MAX_S)
-            timeout_s = min(wait_s + _REPLY_SLACK_S, self._slice_s)
-        self._wait_ends_at = now + wait_s
         self._in_doubt = True  # until a reply arrives, even if this thread is interrupted
-        waiting: Args = ("WAIT", math.ceil(wait_s * 1000)) if wait_s else ()
-        arguments = (self._token, "TTL", self._ttl_ms, *waiting, "REQUEST", self._request)
-        return Send(self._target.acquire(arguments), timeout_s, self._waits)
+        names = self._target.names
+        if not self._is_queuing:
+            # Once sent, the try must get its reply: the server would give the same one to a wait.
+            try_for = names if self._waits and not self._may_have_executed else ()
+            try:
+                return (
+                    yield Send(
+                        self._args(()),
+                        self._patience_s,
+                        deadline=self._give_up_at,
+                        attempts=self._attempts,
+                        try_for=try_for,
+                    )
+                )
+            except Skipped:
+                self._is_queuing = True
+        try:
+            self._is_shared, command = True, self._shared_command
+            return (yield SharedWait(names, self._token, self._request, command, self._give_up_at))
+        except Skipped:
+            self._is_shared = False
+        # With a deadline, a slice must leave time to try another node.
+        slice_s = min(SLICE_S, max((self._deadline - now) / 2, PATIENCE_S))
+        return (yield self._wait_command(self._clock(), slice_s))
 
-    def _is_end_of_slice(self, error: Exception, command: Send, started_at: float) -> bool:
-        """Return whether the error only means that a slice ended without a reply, which is normal."""
-        return (
-            isinstance(error, TimeoutError)
-            and command.waits
-            and started_at < self._deadline
-            and self._clock() - started_at > command.timeout_s * 0.9
+    def _args(self, waiting: Args) -> Args:
+        return self._target.acquire(
+            (self._token, "TTL", self._ttl_ms, *waiting, "REQUEST", self._request)
         )
+
+    def _shared_command(self, now: float) -> Send:
+        return self._wait_command(now, REPEAT_INTERVAL_S)
+
+    def _wait_command(self, now: float, timeout_max_s: float) -> Send:
+        # WAIT covers all remaining time, not just one slice: the queue entry outlives the slice.
+        wait_s = min(max(self._deadline - now, _WAIT_MIN_S), _WAIT_MAX_S)
+        self._wait_ends_at = now + wait_s
+        args = self._args(("WAIT", math.ceil(wait_s * 1000)))
+        timeout_s = min(wait_s + _REPLY_SLACK_S, timeout_max_s)
+        return Send(args, timeout_s, waits=True, deadline=self._give_up_at, attempts=self._attempts)
+
+    def _was_waiting(self, error: Exception, started_at: float) -> bool:
+        """Return whether a server had accepted the request for a while, which restarts the retry timeout."""
+        if not self._waits or isinstance(error, Unsent):
+            return False
+        return isinstance(error, TimeoutError) or self._clock() - started_at > PATIENCE_S
+
+    def _is_end_of_slice(self, error: Exception) -> bool:
+        """Return whether the error only means that a slice ended without a reply, which is normal."""
+        is_slice = self._is_queuing and not self._is_shared
+        return is_slice and isinstance(error, TimeoutError) and self._clock() < self._give_up_at
 
     def _new_backoff(self) -> RetryBackoff:
         return RetryBackoff(self._dependencies.rng, retry_timeout_s=self._settings.retry_timeout_s)
@@ -316,14 +412,14 @@ class Acquisition:
             raise cause
         now = self._clock()
         delay_s = backoff.next_s(now)
-        if delay_s == math.inf or now + delay_s >= self._retry_deadline:
+        self._errors += 1
+        # After the deadline, retry only for a reply that may be late, or to try the remaining nodes.
+        has_hope = isinstance(cause, TimeoutError) or self._errors < self._nodes
+        if now + delay_s >= (self._give_up_at if has_hope or not self._blocks else self._deadline):
+            if self._expired_grants and isinstance(cause, TimeoutError):
+                raise self._expiry_error() from cause
             raise cause
         yield Sleep(delay_s)
-
-    @property
-    def _retry_deadline(self) -> float:
-        """The local time at which retries stop. Only `retry_timeout_s` limits a nonblocking attempt."""
-        return self._deadline if self._blocks else math.inf
 
     # --- replies ---------------------------------------------------------------------------------
 
@@ -334,15 +430,23 @@ class Acquisition:
 
     def _confirm(self, grant: Grant) -> Steps[Grant | None]:
         """Renew the grant so that its TTL has a known start. Return the updated grant, or None if the hold
-        was lost.
+        was lost or has run out again.
         """
         version, ttl_ms = grant.version, grant.ttl_ms
         backoff = self._new_backoff()
+        attempts = {name: Attempts() for name in self._target.names}
         while True:
-            sent_at = self._clock()
+            started_at = self._clock()
             try:
-                for name in self._target.names:
-                    yield Send(renew(name, self._token, version, ttl_ms), REPLY_TIMEOUT_S)
+                for name, own in attempts.items():
+                    args = renew(name, self._token, version, ttl_ms)
+                    yield Send(
+                        args,
+                        self._patience_s,
+                        priority=Priority.HOLDER,
+                        deadline=self._give_up_at,
+                        attempts=own,
+                    )
             except COMMAND_ERRORS as error:
                 if classify(error) is ErrorKind.HOLD_GONE:
                     return None
@@ -350,7 +454,9 @@ class Acquisition:
                     grant = grant._replace(is_renewal_in_doubt=True)
                 yield from self._backoff_or_raise(error, backoff)
             else:
-                return grant._replace(sent_at=sent_at)
+                sent_at = min(each.sent_at or started_at for each in attempts.values())
+                is_valid = self._clock() < sent_at + ttl_ms / 1000 - margin_s(ttl_ms / 1000)
+                return grant._replace(sent_at=sent_at) if is_valid else None
 
     def _backoff_before_poll(self, rejection: Fields) -> Steps[bool]:
         """Back off as the server advises. Return False immediately if there is no time for another

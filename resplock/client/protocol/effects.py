@@ -12,6 +12,7 @@ import math
 import random
 import time
 from collections.abc import Callable, Generator
+from enum import IntEnum
 from typing import Any, NamedTuple, Protocol, TypeVar, Union
 
 Arg = Union[bytes, str, int]
@@ -24,6 +25,29 @@ REPLY_TIMEOUT_S = 5.0
 """The reply timeout of a command that does not wait in a queue. A server without a leader replies
 -CLUSTERDOWN after about 1 s.
 """
+PATIENCE_S = 2.0
+"""How long a node may be silent before the next one is tried as well."""
+
+
+class Priority(IntEnum):
+    """The order in which commands get a connection, if there are too few."""
+
+    RENEWAL = 0
+    HOLDER = 1
+    """Any other command for a lock that was granted."""
+    OTHER = 2
+
+
+class Attempts:
+    """Ties the retries of a command together, so that a late reply to an earlier one is still used."""
+
+    __slots__ = ("sent_at", "state")
+
+    def __init__(self) -> None:
+        self.sent_at: float | None = None
+        """When the attempt that got the last reply was written, if the runtime knows."""
+        self.state: Any = None
+        """The unfinished attempts, which only the runtime uses."""
 
 
 class Mutex(Protocol):
@@ -48,20 +72,44 @@ class Send(NamedTuple):
     Raises redis-py's exceptions: the error reply, or ConnectionError or TimeoutError if the outcome is
     unknown. Raises `Unsent` if the command was definitely not sent.
 
-    timeout_s: the reply timeout, after which the connection is closed.
+    timeout_s: how long to wait for the reply. The runtime extends it on a slow link.
     waits: whether the command waits in the server's queue. If so, the client's socket timeout does not apply,
         and the reply must not be nil.
+    deadline: the local time at which to give up, however slow the link or busy the client is.
+    attempts: shared by all retries of the command. Without it, a late reply is dropped.
+    try_for: for an acquire that would otherwise wait, its keys. The runtime raises `Skipped` instead of
+        sending it if this process already waits for one of them, or has no connection to spare.
     """
 
     args: Args
     timeout_s: float
     waits: bool = False
+    priority: Priority = Priority.OTHER
+    deadline: float = math.inf
+    attempts: Attempts | None = None
+    try_for: tuple[str | bytes, ...] = ()
 
     def reply_timeout_s(self, socket_timeout_s: float | None) -> float:
         """Return the effective reply timeout, given the client's socket timeout."""
         if self.waits or socket_timeout_s is None:
             return self.timeout_s
         return min(self.timeout_s, socket_timeout_s)
+
+
+class SharedWait(NamedTuple):
+    """Effect: wait in a lock's queue, on the connection that all waiters of the client share.
+
+    Returns and raises like `Send`. Raises `Skipped` if there can be no such connection.
+
+    command: returns the acquire, given the time at which it is written. It is repeated after its timeout.
+    deadline: the local time at which to give up.
+    """
+
+    names: tuple[str | bytes, ...]
+    owner: bytes
+    request: str
+    command: Callable[[float], Send]
+    deadline: float
 
 
 class Sleep(NamedTuple):
@@ -94,7 +142,7 @@ class Disconnect(NamedTuple):
     error: Exception | None = None
 
 
-Effect = Union[Send, Sleep, LockMutex, Receive, Disconnect]
+Effect = Union[Send, SharedWait, Sleep, LockMutex, Receive, Disconnect]
 Steps = Generator[Effect, Any, Result]
 """A rule: a generator that yields effects and returns a `Result`."""
 

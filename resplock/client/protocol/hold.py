@@ -80,6 +80,8 @@ class Hold:
         """The shortest TTL of any unacknowledged renewal, which the server may still execute at any time."""
         self._limit = (math.inf, math.inf)
         """From `limit_ttl`: the last send time, and the shortest TTL."""
+        self.renewals_sent = 0
+        """How many commands that change the TTL have been started."""
         self.has_named_owner = False
         """Whether the application chose the owner. See `named_owners`."""
         self._deadline_ttl_s = ttl_s or math.inf
@@ -102,6 +104,7 @@ class Hold:
         """
         before = self._min_in_doubt_ttl_s, self._deadline_ttl_s, self.deadline
         limit = self._limit
+        self.renewals_sent += 1
 
         def on_reply() -> None:
             self._min_in_doubt_ttl_s, self._deadline_ttl_s, self.deadline = before

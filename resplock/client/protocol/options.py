@@ -27,7 +27,7 @@ class LockOptions(TypedDict, total=False):
         blocking_timeout: The maximum time to wait. Default: None (no limit).
         auto_renew: Whether to renew the lock until it is released. Default: True.
         queue: Whether to wait in the server's queue. If False, the client polls with the backoff that the
-            server advises, and does not tie up a connection between attempts. Default: True.
+            server advises, and needs no connection for waiting. Default: True.
         priority: The priority in the queue. Higher values go first, and equal values are served in order of
             arrival. Default: 0.
         delay: The lock-delay: how long the lock stays unavailable after it is lost rather than released.

@@ -15,9 +15,13 @@ from redis.exceptions import LockNotOwnedError
 
 from resplock.client.protocol.commands import AnyTarget, Name, release, renew
 from resplock.client.protocol.effects import (
+    PATIENCE_S,
     REPLY_TIMEOUT_S,
+    Args,
+    Attempts,
     Dependencies,
     LockMutex,
+    Priority,
     Send,
     Sleep,
     Steps,
@@ -35,7 +39,7 @@ from resplock.client.protocol.retries import (
 )
 
 _ATTEMPT_FRACTION = 1 / 6
-"""The fraction of the TTL that one renewal attempt may take, which leaves time for retries."""
+"""The fraction of the TTL after which a renewal is sent again. A late reply to the first one still counts."""
 _BACKOFF_FRACTION = 1 / 12
 _ATTEMPT_MIN_S = 0.05
 _CLEANUP_TIMEOUT_S = 1.0
@@ -91,10 +95,15 @@ class HoldRules:
     ) -> Steps[Exception | None]:
         """Retry until the TTL is set, the hold is lost, or an error is final. Return the final error."""
         backoff = RetryBackoff(self._dependencies.rng, max_s=hold.ttl_s * _BACKOFF_FRACTION)
+        attempts: dict[Args, Attempts] = {}
+        renewals_sent = 0
         while hold.is_held:
             yield LockMutex(hold.mutex)
             try:
-                error = yield from self._try_to_set_ttl(hold, ttl())
+                if hold.renewals_sent != renewals_sent:
+                    attempts.clear()  # another call has set the TTL since, so a late reply proves nothing
+                error = yield from self._try_to_set_ttl(hold, ttl(), attempts)
+                renewals_sent = hold.renewals_sent
             finally:
                 hold.mutex.release()
             if error is None or is_final(error):
@@ -106,21 +115,29 @@ class HoldRules:
             yield Sleep(delay_s)
         return None
 
-    def _try_to_set_ttl(self, hold: Hold, ttl_s: float) -> Steps[Exception | None]:
+    def _try_to_set_ttl(
+        self, hold: Hold, ttl_s: float, attempts: dict[Args, Attempts]
+    ) -> Steps[Exception | None]:
         """Send LOCK.RENEW for each key. Return the error, or None if the hold was renewed or lost."""
         if not hold.is_held:
             return None
         sent_at, ttl_ms = self._clock(), max(round(ttl_s * 1000), 1)
-        timeout_s = min(max(hold.ttl_s * _ATTEMPT_FRACTION, _ATTEMPT_MIN_S), REPLY_TIMEOUT_S)
+        timeout_s = min(max(hold.ttl_s * _ATTEMPT_FRACTION, _ATTEMPT_MIN_S), PATIENCE_S)
         on_reply = hold.renewal_in_doubt(sent_at, ttl_ms / 1000)  # persists if this is canceled
         if hold.has_named_owner:
             holds = self._named_owners().holds(self._target.names, hold.token, hold.version)
             for other in holds - {hold}:
                 other.limit_ttl(sent_at, ttl_ms / 1000)
         first, *_ = self._target.names
+        starts_at = math.inf
         for name in self._target.names:
+            args = renew(name, hold.token, hold.version, ttl_ms)
+            own = attempts.setdefault(args, Attempts())
             try:
-                yield Send(renew(name, hold.token, hold.version, ttl_ms), timeout_s)
+                yield Send(
+                    args, timeout_s, priority=Priority.RENEWAL, deadline=hold.deadline, attempts=own
+                )
+                starts_at = min(starts_at, own.sent_at or sent_at)
             except COMMAND_ERRORS as error:
                 kind = classify(error)
                 if kind is ErrorKind.HOLD_GONE:
@@ -130,7 +147,7 @@ class HoldRules:
                     on_reply()  # no key was renewed
                 return unwrap(error)
         on_reply()
-        hold.renewed(sent_at, ttl_ms / 1000)
+        hold.renewed(starts_at, ttl_ms / 1000)
         return None
 
     # --- release ---------------------------------------------------------------------------------
@@ -151,7 +168,8 @@ class HoldRules:
         gone: Exception | None = None
         try:
             for name in self._target.names:
-                command = Send(release(name, hold.token, hold.version), REPLY_TIMEOUT_S)
+                args = release(name, hold.token, hold.version)
+                command = Send(args, REPLY_TIMEOUT_S, priority=Priority.HOLDER, attempts=Attempts())
                 gone = (yield from self._release_one(command, hold, may_be_released)) or gone
                 self._released(hold, name)
         except (*COMMAND_ERRORS, GeneratorExit):
@@ -203,7 +221,8 @@ class HoldRules:
         names, deadline = list(self._target.names), clock() + retry_s
         while names:
             try:
-                yield Send(release(names[0], hold.token, hold.version), _CLEANUP_TIMEOUT_S)
+                args = release(names[0], hold.token, hold.version)
+                yield Send(args, _CLEANUP_TIMEOUT_S, priority=Priority.HOLDER)
             except COMMAND_ERRORS as error:
                 if classify(error) is not ErrorKind.HOLD_GONE:
                     delay_s = backoff.next_s(clock())

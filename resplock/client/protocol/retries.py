@@ -14,7 +14,16 @@ from typing import Any
 
 from redis import exceptions
 
-from resplock.client.protocol.effects import REPLY_TIMEOUT_S, Args, Dependencies, Send, Sleep, Steps
+from resplock.client.protocol.effects import (
+    REPLY_TIMEOUT_S,
+    Args,
+    Attempts,
+    Dependencies,
+    Priority,
+    Send,
+    Sleep,
+    Steps,
+)
 
 # --- errors --------------------------------------------------------------------------------------
 
@@ -31,6 +40,10 @@ class Unsent(Exception):
     def __init__(self, error: Exception) -> None:
         super().__init__(str(error))
         self.error = error
+
+
+class Skipped(Exception):
+    """The runtime has declined an optional effect, and sent nothing."""
 
 
 COMMAND_ERRORS = (Unsent, exceptions.RedisError, OSError)
@@ -110,9 +123,22 @@ def is_node_error(error: Exception) -> bool:
     return classify(error) in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT)
 
 
-def is_wait_timeout(error: Exception, command: Send) -> bool:
-    """Return whether the error is a read timeout of a waiting command, which is not a node failure."""
-    return command.waits and isinstance(error, exceptions.TimeoutError)
+def is_connection_limit(error: Exception) -> bool:
+    """Return whether the server has rejected a connection because of `maxclients` or `max-connections`."""
+    text = str(error)
+    return "max number of clients" in text or (
+        text.startswith("BUSY") and "connections per" in text
+    )
+
+
+def is_throttled(error: Exception) -> bool:
+    """Return whether the server asks to back off. Its connection is healthy."""
+    return _error_code(error) == "BUSY" and not is_connection_limit(error)
+
+
+def is_about_one_request(error: Exception) -> bool:
+    """Return whether the error calls for a retry, but says nothing about the connection's other requests."""
+    return is_throttled(error) or _error_code(error) == "INDOUBT"
 
 
 def reply_timeout_error(
@@ -203,20 +229,27 @@ class AdvisedBackoff:
 # --- idempotent commands -------------------------------------------------------------------------
 
 
-def send_with_retries(args: Args, dependencies: Dependencies, retry_timeout_s: float) -> Steps[Any]:
+def send_with_retries(
+    args: Args,
+    dependencies: Dependencies,
+    retry_timeout_s: float,
+    priority: Priority = Priority.OTHER,
+    deadline: float = math.inf,
+) -> Steps[Any]:
     """Send an idempotent command and return its reply.
 
-    Retries for `retry_timeout_s` while no server is available. Raises redis-py's exception after that, or
-    if the server rejects the command.
+    Retries for `retry_timeout_s` while no server is available, but not beyond the local time `deadline`.
+    Raises redis-py's exception after that, or if the server rejects the command.
     """
     backoff = RetryBackoff(dependencies.rng, retry_timeout_s=retry_timeout_s)
+    command = Send(args, REPLY_TIMEOUT_S, priority=priority, deadline=deadline, attempts=Attempts())
     while True:
         try:
-            return (yield Send(args, REPLY_TIMEOUT_S))
+            return (yield command)
         except COMMAND_ERRORS as error:
             if classify(error) not in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT):
                 raise unwrap(error) from None
             delay_s = backoff.next_s(dependencies.clock())
-            if delay_s == math.inf:
+            if dependencies.clock() + delay_s >= deadline:
                 raise unwrap(error) from None
             yield Sleep(delay_s)

@@ -17,28 +17,24 @@ Sync connectors provide connection pools; asyncio connectors provide individual 
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 import math
 import threading
 import weakref
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
+from functools import partial
 from typing import Any, Generic, Protocol, TypeVar
 
 import redis
 import redis.asyncio
-from redis import ResponseError
-from redis.exceptions import ConnectionError, MovedError, NoPermissionError, RedisClusterException
+from redis.exceptions import ConnectionError, MovedError, RedisClusterException
 from redis.sentinel import SentinelConnectionPool
 
 from resplock.client.process import PerProcess
 from resplock.client.protocol.discovery import Address, MemberList
-from resplock.client.protocol.effects import Args, Send, clock
-from resplock.client.protocol.retries import (
-    explain,
-    is_node_error,
-    is_wait_timeout,
-    reply_timeout_error,
-)
+from resplock.client.runtime import tls
 from resplock.client.runtime.naming import single_use
 
 pack_command: Any
@@ -51,17 +47,7 @@ ConnectorT = TypeVar("ConnectorT", bound="AnyConnector")
 ConnectorT_co = TypeVar("ConnectorT_co", bound="AnyConnector", covariant=True)
 Value = TypeVar("Value")
 
-RECENT_REPLY_S = 0.1
-"""A node that replied within this time is assumed to be up. Any other node gets a PING first."""
-_PING: Args = ("PING",)
-_PING_TIMEOUT_MIN_S = 0.2
-_PING_TIMEOUT_MAX_S = 2.0
-"""The limits of the PING timeout, which includes the time to connect."""
-
-
-def ping_timeout_s(reply_timeout_s: float) -> float:
-    """Return the timeout of the PING that precedes a command with the given reply timeout."""
-    return min(max(reply_timeout_s, _PING_TIMEOUT_MIN_S), _PING_TIMEOUT_MAX_S)
+_FALLBACK_IDLE_S = 15.0
 
 
 class AnyConnector(Protocol):
@@ -71,6 +57,8 @@ class AnyConnector(Protocol):
     """The local time of the last reply from a node."""
     last_failure: int
     """The sequence number of this client's last failure, counted across all clients; 0 if none."""
+    generation: int
+    """How often `failed` has been called."""
     members: MemberList | None
     """The discovered members of the cluster, or None if discovery is off."""
 
@@ -81,6 +69,17 @@ class AnyConnector(Protocol):
     @property
     def is_stale(self) -> bool:
         """Whether the client's connection pool has been replaced since this connector was created."""
+
+    @property
+    def node_count(self) -> int:
+        """How many nodes the connector tries in turn."""
+
+    @property
+    def has_idle_connection(self) -> bool | None:
+        """Whether the next command gets an open connection, and so needs no handshake. None if unknown."""
+
+    def prefer_open_connections(self) -> None:
+        """Make the pool hand out its open connections first, instead of the last one that was returned."""
 
     def failed(self, error: Exception) -> None:
         """Record that a command failed with `error`, and switch to another node if one is known."""
@@ -98,6 +97,10 @@ class Connector(AnyConnector, Protocol):
 
 class AsyncConnector(AnyConnector, Protocol):
     """The connector of an asyncio client."""
+
+    @property
+    def own_pool(self) -> Any:
+        """The `ConnectionPool` that `take` uses, if any."""
 
     @property
     def wait_slots(self) -> WaitSlots:
@@ -134,40 +137,6 @@ def check_pool(connector: AnyConnector) -> None:
         raise ConnectionError("the client's connection pool was replaced")
 
 
-def probe_for(connector: AnyConnector) -> Args | None:
-    """Return the command that must precede the next one, or None if the node is known to be responsive."""
-    now = clock()
-    if connector.members is not None and connector.members.is_due(now):
-        return ("CLUSTER", "NODES")
-    return None if now - connector.last_reply_at < RECENT_REPLY_S else _PING
-
-
-def record_probe(connector: AnyConnector, probe: Args, connection: Any, reply: Any) -> None:
-    """Handle the reply or error reply to a probe. Raises redis-py's exception if the node is unusable."""
-    if probe is not _PING and connector.members is not None:
-        connector.members.update((connection.host, connection.port), reply, clock())
-    elif isinstance(reply, ResponseError) and not isinstance(reply, NoPermissionError):
-        raise reply
-
-
-def probe_timeout_error(connector: AnyConnector, probe: Args, timeout_s: float) -> Exception:
-    """Return the exception for a probe that got no reply."""
-    return reply_timeout_error(" ".join(map(str, probe)), timeout_s, connector.node)
-
-
-def record_error(connector: AnyConnector, connection: Any, command: Send, error: Exception) -> bool:
-    """Report a command's error to the connector. Return whether the error was a server reply, which leaves
-    the connection reusable.
-    """
-    is_reply = isinstance(error, ResponseError)
-    if is_reply:
-        connector.last_reply_at = clock()
-        explain(error, command, node_of(connection))
-    if is_node_error(error) if is_reply else not is_wait_timeout(error, command):
-        connector.failed(error)
-    return is_reply
-
-
 class WaitSlots:
     """A thread-safe, nonblocking semaphore that limits how many pooled connections waiting commands use."""
 
@@ -195,7 +164,7 @@ class _ConnectorBase:
 
     def __init__(self) -> None:
         self.last_reply_at = -math.inf
-        self.last_failure = 0
+        self.last_failure = self.generation = 0
         self.members: MemberList | None = None
         self._address: Address | None = None
         """The fallback or redirect address in use, or None for the node that redis-py chooses."""
@@ -211,6 +180,19 @@ class _ConnectorBase:
         """The address of the fallback node, if one is in use."""
         return None if self._address is None else "{}:{}".format(*self._address)
 
+    @property
+    def node_count(self) -> int:
+        """The default node and the fallback nodes."""
+        return 1 + len(self._fallback_nodes())
+
+    @property
+    def has_idle_connection(self) -> bool | None:
+        """None, unless a subclass can inspect its pool."""
+        return None
+
+    def prefer_open_connections(self) -> None:
+        """Do nothing, unless a subclass can inspect its pool."""
+
     def enable_discovery(self) -> None:
         """Do nothing, unless a subclass supports discovery."""
 
@@ -221,6 +203,7 @@ class _ConnectorBase:
     def failed(self, error: Exception) -> None:
         """Follow a -MOVED redirect, or switch to the next fallback node, or else to the default node."""
         self.last_reply_at = -math.inf
+        self.generation += 1
         if self.members is not None:
             self.members.invalidate()
         if isinstance(error, MovedError):
@@ -256,6 +239,17 @@ class _RedisConnectorBase(_ConnectorBase):
         return "{}:{}".format(*address) if address else settings.get("path")
 
     @property
+    def node_count(self) -> int:
+        """The configured node, and the sentinels or the discovered members."""
+        return 1 + len((self.members and self.members.others) or _sentinels(self._client_pool))
+
+    def prefer_open_connections(self) -> None:
+        """Move the closed connections to the bottom of the pool's stack."""
+        with pool_mutex(self._client_pool):
+            if (idle := idle_connections(self._client_pool)) and not is_open(idle[-1]):
+                idle.sort(key=is_open)
+
+    @property
     def _configured_address(self) -> Address | None:
         """The client's TCP address, or None with Sentinel or a Unix socket."""
         settings = self._client_pool.connection_kwargs
@@ -286,6 +280,11 @@ class RedisConnector(_RedisConnectorBase):
         super().__init__(client)
         self._fallback_pool: Any = None
 
+    @property
+    def has_idle_connection(self) -> bool | None:
+        """Whether the next connection of the current pool is open."""
+        return _has_idle_connection(self.pool())
+
     def pool(self) -> Any:
         """Return the client's own pool, or a pool for the fallback node."""
         if self._address is None:
@@ -305,12 +304,26 @@ class RedisConnector(_RedisConnectorBase):
 class AsyncRedisConnector(_RedisConnectorBase):
     """The connector of a redis.asyncio.Redis, with or without Sentinel.
 
-    Each command to a fallback node opens a new connection, because nothing would ever close a pool.
+    The application would never close a pool for a fallback node, so such connections close themselves.
     """
 
     def __init__(self, client: Any) -> None:
         super().__init__(client)
         self._unpooled: set[Any] = set()
+        self._idle: dict[Any, asyncio.Task[None]] = {}
+        """The idle connections to fallback nodes. Each closes when its task ends or is canceled."""
+
+    @property
+    def has_idle_connection(self) -> bool | None:
+        """Whether there is an open connection to the current node."""
+        if self._address is None:
+            return _has_idle_connection(self._client_pool)
+        return any(map(self._is_usable, self._idle))
+
+    @property
+    def own_pool(self) -> Any:
+        """The client's pool, or None while a fallback node is in use."""
+        return self._client_pool if self._address is None else None
 
     @property
     def wait_slots(self) -> WaitSlots:
@@ -321,19 +334,35 @@ class AsyncRedisConnector(_RedisConnectorBase):
         """Borrow a connection from the client's own pool, or open one to the fallback node."""
         if self._address is None:
             return await self._client_pool.get_connection()
-        settings = _settings_at(self._client_pool, *self._address)
-        connection = single_use(_connection_class(self._client_pool)(**settings))
-        await connection.connect()
+        connection = next(filter(self._is_usable, self._idle), None)
+        if connection is not None:
+            self._idle.pop(connection).cancel()
+        else:
+            settings = _settings_at(self._client_pool, *self._address)
+            connection = single_use(_connection_class(self._client_pool)(**settings))
+            tls.share_context(connection, self)
+            await connection.connect()
         self._unpooled.add(connection)
         return connection
 
     async def put_back(self, connection: Any) -> None:
-        """Return the connection to its pool, or close it if it is not pooled."""
-        if connection in self._unpooled:
-            self._unpooled.remove(connection)
-            await connection.disconnect()
-        else:
+        """Return the connection to its pool, or keep it for a while if it is not pooled."""
+        if connection not in self._unpooled:
             await self._client_pool.release(connection)
+            return
+        self._unpooled.remove(connection)
+        if is_open(connection):
+            task = self._idle[connection] = asyncio.ensure_future(asyncio.sleep(_FALLBACK_IDLE_S))
+            task.add_done_callback(partial(self._close_if_idle, connection))
+
+    def _is_usable(self, connection: Any) -> bool:
+        is_current = (connection.host, connection.port) == self._address
+        return is_current and is_open(connection) and not connection._reader.at_eof()
+
+    def _close_if_idle(self, connection: Any, task: asyncio.Task[None]) -> None:
+        if self._idle.get(connection) is task:
+            del self._idle[connection]
+            connection._close()  # `disconnect` would need another task, in a loop that may be ending
 
     async def new_connection(self) -> Any:
         """Create a push-capable connection to the current node, outside the pool."""
@@ -389,6 +418,8 @@ class ClusterConnector(_ClusterConnectorBase):
 
 class AsyncClusterConnector(_ClusterConnectorBase):
     """The connector of a redis.asyncio.RedisCluster."""
+
+    own_pool = None
 
     def __init__(self, client: Any) -> None:
         super().__init__(client)
@@ -604,9 +635,9 @@ def shared_instance(
     kind: Callable[[], Value],
 ) -> Value:
     """Return the only instance of `kind` for a client, or for all lists of the same clients."""
-    first, *others = clients.members
-    instances = get_or_create(by_client, first, lambda _: {})
-    key = (kind, *map(weakref.ref, others))
+    members = clients.members
+    instances = by_client.get(members[0]) or by_client.setdefault(members[0], {})
+    key = kind if len(members) == 1 else (kind, *map(weakref.ref, members[1:]))
     instance: Value = instances[key] if key in instances else instances.setdefault(key, kind())
     return instance
 
@@ -631,6 +662,39 @@ def wait_slots(pool: Any) -> WaitSlots:
     return get_or_create(_wait_slots.get(), pool, lambda _: WaitSlots(pool.max_connections // 2))
 
 
+def idle_connections(pool: Any) -> list[Any] | None:
+    """Return the pool's stack of idle connections, or None if it has none. redis-py has no public way."""
+    idle = getattr(pool, "_available_connections", None)
+    # The sync blocking pool may inherit the attribute, but uses a queue.
+    return idle if type(idle) is list and not hasattr(pool, "pool") else None
+
+
+def pool_mutex(pool: Any) -> AbstractContextManager[Any]:
+    """Return the mutex that protects the idle connections of a sync pool."""
+    mutex = getattr(pool, "_lock", None) if isinstance(pool, redis.ConnectionPool) else None
+    return mutex or nullcontext()
+
+
+def is_open(connection: Any) -> bool:
+    """Return whether a sync or asyncio connection has a socket."""
+    own = getattr(connection, "_sock", None) or getattr(connection, "_writer", None)
+    return own is not None or socket_of(connection) is not None
+
+
+def socket_of(connection: Any) -> Any:
+    """Return the socket of a sync connection, or None. With client-side caching, a proxy wraps it."""
+    return getattr(getattr(connection, "_conn", connection), "_sock", None)
+
+
+def _has_idle_connection(pool: Any) -> bool | None:
+    if (idle := idle_connections(pool)) is None:
+        return None
+    try:
+        return is_open(idle[-1])
+    except IndexError:  # checking first would race with other threads
+        return False
+
+
 def extra_connection(pool: Any) -> Any:
     """Create a push-capable connection with the pool's settings, without counting it against the pool."""
     return pool.connection_class(**_push_settings(pool.connection_kwargs))
@@ -653,10 +717,17 @@ def encode_command(connection: Any, args: tuple[Any, ...]) -> Any:
 def _push_settings(settings: dict[str, Any]) -> dict[str, Any]:
     """Return the settings for a connection that can receive pushes at any time.
 
-    redis-py's retries are turned off: locks do their own, and can switch to another node.
+    redis-py's retries are turned off: locks do their own, and can switch to another node. So is decoding,
+    which some versions apply in `can_read` whatever the next read asks for.
     """
     no_retries: dict[str, Any] = {"retry": None, "retry_on_error": [], "retry_on_timeout": False}
-    return {**settings, **no_retries, "protocol": 3, "health_check_interval": 0}
+    return {
+        **settings,
+        **no_retries,
+        "protocol": 3,
+        "health_check_interval": 0,
+        "decode_responses": False,
+    }
 
 
 def node_of(connection: Any) -> str:

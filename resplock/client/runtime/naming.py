@@ -71,18 +71,15 @@ def is_first_use(connection: Any, transport: object) -> bool:
 
 
 def single_use(connection: Any) -> Any:
-    """Mark and return a connection that the application never sees, because it is opened for one command."""
+    """Mark and return a connection that the application never sees, because it is outside the pool."""
     connection._resplock_is_single_use = True
     return connection
 
 
-def is_known_unnamed(connection: Any) -> bool:
-    """Return whether a connection is single-use, and no connect hook of the application may have named it."""
-    return hasattr(connection, "_resplock_is_single_use") and not connection.redis_connect_func
-
-
 def should_ask_for_name(connection: Any) -> bool:
     """Return whether to send GETNAME, in case the application has run CLIENT SETNAME on the connection."""
+    if hasattr(connection, "_resplock_is_single_use") and not connection.redis_connect_func:
+        return False
     return _wrapped_program is None and _user_at_node(connection) not in _denied_users
 
 

@@ -1,29 +1,21 @@
 """The sync runtime: runs rules (see `effects`) in threads, over redis.Redis, Sentinel and RedisCluster.
 
-A command borrows a connection from the client's pool; a waiting command may open an extra connection instead.
-redis-py retries only connecting, never a command: after a hidden retry, the reply to the duplicate would be
-indistinguishable from a rejection.
+`link` and `shared_waits` send the commands, with the primitives of `sync_platform`.
 
 All threads are daemons (see `threads`): one timer thread per process, a pool of renewal workers, one loss
-listener per client, and one thread per callback. A lock that is released within 500 ms needs no renewal or
-listener thread.
+listener and one reader of shared waits per client, and one thread per callback. A lock that is released
+within 500 ms needs no renewal or listener thread.
 """
 
 from __future__ import annotations
 
-import socket
 import threading
 import time
 from collections.abc import Callable, Sequence
-from concurrent.futures import Future, InvalidStateError, wait
 from contextlib import suppress
-from functools import cache, partial
-from inspect import GEN_CLOSED, getgeneratorstate, signature
+from functools import partial
+from inspect import GEN_CLOSED, getgeneratorstate
 from typing import Any, TypeVar
-
-import redis.utils
-from redis import Connection, RedisError, ResponseError
-from redis.exceptions import ConnectionError, TimeoutError
 
 from resplock.client import uwsgi
 from resplock.client.ownership import HoldRegistry
@@ -35,42 +27,27 @@ from resplock.client.protocol.effects import (
     Mutex,
     Receive,
     Send,
+    SharedWait,
     Sleep,
     Steps,
     clock,
 )
 from resplock.client.protocol.hold import LostBase
 from resplock.client.protocol.options import Duration, to_seconds_or_none
-from resplock.client.protocol.retries import Unsent, reply_timeout_error
-from resplock.client.runtime import naming
-from resplock.client.runtime.congestion import (
-    Congested,
-    CongestionBackoff,
-    probing,
-    raise_if_congested,
-)
 from resplock.client.runtime.connectors import (
     Clients,
     Connector,
-    WaitSlots,
     check_pool,
     connector_for,
-    encode_command,
-    extra_connection,
     new_connector,
-    node_of,
-    ping_timeout_s,
-    probe_for,
-    probe_timeout_error,
-    record_error,
-    record_probe,
     shared_instance,
-    wait_slots,
 )
+from resplock.client.runtime.link import Link
+from resplock.client.runtime.shared_waits import SharedWaits
+from resplock.client.runtime.sync_platform import SyncPlatform, open_extra, run_blocking
 from resplock.client.runtime.threads import (
     Timer,
     current_threads,
-    is_unpatched_thread,
     start_daemon,
 )
 
@@ -127,7 +104,9 @@ class SyncRuntime:
             while True:
                 try:
                     if isinstance(effect, Send):
-                        outcome = self._send(effect, steps, process)
+                        outcome = run_blocking(self._waits.send, self._connector, effect)
+                    elif isinstance(effect, SharedWait):
+                        outcome = run_blocking(self._waits.wait, self._connector, effect)
                     else:
                         outcome = self._perform(effect)
                 except BaseException as raised:  # noqa: BLE001 - the rule handles or re-raises it
@@ -140,18 +119,9 @@ class SyncRuntime:
             result: Result = end.value
             return result
 
-    def _send(self, command: Send, steps: Steps[Any], process: int) -> Any:
-        """Execute a command, as soon as the client has a connection for it."""
-        backoff: CongestionBackoff | None = None
-        while True:
-            connector = self._connector.current
-            try:
-                return execute(connector, command)
-            except Congested as congested:
-                backoff = backoff or CongestionBackoff(command)
-                delay_s = backoff.next_s(connector, congested)
-            time.sleep(delay_s)
-            stop_if_forked(steps, process)
+    @property
+    def _waits(self) -> SharedWaits:
+        return self.shared(_new_waits)
 
     def _perform(self, effect: Sleep | LockMutex | Receive | Disconnect) -> Any:
         if isinstance(effect, Sleep):
@@ -171,6 +141,14 @@ class SyncRuntime:
         self._connector.enable_discovery()
 
     clock = staticmethod(clock)
+
+    def node_count(self) -> int:
+        """Return how many nodes the client can try."""
+        return sum(each.current.node_count for each in self._connector.members)
+
+    def reset_waits(self) -> None:
+        """Close the connection that the waiters share."""
+        self._waits.reset()
 
     def may_poll(self) -> bool:
         """Return False where a thread that wakes up can hang a forked process. See `uwsgi`."""
@@ -222,235 +200,8 @@ def _current_thread() -> threading.Thread:
     return threading.current_thread()  # looked up on each call, because eventlet replaces it
 
 
-# --- commands ------------------------------------------------------------------------------------
-
-
-def execute(connector: Connector, command: Send) -> Any:
-    """Send a command once and return its reply. See `Send` for the exceptions."""
-    has_reply = False
-    try:
-        put_back, connection = _connect(connector, command)
-    except (RedisError, OSError) as error:
-        raise_if_congested(error)
-        connector.failed(error)
-        raise Unsent(error) from error
-    try:
-        packed = encode_command(connection, command.args)
-        is_new = naming.is_first_use(connection, getattr(connection, "_sock", None))
-        if is_new and not connection.client_name:
-            _name_and_send(connector, connection, command, packed)
-        else:
-            connection.send_packed_command(packed)
-        reply = _read_reply(connection, command)
-        has_reply = True
-        connector.last_reply_at = clock()
-        return reply
-    except (RedisError, OSError) as error:
-        has_reply = record_error(connector, connection, command, error)
-        raise
-    finally:
-        if not has_reply:
-            connection.disconnect()
-        put_back(connection)
-
-
-def _name_and_send(connector: Connector, connection: Any, command: Send, packed: Any) -> None:
-    """Give a connection the default name, unless it has one, and send `packed`, the encoded command."""
-    set_name = naming.set_name_command(connection)
-    if naming.is_known_unnamed(connection):  # pipelined, or every such command would be slower
-        connection.send_packed_command([b"".join([*encode_command(connection, set_name), *packed])])
-        with suppress(ResponseError):
-            _read_reply(connection, command)
-        return
-    try:
-        name = None
-        if naming.should_ask_for_name(connection):
-            name = _call(connection, Send(naming.GETNAME, command.timeout_s))
-        if naming.is_unnamed(connection, name):
-            _call(connection, Send(set_name, command.timeout_s))
-    except (RedisError, OSError) as error:
-        connector.failed(error)
-        raise Unsent(error) from error
-    connection.send_packed_command(packed)
-
-
-def _call(connection: Any, command: Send) -> Any:
-    """Send a command, and return its reply or error reply."""
-    connection.send_command(*command.args)
-    try:
-        return _read_reply(connection, command)
-    except ResponseError as error:
-        return error
-
-
-SUPPORTS_READ_TIMEOUT = "timeout" in signature(Connection.read_response).parameters
-"""Whether redis-py accepts a timeout for a single reply, as it does since version 8."""
-
-
-def _read_reply(connection: Any, command: Send) -> Any:
-    own_timeout_s = connection.socket_timeout
-    timeout_s = command.reply_timeout_s(own_timeout_s)
-    try:
-        if timeout_s == own_timeout_s:
-            return connection.read_response()
-        if SUPPORTS_READ_TIMEOUT:
-            return connection.read_response(timeout=timeout_s)
-    except TimeoutError:
-        raise reply_timeout_error(command.args[0], timeout_s, node_of(connection)) from None
-    if not connection.can_read(timeout=timeout_s):
-        raise reply_timeout_error(command.args[0], timeout_s, node_of(connection))
-    return connection.read_response()
-
-
-Borrowed = tuple[Callable[[Any], object], Any]
-"""A borrowed connection, as (release function, connection)."""
-
-
-def _take(connector: Connector, command: Send) -> Borrowed:
-    """Borrow a pooled connection. A waiting command opens an extra one if no wait slot is free."""
-    if is_patched := _is_patched():
-        _forget_unpatched_tls_contexts()
-    pool = connector.pool()
-    if is_patched and is_unpatched_thread():
-        return _open_extra(pool)
-    get_connection = (
-        partial(_get_cooperative_connection, pool) if is_patched else pool.get_connection
-    )
-    if not command.waits:
-        return pool.release, get_connection()
-    slots = wait_slots(pool)
-    if not slots.take():
-        return _open_extra(pool)
-    try:
-        return partial(_put_back, pool, slots), get_connection()
-    except BaseException:
-        slots.put_back()
-        raise
-
-
-def _open_extra(pool: Any) -> Borrowed:
-    connection = naming.single_use(extra_connection(pool))
-    connection.connect()
-    return _disconnect, connection
-
-
-def _get_cooperative_connection(pool: Any) -> Any:
-    """Borrow a pooled connection. Reconnect it if its socket would block all greenlets."""
-    connection = pool.get_connection()
-    if type(getattr(connection, "_sock", None)).__module__ in ("socket", "ssl"):
-        try:
-            connection.disconnect()
-            connection.connect()
-        except BaseException:
-            pool.release(connection)
-            raise
-    return connection
-
-
-def _is_patched() -> bool:
-    """Return whether gevent or eventlet has patched the socket module."""
-    return socket.socket.__module__.startswith(("gevent", "eventlet"))
-
-
-@cache
-def _forget_unpatched_tls_contexts() -> None:
-    """Clear redis-py 8.2's cache of TLS contexts, once. A context from before the patch raises TypeError."""
-    getattr(redis.utils, "_SHARED_SSL_CONTEXTS", {}).clear()
-
-
-def _put_back(pool: Any, slots: WaitSlots, connection: Any) -> None:
-    pool.release(connection)
-    slots.put_back()
-
-
-def _disconnect(connection: Any) -> None:
-    connection.disconnect()
-
-
-def _connect(connector: Connector, command: Send) -> Borrowed:
-    """Borrow a connection to a responsive node. Send a probe first if it has not replied recently."""
-    probe = probe_for(connector)
-    if probe is None:
-        return _take(connector, command)
-    with probing(connector):
-        return _connect_with_probe(connector, command, probe)
-
-
-def _connect_with_probe(connector: Connector, command: Send, probe: Args) -> Borrowed:
-    """Connect and probe in a separate thread, which can be abandoned.
-
-    redis-py can take many seconds to detect a hung node, and cannot be interrupted.
-    """
-    timeout_s = ping_timeout_s(command.timeout_s)
-    future: Future[Borrowed] = Future()
-
-    def take_and_probe() -> None:
-        try:
-            borrowed = _take(connector, command)
-            _probe(connector, probe, borrowed, timeout_s)
-        except BaseException as error:  # noqa: BLE001 - the waiting thread re-raises it
-            with suppress(InvalidStateError):
-                future.set_exception(error)
-            return
-        try:
-            future.set_result(borrowed)
-        except InvalidStateError:  # abandoned
-            _return(borrowed)
-
-    try:
-        thread = start_daemon("resplock-connect", take_and_probe)
-        if not wait([future], timeout_s / 2).done:
-            start_daemon("resplock-connect", partial(_report_connect_error, connector, future))
-            if not wait([future], timeout_s / 2).done:
-                raise probe_timeout_error(connector, probe, timeout_s)
-        borrowed = future.result()
-        thread.join()  # it is exiting, and must not be caught halfway by a fork or by gevent's patch
-        return borrowed
-    except BaseException:  # including KeyboardInterrupt
-        if not future.cancel() and future.exception() is None:
-            _return(future.result())
-        raise
-
-
-def _return(borrowed: Borrowed) -> None:
-    put_back, connection = borrowed
-    put_back(connection)
-
-
-def _report_connect_error(connector: Connector, future: Future[Borrowed]) -> None:
-    """Connect once without retries, and fail `future` with the error, if any.
-
-    By default, redis-py retries a refused connection for several seconds, which looks like a hung node.
-    """
-    try:
-        connection = extra_connection(connector.pool())
-        try:
-            connection.connect()
-        finally:
-            connection.disconnect()
-    except ConnectionError as error:
-        with suppress(InvalidStateError):
-            future.set_exception(error)
-    except (RedisError, OSError):
-        pass  # the probe's own outcome is more accurate
-
-
-def _probe(connector: Connector, probe: Args, borrowed: Borrowed, timeout_s: float) -> None:
-    """Send a probe and handle its reply. On failure, close and release the connection."""
-    put_back, connection = borrowed
-    try:
-        connection.send_command(*probe)
-        if not connection.can_read(timeout=timeout_s):
-            raise probe_timeout_error(connector, probe, timeout_s)
-        try:
-            reply = connection.read_response()
-        except ResponseError as error:
-            reply = error
-        record_probe(connector, probe, connection, reply)
-    except BaseException:
-        connection.disconnect()
-        put_back(connection)
-        raise
+def _new_waits() -> SharedWaits:
+    return SharedWaits(Link(SyncPlatform()))
 
 
 class PushConnection:
@@ -467,11 +218,8 @@ class PushConnection:
         if self._connection is not None:
             check_pool(self._connector)
         else:
-            if _is_patched():
-                _forget_unpatched_tls_contexts()
             self._connector = self._clients.current
-            self._connection = extra_connection(self._connector.pool())
-            self._connection.connect()
+            self._connection = open_extra(self._connector.pool())
             args = args or self._on_connect
         if args:
             self._connection.send_command(*args)

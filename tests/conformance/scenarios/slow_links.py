@@ -45,7 +45,8 @@ def grants_expire_in_transit(trial: Trial) -> None:
     driver = trial.driver()
     job = trial.start(driver, ttl_s=ttl_s, wait_ms=1000)
     expect_failure(job, "unavailable", timeout_s=1 + OVERRUN_S)
-    job = trial.start(driver, ttl_s=ttl_s, **TRY)
+    # The first lock may still be in the lock-delay of a grant that the client never saw.
+    job = trial.start(driver, name=f"{trial.lock}/other", ttl_s=ttl_s, **TRY)
     expect_failure(job, "unavailable", timeout_s=RETRY_TIMEOUT_S + OVERRUN_S)
 
 

@@ -63,6 +63,8 @@ def describe(error: BaseException) -> dict[str, object]:
             fields = {"error": "held", "holder": error.holder}
         case exceptions.LockNotOwnedError():
             fields = {"error": "lost", "cause": str(error)}
+        case exceptions.LockError() if "CLIENT UNBLOCK" in str(error):
+            fields = {"error": "rejected", "code": "UNBLOCKED"}
         case exceptions.AuthenticationError() | exceptions.ResponseError():
             fields = {"error": "rejected", "code": error.status_code or str(error).split()[0]}
         case exceptions.ConnectionError() | exceptions.TimeoutError():

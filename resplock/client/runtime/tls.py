@@ -1,0 +1,78 @@
+"""Reuse TLS contexts and sessions for the connections that locks open outside a pool.
+
+Before version 8.2, redis-py builds a context for each connection, which loads all CA certificates. No version
+resumes sessions. asyncio cannot resume them either, so its connections share only the context.
+"""
+
+from __future__ import annotations
+
+import ssl
+import weakref
+from functools import partial
+from typing import Any, NamedTuple
+
+import redis
+
+from resplock.client.process import PerProcess
+from resplock.client.protocol.effects import clock
+
+REUSE_S = 60.0
+"""How long a context and its session are reused. After that, changed certificate files are read again."""
+
+
+class _Entry(NamedTuple):
+    expires_at: float
+    context: Any
+    session: ssl.SSLSession | None = None
+    address: tuple[str, int] | None = None
+    """The node that issued the session. Resuming it elsewhere would skip the check of the host name."""
+
+
+_entries: PerProcess[weakref.WeakKeyDictionary[Any, _Entry]] = PerProcess(weakref.WeakKeyDictionary)
+
+
+def connect(connection: Any, pool: Any) -> None:
+    """Connect a sync connection that has the settings of `pool`."""
+    if not _is_plain_tls(connection):
+        connection.connect()
+        return
+    entry = _current(pool)
+    # gevent replaces the class when it patches, and cannot use an older context.
+    if entry is not None and isinstance(entry.context, ssl.SSLContext):
+        connection._wrap_socket_with_ssl = partial(_wrap, weakref.proxy(connection), entry)
+    else:
+        entry = None
+    connection.connect()
+    own = connection._sock
+    expires_at = clock() + REUSE_S if entry is None else entry.expires_at
+    address = (connection.host, connection.port)
+    _entries.get()[pool] = _Entry(expires_at, own.context, own.session, address)
+
+
+def share_context(connection: Any, owner: Any) -> None:
+    """Give an asyncio connection the context of the earlier connections of `owner`, before it connects."""
+    if hasattr(own := getattr(connection, "ssl_context", None), "get"):
+        if (entry := _current(owner)) is None:
+            entry = _entries.get()[owner] = _Entry(clock() + REUSE_S, own)
+        connection.ssl_context = entry.context
+
+
+def _current(owner: Any) -> _Entry | None:
+    entry = _entries.get().get(owner)
+    return entry if entry is not None and clock() < entry.expires_at else None
+
+
+def _is_plain_tls(connection: Any) -> bool:
+    """Return whether the handshake is redis-py's own, without OCSP checks that `_wrap` would skip."""
+    wrap = getattr(type(connection), "_wrap_socket_with_ssl", None)
+    if wrap is None or wrap is not getattr(redis.SSLConnection, "_wrap_socket_with_ssl", None):
+        return False
+    return not (connection.ssl_validate_ocsp or connection.ssl_validate_ocsp_stapled)
+
+
+def _wrap(connection: Any, entry: _Entry, plain: Any) -> Any:
+    session = entry.session if entry.address == (connection.host, connection.port) else None
+    plain.settimeout(connection.socket_connect_timeout)
+    wrapped = entry.context.wrap_socket(plain, server_hostname=connection.host, session=session)
+    wrapped.settimeout(connection.socket_timeout)
+    return wrapped

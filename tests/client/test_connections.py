@@ -1,0 +1,130 @@
+"""How commands share connections, and use the late replies on them."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import pytest
+import redis
+
+from resplock.client.runtime.connectors import async_connector_for
+from resplock.client.runtime.sync_platform import open_extra
+from tests.client.programs import Program, maybe_await
+from tests.client.test_waiting import background, until_waiting
+from tests.framework.fixtures import MakeServer
+from tests.framework.ports import Ports
+from tests.framework.process import ServerProcess
+from tests.framework.proxy import proxy
+from tests.framework.waiting import DEADLINE_S, eventually
+
+pytestmark = pytest.mark.e2e
+
+
+def connections_named(server: ServerProcess, name: str) -> list[str]:
+    lines = server.call("CLIENT", "LIST").decode().splitlines()
+    return [line.split()[0].removeprefix("id=") for line in lines if f" name={name} " in line]
+
+
+async def test_waiters_share_a_connection_and_keep_their_order_when_it_fails(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    client_name, count = f"shared-{program.is_async}", 12
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(count + 1))
+    client = program.client(server.port, client_name=client_name, decode_responses=True)
+    server.call("LOCK.ACQUIRE", name, "other", "TTL", 0)
+    locks = [program.lock(client, name, 600, thread_local=False) for _ in range(count)]
+    tasks = []
+    for lock in locks:
+        tasks.append(asyncio.create_task(background(program, lock)))
+        await until_waiting(server, name, len(tasks))
+    ids = connections_named(server, client_name)
+    assert len(ids) < count / 2
+    for each in ids:
+        server.call("CLIENT", "KILL", "ID", each)
+    server.call("LOCK.RELEASE", name, "other")
+    for number, lock in enumerate(locks):
+        assert await asyncio.wait_for(tasks[number], DEADLINE_S)
+        await lock.release()
+
+
+async def test_late_reply_is_used_although_the_retries_get_none(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    was_retried, renewals = threading.Event(), []
+
+    def intercept(request: bytes) -> bytes | None:
+        if b"LOCK.RENEW" not in request:
+            return None
+        renewals.append(request)
+        if len(renewals) > 1:
+            was_retried.set()
+            return b""
+        was_retried.wait(DEADLINE_S)
+        return None
+
+    with proxy(server.port, intercept) as port:
+        async with program.lock(program.client(port, socket_timeout=0.5), name, 20) as lock:
+            assert await lock.reacquire()
+    assert was_retried.is_set()
+
+
+async def test_renewal_does_not_wait_for_exhausted_pool(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    pool = program.module.BlockingConnectionPool(port=server.port, max_connections=1, timeout=None)
+    async with program.lock(program.keep(program.module.Redis.from_pool(pool)), name, 20) as lock:
+        busy = await maybe_await(pool.get_connection())
+        assert await lock.reacquire()
+        await maybe_await(pool.release(busy))
+
+
+async def test_holder_takes_last_connection_from_waiters(
+    own_server: ServerProcess, program: Program, name: str
+) -> None:
+    own_server.call("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all", "max-connections=3")
+    client = program.client(own_server.port, username="app", password="secret")
+    holder, waiter = (program.lock(client, name, 30, thread_local=False) for _ in range(2))
+    await holder.acquire()
+    waiting = asyncio.create_task(background(program, waiter))
+    await until_waiting(own_server, name)
+    await asyncio.to_thread(
+        eventually, lambda: b"cmd=lock.check" in own_server.call("CLIENT", "LIST")
+    )
+    own_server.call("ACL", "SETUSER", "app", "max-connections=2")
+    await maybe_await(client.connection_pool.disconnect())
+    assert await holder.reacquire()
+    own_server.call("ACL", "SETUSER", "app", "max-connections=10")
+    await holder.release()
+    assert await waiting
+    await waiter.release()
+
+
+async def test_asyncio_reuses_connection_to_fallback_node(server: ServerProcess) -> None:
+    program = Program("asyncio")
+    client = program.client(server.port)
+    connector = async_connector_for(client).current
+    connector.failed(redis.exceptions.MovedError(f"1 127.0.0.1:{server.port}"))
+    first = await connector.take()
+    await connector.put_back(first)
+    assert await connector.take() is first
+    await connector.put_back(first)
+    await program.close()
+    assert not first.is_connected
+
+
+def test_extra_connections_resume_tls_session(make_server: MakeServer, ports: Ports) -> None:
+    certificates = pytest.importorskip(
+        "tests.framework.certificates"
+    )  # needs the server's packages
+    files, port = certificates.shared(), ports.take()
+    make_server(f"--tls-port={port}", *files.flags, port=ports.take()).start()
+    resumed: list[Any] = []
+    with redis.Redis(host="localhost", port=port, **files.redis_py) as client:
+        for _ in range(2):
+            connection = open_extra(client.connection_pool)
+            resumed.append(connection._sock.session_reused)
+            connection.disconnect()
+    assert resumed == [False, True]
