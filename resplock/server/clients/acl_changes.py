@@ -28,6 +28,8 @@ def apply_acl_changes(clients: Clients, node: Node) -> None:
     auth = clients.auth
     auth.level = node.table.feature_level
     removed = auth.take_removed()
+    # Clients logged in with `requirepass` while this node was catching up. If the log has redefined
+    # `default`, close them as if it had been deleted and recreated.
     if clients.startup_gate.is_unverified:
         removed.add(DEFAULT_USER)
     # A login that preceded the current users may have relied on a revoked password or a disabled user.
@@ -49,6 +51,7 @@ def apply_acl_changes(clients: Clients, node: Node) -> None:
             or (name in removed and user.changed_at != previous.user.changed_at)
             or (is_provisional and connection.was_authenticated and user != previous.user)
         ):
+            # A new `User` has no permissions, so commands that have not started are denied.
             connection.set_access(Access(User(name, changed_at=node.table.users.changed_at)))
             clients.warn("client closed: ACL user was deleted or replaced", connection)
             connection.close_when_drained()
@@ -58,10 +61,12 @@ def apply_acl_changes(clients: Clients, node: Node) -> None:
             unchanged.add(access)
             continue
         connection.set_access(access)
+        # `set_access` has advanced `acl_index`, the index of the last permission change, which rejects the
+        # in-flight commands. Undo that if they are all still allowed.
         if access.acl_index == previous.acl_index or _allows_outstanding(connection, previous):
             connection.acl_index = acl_index
         if access.acl_index == previous.acl_index:
-            continue
+            continue  # the permissions are the same; for example, only a password has changed
         if (transaction := connection.transaction) is not None:
             transaction.access = access
             if not _allows_all(access, previous, transaction.commands):
@@ -87,6 +92,7 @@ def _with_current_user(client: Client, operation: Operation) -> Operation:
 
 def _connection_of(client: Client) -> Connection | None:
     """Return the connection behind an engine client, or None if there is none, as for a peer node."""
+    # A client that acts for a connection, such as a `FlushJob`, has it in this attribute.
     connection = getattr(client, "connection", client)
     return connection if isinstance(connection, Connection) else None
 
@@ -100,6 +106,7 @@ def _allows_outstanding(connection: Connection, previous: Access) -> bool:
         parser = Parser(authenticated=True)
         parser.feed(commands)
         commands = parser.commands(PIPELINE_DEPTH_MAX)
+    # None: the commands were not kept, so they cannot be checked and count as denied.
     return commands is not None and _allows_all(connection.access, previous, commands)
 
 
@@ -133,6 +140,7 @@ def _allows_async_waits(connection: Connection) -> bool:
 
 
 def _may_write(connection: Connection, full_name: str, names: Sequence[LockName]) -> bool:
+    # Write access, without read access.
     keys = [KeyAccess(key_of(name), False, True) for name in names]
     return connection.access.permissions.denial(COMMAND_CATALOG[full_name], (), keys, ()) is None
 

@@ -37,9 +37,8 @@ class Attachment:
         self.holds_on_close = False
         """Whether the connection has ever requested an ONCLOSE hold."""
         self._engine = engine
-        self._blocking_operation: Acquire | AcquireAll | BlockingPop | None = (
-            None  # last blocking operation
-        )
+        self._blocking_operation: Acquire | AcquireAll | BlockingPop | None = None
+        """The last operation that could block. It stays set after its reply."""
 
     def attach(
         self, operation: Acquire | AcquireAll, options: AcquireOptions

@@ -28,6 +28,7 @@ def check_busy_key(
     if not command.matches_arity(argv):
         return False
     try:
+        # Bind again with a valid TTL and payload, to get the key and the options.
         restore = command.bind([*argv[:2], b"0", _EMPTY_PAYLOAD, *argv[4:]], connection.db)
     except CommandError:
         return False  # invalid option

@@ -127,9 +127,11 @@ class Connection(asyncio.Protocol):
         self.library_version = b""
         self.db = 0
         self.authenticated = False
+        """Whether the client may run commands, after AUTH or because `default` needs no password."""
         self.no_evict = False
         self.no_touch = False
         self.read_only = False
+        """Whether READONLY is in effect, which allows queries from this node's possibly stale state."""
         self.subscriptions = 0
         self.commands_run = 0
         self.last: Command | bytes | None = None  # the last command run, or its name
@@ -140,14 +142,15 @@ class Connection(asyncio.Protocol):
         self.async_waits: AsyncWaits | None = None
         """The pending lock waits, after HELLO 3 ASYNCWAIT; otherwise None."""
         self._transport: asyncio.Transport | None = None
-        self._is_normal_mode = (
-            True  # no MULTI, REPLY SKIP, RESP2 subscription, pause or startup wait
-        )
+        self._is_normal_mode = True
+        """False during MULTI, CLIENT REPLY SKIP, a RESP2 subscription, a pause or the startup wait."""
         self._monitored = False  # this node has a MONITOR client
         self.is_fast_path_enabled = True
         """Whether `data_received` may take the fast path: `_is_normal_mode` and not `_monitored`."""
         self._backlog: deque[list[bytes]] = deque()
+        """The parsed commands that must wait before they can start."""
         self._outstanding = 0
+        """The number of commands that have started, but have no reply yet."""
         self._pipeline_bytes = 0  # input buffered or received since no command was outstanding
         self._outstanding_route: Route | None = _PROPOSE  # None: the last command may block
         self.transaction: Transaction | None = None
@@ -165,6 +168,7 @@ class Connection(asyncio.Protocol):
         self._yielding = False  # waiting for the next turn
         self._yield_at = PIPELINE_DEPTH_MAX  # yield when `commands_run` reaches this
         self.was_authenticated = False
+        """Whether the client has ever presented credentials. RESET does not clear this."""
         self.limit_message = ""
         """The error text if only `max-connections` kept the client from being authenticated as `default`."""
         self.access = registry.auth.default
@@ -194,6 +198,7 @@ class Connection(asyncio.Protocol):
             self.close()
 
     def data_received(self, data: bytes) -> None:
+        # If the turn's time is used up, the data is only buffered below, and runs in a later turn.
         if len(data) > _SHORT_READ_BYTES and self._registry.turn_budget.is_spent():
             self.end_turn()
         elif (
@@ -249,6 +254,7 @@ class Connection(asyncio.Protocol):
     def _run_repeated(self, data: bytes) -> bool:
         """Run `data` as a batch if it only repeats a cached command. Return whether it did."""
         repeated = self._fast_path.find(data)
+        # Unless the parser is idle, `data` may continue an earlier command, or the client is unauthenticated.
         if repeated is None or self._yielding or not self.parser.idle:
             return False
         operations = self._fast_path.decode(repeated, data, self.db)
@@ -279,6 +285,7 @@ class Connection(asyncio.Protocol):
                 ):
                     self._has_more = True
                     break
+                # One at a time before AUTH, which lifts the parser's limits for the next command.
                 commands = parser.commands(capacity if self.authenticated else 1)
                 if commands:
                     self._run(commands)
@@ -300,6 +307,7 @@ class Connection(asyncio.Protocol):
             self._run_unmonitored(commands)
             return
         for number, argv in enumerate(commands, 1):
+            # Run the commands one by one, so that monitors see only those that have started.
             db, authenticated = self.db, self.authenticated
             self._run_unmonitored([argv])
             if self._backlog:
@@ -330,7 +338,7 @@ class Connection(asyncio.Protocol):
             except CommandError as error:
                 batch = self._run_batch(batch)
                 if self._outstanding:
-                    break
+                    break  # the error must follow their replies, so retry the command from the backlog
                 self.output.reply(ErrorValue(error.code, error.text))
             done += 1
             if self._state is not _OPEN and self.is_closed:
@@ -362,13 +370,15 @@ class Connection(asyncio.Protocol):
         """Return whether to cache the last of the `done` commands as a `RepeatedCommand`."""
         last = commands[done - 1]
         if len(last) < 2:
-            return False
+            return False  # a template needs a key
         if done == 1:
             return self.commands_run % CACHE_INTERVAL == 0
+        # In a pipeline, cache a command that differs from its predecessor only in the key.
         previous = commands[done - 2]
         return last[0] == previous[0] and last[2:] == previous[2:]
 
     def _count(self, commands: int) -> None:
+        """Count commands that have started, and yield once this client has had its quota for the turn."""
         self.commands_run += commands
         if self.commands_run >= self._yield_at:
             self.end_turn()
@@ -386,6 +396,7 @@ class Connection(asyncio.Protocol):
         """Propose an operation that may block or that requests an ONCLOSE hold. Raises BUSY."""
         options = operation.options
         attached = self.attachment.attach(operation, options)
+        # ONCLOSE without a blocking wait, or LOCK.ENQUEUE: the reply is immediate.
         if not (options.wait_ms > 0 and options.blocking):
             self._run_batch([attached])
         elif self.async_waits is not None:
@@ -423,6 +434,7 @@ class Connection(asyncio.Protocol):
                 raise CommandError(argv[0].decode())
             return find(argv)
         except CommandError:
+            # With outstanding commands, this one goes to the backlog and is looked up again.
             if self.output.is_skipping and not self._outstanding:
                 self._apply_skip()
             if self.transaction is not None:
@@ -449,6 +461,7 @@ class Connection(asyncio.Protocol):
             return True
         command = self._find(argv)
         if self._outstanding and not (
+            # Only a cheap query may join outstanding queries. Anything else waits for their replies.
             command.route is Route.READ is self._outstanding_route
             and self._outstanding < READ_BATCH_MAX
             and command.is_batchable
@@ -468,6 +481,7 @@ class Connection(asyncio.Protocol):
 
     def _is_delayed(self, command: Command, argv: list[bytes]) -> bool:
         """Return whether a command must wait for CLIENT PAUSE to end or for this node to finish starting."""
+        # A command with the wrong arity only gets an error, so it need not wait.
         if self._is_normal_mode or not command.matches_arity(argv):
             return False
         registry = self._registry
@@ -607,7 +621,7 @@ class Connection(asyncio.Protocol):
     # --- closing ---------------------------------------------------------------------------------
 
     def _close_if_drained(self) -> None:
-        """Close the connection if no command is outstanding, or only a blocked one."""
+        """Close the connection if no command is outstanding, or only a blocked one, which may never end."""
         if self.is_closed:
             return
         if self._is_only_blocked:
@@ -632,6 +646,7 @@ class Connection(asyncio.Protocol):
         the client's kernel might then discard replies that it has already received.
         """
         transport = self._transport
+        # DRAINING: no more input is expected, so there is no need to wait.
         if transport is None or transport.is_closing() or self._state is ConnectionState.DRAINING:
             self.close()
             return
@@ -805,7 +820,7 @@ class Connection(asyncio.Protocol):
     @property
     def last_command(self) -> str:
         """The last command's name as shown by CLIENT LIST; `NULL` before the first command."""
-        if isinstance(self.last, bytes):  # a key of PROPOSALS or QUERIES, so safe to show
+        if isinstance(self.last, bytes):  # the name of a fast path command, so safe to show
             return self.last.decode().lower()
         return self.last.full_name if self.last else "NULL"
 
@@ -830,6 +845,7 @@ class Connection(asyncio.Protocol):
         if self.async_waits is not None:
             total += self.async_waits.memory_bytes
         if self._backlog:
+            # An estimate: the input that the backlog was parsed from, plus overhead for each argument.
             total += QUERY_BUFFER_BYTES_MAX + 64 * sum(map(len, self._backlog))
         return total
 

@@ -123,9 +123,8 @@ class Dispatcher:
                 if check_busy_key(connection, self._engine, command, argv, error):
                     return None
             if command.name == "WATCH" and command.matches_arity(argv):
-                connection.watch_failed = (
-                    True  # Redis would accept this key, but it is invalid here
-                )
+                # Redis would accept this key, but it is invalid here. EXEC must not run unguarded.
+                connection.watch_failed = True
             raise
         if isinstance(bound, Query):
             check_query(self._engine, command.name, bound)
@@ -137,6 +136,7 @@ class Dispatcher:
         access = connection.access
         table = self._engine.node.table
         access.count_command(now_ms(), connection.id, command, argv, connection.db, table)
+        # With the wrong arity, the keys cannot be found, and binding rejects the command anyway.
         if not command.matches_arity(argv) or (denial := access.denial(command, argv)) is None:
             return
         connection.last = command
@@ -196,6 +196,7 @@ class Dispatcher:
             self._engine.observer.record_command(call.command.name, words, connection, duration_ns)
 
     def _reply(self, connection: Connection, call: LocalCall) -> None:
+        """Run a local command's handler, and send its reply, unless the handler takes care of that."""
         value = self.handle_local(connection, call)
         if value is not NO_REPLY and value is not REPLIES_LATER:
             connection.output.reply(value)

@@ -38,6 +38,7 @@ class FastPath:
         """Return the binder of a batchable write that the user may run, or None for any other command."""
         bind = self._write_binders.get(argv[0])
         may_use_key = self._may_use_key
+        # For a user with key restrictions, `_write_binders` has only commands whose one key is `argv[1]`.
         if bind is None or may_use_key is None or (len(argv) > 1 and may_use_key(argv[1])):
             return bind
         return None
@@ -52,7 +53,7 @@ class FastPath:
         self._templates = list(self._cache.values())
 
     def find(self, data: bytes) -> RepeatedCommand | None:
-        """Return the cached command whose head matches `data`, or None."""
+        """Return the cached command whose head (the bytes before its key) starts `data`, or None."""
         for template in self._templates:
             if data.startswith(template.head):
                 return template

@@ -38,8 +38,10 @@ class FlushJob:
         self._db = operation.db
         self._step: ops.Operation = operation
         self._cursor = 0
+        """The SCAN cursor of the next page; 0 at the start and after the last page."""
         self._is_incremental = False
         self._has_deleted = False
+        """Whether a step has been applied, so that an error may no longer claim that nothing happened."""
 
     def start(self) -> None:
         """Try to delete everything with one entry."""
@@ -51,7 +53,7 @@ class FlushJob:
         match result:
             case ops.Busy() if self._is_incremental:
                 self._submit()  # the entry's work limit was reached: retry
-            case ops.Busy():
+            case ops.Busy():  # too many keys for one entry
                 self._is_incremental = True
                 self._scan()
             case ops.KeyPage(cursor, names):

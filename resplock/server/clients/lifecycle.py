@@ -12,7 +12,7 @@ REJECTING ----------------------------+                              CLOSED
 LINGERING -------------------------------------------------------------+
 
 QUIT, CLIENT KILL, a timeout, a lost connection: any state -> CLOSED
-Node shutdown: OPEN, DRAINING or REJECTING -> LEAVING -> CLOSED once all replies are sent
+Node shutdown: OPEN, DRAINING or REJECTING -> SHUTTING_DOWN -> CLOSED once all replies are sent
 """
 
 from __future__ import annotations

@@ -78,6 +78,7 @@ async def bind(
             try:
                 return Listener(host, _bind_all(addresses, port, new_socket), flag)
             except OSError as error:
+                # Retry only port 0: the port chosen for the first address may be in use on another.
                 if port or error.errno != errno.EADDRINUSE:
                     raise
         raise OSError(errno.EADDRINUSE, "no port is available on all of the host's addresses")
@@ -139,6 +140,7 @@ def _bind_one(bound: socket.socket, address: Any) -> socket.socket:
     try:
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if bound.family == socket.AF_INET6:
+            # Otherwise, a socket on `::` would also occupy the IPv4 port.
             bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         bound.setblocking(False)
         bound.bind(address)

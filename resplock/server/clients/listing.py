@@ -15,7 +15,8 @@ from resplock.server.clocks import now_ms
 def client_line(clients: Registry[Connection], connection: Connection) -> str:
     """Return a connection's CLIENT LIST line, including the line feed.
 
-    The line has the fields of Redis 7.2, plus the totals that Redis 8 added.
+    The line has the fields of Redis 7.2, plus the totals that Redis 8 added. Fields for Redis internals that
+    resplock lacks are constants.
     """
     subscriptions = clients.pubsub.of(connection)
     sent, received = socket_byte_counts(connection.socket)

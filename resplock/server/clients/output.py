@@ -93,6 +93,7 @@ class Output:
         self.reply_unmuted(value)
         if type(value) is ErrorValue:
             self.errors.record(self._buffered[-1])
+        # Write a large reply now, so that backpressure can stop the client's next command.
         if len(self._buffered[-1]) > OUTPUT_PAUSE_BYTES:
             self.flush()
 
@@ -125,6 +126,7 @@ class Output:
 
     def set_replies(self, mode: str) -> None:
         """Apply CLIENT REPLY ON, OFF or SKIP."""
+        # As in Redis, SKIP has no effect after OFF.
         self._muted = mode == "OFF" or (mode == "SKIP" and self._muted)
         self._skip = Skip.NEXT if mode == "SKIP" and not self._muted else Skip.NO
         self._select_encoders()

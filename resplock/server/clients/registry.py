@@ -60,6 +60,7 @@ _SWEEP_SLICES = 10
 _SLICE_SIZE_MIN = 100
 """The minimum number of connections per sweep slice. With this many or fewer, a sweep is a single slice."""
 _CHARGED_BYTES_MAX = 32 << 20
+"""After this many newly buffered bytes, the memory limit is checked without waiting for the sweep."""
 KEEPALIVE_S = 300
 """The default of `tcp-keepalive` in Redis."""
 _ALREADY_CLOSED = ErrorValue("ERR", "the connection is closed")
@@ -134,15 +135,19 @@ class Clients:
         self._loop = asyncio.get_running_loop()
         self._sweep_timer: asyncio.TimerHandle | None = None
         self._to_sweep: list[Connection] = []
+        """The connections that the current sweep has yet to check."""
         self._last_sweep_ms = 0
         self._slice_size = 1
         self._swept_bytes = 0
+        """The memory of the connections that the current sweep has checked."""
         self._serial = 0
         self._first_id = _first_id(engine.node)
         self._failed_logins = RateLimit(limits.FAILED_LOGINS_LOGGED_PER_S)
         self._charged_bytes = 0
+        """The bytes that clients have buffered since the memory limit was last checked."""
         self._warnings = ThrottledWarnings()
         self._drained: asyncio.Future[None] | None = None
+        """Completes when the last connection has closed; None until shutdown starts."""
         self.call_soon: Callable[[Callable[[], None]], object] = self._loop.call_soon
         self.call_later: Callable[[float, Callable[[], None]], asyncio.TimerHandle]
         self.call_later = self._loop.call_later
@@ -383,7 +388,7 @@ class Clients:
         self._sweep_timer = self._loop.call_later(_SWEEP_INTERVAL_S / _SWEEP_SLICES, self._sweep)
 
     def cap_maxclients(self, requested: int) -> int:
-        """Return `wanted`, capped at the number of clients that the file descriptor limit allows."""
+        """Return `requested`, capped at the number of clients that the file descriptor limit allows."""
         return min(requested, _connection_capacity(requested))
 
     def reset_statistics(self) -> None:
@@ -405,12 +410,13 @@ class Clients:
         """Return the time since the client's last command, accurate to about 1 s."""
         activity = self._activity[connection.id]
         if connection.commands_run != activity.commands_run:
-            return 0
+            return 0  # it has run a command since the last sweep
         return now_ms() - activity.idle_since_ms
 
     def _sweep(self) -> None:
         """Check the next slice of connections, starting a new sweep if the last one is complete."""
         timestamp_ms = now_ms()
+        # The leader ends the ONCLOSE holds of a node that has been silent for this long.
         if timestamp_ms - self._last_sweep_ms >= limits.NODE_GONE_MS:
             self._close_after_stall()
         self._last_sweep_ms = timestamp_ms
@@ -440,7 +446,7 @@ class Clients:
         """Close clients with ONCLOSE holds, which the leader may have ended while this process was
         stalled."""
         if self._engine.node.core.is_sole_voter:
-            return
+            return  # no other node can have been the leader
         for connection in self:
             if connection.attachment.holds_on_close:
                 self.close(
@@ -466,6 +472,7 @@ class Clients:
         client_id = connection.attachment.client_id
         if client_id is not None and self._engine.node.table.must_disconnect(client_id):
             return "its ONCLOSE lock was acquired again on a connection that has closed"
+        # This node has had no leader for so long that the cluster may have disconnected its clients.
         if self._engine.node.is_partitioned:
             if connection.attachment.holds_on_close:
                 return "no leader, so ONCLOSE locks may have been released"
@@ -489,6 +496,7 @@ class Clients:
         timeout_ms = self.timeout_s * 1000
         if (
             timeout_ms
+            # Subscribers, monitors and watchers only listen, so they never count as idle.
             and not connection.subscriptions
             and connection not in self.monitors
             and not self.lock_events.watched_owners(connection)
@@ -516,6 +524,7 @@ class Clients:
         long."""
         unsent, before = connection.unsent_bytes, activity.unsent_bytes
         activity.unsent_bytes = unsent
+        # A closing connection stays open until its replies are read, so any unread byte counts.
         if unsent <= (0 if connection.is_closing else limits.OUTPUT_BUFFER_BYTES_MAX):
             activity.unread_since_ms = 0
         elif not activity.unread_since_ms or unsent < before:
@@ -583,11 +592,12 @@ def _first_id(node: Node) -> int:
     The base differs between nodes, so that CLIENT KILL ID matches only one connection in the cluster. IDs
     stay below 2**53, which all clients can represent.
     """
+    # 20 random bits, above 32 bits for the serial.
     return 0 if node.core.is_sole_voter else node.incarnation % (1 << 20) << 32
 
 
 def _connection_capacity(requested: int) -> int:
-    """Return how many connections this process can open, after trying to raise RLIMIT_NOFILE for `wanted`."""
+    """Return how many connections this process can open, after trying to raise RLIMIT_NOFILE as needed."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     needed = requested + limits.DESCRIPTORS_RESERVED
     if soft != resource.RLIM_INFINITY and soft < needed:

@@ -62,7 +62,7 @@ class SlowQueue:
     def finish(self, slow: _SlowCommand) -> None:
         """Subtract a completed command's steps from the in-flight total."""
         self._inflight_steps -= slow.steps
-        slow.steps = 0
+        slow.steps = 0  # `abort` can follow a failed `deliver`, and must not subtract again
 
 
 class _SlowCommand:

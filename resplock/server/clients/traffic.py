@@ -71,6 +71,7 @@ class Traffic:
     def _poll_connection(self, connection: HasSocket) -> None:
         before = self._last_counts.pop(connection)
         now = socket_byte_counts(connection.socket)
+        # A closed socket reports zeros, which must not lower the totals.
         self._last_counts[connection] = now = (max(now[0], before[0]), max(now[1], before[1]))
         self.sent += now[0] - before[0]
         self.received += now[1] - before[1]

@@ -80,6 +80,7 @@ class Transaction:
         self.commands: list[list[bytes]] = []
         """The arguments of the queued commands, for checking them again when permissions change."""
         self._slow_count = 0
+        """The number of queued commands that are expensive (not batchable)."""
         self.bytes = 0
         """The approximate memory used by the queued commands."""
         self.has_failed = False
@@ -120,6 +121,7 @@ class Transaction:
         return bound
 
     def _bind(self, command: Command, argv: list[bytes]) -> BoundCommand | CommandError:
+        """Bind a command. An error is returned, not raised, because it becomes an element of EXEC's reply."""
         try:
             return self.access.admit(command.bind(argv, self._db), self._node)
         except CommandError as error:
@@ -181,6 +183,7 @@ def _may_enqueue(bound: BoundCommand | CommandError) -> bool:
     """Return whether a command may join a lock's queue."""
     if not isinstance(bound, Acquire | AcquireAll) or bound.options is None:
         return False
+    # `blocking` is False for LOCK.ENQUEUE.
     return bound.options.wait_ms > 0 or not bound.options.blocking
 
 

@@ -51,6 +51,7 @@ def queue(connection: Connection, command: Command, argv: list[bytes]) -> bool:
     try:
         connection.transaction.queue(command, argv)
     except CommandError:
+        # As in Redis, even an EXEC with the wrong arity ends the transaction.
         if command.name == "EXEC":
             reset(connection)
         raise
@@ -142,6 +143,7 @@ class _WatchRequest:
         result = results[0]
         if isinstance(result, Watched):
             for name, number in zip(self._operation.names, result.change_numbers, strict=True):
+                # Watching a key again must not hide a change since the first WATCH.
                 self.connection.watched_keys.setdefault(name, number)
         elif (
             isinstance(result, InDoubt)
@@ -177,11 +179,12 @@ class _ExecRequest:
 
     def deliver(self, results: Sequence[Result]) -> None:
         result = results[0]
+        # `results` is None if a watched key has changed. The normal encoder handles that, and errors.
         if isinstance(result, ExecResult) and result.results is not None:
             reply = self._transaction.replies(
                 result.results, self.connection.output, self._handle_local
             )
-            results = [ScriptReply(reply)]
+            results = [ScriptReply(reply)]  # the result type for RESP that is already encoded
         self.connection.deliver(results)
 
     def abort(self) -> None:

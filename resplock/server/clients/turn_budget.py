@@ -60,6 +60,7 @@ class TurnBudget:
         finally:
             self._deadline_s = 0.0
             if waiting:
+                # Clients that were not resumed stay ahead of those that have just deferred again.
                 waiting.extend(self._waiting)
                 self._waiting = waiting
                 self._schedule()

@@ -3,6 +3,9 @@
 I/O layer, but does no I/O. All connections of a user share one `Access`, which is replaced when the user
 changes, so commands need no user lookup. A user with full access and no limits skips all checks. For most
 other users, the fast path checks the command with one dict lookup and the key with one function call.
+
+A binder converts a command's arguments to an operation or a query. On the fast path, a connection calls it
+directly, and bypasses the dispatcher with its full checks.
 """
 
 from __future__ import annotations
@@ -54,7 +57,9 @@ DEFAULT_USER: Final = b"default"
 _CHECKED_AT_APPLY: Final = (Eval, FCall, KeepAlive, Cancel, Unblock)
 """Operations whose keys are not known in advance, so permissions are checked when they are applied."""
 _CARRY_USER_NAME: Final = (*_CHECKED_AT_APPLY, ListLocks, Keys, Scan, RandomKey)
+"""Those operations, plus the queries that return only the keys that the user may read."""
 _CARRY_USER_NAME_SINCE_0_7: Final = (Cancel, Unblock, RandomKey)
+"""The subset whose `user` field needs the feature level of 0.7.0."""
 _QUEUE_COMMANDS: Final = frozenset({"LOCK.ACQUIRE", "LOCK.MACQUIRE", "LOCK.ENQUEUE", "LOCK.CANCEL"})
 _DELETE_ALL_KEYS: Final = ("FLUSHALL", "FLUSHDB")
 """Unlike Redis, resplock requires permission for all keys, because they would free other users' locks."""
@@ -101,6 +106,7 @@ class Access:
         self.write_binders: Binders = WRITE_BINDERS[level]
         """The write commands that may take the fast path, if `may_use_key` allows their first argument."""
         self.query_binders: Binders = QUERY_BINDERS[level]
+        """The queries that may follow pipelined writes into the log. The fast path does not check them."""
         self.may_use_key: Callable[[bytes], bool] | None = None
         """Tests whether the fast path may use a key; None if all keys are allowed."""
         self._rate_limit = RateLimit(bounds.commands)
@@ -108,13 +114,22 @@ class Access:
             UserQuotas(bounds.locks, bounds.waiters) if bounds.locks or bounds.waiters else None
         )
         if has_limits:
+            # Only the dispatcher counts commands against limits, so nothing may take the fast path.
             self.query_binders, self.write_binders = {}, {}
         elif not self.has_full_access:
+            # The fast path checks the key of a write, but not of a query, and it cannot adapt a query to the
+            # user as `_apply_permissions` does. So all queries go to the dispatcher, but simple writes need
+            # not.
             self.query_binders = {}
+            # There is no predicate if access depends on the command. The dispatcher then decides.
             self.may_use_key = self.permissions.key_predicate or _deny_all
             self.write_binders = self._allowed_write_binders()
 
     def _allowed_write_binders(self) -> Binders:
+        """Return the permitted writes for which `may_use_key` is a complete check.
+
+        Their only key is the first argument, and they need no user name for a check at apply time.
+        """
         return {
             name: bind
             for name, bind in WRITE_BINDERS[self.level].items()
@@ -152,6 +167,7 @@ class Access:
                 names = _in_any_database(table, names)
             elif _is_from_waiter(command, argv, names, table):
                 names = []  # a lock's waiters must not use up the allowance of its holder
+            # Only if all keys exist. New keys would each bring a fresh allowance.
             if None not in map(table.locks.get, names) and self._rate_limit.use_lock_allowance(
                 names
             ):
@@ -221,6 +237,7 @@ class Access:
         if self.denial(command, argv) is not None:
             return False
         try:
+            # Permissions do not depend on the database, so any will do.
             bound = command.bind(argv, 0)
         except CommandError:
             return True  # already rejected by the binder
@@ -292,6 +309,7 @@ def _is_from_waiter(
     """Return whether the command joins or leaves a queue, for an owner that does not hold the lock."""
     if command.name not in _QUEUE_COMMANDS or not names:
         return False
+    # The owner follows the key, or LOCK.MACQUIRE's key count and keys.
     position = 2 + len(names) if command.name == "LOCK.MACQUIRE" else 2
     return position >= len(argv) or not table.owners.has(argv[position], names[0])
 
@@ -316,5 +334,6 @@ def default_user(password: str) -> User:
 def has_password(user: User, password: bytes) -> bool:
     """Return whether the user is enabled and accepts this password."""
     hashed = password_hash(password)
+    # Compare all hashes in constant time, so that timing reveals nothing about them.
     matches = [compare_digest(hashed, each) for each in user.passwords]
     return user.is_enabled and (user.is_nopass or any(matches))

@@ -52,7 +52,7 @@ class Authenticator:
     def _initial_default(self) -> User:
         """Return the `default` user that applies while the state machine has none."""
         if self._has_users_file and not self._password:
-            return User(DEFAULT_USER)
+            return User(DEFAULT_USER)  # disabled, until the file defines it
         return default_user(self._password)
 
     @property

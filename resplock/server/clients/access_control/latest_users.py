@@ -21,6 +21,7 @@ class LatestUsers:
         self._node = node
         self._logged = LoggedUsers(node.core)
         self.file: LoadUsersFile | None = None
+        """The local users file, while it is included although the cluster has not committed it."""
         self._cached: tuple[Users, int, Users] | None = None
         """The state machine's users, the index of their last change, and the result for them."""
         self.is_complete = True

@@ -84,7 +84,9 @@ class StartupGate:
         auth.latest_users = self._latest.get
         self._had_default = False
         self._started_empty = False
+        """Whether the log was empty at startup, because it is new or was lost."""
         self._started_without_default = False
+        """Whether neither `requirepass` nor the state defined `default` at startup."""
         self.users_file: LocalUsersFile | None = None
         """Set by the server if there is such a file."""
 
@@ -123,6 +125,7 @@ class StartupGate:
         if not self:
             if self._stage is _Stage.UNVERIFIED and node.is_caught_up:
                 self._stage = _Stage.DONE
+            # A diverged or stuck node applies nothing, so it takes the changes from its committed log.
             if node.core.is_degraded or self._latest.is_ahead:
                 return self._latest.update(node.core.commit_index)
             return False
@@ -136,9 +139,8 @@ class StartupGate:
             needs_operator = bool(wait.advice)
         may_take_long = needs_operator or node.has_no_leader or node.core.is_degraded
         if node.is_caught_up and not may_take_long:
-            self._stage = (
-                _Stage.WAITING
-            )  # only the users file is missing, and it is about to be committed
+            # Only the users file is missing, and it is about to be committed.
+            self._stage = _Stage.WAITING
         if self._stage is _Stage.WAITING and not may_take_long:
             return False
         has_changed = self._latest.update(node.core.last_index, self._uncommitted_file)
@@ -194,13 +196,13 @@ class StartupGate:
         if self._uncommitted_file not in (None, self._latest.file):
             return reason  # the file has changed since the last poll
         if self._started_empty and not self._node.is_log_caught_up:
-            return (
-                reason  # the lost log may have revoked `requirepass`, or the local file's passwords
-            )
+            # The lost log may have revoked `requirepass`, or the local file's passwords.
+            return reason
         if self._auth.has_replicated_default:
             return ""
         return reason if self._had_default or self._auth.is_default_undefined else ""
 
 
 def _has_auth(argv: list[bytes]) -> bool:
+    """Return whether a command may be HELLO with its AUTH option, which does depend on the users."""
     return any(word.upper() == b"AUTH" for word in argv)

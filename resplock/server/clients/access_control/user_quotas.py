@@ -44,6 +44,7 @@ class _Progress(NamedTuple):
     applying: int
     """The index of the latest applied command, which advances while an entry is applied incrementally."""
     replied: int
+    """The number of this node's commands that have a result. Lower `sequence` numbers are finished."""
 
     @classmethod
     def of(cls, node: Node) -> _Progress:
@@ -80,6 +81,7 @@ class UserQuotas:
             if len(self._locks) + len(new) > self._locks_max:
                 return f"{self._locks_max} locks per node"
             self._locks.update(dict.fromkeys(new, reservation))
+        # A request can only have to wait if one of its keys exists.
         if self._waiters_max and len(new) < len(names) and _may_enqueue(operation):
             key = names[0], reservation.owner
             if key not in self._queue_entries and len(self._queue_entries) >= self._waiters_max:
@@ -96,6 +98,7 @@ class UserQuotas:
         for name, (owner, sequence) in list(self._locks.items()):
             lock = table.locks.get(name)
             is_gone = lock is None or (owner and lock.hold_of(owner) is None)
+            # A request that is still in flight keeps its reservation, although its lock does not exist yet.
             if is_gone and sequence < progress.replied:
                 del self._locks[name]
 
@@ -111,11 +114,12 @@ class UserQuotas:
 def _owner_of(operation: ops.Operation) -> bytes:
     """Return the lock's owner if the operation succeeds; empty if unknown."""
     if isinstance(operation, ops.SetString | ops.SetIf):
-        return operation.value
+        return operation.value  # Redis lock libraries store the owner as the value
     return operation.owner if isinstance(operation, ops.Acquire | ops.AcquireAll) else b""
 
 
 def _may_enqueue(operation: ops.Operation) -> bool:
+    """Return whether the operation may join a queue: it has WAIT, or is the non-blocking LOCK.ENQUEUE."""
     if not isinstance(operation, ops.Acquire | ops.AcquireAll) or operation.options is None:
         return False
     return operation.options.wait_ms > 0 or not operation.options.blocking

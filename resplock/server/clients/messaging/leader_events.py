@@ -24,7 +24,7 @@ class LeaderEvents:
         self, view: Callable[[], ClusterView], pubsub: PubSub, is_tls: bool | None = None
     ) -> None:
         """view: returns this node's current view of the cluster.
-        is_tls: see `PubSub.publish`.
+        is_tls: publish only to TLS clients (True) or plaintext clients (False), whose ports differ.
         """
         self._is_tls = is_tls
         self._view = view
@@ -55,7 +55,7 @@ class LeaderEvents:
         old, self._leader = self._leader, leader
         was_down, self._is_down = self._is_down, False
         if old is None:
-            return
+            return  # the first leader is not a failover
         if (old.host, old.port) != (leader.host, leader.port):
             self._publish(b"+switch-master", f"{_NAME} {_endpoint(old)} {_endpoint(leader)}")
             replica = f"slave {old.address} {_endpoint(old)}"

@@ -20,6 +20,7 @@ class LivenessWatch:
 
     __slots__ = ("_client", "timeout_ms")
 
+    # Required of a `Subscriber`, but irrelevant: `push` ignores the encoded message.
     protocol_version = _RESP3
     is_tls = False
 
@@ -56,6 +57,7 @@ class LivenessWatches:
         watch = LivenessWatch(client, timeout_ms)
         if owner is not None:
             self._lock_events.watch_owners(watch, [owner])
+        # Only now, so that BUSY leaves the earlier registration in place.
         self.unregister(client)
         self._watches[client] = watch
 

@@ -52,7 +52,9 @@ _SENTINEL_PREFIX = b"+"
 """The prefix of Sentinel's leader change channels."""
 _GLOB_SPECIAL = b"*?[\\"
 _CHANNELS_PER_EVENT = 3
+"""The keyspace, keyevent and `__lock__` channels."""
 _PREFIX_BYTES = len(KEYSPACE_PREFIXES[-1])
+"""An estimate of how much longer a channel name is than its key."""
 _ALL_KINDS = [(kind, db) for kind in EVENT_TYPES for db in range(limits.DATABASES)]
 
 
@@ -73,6 +75,7 @@ class LockEvents:
         self._keys: set[bytes] = set()
         self._kinds: Counter[tuple[str, int]] = Counter()
         self._kinds_in_any_db: frozenset[str] = frozenset()
+        # A lock name is a database byte and a key. `__lock__` channels have no database, so they skip it.
         self._keyspace_prefixes = _Prefixes(0)
         self._lock_prefixes = _Prefixes(1)
         self._coverage: dict[bytes, _Coverage] = {}  # by pattern
@@ -184,6 +187,7 @@ class LockEvents:
 
     def publish(self, events: Sequence[LockEvent | PublishedMessage]) -> None:
         """Publish events, deferring those over the per-turn limit to later turns."""
+        # If events are pending, a call of `_publish_pending` is already scheduled.
         idle = not self._pending
         names, kinds = self._names, self._kinds_in_any_db
         has_other_subscribers = bool(
@@ -208,6 +212,7 @@ class LockEvents:
     def _may_match(self, event: LockEvent) -> bool:
         """Return whether the event may match a key, pattern or owner subscription."""
         name = event.name
+        # `name[1:]` is the key, without the database byte.
         if self._keys and name[1:] in self._keys:
             return True
         # Test `by_end` first: it is usually empty, and the `in` call is more expensive.
@@ -275,6 +280,7 @@ class LockEvents:
         found = dict.fromkeys(self._watched_owners)
         for subscriber, own in self._pubsub.all_subscribers():
             names = (*own.channels, *own.shard_channels)
+            # Leader changes do not come from the log, so a client that wants only those misses nothing.
             if any(not name.startswith(_SENTINEL_PREFIX) for name in (*names, *own.patterns)):
                 found[subscriber] = None
         return list(found)
@@ -297,7 +303,7 @@ class _Coverage(NamedTuple):
 def _coverage_of(pattern: bytes) -> _Coverage:
     """Return a superset of the events that a pattern matches."""
     if not pattern:
-        return _Coverage((), (), ())
+        return _Coverage((), (), ())  # the empty pattern matches only the empty channel name
     specials = [offset for offset, byte in enumerate(pattern) if byte in _GLOB_SPECIAL]
     literal = pattern[: specials[0]] if specials else pattern
     keyspaces = [
@@ -324,7 +330,7 @@ def _rest_after(head: bytes, literal: bytes) -> bytes | None:
 
 
 class _Prefixes:
-    """A multiset of prefixes. `name in prefixes` tests whether `name[at:]` starts with any of them."""
+    """A multiset of prefixes. `name in prefixes` tests whether `name[offset:]` starts with any of them."""
 
     __slots__ = ("_counts", "_offset", "by_end")
 

@@ -50,6 +50,7 @@ class Monitors:
             self._on_change()
 
     def remove(self, monitor: Monitor) -> None:
+        # All values are None, so None means that the monitor was present.
         if self._monitors.pop(monitor, self) is None and not self._monitors:
             self._on_change()
 
@@ -81,6 +82,7 @@ def _visible_command(argv: list[bytes], *, authenticated: bool) -> Command | Non
     flags = command.flags
     if Flag.ADMIN in flags or not (authenticated or Flag.NO_AUTH in flags):
         return None
+    # Redis flags scripts too, but shows them anyway, ahead of the commands that they call.
     if Flag.SKIP_MONITOR in flags and command.group is not Group.SCRIPTING:
         return None
     if len(argv) < command.min_argc or (command.arity > 0 and len(argv) != command.arity):

@@ -123,6 +123,7 @@ class PubSub:
         self._observer: SubscriptionObserver | None = None
         self._matchers: dict[bytes, glob.Matcher] = {}
         self._steps_per_byte = 0
+        """The cost of matching one byte of a channel name against all patterns."""
         self._subscriptions: dict[Subscriber, Subscriptions] = {}
 
     def set_observer(self, observer: SubscriptionObserver) -> None:
@@ -198,6 +199,7 @@ class PubSub:
         if pattern not in own.patterns:
             own.patterns[pattern] = None
             if pattern not in self._matchers:
+                # `glob` treats the empty pattern as "everything". Here, it matches only the empty name.
                 self._matchers[pattern] = glob.compile(pattern) if pattern else b"".__eq__
                 self._steps_per_byte += glob.steps_per_byte(pattern)
             self._add(self._patterns, subscriber, own, pattern)
@@ -253,6 +255,7 @@ class PubSub:
         if table is self._patterns:
             observer.pattern_changed(name, has_subscribers)
             return
+        # The observer treats a channel and the shard channel of the same name as one.
         other = self._channels if table is self._shard_channels else self._shard_channels
         if not other.of(name):
             observer.channel_changed(name, has_subscribers)
@@ -394,12 +397,13 @@ class Outbox:
         self._run.append(push)
         self.count += len(receivers)
         size = sum(len(item) for item in push.items if type(item) is bytes)
+        # About 10 bytes of RESP framing per item.
         self.bytes += (size + 10 * len(push.items)) * len(receivers)
 
     def send(self, is_tls: bool | None = None) -> int:
         """Send all messages, and return `count`.
 
-        is_tls: see `PubSub.publish`.
+        is_tls: if True, send only to TLS clients; if False, only to plaintext clients.
         """
         self._encode_run()
         parts, self._parts, self._receivers = self._parts, {}, ()
@@ -424,6 +428,7 @@ class Outbox:
 
 
 def _matching(table: SubscribersByName, pattern: bytes) -> list[bytes]:
+    """Return the names that match a pattern (all, if it is empty), truncated at a size or work limit."""
     matches, steps_per_byte = glob.compile(pattern), glob.steps_per_byte(pattern)
     found, steps, size = [], 0, 0
     for name in table:
