@@ -36,7 +36,7 @@ _FREE_SPACE_FACTOR = 4
 def allocated_bytes(directory: Path) -> int:
     """Return the space that deleting a data directory's ballast file would free."""
     try:
-        return (directory / _FILE_NAME).stat().st_blocks * 512
+        return (directory / _FILE_NAME).stat().st_blocks * 512  # always in 512-byte units
     except OSError:
         return 0
 

@@ -173,7 +173,7 @@ class DataDirectory:
             replace_file(self.path / "discard", b"")
 
     def _discard_data(self) -> None:
-        """Delete the data and change the UUID. The mark goes last, so no server starts in between."""
+        """Delete the data and change the UUID. `discard` goes last, so a crash repeats the deletion."""
         with storage_errors(self.path, "delete the data of a removed server"):
             for name in sorted(_KNOWN_NAMES - {"lock", "identity", "discard"}):
                 part = self.path / name
@@ -294,6 +294,7 @@ def _initialize(path: Path, node_id: NodeId) -> None:
             f"{REJOIN_ADVICE}"
         )
     if (path / "log").exists():
+        # An unused log is left by a crash just before the identity file was written, and can be kept.
         if not _is_pristine(path):
             raise StorageError(
                 f"{path}: has a log but no identity file, so it could belong to any node. Restore the "
@@ -355,7 +356,7 @@ def _read_identity(path: Path) -> Identity:
             if identity.crc32 == _crc(identity):
                 return _check_level(identity, path)
     except msgspec.MsgspecError:
-        version = 0
+        version = 0  # undecodable, so report it as corrupt
     if version > FORMAT:
         raise UnsupportedFormat(
             f"{path}: the data directory has format {version}, but this release supports only formats up "

@@ -142,6 +142,7 @@ class Log:
         self._tail = _Tail()
         self._scrambler = Scrambler(secrets.token_bytes(SALT_BYTES))
         self._unwritten = new_batch()
+        """The changes that are saved but not passed to RocksDB yet. `_write` writes and syncs them."""
         self.is_synced = True
         """Whether all saved data is written and synced."""
         self.missing: Path | None = None
@@ -149,6 +150,7 @@ class Log:
         be acknowledged. The process keeps running, because its memory may be the last copy of the data.
         """
         self._failure: StorageError | None = None
+        """The error of a failed write or sync. Every later write raises it again."""
         self.is_closed = False
         self._stop = threading.Event()
         self._mark_thread: threading.Thread | None = None
@@ -286,9 +288,11 @@ class Log:
             if sync:
                 self.sync()
             return
+        # Only a pure append may stay unsynced, not a vote or the replacement of a suffix.
         follows = not entries or entries[0].first == self._last_index + 1
         sync = sync or hard_state is not None or not follows
         try:
+            # Fast path for the usual turn: a single entry needs no write batch.
             if self.is_synced and sync and follows and hard_state is None and len(entries) == 1:
                 key, value = self._encode(entries[0], self._last_index, self._last_term)
                 try:
@@ -311,7 +315,7 @@ class Log:
             last = entries[-1]
             self._last_index, self._last_term = last.last, last.term
             self._tail.append(entries)
-        if self.is_synced:
+        if self.is_synced:  # the mark must not point to an unsynced entry
             self.mark.write(self._last_term, self._last_index)
 
     def sync(self) -> None:
@@ -331,6 +335,7 @@ class Log:
         """Write and sync all pending data as one batch."""
         batch, self._unwritten = self._unwritten, new_batch()
         try:
+            # A failure is ignored if the directory was deleted: the log then continues in memory.
             self.rocks.write(batch)
         except StorageError:
             if not self.abandon_lost_files():
@@ -351,7 +356,8 @@ class Log:
         assert self.term_at(Index(meta.index)) == meta.term, "the snapshot does not match this log"
         self._snapshot = meta
         if through < self._first_index:
-            return
+            return  # those entries are already gone
+        # An entry covers a range of indexes, so the first one that is kept can start before `through`.
         kept = self.entry_at(Index(through + 1))
         self._unwritten.delete_range(ENTRIES_START, entry_key(through + 1))
         self.is_synced = False
@@ -458,6 +464,7 @@ class Log:
             stack.callback(self.mark.close)
             stack.callback(self._vote.close)
             if self._failure is not None:
+                # The failure was already reported, and RocksDB would only repeat it.
                 stack.enter_context(contextlib.suppress(StorageError))
             stack.callback(self._close_rocks)
             if self._failure is None:
@@ -479,6 +486,7 @@ class Log:
         except StorageError as complete:
             self._failure = complete
             if isinstance(complete, CorruptLog):
+                # Best effort: the disk is failing, and the original error matters more.
                 with contextlib.suppress(OSError):
                     create_file(path / _CORRUPTION_FILE, str(complete).encode())
             raise
@@ -596,6 +604,7 @@ class Log:
 
 def _make_fallback_directory() -> Path | None:
     """Create a temporary snapshot directory outside the data directory. Return None if that fails."""
+    # None selects the system's default temporary directory.
     for parent in (None, "/dev/shm"):
         with contextlib.suppress(OSError):
             return Path(tempfile.mkdtemp(prefix="resplock-", dir=parent))
@@ -609,6 +618,7 @@ class _Tail:
     def __init__(self) -> None:
         self._entries: list[Entry] = []
         self._lasts: list[int] = []
+        """The last index of each entry, for binary search."""
         self._bytes = 0
 
     def has(self, index: int) -> bool:

@@ -117,7 +117,9 @@ class _SnapshotScan(msgspec.Struct):
 def verify_log(
     rocks: Rocks, mark_file: MarkFile, vote_file: VoteFile, directory: Path, accept_loss: bool
 ) -> VerifiedLog:
-    """Verify the log and the snapshots in `directory`. accept_loss: see `Log.open`.
+    """Verify the log and the snapshots in `directory`.
+
+    accept_loss: only warn if acknowledged entries are missing at the end of the log.
 
     Raises CorruptLog, CorruptSnapshot, LostEntries or UnsupportedFormat.
     """
@@ -134,6 +136,7 @@ def verify_log(
             raise _snapshot_gap_error(directory, entries, found)
         mark = _read_mark(mark_file, entries, accept_loss)
         if not _reaches_mark(rocks, entries, found.meta, mark):
+            # A corrupt snapshot probably covered the marked entry, so report that as the cause.
             if found.errors and not accept_loss:
                 raise _snapshot_gap_error(directory, entries, found)
             text = _describe_loss(log_path, max(entries.last_index, found.meta.index), mark)
@@ -237,6 +240,7 @@ def _has_entry_ending_at(rocks: Rocks, entries: _LogSummary, index: int, term: i
 
 
 def _read_mark(mark_file: MarkFile, entries: _LogSummary, accept_loss: bool) -> LogEndMark:
+    """Return the mark. With `accept_loss`, a corrupt one counts as the mark of an empty log."""
     try:
         return mark_file.read()
     except CorruptCell as error:
@@ -250,6 +254,7 @@ def _read_mark(mark_file: MarkFile, entries: _LogSummary, accept_loss: bool) -> 
 
 
 def _reaches_mark(rocks: Rocks, entries: _LogSummary, meta: SnapshotMeta, mark: LogEndMark) -> bool:
+    """Return whether the snapshot or the log has the marked entry, so that nothing was lost at the end."""
     return mark.index <= meta.index or _has_entry_ending_at(rocks, entries, mark.index, mark.term)
 
 

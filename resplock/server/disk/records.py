@@ -99,6 +99,7 @@ def _add_checksum(key: bytes, format_byte: bytes, body: bytes) -> bytes:
 
 
 def _verify_checksum(key: bytes, value: bytes, what: str) -> memoryview:
+    """Check a value's checksum and format, and return its body. what: names the record in errors."""
     view = memoryview(value)
     body = view[_HEADER_BYTES:]
     crc = crc32(body, crc32(key + value[:1]))
@@ -126,7 +127,7 @@ def decode_entry(key: bytes, value: bytes) -> Record:
     """
     what = f"the record of the entry that ends at index {int.from_bytes(key[1:], 'big')}"
     body = _verify_checksum(key, value, what)
-    if value[0] > 1:
+    if value[0] > 1:  # format 1 is not scrambled
         salt = bytes(body[:SALT_BYTES])
         body = memoryview(bytes(body[SALT_BYTES:]).translate(_inverse_permutation(salt)))
     try:

@@ -81,6 +81,7 @@ _READING = (_OPEN, _READ)
 start determines what is on disk.
 """
 _FILLER_KEY = b"~"
+"""The key that `preallocate_wal` writes and deletes. It is outside the ranges of the log's keys."""
 _FILLER_BYTES = 1 << 20
 _COMPACTION_POLL_S = 0.02
 
@@ -138,6 +139,7 @@ def _translate(path: Path, action: str, text: str) -> StorageError:
     if code is None and (
         is_unreadable
         or text.startswith("Corruption")
+        # A file that the database needs is missing.
         or "does not exist" in text
         or "No such file" in text
     ):
@@ -161,6 +163,7 @@ class Rocks:
                 self._drop_write_ahead_log(options)
             elif (path / "CURRENT").exists():
                 self._check_write_ahead_log(options)
+            # Without `column_families`, the directory's OPTIONS file would override `options`.
             self.database = Rdict(str(path), options, column_families={})
 
     def _check_write_ahead_log(self, options: Options) -> None:
@@ -199,6 +202,7 @@ class Rocks:
         with _rocks_errors(self.path, "write to the log"):
             for _ in range(2):
                 batch = new_batch()
+                # Stay just below the memtable size.
                 for _ in range(write_buffer_bytes // _FILLER_BYTES - 1):
                     batch.put(_FILLER_KEY, filler)
                 batch.delete(_FILLER_KEY)
@@ -269,7 +273,7 @@ class Rocks:
         return value
 
     def items(self, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the pairs with begin <= key < end, in order. Raises CorruptLog at a corrupt block."""
+        """Yield the pairs with start <= key < end, in order. Raises CorruptLog at a corrupt block."""
         cursor: RdictIter
         with _rocks_errors(self.path, _READ):
             cursor = self.database.iter()

@@ -61,6 +61,7 @@ _U32 = struct.Struct(">I")
 
 _log = structlog.get_logger(__name__)
 _serials = itertools.count()
+"""Makes the names of temporary files unique, even for two writers of the same snapshot."""
 
 
 @dataclass(frozen=True, order=True)
@@ -144,6 +145,7 @@ class SnapshotWriter:
             os.rename(self._unfinished, self.path)
             sync_directory(self.path.parent)
         remove_old(self._directory)
+        # Quarantined snapshots are kept only until there is a new intact one.
         _remove(sorted(self.path.parent.glob(f"*{_CORRUPT_SUFFIX}")))
         return self._bytes
 
@@ -334,7 +336,7 @@ def _chunks(file: BinaryIO, path: Path) -> Iterator[bytes]:
             prefix = _read_exactly(file, _U32.size, path)
             (length,) = _U32.unpack(prefix)
             if length == 0:
-                break
+                break  # the trailer starts with four zeros
             if length > CHUNK_BYTES_MAX:
                 raise _corrupt(path, f"chunk {chunks} claims {length} bytes")
             crc = _read_exactly(file, _U32.size, path)

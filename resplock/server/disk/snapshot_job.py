@@ -94,7 +94,10 @@ class SnapshotJob:
         self.lacks_space = False
         """Whether the last snapshot was canceled because the disk is almost full."""
         self._retry_at = 0.0
+        """After a lack of space, the monotonic time before which only a client's request starts a snapshot.
+        """
         self._is_reclaiming = self._reclaims_again = False
+        """Whether the space of compacted entries is being freed, and whether another pass must follow."""
         self._slice_ended_at = 0.0
         self._node = node
         self._log = log
@@ -126,6 +129,7 @@ class SnapshotJob:
         self._start_writing()
 
     def _start_writing(self) -> None:
+        # Wait while an entry is partly applied, or the state contains a command that was since skipped.
         if not self._node.snapshots.can_start:
             self._loop.call_later(_ENTRY_POLL_S, self._start_writing)
             return
@@ -141,6 +145,7 @@ class SnapshotJob:
     def _slice(self, snapshot: TableSnapshot) -> None:
         """Encode chunks for one time slice, then yield to the event loop."""
         snapshots = self._node.snapshots
+        # The log cannot be compacted until this snapshot is done, so hurry if it grows fast meanwhile.
         is_urgent = snapshots.logged_bytes > snapshots.interval_bytes // 4
         until = time.monotonic() + self._slice_s(is_urgent=is_urgent)
         while time.monotonic() < until:
@@ -155,7 +160,7 @@ class SnapshotJob:
                 chunk = snapshot.next_chunk()
             self._chunks.put_nowait(chunk)
             if chunk is None:
-                return
+                return  # None also tells the writer that the snapshot is complete
         self._slice_ended_at = time.monotonic()
         self._loop.call_soon(self._slice, snapshot)
 
@@ -230,6 +235,7 @@ class SnapshotJob:
             assert self._loop.is_closed()
 
     def _fail(self, error: Exception) -> None:
+        """Handle a failed write. Only a lack of space or a deleted data directory is not fatal."""
         if isinstance(error, _NoSpace):
             self.lacks_space = True
             # A large state must not spend most of its time on attempts.
@@ -268,6 +274,7 @@ class SnapshotJob:
             on_done(outcome)
 
     def _compact_log(self, meta: SnapshotMeta, written: int, *, is_short: bool) -> None:
+        """Drop old entries. Unless space `is_short`, keep those that the fallback snapshot needs."""
         if is_short:
             logger.warning(
                 "disk space is low: keeping only the newest snapshot and the log after it"
@@ -290,6 +297,7 @@ class SnapshotJob:
             self._reclaim(self._log.reclaim_space())
 
     def _reclaim(self, steps: Iterator[None]) -> None:
+        """Advance `Log.reclaim_space` by one step, and schedule the next one until it has finished."""
         if self._log.is_closed:
             return  # the node is shutting down
         with self._fatal_errors():

@@ -50,11 +50,11 @@ def disk_space(path: Path) -> DiskSpace:
         try:
             found = os.statvfs(each)
         except FileNotFoundError:
-            continue
+            continue  # it would be created on the file system of its nearest existing parent
         except OSError:
             break
         available_bytes = writable_bytes = found.f_bavail * found.f_frsize
-        if os.geteuid() == 0:
+        if os.geteuid() == 0:  # root may also use the reserved blocks
             writable_bytes = max(found.f_bfree * found.f_frsize - _METADATA_BYTES, available_bytes)
         free_inodes = found.f_favail if found.f_files else None
         return DiskSpace(

@@ -118,6 +118,7 @@ def newer(one: HardState, other: HardState) -> HardState:
         raise CorruptLog(
             f"there are two different votes in term {one.term}: for {one.vote!r} and for {other.vote!r}"
         )
+    # Within a term, the state with a vote is the later one.
     return max(one, other, key=lambda state: (state.term, state.vote != ""))
 
 
@@ -160,6 +161,7 @@ class MarkFile:
                 os.close(self._fd)
                 raise
         self._serial = 0
+        """The number of the latest write. Its lowest bit selects the cell."""
         self._synced_serial = 0
         """The latest serial that is known to be synced."""
         self._unsynced = False
@@ -212,7 +214,7 @@ class MarkFile:
         except CorruptCell:
             return True
         except OSError:
-            return False
+            return False  # an I/O error does not show that the file is gone
 
     def sync(self) -> None:
         """Make the last mark durable, if it was written since the last sync."""

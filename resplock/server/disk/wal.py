@@ -49,6 +49,7 @@ def newest_sequence(directory: Path) -> int:
 def newest_sequence_in(data: bytes, number: int) -> int:
     """Return the last sequence number of the last complete batch in WAL file `number`, or 0."""
     number_pattern = re.escape(struct.pack("<I", number & 0xFFFFFFFF))
+    # Find the possible starts of a batch: the type WHOLE or FIRST, followed by this file's number.
     starts = [
         match.start() - _TYPE_OFFSET
         for match in re.finditer(rb"[\x05\x06]" + number_pattern, data, re.DOTALL)
@@ -88,6 +89,7 @@ def _record_at(data: bytes, start: int, number: int) -> tuple[int, bytes] | None
     bytes_left = BLOCK_BYTES - start % BLOCK_BYTES
     if file_number != number & 0xFFFFFFFF or _HEADER.size + length > bytes_left or end > len(data):
         return None
+    # Undo RocksDB's masking of the CRC.
     rotated = (masked - _MASK_DELTA) & 0xFFFFFFFF
     crc = (rotated >> 17 | rotated << 15) & 0xFFFFFFFF
     if google_crc32c.value(data[start + _TYPE_OFFSET : end]) != crc:
