@@ -70,6 +70,7 @@ def acl_getuser(context: ServerContext, _: Connection, call: LocalCall) -> Any:
         "selectors": [_selector_fields(each) for each in others],
     }
     bounds = {name: number for name, number in quotas_by_name(user.quotas).items() if number}
+    # Redis has no `limits` field, so it appears only for users that have limits.
     return {**fields, "limits": bounds} if bounds else fields
 
 
@@ -96,6 +97,7 @@ def acl_cat(_: ServerContext, __: Connection, call: LocalCall) -> Any:
 def acl_genpass(_: ServerContext, __: Connection, call: LocalCall) -> Any:
     """Handle ACL GENPASS."""
     bits = _GENPASS_BITS_DEFAULT if call.values["bits"] is None else call.values["bits"]
+    # Round up to whole hex digits, and then to whole bytes.
     digits = (bits + 3) // 4
     return secrets.token_hex((digits + 1) // 2)[:digits]
 
@@ -182,6 +184,7 @@ def _submit(
     build_operation: Callable[[], Operation],
     reply: Callable[[int], Any],
 ) -> Any:
+    """Propose a change to the users, and return REPLIES_LATER. `_UserChange` explains the callbacks."""
     operation = build_operation()  # may raise CommandError, so call it before `mark_outstanding`
     connection.mark_outstanding()
     _UserChange(context, connection, build_operation, reply).submit(operation)
@@ -219,6 +222,7 @@ class _UserChange:
         if not isinstance(result, Numbers):
             self.connection.deliver(results)
             return
+        # `count` is -1 after a conflict. `index` is the log index of this change, or of the conflicting one.
         count, index = result.values
         if self._context.engine.node.table.users.changed_at >= index:
             self._reply_or_retry(count, results)

@@ -90,7 +90,7 @@ def _may_close(context: ServerContext, permissions: Permissions, victim: Connect
     """Return whether a user may write all keys whose holds and waits would end with a connection."""
     client, table = victim.attachment.client_id, context.engine.node.table
     if client is None:
-        return True
+        return True  # it has never waited, or requested an ONCLOSE hold
     names = awaited_keys(table, client)
     names += [name for name, _ in table.on_close_holds.unordered_members(client)]
     return all(permissions.may_write(key_of(name)) for name in names)
@@ -102,6 +102,7 @@ def _matching(
     """Yield the connections that match all filters. `caller` is None for a request from another node."""
     address = filters["address"] or filters["addr"]
     for other in context.clients:
+        # As in Redis, SKIPME defaults to YES, except in the legacy form with only an address.
         if other is caller and filters["address"] is None and filters["skipme"] != "NO":
             continue
         if filters["id"] is not None and other.id != filters["id"]:
@@ -117,6 +118,7 @@ def _matching(
 
 
 def _is_type(connection: Connection, client_type: str | None) -> bool:
+    """Return whether a connection matches a TYPE filter. No client has the type MASTER or REPLICA."""
     return client_type in (None, "PUBSUB" if connection.subscriptions else "NORMAL")
 
 

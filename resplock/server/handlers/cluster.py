@@ -1,4 +1,8 @@
-"""Handlers of CLUSTER, READONLY, READWRITE and ASKING, for Redis Cluster clients."""
+"""Handlers of CLUSTER, READONLY, READWRITE and ASKING, for Redis Cluster clients.
+
+The cluster appears as one shard. Its master, `view.owner`, is the leader or the last known leader. It is
+None until there has been one.
+"""
 
 from __future__ import annotations
 
@@ -24,6 +28,7 @@ def cluster_slots(context: ServerContext, connection: Connection, _: LocalCall) 
 
 
 def _endpoint(node: NodeView) -> list[object]:
+    """Return a node's element of CLUSTER SLOTS. The last item is Redis's map of additional endpoints."""
     return [node.host, node.port, node.name, {}]
 
 
@@ -139,6 +144,7 @@ def read_only(_: ServerContext, connection: Connection, call: LocalCall) -> Any:
 
 
 def asking(_: ServerContext, __: Connection, ___: LocalCall) -> Any:
+    """Handle ASKING, which has no effect, because hash slots never migrate."""
     return OK
 
 

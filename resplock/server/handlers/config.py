@@ -220,6 +220,7 @@ def config_get(context: ServerContext, _: Connection, call: LocalCall) -> Any:
         raise CommandError(
             f"CONFIG GET accepts at most {count_max} parameters with a total of at most {bytes_max} bytes"
         )
+    # Skip an empty pattern, which `glob` would treat as "everything".
     matchers = [glob.compile(pattern.lower()) for pattern in patterns if pattern]
     return {
         name: str(setting.show(context))
@@ -249,6 +250,7 @@ def config_set(context: ServerContext, _: Connection, call: LocalCall) -> Any:
         except ValueError as error:
             raise _config_set_error(name, error) from None
     if tls_changes:
+        # TLS settings are validated and applied together, under the name of the first one.
         name = next(iter(tls_changes))
         try:
             changes[name] = tls_settings.prepare(context, tls_changes)
@@ -273,6 +275,7 @@ def _redact_secrets(argv: list[bytes]) -> None:
 def _prepare(context: ServerContext, setting: Setting, text: str) -> Change:
     if setting.prepare is not None:
         return setting.prepare(context, text)
+    # Setting an immutable parameter to its current value is not a change, so it succeeds.
     if text != str(setting.show(context)):
         raise ValueError("can't set immutable config")
     return lambda: None

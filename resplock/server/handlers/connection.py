@@ -27,7 +27,7 @@ _HELLO_NOAUTH = (
 
 def ping(_: ServerContext, connection: Connection, call: LocalCall) -> Any:
     message = call.values["message"]
-    if connection.in_subscriber_mode:
+    if connection.in_subscriber_mode:  # as in Redis, the reply has the shape of a message
         return [b"pong", message or b""]
     return SimpleString("PONG") if message is None else message
 
@@ -135,6 +135,7 @@ def client_alive(context: ServerContext, connection: Connection, call: LocalCall
 
 
 def client_capa(_: ServerContext, __: Connection, ___: LocalCall) -> Any:
+    """Handle CLIENT CAPA. No capability changes what resplock does, so all are accepted."""
     return OK
 
 
@@ -163,7 +164,7 @@ def client_trackinginfo(_: ServerContext, __: Connection, ___: LocalCall) -> Any
 
 
 def client_getredir(_: ServerContext, __: Connection, ___: LocalCall) -> Any:
-    return -1
+    return -1  # Redis's reply while tracking is off
 
 
 def client_flag(_: ServerContext, connection: Connection, call: LocalCall) -> Any:

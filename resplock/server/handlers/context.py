@@ -76,12 +76,14 @@ class Rate:
 
     def __init__(self, timestamp_ms: int) -> None:
         self._earlier = self._last = (timestamp_ms, 0)
+        """The two latest samples of (time, count), which are at least `_RATE_WINDOW_MS` apart."""
 
     def per_second(self, timestamp_ms: int, count: int) -> int:
         """Record the counter's value at `timestamp_ms`, and return its rate per second."""
         if timestamp_ms - self._last[0] >= _RATE_WINDOW_MS:
             self._earlier, self._last = self._last, (timestamp_ms, count)
         since_ms, before = self._earlier
+        # CONFIG RESETSTAT can lower the count.
         return max(count - before, 0) * 1000 // max(timestamp_ms - since_ms, 1)
 
 
@@ -130,6 +132,7 @@ class ServerContext:
         awaits_users = bool(self.clients.startup_gate) and not node.is_caught_up
         waiting = None if self.auto_join is None else self.auto_join.waiting_reason()
         health = assess(node, self.view(), self.link, self.paths, awaits_users, waiting)
+        # Raft is ready, but clients are still rejected until the users file is committed.
         if health.is_serving and (wait := self.clients.startup_gate.users_file_wait) is not None:
             return Health("loading", wait.message, wait.advice)
         return health
@@ -137,7 +140,7 @@ class ServerContext:
     def run_in_background(self, work: Coroutine[Any, Any, None]) -> None:
         """Run a handler's asynchronous part as a task. The task must reply through its connection."""
         task = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)
+        self._tasks.add(task)  # the event loop keeps only a weak reference
         task.add_done_callback(self._tasks.discard)
 
     def change_settings(self, values: Mapping[str, Any]) -> None:
@@ -160,7 +163,7 @@ class ServerContext:
         return self.topology.view(self.engine.node.core, self.port, local_address)
 
     def tls_view(self, local_address: str = "") -> ClusterView:
-        """Return the cluster view with TLS ports. For `local_address`, see `Topology.host_for`."""
+        """Return the cluster view with TLS ports. local_address: where the client connected to."""
         settings = self.settings
         ports = dict(self.peers.tls_ports) if self.peers else {}
         ports[NodeId(settings.node_id)] = settings.announce_tls_port or settings.tls_port

@@ -78,6 +78,7 @@ def latency_reset(context: ServerContext, _: Connection, call: LocalCall) -> Any
 
 def latency_histogram(context: ServerContext, _: Connection, call: LocalCall) -> Any:
     times = context.engine.observer.durations
+    # Redis names a subcommand `client|list`; the statistics use `CLIENT LIST`.
     names = [each.decode("latin-1").upper().replace("|", " ") for each in call.values["commands"]]
     return {
         name.lower().replace(" ", "|"): {
@@ -120,7 +121,7 @@ def debug_sleep(context: ServerContext, _: Connection, call: LocalCall) -> Any:
     try:
         seconds = float(call.values["seconds"])
     except ValueError:
-        seconds = -1.0
+        seconds = -1.0  # fails the range check below
     if not 0 <= seconds <= limits.DEBUG_SLEEP_S_MAX:
         raise CommandError(
             f"DEBUG SLEEP: seconds must be a number from 0 to {limits.DEBUG_SLEEP_S_MAX}"

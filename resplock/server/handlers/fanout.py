@@ -70,6 +70,7 @@ class Fanout:
         self._commands = commands
         self._pending: dict[int, _PendingFanout] = {}
         self._serial = 0
+        """The number of the latest request. Responses repeat it, and `_pending` is keyed by it."""
 
     def run(self, connection: Connection, call: LocalCall) -> Any:
         """Run a command on all nodes. Return the reply value, NO_REPLY or REPLIES_LATER."""
@@ -88,6 +89,7 @@ class Fanout:
                     nodes=sorted(missing),
                 )
             decoded = map(msgspec.msgpack.decode, encoded.values())
+            # None: the node could not parse the command, or has nothing to report.
             responses = [response for response in decoded if response is not None]
             connection.finish(
                 partial(_reply, connection, lambda: merge(context, connection, call, responses))
@@ -104,6 +106,7 @@ class Fanout:
             return {}
         done: asyncio.Future[_Responses] = asyncio.get_running_loop().create_future()
         self._await_responses(recipients, done.set_result, timeout_ms)
+        # If the caller is canceled, `done` must still accept the result.
         return await asyncio.shield(done)
 
     def _await_responses(
@@ -126,6 +129,7 @@ class Fanout:
         pending = self._pending.get(message.serial)
         if pending is not None and peer_id in pending.missing:
             pending.missing.remove(peer_id)
+            # The payload is a view of the receive buffer, which the copy does not keep alive.
             pending.responses[peer_id] = message.payload.copy()
             if not pending.missing:
                 self._complete(message.serial)

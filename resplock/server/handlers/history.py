@@ -72,6 +72,7 @@ class HistoryQueries:
         core = self._context.engine.node.core
         members = core.configuration.voters + core.configuration.learners
         request = [REQUEST, msgspec.msgpack.encode(query)]
+        # Each node gives up after HISTORY_ANSWER_MS. The extra 500 ms lets its response arrive.
         own, responses = await asyncio.gather(
             self._answer(query), self._fanout.gather(request, limits.HISTORY_ANSWER_MS + 500)
         )

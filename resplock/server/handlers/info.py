@@ -96,6 +96,7 @@ def _server(context: ServerContext) -> Fields:
         "server_time_usec": unix_ms() * 1000,
         "uptime_in_seconds": uptime_s,
         "uptime_in_days": uptime_s // 86400,
+        # The engine ticks every 10 ms while it is busy.
         "hz": 100,
         "configured_hz": 100,
         "executable": sys.executable,
@@ -387,6 +388,7 @@ def _average_ttls(table: LockTable, now_ms: int) -> dict[int, int]:
     while left and (slot := table.locks.next_used_slot(slot + 1)) < SLOTS:
         names = table.locks.sample(slot, left)
         for name in names:
+            # A key without a TTL has no deadline. A name's first byte is its database.
             if end_ms := table.deadline_of(name):
                 found.setdefault(name[0], []).append(max(end_ms - now_ms, 0))
         left -= len(names)

@@ -28,7 +28,7 @@ def resident_bytes() -> int:
 
 def peak_bytes() -> int:
     """Return this process's peak resident memory."""
-    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
+    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024  # Linux reports KiB
 
 
 def clients_bytes(context: ServerContext) -> int:
@@ -82,6 +82,7 @@ def _findings(context: ServerContext) -> list[str]:
 
 
 def memory_purge(_: ServerContext, __: Connection, ___: LocalCall) -> Any:
+    """Handle MEMORY PURGE, which does nothing, as in a Redis that is built without jemalloc."""
     return OK
 
 

@@ -103,6 +103,7 @@ def _pubsub_numpat(
     context: ServerContext, _: Connection, call: LocalCall, others: Sequence[list[bytes]] = ()
 ) -> Any:
     """Handle PUBSUB NUMPAT: count the distinct patterns on all nodes."""
+    # The list of patterns can be truncated, so use the exact count if there is nothing to merge.
     if not others:
         return context.clients.pubsub.pattern_count
     return len(set(chain(_patterns(context, call), *others)))
@@ -147,6 +148,11 @@ def _confirm_each(
     names: Iterable[bytes],
     change: Callable[[Connection, bytes], int],
 ) -> Any:
+    """Subscribe to or unsubscribe from each name, and send one confirmation for each.
+
+    change: does that for one name, and returns the count to report. It covers either shard subscriptions or
+    the others, whereas the connection needs the total.
+    """
     pubsub = context.clients.pubsub
     for name in names:
         count = change(connection, name)

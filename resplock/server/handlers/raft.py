@@ -127,6 +127,7 @@ def _peer_status(context: ServerContext, peer: PeerStatus, node: NodeView | None
 def raft_proposals(context: ServerContext, _: Connection, __: LocalCall) -> Any:
     counts, latencies = context.engine.node.proposals, context.engine.latencies
     return {
+        # A command that was handed back for another attempt is added again, and must count once.
         "total": counts.added - counts.returned,
         "pending": context.engine.node.unresolved,
         "successful": counts.successful,
@@ -187,6 +188,7 @@ async def _probe(context: ServerContext, id: NodeId, address: Address) -> str:
             f"{id} at {address} belongs to another cluster, {peer_hello.cluster_id}; "
             f"this cluster is {cluster_id}"
         )
+    # A new node stays out of any cluster while its own --cluster list omits it.
     report = peer_hello.join
     if (
         report is not None
@@ -204,6 +206,7 @@ async def _probe(context: ServerContext, id: NodeId, address: Address) -> str:
             f"{id} at {address} supports feature levels up to {peer_hello.level}, but this cluster is at "
             f"level {level}: upgrade {id} to a newer release"
         )
+    # The cluster's level may be higher than this node knows, and too high for an older release.
     if peer_hello.level < levels.NEWEST and not node.is_caught_up:
         raise CommandError(LEVEL_UNKNOWN.reason, "CLUSTERDOWN")
     return peer_hello.server.uuid
@@ -233,6 +236,7 @@ def raft_skip(context: ServerContext, connection: Connection, call: LocalCall) -
 
 
 def _administer(context: ServerContext, connection: Connection, request: AdminRequest) -> Any:
+    """Submit an operator's request. The engine delivers the reply to the connection."""
     connection.mark_outstanding()
     context.engine.submit_admin(connection, request)
     return REPLIES_LATER

@@ -84,6 +84,7 @@ def _count_replicas(context: ServerContext, index: Index) -> int:
     core = context.engine.node.core
     if core.is_leader:
         return sum(peer.match_index >= index for peer in core.status().peers)
+    # A quorum, minus this node.
     return len(core.configuration.voters) // 2
 
 

@@ -1,4 +1,8 @@
-"""Handlers of SENTINEL. Every node acts as a Sentinel that monitors one master, the leader."""
+"""Handlers of SENTINEL. Every node acts as a Sentinel that monitors one master, the leader.
+
+`view.owner` is the leader, or the last known one. Fields for Sentinel internals that resplock lacks are
+constants.
+"""
 
 from __future__ import annotations
 

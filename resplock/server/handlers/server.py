@@ -27,6 +27,7 @@ def info(context: ServerContext, _: Connection, call: LocalCall) -> Any:
 
 def time_(context: ServerContext, _: Connection, __: LocalCall) -> Any:
     """Handle TIME. Use the same clock as TIME in scripts, so that applications can compare the two."""
+    # How far that clock is ahead of the local monotonic clock; None while scripts get Unix time.
     offset_ms = context.engine.node.script_time_offset_ms
     now_us = time.time_ns() // 1000 if offset_ms is None else now_ns() // 1000 + 1000 * offset_ms
     seconds, us = divmod(now_us, 1_000_000)
@@ -63,7 +64,7 @@ def shutdown(context: ServerContext, _: Connection, call: LocalCall) -> Any:
             raise CommandError("syntax error")
         raise CommandError("No shutdown in progress.")
     context.shut_down()
-    return NO_REPLY
+    return NO_REPLY  # as in Redis, the client only sees the connection close
 
 
 HANDLERS: dict[str, Handler] = {

@@ -80,6 +80,7 @@ def _field(name: str) -> str:
 
 
 def _parse(name: str, text: str) -> Any:
+    """Convert text to a setting's type, which its default reveals; None means a path. Raises ValueError."""
     default = getattr(Settings(), _field(name))
     if isinstance(default, bool):
         if text.lower() not in _YES_OR_NO:
