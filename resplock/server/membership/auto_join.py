@@ -10,6 +10,10 @@ their own probes. What a node does with them depends on its situation:
   listed.
 - A node without a leader finds out why it is not a member, and whether it may start over.
 
+Terms: a *probe* is a connection that only exchanges handshakes. A *server* is a node ID with one data
+directory (UUID). A *tombstone* is the `id/uuid` string that records a server's removal in the configuration.
+A removed ID is *blocked* from automatic joining until it is *unlisted*, that is, in no member's list.
+
 Invariants:
 
 - No member is removed, and a new member starts as a learner.
@@ -84,6 +88,7 @@ class AutoJoin:
         self.must_discard_data = False
         """Whether this server was removed and is listed again, so that it must restart with an empty disk."""
         self._is_verified = True
+        """False while this node must rule out another cluster before it serves."""
         self._previous_servers: list[str] | None = None
         """The servers that the previous round of the verification found, if it found no problem."""
         self._base = Configuration()
@@ -101,9 +106,8 @@ class AutoJoin:
         self.cluster_id = cluster_id
         self._node.has_clock_tokens = has_clock_tokens(cluster_id)
         if not self._is_enabled:
-            self._persist_verified(
-                True
-            )  # omitting --auto-join is how an operator skips the verification
+            # Omitting --auto-join is how an operator skips the verification.
+            self._persist_verified(True)
         elif self._is_alone or not was_verified:
             self._is_verified = False
             self._verify({node.id: "no reply yet" for node in self._others})
@@ -158,11 +162,13 @@ class AutoJoin:
         self._base = configuration = core.configuration
         if not (self._is_enabled and self.cluster_id):
             return []
+        # This node must find out its own situation, so it asks every listed node.
         if not self._is_verified or core.leader_id is None or core.is_removed:
             return [listed_member(node) for node in self._others]
         if not core.is_leader:
             return []
         targets = [listed_member(node) for node in self._addable(configuration)]
+        # Unblocking an ID needs the list of every member.
         if self._unlisted_ids(configuration):
             members = configuration.voters + configuration.learners
             targets += [member for member in members if member.id != self._me.id]
@@ -179,6 +185,7 @@ class AutoJoin:
         }
         in_cluster = {id: each for id, each in hellos.items() if each.cluster_id == self.cluster_id}
         self._strangers = self._foreign(replies)
+        # Even after a verification, a node that is still alone stops serving if there is new doubt.
         if self._is_alone and (not self.is_listed or self._strangers):
             self._is_verified = False
         if not self._is_verified:
@@ -230,7 +237,7 @@ class AutoJoin:
                 continue
             reply = replies.get(member.id)
             if reply is None or reply.join is None:
-                return None
+                return None  # this member may still list the ID
             listed.update(reply.join.listed)
         for id in self._unlisted_ids(self._base):
             if id not in listed:
@@ -251,7 +258,7 @@ class AutoJoin:
     def _verify(self, replies: Replies) -> None:
         """Serve once two successive rounds find the same servers, all empty or in this cluster.
 
-        `Formation` explains why one round is not enough.
+        One round is not enough: its replies come from different instants, between which a node can change.
         """
         reason = self._objection(replies)
         servers = None
@@ -282,7 +289,7 @@ class AutoJoin:
             return problem
         assert isinstance(reply, Hello)
         if reply.cluster_id:
-            return None
+            return None  # it is this cluster: `_objection` has ruled out any other
         if not reply.empty:
             return Obstacle(
                 f"{node.id} has data, but has not reported its cluster yet", data_advice(node.id)
@@ -318,6 +325,7 @@ class AutoJoin:
         report, me = reply.join, self._me
         if report is None or tombstone(me) not in report.tombstones:
             return False
+        # Another server has already joined under this ID.
         is_replaced = any(member.id == me.id for member in reply.members)
         return me.id in report.listed and not is_replaced and not _is_blocked(report)
 

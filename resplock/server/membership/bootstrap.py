@@ -106,7 +106,7 @@ def read_cluster(directory: Path) -> ClusterFile | None:
             if found.crc32 == _crc(found):
                 return found
     except msgspec.MsgspecError:
-        version = 0
+        version = 0  # undecodable, so report it as corrupt
     if version > FORMAT:
         raise UnsupportedFormat(
             f"{path}: has format {version}, but this release supports only formats up to {FORMAT}. Start "
@@ -170,6 +170,7 @@ async def find_cluster(
     found = read_cluster(directory)
     if found is not None:
         check_address_unchanged(found, me)
+        # No peer knows a standalone node's address, so it may change.
         if found.is_standalone and found.me != me:
             found = msgspec.structs.replace(found, me=me)
             write_cluster(directory, found)
@@ -305,7 +306,7 @@ async def form(
         replies = await probe_all(peers, (member for member in listed if member.id != me.id))
         found = formation.on_round(configured, replies)
         if found is None:
-            continue
+            continue  # a second round must confirm this one
         if isinstance(found, ClusterFile):
             _log_formation(found, me, settings)
             return found
@@ -315,6 +316,7 @@ async def form(
             logger.info("waiting for the cluster to form", reason=found.reason, advice=found.advice)
             reported = found
             report_due = time.monotonic() + limits.WARNING_INTERVAL_MS / 1000
+        # The jitter keeps the nodes from probing in lockstep.
         await asyncio.sleep(_PROBE_EVERY_S * peers.rng.uniform(0.5, 1.0))
 
 
@@ -354,6 +356,8 @@ def open_log(
     """
     has_copies = cluster is not None and not cluster.is_standalone
     try:
+        # The last run found corruption that the startup checks cannot see. Without another copy of the data,
+        # try the log anyway.
         if has_copies and (corruption := read_corruption(directory.path)):
             raise CorruptLog(corruption)
         return _open_log(directory, write_buffer_bytes), cluster
@@ -387,6 +391,7 @@ def _reset_as_new_server(
     old = directory.uuid
     directory.replace_uuid()
     me = cluster.me and msgspec.structs.replace(cluster.me, uuid=directory.uuid)
+    # The new server is not an initial member, so it must wait to be added.
     cluster = ClusterFile(cluster.cluster_id, (), me)
     write_cluster(directory.path, cluster)
     with storage_errors(quarantine, "move the corrupt data aside"):

@@ -1,7 +1,8 @@
 """Decide whether a node with an empty disk forms a new cluster, or belongs to an existing one.
 
 Pure. The node probes all other nodes in its --cluster list, in rounds, and passes the replies to `Formation`.
-`bootstrap` does the I/O for the server; the simulator runs the same rules.
+A probe is a connection that only exchanges handshakes (`Hello`). `bootstrap` does the I/O for the server; the
+simulator runs the same rules.
 
 Invariants:
 
@@ -113,6 +114,7 @@ class Formation:
         self._me = me
         self._clock_tokens = clock_tokens
         self._previous: ClusterFile | Obstacle | None = None
+        """What the previous round suggested."""
 
     def on_round(
         self, configured: tuple[ClusterNode, ...], replies: Replies
@@ -120,6 +122,7 @@ class Formation:
         """Return this node's cluster, or the reason to keep waiting, or None to probe again immediately."""
         found = decide(configured, self._me, replies, clock_tokens=self._clock_tokens)
         previous, self._previous = self._previous, found
+        # Only a new cluster needs a second round, not one that already exists.
         exists = any(isinstance(reply, Hello) and reply.cluster_id for reply in replies.values())
         return found if isinstance(found, Obstacle) or exists or found == previous else None
 
@@ -184,9 +187,11 @@ def _existing_cluster(
             return combine([Obstacle(waiting, advice), *problems])
     initial = next((reply.initial_members for reply in replies if reply.initial), ())
     if any((member.id, member.uuid) == (me.id, me.uuid) for member in initial):
+        # The others formed the cluster with this data directory, before this node had seen enough replies.
         return ClusterFile(cluster_id, initial, me)
     current = {member.uuid for reply in replies for member in reply.members}
-    # If every node replied and none knows the initial members, those members are gone.
+    # Join as a new server if this one is neither an initial nor a current member. If every node replied and
+    # none knows the initial members, those members are gone.
     if initial or not problems or (current and me.uuid not in current):
         return ClusterFile(cluster_id, (), me)
     reason = f"cluster {cluster_id} exists, but none of its initial members responds"

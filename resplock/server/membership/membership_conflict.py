@@ -62,6 +62,7 @@ class MembershipConflictDetector:
         self._peers = peers
         self._fatal = fatal
         self._checking: dict[MembershipClaim, asyncio.Task[None]] = {}
+        """The claims that are being checked, or were checked within `_CHECK_INTERVAL_S`."""
         self._origin = origin
         self._claim: MembershipClaim | None = None
         """The confirmed claim that keeps the node out of service."""
@@ -128,11 +129,13 @@ class MembershipConflictDetector:
             host, port = split_host(claim.peer_address)
             reply = await self._peers.probe(host, port, claim.node, certificate)
         except (Unreachable, ValueError):
-            return
+            return  # no evidence either way; the claimant's next handshake starts another check
         if reply.cluster_id != claim.cluster_id:
             return
         me = self._peers.identity.member
+        # A claimant that does not report its current members can confirm a claim, but not clear one.
         members = reply.members or reply.initial
+        # This node's ID with another UUID: the cluster knows a data directory that this node has lost.
         if any(member.id == me.id and member.uuid != me.uuid for member in members):
             self._accept(claim)
         elif reply.members and self._claim and self._claim.cluster_id == claim.cluster_id:

@@ -89,6 +89,7 @@ class ProvenanceStore:
         if is_corrupt:
             logger.warning("replacing a corrupt provenance file", path=str(path))
         origin = _derive_origin(cluster, last_token)
+        # A corrupt file may have recorded unfinished checks, so repeat both.
         awaits_claims = origin is Origin.ALONE and (is_new or is_corrupt)
         self._store(Provenance(uuid, origin, not is_corrupt, awaits_claims))
 

@@ -103,7 +103,7 @@ def restore_into(
 
     source: a data directory that is not in use, or a snapshot file. None creates an empty cluster, whose
     fencing tokens still exceed those of earlier clusters.
-    accept_loss: see `Log.open` and `_replay`.
+    accept_loss: continue even if the source lacks acknowledged entries, or contains a skipped command.
     accept_clock: continue even if this machine's clock is behind the latest time in the source.
     reset_users: drop all ACL users.
 
@@ -126,6 +126,7 @@ def restore_into(
         is_clock_behind = now_ms < table.now.unix_ms - UNIX_OFFSET_DRIFT_MS
         if source is not None and not accept_clock:
             _check_clock(source, now_ms, table.now.unix_ms)
+            # The clock is at most slightly behind. Use the later time, which gives the higher tokens.
             now_ms = max(now_ms, table.now.unix_ms)
         table.mark_restored(
             _fencing_token_floor(table.last_version, now_ms * 1000, is_clock_behind=is_clock_behind)
@@ -149,6 +150,7 @@ def restore_into(
 
 def _empty_state() -> tuple[LockTable, SnapshotMeta]:
     """Return an empty state machine, and a log position to continue from."""
+    # Index 1 and term 1, because index 0 means that there is no snapshot.
     return LockTable(), SnapshotMeta(1, 1)
 
 
@@ -252,6 +254,7 @@ def _read(source: Path, copy: Path, accept_loss: bool) -> tuple[LockTable, Snaps
             with contextlib.suppress(StorageError):  # harmless: the copy is discarded
                 log.close()
     except StorageError as error:
+        # Name the operator's directory, not the temporary copy.
         raise StorageError(str(error).replace(str(copy), str(source))) from error
 
 
@@ -268,10 +271,12 @@ def _replay(log: Log, accept_loss: bool) -> tuple[LockTable, SnapshotMeta]:
 
     accept_loss: continue even if every usable snapshot contains a command that the cluster has skipped.
     """
+    # The commands that the cluster has skipped, and those that fail during this replay.
     skips, failed = SkipTracker(), SkipTracker()
     for entry in _entries_after(log, log.first_index - 1):
         if entry.kind is EntryKind.SKIP:
             skips.add_entry(entry)
+    # An error leaves the state partly updated, so each attempt starts from the snapshot again.
     while True:
         table, index = _untainted_table(log, skips, accept_loss)
         try:
@@ -387,9 +392,10 @@ def _write(path: Path, node_id: NodeId, table: LockTable, meta: SnapshotMeta) ->
                 writer.write(chunk)
             writer.commit()
         finally:
-            writer.abort()
+            writer.abort()  # does nothing after `commit`
         log = Log.open(path)
         try:
+            # The node's term must not be behind the snapshot's.
             log.save(HardState(meta.term), ())
         finally:
             log.close()
