@@ -81,6 +81,7 @@ class HttpConnection(asyncio.Protocol):
         except h11.RemoteProtocolError as error:
             self._send(_error(HTTPStatus(error.error_status_hint), str(error)))
             return
+        # Otherwise, the request's headers are still incomplete.
         if isinstance(request, h11.Request):
             self._send(self._handle(request))
 

@@ -105,7 +105,7 @@ def _labeled(
     *,
     is_counter: bool = False,
 ) -> Metric:
-    """Return a metric with one sample per label value: a counter if `counts` is set, otherwise a gauge."""
+    """Return a metric with one sample per label value: a counter if `is_counter`, otherwise a gauge."""
     kind = CounterMetricFamily if is_counter else GaugeMetricFamily
     metric = kind(f"resplock_{name}", help_text, labels=[label])
     for label_value, value in values:
@@ -243,7 +243,7 @@ def _locks(context: ServerContext) -> Iterator[Metric]:
         "contested_locks", "Number of locks with at least one waiter.", table.queues.lock_count
     )
     if not context.engine.node.is_caught_up:
-        return
+        return  # the counters are behind, which Prometheus would take for a reset
     counters = table.totals.counters()
     for name, help_text in _LOCK_COUNTER_HELP.items():
         yield _counter(name, help_text, counters[name])
@@ -304,6 +304,7 @@ def _history(context: ServerContext) -> Iterator[Metric]:
 
 
 def _lock_histogram(name: str, help_text: str, times: Histogram) -> Metric:
+    """Convert a history histogram, whose bucket bounds are 1 ms, 4 ms, 16 ms and so on."""
     bounds = [str(4**power / 1000) for power in range(len(times.counts) - 1)]
     buckets = list(zip([*bounds, "+Inf"], accumulate(times.counts), strict=True))
     return HistogramMetricFamily(f"resplock_{name}", help_text, buckets, times.total_ms / 1000)
