@@ -45,6 +45,7 @@ class Dialer:
     async def _run(self) -> None:
         failures = 0
         while True:
+            # A session that ends quickly counts as a failure too, so that the backoff keeps growing.
             failures += 1
             try:
                 session = await self._connect()
@@ -78,6 +79,7 @@ class Dialer:
             connections = await asyncio.gather(*dialing)
             return self._attach(self._peers.link(self.member.id), number, connections)
         except BaseException:
+            # A session needs both connections, so close the one that may have succeeded.
             for attempt in dialing:
                 attempt.cancel()
             for outcome in await asyncio.gather(*dialing, return_exceptions=True):
@@ -86,6 +88,7 @@ class Dialer:
             raise
 
     def _attach(self, link: Link, number: int, connections: list[tuple[Stream, Hello]]) -> Session:
+        """Make the RAFT and COMMANDS connections the link's dialed session. Raises Unreachable."""
         (raft, peer_hello), (commands, second_hello) = connections
         close_reason = raft.close_reason or commands.close_reason
         if close_reason or second_hello.incarnation != peer_hello.incarnation:
@@ -148,5 +151,6 @@ async def dial_member(
 
 def backoff_ms(failures: int, uniform: Callable[[float, float], float]) -> float:
     """Return the delay before the next attempt: capped exponential backoff with jitter."""
+    # The exponent is limited so that the float cannot overflow.
     uncapped_ms = limits.PEER_BACKOFF_MS_MIN * 2.0 ** min(failures, 16)
     return min(uncapped_ms, limits.PEER_BACKOFF_MS_MAX) * uniform(0.5, 1.0)

@@ -34,6 +34,7 @@ class FrameDecoder:
         self.bytes_max = bytes_max
         self._buffer = bytearray()
         self._needed = PREFIX_BYTES
+        """The bytes to wait for: the prefix, or the whole frame once its length is known."""
 
     def __len__(self) -> int:
         """Return the number of bytes in the buffer."""

@@ -213,7 +213,8 @@ def clock_skew_ms(local: Hello, remote: Hello) -> int:
     remote: the reply to `local`, which must have just arrived.
     """
     if not remote.unix_ms:
-        return 0
+        return 0  # 0.3.0 and earlier send no time
+    # The peer read its clock between `local.unix_ms` and now, so only a time outside that range is skew.
     return max(remote.unix_ms - unix_ms(), 0) or min(remote.unix_ms - local.unix_ms, 0)
 
 
@@ -236,6 +237,7 @@ def decode(payload: bytes | bytearray) -> Hello | Rejection:
     try:
         if version == PROTOCOL_VERSION:
             return _decoder.decode(body)
+        # Only a `Rejection` has the same format in every protocol version.
         return _rejection_decoder.decode(body)
     except (ValueError, RecursionError) as error:
         if version != PROTOCOL_VERSION:
@@ -251,12 +253,12 @@ def check_hello(
 ) -> Rejection | None:
     """Return the reason to reject a peer's handshake, or None to accept it.
 
-    removed: the tombstones of removed servers.
+    removed: the tombstones (`id/uuid`) of removed servers.
     level: the cluster's current feature level.
     """
     me, other = local.member, remote.server
     if remote.kind is ConnectionKind.PROBE:
-        return None
+        return None  # any server may ask, because that is how nodes find their cluster
     if local.cluster_id and remote.cluster_id != local.cluster_id:
         which = f"cluster {remote.cluster_id}" if remote.cluster_id else "no cluster yet"
         return Rejection(

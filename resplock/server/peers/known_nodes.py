@@ -67,6 +67,7 @@ class KnownNodes:
         """The names of the certificates that have been looked up. Any that is still unknown is rejected."""
         self._lookup_task: asyncio.Task[None] | None = None
         self._last_lookup_ms = -limits.PEER_QUERY_INTERVAL_MS
+        """When the last lookup ended. The initial value makes the first one due immediately."""
 
     def close(self) -> None:
         """Cancel the running lookup, if any."""
@@ -76,7 +77,8 @@ class KnownNodes:
     def set_members(self, members: tuple[Member, ...], removed: frozenset[str]) -> None:
         """Update the cluster's members, and forget reported members that have been removed."""
         if not self._members:
-            self._reported_members.clear()  # see `_query_node`
+            # Reports from before this node had members may rest only on the --join address.
+            self._reported_members.clear()
         me = self._peers.identity.member.id
         self._members = tuple(member for member in members if member.id != me)
         for address, reported in self._reported_members.items():
@@ -120,7 +122,10 @@ class KnownNodes:
         id: str | None,
         expected_certificate: Certificate | None,
     ) -> Rejection | None:
-        """Return the reason to reject a server that this node has dialed, or None. See `Peers.probe`.
+        """Return the reason to reject a server that this node has dialed, or None.
+
+        id: the expected node ID, if known.
+        expected_certificate: the certificate that the server must present, if it has connected before.
 
         If only an operator-supplied address is known, the ID that the server reports is trusted. Otherwise,
         certificates without a host name would be unusable.
@@ -209,6 +214,7 @@ class KnownNodes:
             address: self._reported_members[address]
             for address in queried & self._reported_members.keys()
         }
+        # Bound the set. A forgotten certificate is only looked up again.
         if len(self._looked_up_names) > limits.PEERS_QUERIED_MAX:
             self._looked_up_names.clear()
         self._looked_up_names |= self._pending_names

@@ -39,14 +39,16 @@ class Session:
     """A session with a peer, which consists of two streams."""
 
     def __init__(self, link: Link, peer_hello: Hello, number: int, dialed: bool) -> None:
-        """number: the session number that the dialer assigned."""
+        """number: the session number that the dialer assigned.
+        dialed: whether this node opened the session.
+        """
         self.link = link
         self.peer_hello = peer_hello
         self.number = number
         self.dialed = dialed
         self.up = False
         self.sweeps = 0
-        """The number of sweeps since the session began."""
+        """The number of periodic timeout checks since the session began."""
         self.ended = asyncio.Event()
         self.streams: dict[ConnectionKind, Stream] = {}
 
@@ -58,6 +60,7 @@ class Session:
         """Attach a stream. The session is up once both streams are attached."""
         assert kind not in self.streams
         self.streams[kind] = stream
+        # No frame may be delivered before `link_up`, which needs both streams.
         stream.pause()
         stream.on_lost = self._on_lost
         if kind is ConnectionKind.RAFT:
@@ -115,6 +118,7 @@ class Link:
         self.id = id
         self.peers = peers
         self.dialed: Session | None = None
+        """The session that this node opened; `accepted` is the one that the peer opened."""
         self.accepted: Session | None = None
         self.sending: Session | None = None
         """The session through which this node sends; None while the link is down."""
@@ -150,6 +154,7 @@ class Link:
         for other in (self.dialed, self.accepted):
             if other is not None and other.incarnation != session.incarnation:
                 other.end("the peer restarted")
+        # The callbacks above may have ended the session.
         if session.up and not session.ended.is_set():
             if not self._is_confirmed:
                 self._log_connected(session)
@@ -184,7 +189,7 @@ class Link:
         before, self.receiving = self.receiving, session
         if before is not None and before is not session:
             before.end("the peer has switched to another connection")
-            self.receiving = session
+            self.receiving = session  # `session_ended` has just cleared it
 
     def end(self, reason: str) -> None:
         """Close all sessions."""

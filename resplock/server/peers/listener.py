@@ -79,7 +79,7 @@ class PeerListener:
     def sweep(self, sweeps_max: int) -> None:
         """Close connections whose handshake is overdue.
 
-        `Stream.check_partial_frame` explains why sweeps are counted.
+        Calls (sweeps) are counted instead of time, so that a pause of this process is not blamed on the peer.
         """
         for stream, sweeps in list(self.unidentified.items()):
             self.unidentified[stream] = sweeps + 1
@@ -104,6 +104,7 @@ class PeerListener:
             )
             self._remove_and_warn(stream, str(error))
             return
+        # A dialer must start with a `Hello`.
         if isinstance(hello, Rejection):
             self._remove_and_warn(stream, hello.text)
             stream.abort(hello.text)

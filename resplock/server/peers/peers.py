@@ -6,6 +6,9 @@ returns.
 
 Events are never delivered reentrantly, during a call from the node. They all come from the event loop:
 received data, closed connections and timers.
+
+Terms: a *session* is the pair of streams (`RAFT` and `COMMANDS`) that one side has opened. A *probe* is a
+connection that only exchanges handshakes. A *sweep* is the periodic check for timeouts.
 """
 
 from __future__ import annotations
@@ -161,11 +164,15 @@ class Peers:
         self._dialers: dict[NodeId, Dialer] = {}
         self._removal_timers: dict[NodeId, asyncio.TimerHandle] = {}
         self._removed: frozenset[str] = frozenset()
+        """The tombstones (`id/uuid`) of removed servers, which are rejected."""
         self._level = levels.FIRST
         self._sessions = 0
+        """The number of the last session that this node has dialed."""
         self._raft: dict[NodeId, Stream] = {}
+        """The stream for Raft messages to each peer whose link is up; `_commands` has the other stream."""
         self._commands: dict[NodeId, Stream] = {}
         self._queued: list[Stream] = []
+        """The streams that have messages for the next `flush`."""
         self._sweep_timer = self._loop.call_later(_SWEEP_INTERVAL_S, self._sweep)
 
     # --- for the node ----------------------------------------------------------------------------
@@ -317,7 +324,10 @@ class Peers:
         id: str | None,
         certificate: Certificate | None = None,
     ) -> tuple[Stream, Hello]:
-        """Connect to a node and perform the handshake; see `probe` and `stream.dial`. Raises Unreachable."""
+        """Connect to a node, and return the paused stream and its handshake. Raises Unreachable.
+
+        id, certificate: what the node must present, if known.
+        """
 
         def check_certificate(stream: Stream, peer_hello: Hello) -> Rejection | None:
             return self.known_nodes.check_outbound(stream, peer_hello, host, id, certificate)
@@ -391,6 +401,7 @@ class Peers:
                 rejection.code == RejectionCode.CLUSTER
                 and peer_hello.meant_for == self.identity.member.id
             ):
+                # Another cluster takes this node for its member, so this node may have lost its disk.
                 self.on_foreign_cluster(peer_hello, stream.certificate)
             return rejection
         if self.is_local_only and not self._members and not is_loopback(stream.host):
@@ -406,6 +417,7 @@ class Peers:
             return None
         if rejection is not None:
             return rejection
+        # A node that waits to be added joins the cluster of the first member that connects.
         if not self.identity.cluster_id:
             self._adopt_cluster(peer_hello.cluster_id)
         if peer_hello.kind is ConnectionKind.SNAPSHOT:
@@ -431,6 +443,7 @@ class Peers:
         if link is None or link.sending is None or member is None:
             return None
         uuid = link.sending.peer_hello.server.uuid
+        # The real member is connected, and the newcomer has a different data directory.
         if uuid == member.uuid != peer_hello.server.uuid:
             return Rejection(
                 RejectionCode.DUPLICATE_ID,
@@ -443,6 +456,7 @@ class Peers:
         """Add an inbound stream to its session, or start a new session with it."""
         link = self.link(peer_hello.server.id)
         session = link.accepted
+        # Reject a connection that arrives late, for an older session, or twice.
         if session is not None and session.incarnation == peer_hello.incarnation:
             if peer_hello.session < session.number or (
                 peer_hello.session == session.number and peer_hello.kind in session.streams
@@ -453,6 +467,7 @@ class Peers:
             peer_hello.session,
         ):
             fresh = Session(link, peer_hello, peer_hello.session, dialed=False)
+            # Set first, so that ending the old session does not discard the link as idle.
             link.accepted = fresh
             if session is not None:
                 session.end("the peer reconnected")
@@ -485,7 +500,7 @@ class Peers:
         self._dialers[id] = Dialer(self, member)
 
     def _remove_member(self, id: NodeId) -> None:
-        """Stop dialing a former member, and close its link later."""
+        """Stop dialing a former member, and close its link later, so that it can learn of its removal."""
         if id in self._dialers:
             self._dialers.pop(id).stop()
         self._removal_timers[id] = self._loop.call_later(

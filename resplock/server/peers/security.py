@@ -68,6 +68,7 @@ class PeerTls:
             stream.reject(rejection)
             raise NoHandshake(rejection.text)
         except (NoHandshake, HandshakeRejected) as error:
+            # A plaintext peer just closes the connection. Any other rejection would recur without TLS.
             is_tls_error = (
                 isinstance(error, NoHandshake) or error.rejection.code == RejectionCode.CERTIFICATE
             )

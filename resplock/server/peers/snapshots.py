@@ -62,6 +62,7 @@ logger = structlog.get_logger()
 _TRAILER_BYTES = 28
 """The size of a snapshot file's trailer, which contains a checksum over all chunk checksums."""
 _INBOX_MESSAGES_MAX = 2 * limits.SNAPSHOT_WINDOW_BYTES // limits.SNAPSHOT_CHUNK_BYTES_MAX + 4
+"""Twice the chunks of a full send window, plus room for the other messages."""
 
 
 class SnapshotEvents(Protocol):
@@ -101,7 +102,7 @@ class _Inbox:
         self.queue.put_nowait(self._decode(payload))
 
     def _on_lost(self, _: Stream, __: str, ___: bool) -> None:
-        self.queue.put_nowait(None)
+        self.queue.put_nowait(None)  # tells the task that the connection has ended
 
 
 class SnapshotTransfers:
@@ -125,6 +126,7 @@ class SnapshotTransfers:
         self.incoming = _IncomingSnapshot(directory)
         self._receiver: asyncio.Task[None] | None = None
         self._is_installing = False
+        """Whether a complete file is being loaded. A new transfer must not interrupt that."""
         peers.on_snapshot_stream = self._accept
         self.incoming.remove()
 
@@ -183,6 +185,7 @@ class SnapshotTransfers:
                     )
                 if sending.outcome is not None:
                     return self._report_outcome(member, sending)
+                # `progress` is the most that any attempt has delivered. Exceeding it restarts the count.
                 attempts = attempts + 1 if sending.acknowledged <= progress else 1
                 progress = max(progress, sending.acknowledged)
                 if attempts >= limits.SNAPSHOT_ATTEMPTS_MAX:
@@ -214,6 +217,7 @@ class SnapshotTransfers:
                     stream.send(chunk)
                     while not inbox.queue.empty():
                         _handle_response(sending, inbox.queue.get_nowait())
+                # After the last chunk, the receiver needs time to verify and load the file.
                 timeout_ms = (
                     limits.SNAPSHOT_FINISH_MS_MAX
                     if sending.is_sent
@@ -248,6 +252,7 @@ class SnapshotTransfers:
     ) -> None:
         try:
             if previous is not None:
+                # The canceled transfer may still be writing to the file in a thread.
                 await asyncio.gather(previous, return_exceptions=True)
             stream.resume()
             await self._receive_file(stream, inbox, peer)
@@ -318,6 +323,7 @@ class _IncomingSnapshot:
     def __init__(self, directory: Path) -> None:
         self.state = SnapshotReceiver()
         self._final = directory
+        """The snapshot directory, to which a complete file is moved."""
         self._directory = directory / "incoming"
         self._path = self._directory
 
@@ -342,6 +348,7 @@ class _IncomingSnapshot:
             try:
                 os.lseek(fd, chunk.offset, os.SEEK_SET)
                 write_all(fd, chunk.data)
+                # The chunk crosses a multiple of `every`.
                 if chunk.offset // every != end // every:
                     os.fdatasync(fd)
             finally:
@@ -388,6 +395,7 @@ def _open_to_send(path: Path, meta: SnapshotMeta) -> tuple[int, Offer]:
         except BaseException:
             os.close(file)
             raise
+    # The checksum identifies the contents, so that a transfer resumes only with the same file.
     return file, Offer(meta, size, zlib.crc32(trailer))
 
 

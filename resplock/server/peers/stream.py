@@ -50,6 +50,7 @@ class Stream(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._is_paused = False
         self._partial_sweeps = 0
+        """The number of `check_partial_frame` calls for which the current frame has been incomplete."""
 
     # --- asyncio.Protocol ------------------------------------------------------------------------
 
@@ -84,7 +85,7 @@ class Stream(asyncio.Protocol):
             self._abort_and_notify(str(error), is_violation=True)
 
     def eof_received(self) -> bool:
-        return False
+        return False  # peers never half-close, so let the transport close
 
     def connection_lost(self, error: Exception | None) -> None:
         self.transport = None
@@ -140,6 +141,7 @@ class Stream(asyncio.Protocol):
         if self.transport is None or self.close_reason:
             return
         self.transport.write(data)
+        # Deferred, because `on_lost` must not run inside `flush`. True: it is a protocol violation.
         if self.transport.get_write_buffer_size() > limits.PEER_UNSENT_BYTES_MAX:
             self._loop.call_soon(
                 self._abort_and_notify, "the peer is not reading the data sent to it", True
@@ -225,6 +227,7 @@ class _OutboundHandshake:
 
     def _on_reply(self, payload: Payload) -> None:
         reply = handshake.decode(bytes(payload))
+        # Frames that follow the handshake must wait for the stream's next owner.
         self.stream.pause()
         if isinstance(reply, Rejection):
             self._fail(HandshakeRejected(reply))

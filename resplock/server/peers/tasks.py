@@ -27,6 +27,7 @@ async def in_thread(
     try:
         return await asyncio.shield(call)
     except asyncio.CancelledError:
+        # A thread cannot be interrupted, and the caller's cleanup may close a file that it is using.
         while not call.done():
             with contextlib.suppress(asyncio.CancelledError):
                 await asyncio.wait([call])
