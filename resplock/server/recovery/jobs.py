@@ -58,7 +58,7 @@ class RecoveryJobs:
         self._consistency_log.poll()
 
     def persist_unapplied(self) -> None:
-        """Persist `StateHealth.unapplied_from`. Call this after it changes, before any reply is sent."""
+        """Persist the first index of a failed entry. Call this after it changes, before any reply is sent."""
         self._rebuild.persist()
 
     def start_hashing(self) -> None:
@@ -74,5 +74,5 @@ class RecoveryJobs:
         self._resync.start(meta, table)
 
     def finish_resync(self, meta: SnapshotMeta) -> None:
-        """Make the snapshot from which the node has resynced the log's, and delete the older ones."""
+        """Finish a resync: make `meta` the log's current snapshot, and delete the older ones."""
         self._resync.finish(meta)

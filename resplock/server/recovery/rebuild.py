@@ -54,6 +54,7 @@ class RebuildJob:
         self._task: asyncio.Task[None] | None = None
         self._path: Path | None = None
         self._persisted = 0
+        """The index in the `unapplied` file; 0 for none."""
 
     def load(self, data_directory: Path) -> None:
         """Load `StateHealth.unapplied_from` from the previous run. Raises StorageError."""
@@ -96,6 +97,7 @@ class RebuildJob:
             await asyncio.sleep(_RETRY_DELAY_S)
             self._node.recovery.abort_rebuild()
             return
+        # False if this rebuild has become obsolete in the meantime.
         if self._node.finish_rebuild(state_rebuild):
             logger.info(
                 "state rebuilt",
@@ -106,6 +108,7 @@ class RebuildJob:
 
 
 def _load(directory: Path, meta: SnapshotMeta) -> LockTable:
+    """Load a snapshot's state, or an empty state if the node has no snapshot (index 0)."""
     return load_state(snapshot_files.read(directory, meta) if meta.index else None)
 
 

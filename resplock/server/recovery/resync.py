@@ -51,11 +51,12 @@ class ResyncJob:
         self._node.recovery.health.is_unverified_copy = self._has_copy_marker
         last_unix_ms = differences.last_unix_ms(data_directory)
         if last_unix_ms:
+            # Convert to the monotonic clock, so that the cooldown between resyncs survives a restart.
             self._node.recovery.health.resynced_ms = now_ms() - max(unix_ms() - last_unix_ms, 0)
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)
+        self._tasks.add(task)  # the event loop keeps only a weak reference
         task.add_done_callback(self._tasks.discard)
         task.add_done_callback(raise_task_error)
 
@@ -88,7 +89,7 @@ class ResyncJob:
 
     def finish(self, meta: SnapshotMeta) -> None:
         """Finish a resync: make `meta` the log's snapshot, and delete the older snapshots."""
-        # As after a snapshot of its own. A node that is stuck again and again may never take one.
+        # Compact as after a local snapshot, because a node that keeps getting stuck may never take one.
         self._log.compact(meta, through=Index(self._log.snapshot.index))
         logger.warning("resynced the state from the leader's snapshot", index=meta.index)
         directory = self._log.snapshot_directory
