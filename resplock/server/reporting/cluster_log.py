@@ -32,6 +32,7 @@ class ClusterLog:
         self._core = core
         self._last_leader: LeaderFound | None = None
         self._without_promise: list[NodeId] = []
+        """The voters that do not honor this leader's lease, as last logged."""
         self.elections = 0
         """The number of leaders that this process has seen elected."""
 
@@ -77,6 +78,7 @@ class ClusterLog:
                 assert_never(event)
 
     def _log_leader(self, event: LeaderFound) -> None:
+        # The event repeats when contact with the same leader is lost and regained.
         if event != self._last_leader:
             self._last_leader = event
             self.elections += 1
@@ -92,7 +94,7 @@ def _log_membership(event: MembershipChanged) -> None:
     if event.after is MemberKind.LEARNER:
         logger.info("this server is a learner, and will become a voter once it has caught up")
     elif event.before is None:
-        return
+        return  # the state at startup, not a change
     elif event.after is MemberKind.NON_MEMBER:
         logger.warning("this server is no longer a member of the cluster")
     elif event.last_index:  # the initial members of a new cluster are not promoted

@@ -52,6 +52,7 @@ class ErrorCounts:
             return
         self.total += 1
         code, space, _ = reply[1:_CODE_PREFIX_BYTES].partition(b" ")
+        # As in Redis, an error without a recognizable code counts as ERR.
         name = code.translate(_SANITIZE_TABLE).decode("latin-1") if space else "ERR"
         if name not in self.by_code and name not in ERROR_CODES and len(self.by_code) >= CODES_MAX:
             name = OTHERS

@@ -58,6 +58,7 @@ def configure(level: str, log_format: str) -> None:
     """Set the log level (`debug` .. `error`) and the format (`text` or `json`) of the process."""
     global _is_json
     _is_json = log_format == "json"
+    # If stdout or stderr is closed, a data file could get its descriptor and receive log lines.
     reserve_standard_fds()
     set_level(level)
     shared: list[structlog.typing.Processor] = [
@@ -77,6 +78,7 @@ def configure(level: str, log_format: str) -> None:
     )
     structlog.configure(
         processors=shared + rendered,
+        # `_filter_by_level` filters instead, because cached loggers would miss a change of level.
         wrapper_class=structlog.make_filtering_bound_logger(logging.NOTSET),
         logger_factory=structlog.WriteLoggerFactory(cast(TextIO, _output(_STDERR_FD))),
         cache_logger_on_first_use=True,
@@ -110,9 +112,10 @@ def log_fatal(reason: str, bug: BaseException | None = None) -> None:
 
 def exit_with_error(error: Exception) -> None:
     """Log the error and exit the process immediately, even if logging fails."""
+    # A storage error explains itself. Anything else is a bug, and needs its traceback.
     bug = None if isinstance(error, StorageError) else error
     try:
-        if not _is_json:
+        if not _is_json:  # in a JSON log, `log_fatal` writes this event
             logger.critical("fatal error", reason=str(error), exc_info=bug)
         log_fatal(str(error), bug)
     finally:

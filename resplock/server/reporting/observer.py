@@ -90,6 +90,7 @@ class Observer:
         slower, threshold = self._slower_than_us, self._threshold_ms
         self.slow_ns = min(
             slower * 1000 if slower >= 0 else _NEVER_NS,
+            # Minus 1, because LATENCY's threshold is inclusive, and callers compare with `>`.
             threshold * 1_000_000 - 1 if threshold else _NEVER_NS,
         )
 

@@ -76,6 +76,7 @@ def truncate_arguments(
     cut: returns the start of a long argument, given the maximum size.
     """
     maximum, bytes_max = limits.SLOWLOG_ARGUMENTS_MAX, limits.SLOWLOG_ARGUMENT_BYTES_MAX
+    # The note about omitted arguments takes the last position.
     kept = words if len(words) <= maximum else words[: maximum - 1]
     shown = [
         word

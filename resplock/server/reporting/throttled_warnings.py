@@ -25,6 +25,7 @@ class _WarningState:
         self.fields: dict[str, object] = {}
         self.last_ms = 0
         self.logged_ms = -limits.WARNING_INTERVAL_MS
+        """When the last line was logged. The initial value makes the first one due immediately."""
 
 
 class ThrottledWarnings:
