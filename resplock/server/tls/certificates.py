@@ -20,6 +20,7 @@ Certificate: TypeAlias = Mapping[str, Any]
 _VERSION_TAG = 0xA0
 _UTC_TIME_TAG = 0x17
 _COMMON_NAME = bytes([0x55, 4, 3])
+"""The object identifier 2.5.4.3, in DER."""
 _CERTIFICATE = re.compile(f"{ssl.PEM_HEADER}.*?{ssl.PEM_FOOTER}", re.DOTALL)
 
 
@@ -47,6 +48,7 @@ class ChainCertificate(NamedTuple):
 
 
 def _common_name(name: bytes) -> str:
+    """Return the common name in a distinguished name, which is a sequence of sets of (type, text) pairs."""
     for _, names in _elements(name):
         for _, pair in _elements(names):
             (_, kind), (_, text), *_ = _elements(pair)
@@ -81,6 +83,7 @@ def build_chain(
     while candidates := [each for each in issuers if each.subject == found[-1].issuer]:
         # A renewed CA certificate can appear twice.
         found.append(max(candidates, key=lambda each: each.expires_s))
+        # Use each issuer once, or a self-signed root would repeat forever.
         issuers = [each for each in issuers if each.subject != found[-1].subject]
     return found
 
@@ -89,10 +92,10 @@ def _parse_der(der: bytes) -> ChainCertificate:
     (_, certificate), *_ = _elements(der)
     (_, signed), *_ = _elements(certificate)
     fields = list(_elements(signed))
-    if fields[0][0] == _VERSION_TAG:
+    if fields[0][0] == _VERSION_TAG:  # the version field is optional
         del fields[0]
     _, _, (_, issuer), (_, validity), (_, subject), *_ = fields  # after serial number and algorithm
-    _, (tag, text) = _elements(validity)
+    _, (tag, text) = _elements(validity)  # notBefore, notAfter
     digits = text.decode("ascii")
     if tag == _UTC_TIME_TAG:  # a two-digit year, 1950 to 2049
         digits = ("19" if digits >= "50" else "20") + digits
@@ -110,7 +113,7 @@ def _elements(der: bytes) -> Iterator[tuple[int, bytes]]:
     """Yield the tag and the content of each element of a DER sequence."""
     while der:
         tag, size, start = der[0], der[1], 2
-        if size & 0x80:
+        if size & 0x80:  # the long form: the low bits give the number of length bytes
             start += size & 0x7F
             size = int.from_bytes(der[2:start], "big")
         yield tag, der[start : start + size]

@@ -172,6 +172,7 @@ def _load_cas(context: ssl.SSLContext, settings: Settings) -> None:
         load_ca_file(context, file, "--tls-ca-cert-file")
     if directory is not None:
         try:
+            # OpenSSL looks up CAs by names such as `5ad8a5d6.0`.
             has_any = any(each.suffix[1:].isdigit() for each in directory.iterdir())
         except OSError as error:
             raise ConfigError(

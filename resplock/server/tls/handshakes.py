@@ -38,7 +38,10 @@ _MS_PER_TURN_WHILE_ACCEPTING = 1
 
 
 class HandshakeThrottle:
-    """The connections of one port that have not completed their handshake."""
+    """The connections of one port that have not completed their handshake.
+
+    A step is one call of `TlsLayer.advance_handshake`. Its size is the number of bytes that it reads.
+    """
 
     def __init__(
         self, capacity: Callable[[], int], failed: Callable[[TlsLayer, str], None]
@@ -86,7 +89,7 @@ class HandshakeThrottle:
         if self._waiting_bytes + size > limits.TLS_PENDING_BYTES_MAX:
             self._drop(layer, "too much data is queued for TLS handshakes")
             return
-        if not (self._starting or self._continuing):
+        if not (self._starting or self._continuing):  # otherwise `_run` is already scheduled
             self._loop.call_soon(self._run)
         (self._continuing if layer.has_sent else self._starting).append((layer, size))
         self._waiting_bytes += size
@@ -106,6 +109,7 @@ class HandshakeThrottle:
 
     def _run(self) -> None:
         """Run queued handshake steps until this iteration's time budget is used up."""
+        # A full iteration's worth of new connections suggests that more wait in the accept queue.
         is_accepting, self._accepted = self._accepted >= limits.ACCEPTED_PER_TURN, 0
         budget_ms = _MS_PER_TURN_WHILE_ACCEPTING if is_accepting else limits.TLS_MS_PER_TURN
         deadline_s = monotonic() + budget_ms / 1000

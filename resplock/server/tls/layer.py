@@ -93,7 +93,7 @@ class TlsLayer(asyncio.Protocol):
         if self._allows_plaintext and data[0] != _HANDSHAKE_RECORD:
             self._switch_to_plaintext(data)
             return
-        self._allows_plaintext = False
+        self._allows_plaintext = False  # only the first byte decides
         self._incoming.write(data)
         if self._transport is not None:
             self._is_waiting = True
@@ -114,6 +114,7 @@ class TlsLayer(asyncio.Protocol):
             self._transport = None  # last, so that `inner` can still query the socket
         if not self._is_open:
             reason = "the peer closed the connection during the TLS handshake"
+            # A peer that sent nothing, such as a TCP health check, is not reported as a failure.
             self._scheduler.finished(self, reason if self._has_started else "")
 
     # --- the handshake ---------------------------------------------------------------------------
@@ -143,7 +144,7 @@ class TlsLayer(asyncio.Protocol):
         self._scheduler.finished(self, "")
         self._resume_after_step()
         self._inner.connection_made(cast(asyncio.Transport, self))
-        self._read()
+        self._read()  # data may have arrived together with the last handshake message
 
     def _resume_after_step(self) -> None:
         if self._is_waiting and self._transport is not None:
@@ -257,6 +258,7 @@ class TlsLayer(asyncio.Protocol):
         except ssl.SSLError as error:
             self._fail(error)
             return
+        # Reading can produce protocol messages, such as the reply to a key update.
         if self._outgoing.pending:
             self._send()
         if parts:

@@ -141,6 +141,7 @@ def stat_files(settings: Settings) -> FileStats:
         try:
             status = path.stat()
         except OSError:
+            # An unreadable file is a state like any other, so its return counts as a change.
             found.append((str(path), 0, 0, 0))
         else:
             found.append((str(path), status.st_mtime_ns, status.st_size, status.st_ino))

@@ -134,13 +134,13 @@ class TlsReloader:
         wait_s = settings.tls_auto_reload_interval
         if found in (self.current.file_stats, self._failed_stats):
             self._changed_stats = ()
-        elif found != self._changed_stats:
+        elif found != self._changed_stats:  # still changing: reload once two polls agree
             self._changed_stats = found
             wait_s = min(wait_s, _DEBOUNCE_S)
         else:
             try:
                 self.reload(settings)
-                return
+                return  # `install` has restarted the polling
             except ConfigError as error:
                 self._failed_stats = found
                 logger.error(

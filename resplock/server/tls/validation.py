@@ -70,6 +70,7 @@ def _validate_names(settings: Settings, certificate: Certificate) -> str:
         )
     listed = settings.own_address.host if settings.own_address else ""
     host = listed or settings.announce_host or settings.host
+    # Peers accept any name from a dedicated cluster CA.
     if settings.tls_cluster_ca_cert_file or has_any_name(certificate, (settings.node_id, host)):
         return ""
     return (
