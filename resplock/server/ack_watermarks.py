@@ -120,6 +120,7 @@ class AckWatermarkStore:
         core = self._core
         for member in core.configuration.voters:
             if member.id == core.leader_id and not core.is_leader:
+                # A probe is a connection that only exchanges handshakes. ValueError: a malformed address.
                 with contextlib.suppress(Unreachable, ValueError):
                     host, port = split_host(member.peer_address)
                     reply = await self._peers.probe(host, port, member.id)
@@ -129,6 +130,7 @@ class AckWatermarkStore:
     async def store(self) -> None:
         """Persist the watermarks if they have changed."""
         watermarks = self._core.log_report().watermarks
+        # There is one watermark per voter, including this node. A sole voter has no peer to remember.
         if len(watermarks) > 1 and watermarks != self._stored:
             try:
                 await in_thread(self._write, watermarks)

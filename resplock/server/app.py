@@ -89,15 +89,21 @@ def run(settings: Settings, reread: Callable[[], Settings] | None = None) -> Non
 
     Raises StorageError if the data directory is unusable, and ConfigError for an invalid address.
     """
+    # Before any thread starts: with a malloc arena per thread, each arena could grow to the size of the
+    # state.
     share_one_arena()
     reread = reread or partial(replace, settings)
     while _run_once(settings, reread):
+        # The last run froze its objects at startup. They are garbage now, so let the collector free them.
         gc.unfreeze()
         settings = reread()
 
 
 def _run_once(settings: Settings, reread: Callable[[], Settings]) -> bool:
-    """Run a server until it stops. Return whether it must start again; see `Server.must_restart`."""
+    """Run a server until it stops.
+
+    Return whether --auto-join needs it to start again, with an empty disk or at a newly listed address.
+    """
     logs.configure(settings.log_level, settings.log_format)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the event loop installs a handler
     directory = DataDirectory.open(settings.data_dir, NodeId(settings.node_id))
@@ -139,13 +145,16 @@ class Server:
         self._log = log
         self._budget = budget
         self._identity = Identity(Member(NodeId(settings.node_id), directory.uuid), 0)
+        """What this node presents to its peers. `_open_peer_port` adds the addresses and the incarnation."""
         self._cluster = known or ClusterFile("")
+        """The contents of the `cluster` file. The cluster ID is empty while this node has no cluster."""
         self._provenance = ProvenanceStore(directory.path, directory.uuid, self._fail)
         self._stopping: asyncio.Event | None = None
         self._reloader = reloader
         self._tls = TlsReloader(settings)
         self._monitor: MonitoringServer | None = None
         self._promise: LeasePromise | None = None
+        """Persists how long this node ignores candidates after a heartbeat. Set by `_load_node`."""
         self._auto_join: AutoJoin | None = None
         self.must_restart = False
         """Whether the server stopped to start again, with an empty disk or at a newly listed address."""
@@ -171,6 +180,7 @@ class Server:
             await self._open_monitor()
             await self._open_peer_port(peers)
             cluster: ClusterFile | None = None
+            # Formation waits for other nodes, so `_serve` does it later, once clients can get a reply.
             if not bootstrap.needs_formation(self._directory.path, self._settings):
                 cluster = await self._unless_stopped(self._find_cluster(peers, _ignore_progress))
             if not self._stopping.is_set():
@@ -185,7 +195,7 @@ class Server:
 
     def _shut_down(self) -> None:
         assert self._stopping is not None
-        self.must_restart = False
+        self.must_restart = False  # a shutdown overrides a restart that --auto-join has started
         self._stopping.set()
 
     async def _open_monitor(self) -> None:
@@ -271,9 +281,11 @@ class Server:
         engine.on_fanout = handlers.fanout.receive
         engine.on_users_changed = partial(self._on_users_changed, clients, node, marker)
         history.attach(engine, clients)
+        # Users may have changed while this node was down, through a peer or the users file.
         has_users = users_file is not None or marker.has_users
         if has_users or not node.core.is_sole_voter:
             clients.startup_gate.start(has_users=has_users, had_default=marker.has_default)
+        # The recovered state already has users, which were applied before the callback was set.
         if node.table.users.changed_at:
             engine.on_users_changed()
         self._reloader.context = context
@@ -302,8 +314,10 @@ class Server:
             context.condition.poll()
             history.poll()
             settle_withheld_limit(node, self._budget)
+            # During a membership change, either configuration may prevail, so count the larger one.
             known = (node.applier.applied_configuration, node.core.configuration)
             self._persist_voter_count(max(len(each.voters) for each in known))
+            # `now` counts the ticks since this start, so the previous run's lease promise has expired.
             if node.core.now >= node.core.config.previous_promise_ticks:
                 self._expire_promise()
 
@@ -326,6 +340,7 @@ class Server:
                 self._monitor.mark_stopping()
             await engine.transfer_leadership()
             ports.close()
+            # Two election timeouts are how long a command waits for a leader.
             await clients.drain(2 * node.settings.election_timeout_ms / 1000)
             await engine.wait_for_disconnects()
         finally:
@@ -391,6 +406,7 @@ class Server:
 
         report_waiting(Obstacle("contacting the other nodes", START_ADVICE))
         cluster = await self._find_cluster(peers, report_waiting)
+        # Empty if the cluster already exists without this server, which must then wait to be added.
         if cluster.initial:
             engine.node.bootstrap(Configuration(voters=cluster.initial))
         engine.node.readiness.set(NotReadySource.FORMATION, None)
@@ -432,7 +448,7 @@ class Server:
         self._stopping.set()
 
     async def _check_membership_conflict(self, node: Node, peers: Peers) -> None:
-        """Check whether another cluster lists this node as a member; see `conflicts`.
+        """Check whether another cluster claims this standalone node, that is, lists it as a member.
 
         A new data directory may be the replacement for a lost one. In that case, if other machines can reach
         this node, give them time to connect before any lock is granted.
@@ -448,6 +464,7 @@ class Server:
             conflicts.load()
             if provenance.awaits_claims and self._settings.host not in _LOOPBACK_HOSTS:
                 with contextlib.suppress(TimeoutError):
+                    # The members of such a cluster redial at least this often.
                     async with asyncio.timeout(limits.PEER_BACKOFF_MS_MAX / 1000):
                         await conflicts.confirmed.wait()
         self._provenance.mark_claims_awaited()
@@ -502,11 +519,15 @@ class Server:
             acl_changes.apply_acl_changes(clients, engine.node)
 
     def _on_users_changed(self, clients: Clients, node: Node, marker: UsersMarker) -> None:
-        """Enforce the current ACL rules, and persist that the cluster has users; see `Node.is_caught_up`."""
+        """Enforce the current ACL rules, and persist that the cluster has users.
+
+        After its next start, the node then restricts clients until it knows the current users.
+        """
         acl_changes.apply_acl_changes(clients, node)
         try:
             marker.record(
                 has_default=node.table.users.get(DEFAULT_USER) is not None,
+                # A backup's users stop being suspect once the gate opens and they serve clients.
                 is_restored=marker.is_restored(node.table) and bool(clients.startup_gate),
             )
         except StorageError as error:
@@ -525,12 +546,12 @@ class Server:
         try:
             self._directory.allow_level(level)
         except UnsupportedFormat:
-            raise
+            raise  # a subclass of StorageError, but not a disk failure
         except StorageError as error:
             self._fail(error)
 
     def _fail(self, error: Exception) -> None:
-        """Exit the process, unless the data directory was deleted; see `DataDirectoryWatcher`."""
+        """Exit the process, unless the data directory was deleted: memory may then be the last copy."""
         if isinstance(error, StorageError) and self._log.abandon_lost_files():
             logger.error("failed to write a file", reason=str(error))
         else:
@@ -540,7 +561,8 @@ class Server:
         """Open the peer port.
 
         The port requires no password, so it accepts peers on other machines only if the settings or the
-        cluster file call for peers. A standalone node still inspects incoming handshakes; see `conflicts`.
+        cluster file call for peers. A standalone node still inspects incoming handshakes, to detect a
+        cluster that lists it as a member.
         """
         settings = self._settings
         wants_peers = peer_port.expects_peers(settings, self._cluster)
@@ -571,6 +593,7 @@ class Server:
         )
         self._identity = Identity(
             member,
+            # Never 0, which means "no incarnation" in the log.
             incarnation=secrets.randbits(63) | 1,
             empty=self._log.last_index == 0 and self._log.hard_state == HardState(),
             tls_port=settings.announce_tls_port or settings.tls_port,
@@ -656,5 +679,6 @@ def _freeze_long_lived_objects() -> None:
     dicts of the restored state) are frozen here, so that a collection examines only newer objects.
     """
     collect_and_freeze()
+    # Far above CPython's defaults, so that collections are rare.
     gc.set_threshold(50_000, 20, 100)
     gc.enable()

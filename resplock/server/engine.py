@@ -117,6 +117,7 @@ class Engine(TurnIO):
         self._allow_level = allow_level
         self._driver = TurnDriver(node, self)
         self._configuration = Configuration()
+        """The latest configuration as of the last `_update_members`; likewise for the applied one."""
         self._applied_configuration = Configuration()
         self._was_removed = False
         self.snapshots = SnapshotJob(node, log, fatal)
@@ -134,21 +135,26 @@ class Engine(TurnIO):
         self._scheduled = False
         self._turn_start_ns = 0
         self._unapplied_from = 0
-        """The value of `StateHealth.unapplied_from` that was last persisted."""
+        """The first index of an entry that this node failed to apply, as last persisted; 0 for none."""
         self._batched = 0
+        """The value of `node.submitted` when the current turn was last postponed."""
         self._postponements = 0
+        # Bound once, so that a turn does not create these two method objects again.
         self._next_turn: Callable[[], None] = self._turn
         self._is_late_callback: Callable[[], bool] = self._is_late
         self._apply_deadline_ns = 0
         self._applied_ns = 0
         """The time spent applying entries since the last `_poll`."""
         self._will_propose = False
+        """Whether a timer will start a turn for the commands that are being batched."""
         self._tick_timer: asyncio.TimerHandle | None = None
         self._is_idle = False
         """Whether the engine is idle, so that the next tick is more than `_TICK_S` away."""
         self._wake_at_ms = 0
+        """The time of the next tick, while the engine is idle."""
         self._next_poll_ms = 0
         self._view: tuple[NodeId | None, int] = (None, 0)
+        """The leader and term that `_shorten_idle` last saw."""
         self._disconnects_done: asyncio.Future[None] | None = None
         self.on_tick: Callable[[], None] = _no_op
         """Called by `_poll`, every `_POLL_INTERVAL_MS` while the node is busy, to poll for changes."""
@@ -192,7 +198,10 @@ class Engine(TurnIO):
         self.schedule()
 
     def return_item(self, ticket: int) -> None:
-        """Return a popped item to its list, because the blocked client disconnected before the reply."""
+        """Return a popped item to its list, because the blocked client disconnected before the reply.
+
+        ticket: the log index of the blocking pop.
+        """
         self.node.return_item(ticket)
         self.schedule()
 
@@ -269,10 +278,12 @@ class Engine(TurnIO):
         return self.node.snapshots.wants(meta)
 
     def snapshot_complete(self, meta: SnapshotMeta) -> None:
+        """Persist a received snapshot's feature level, and that no consistency check has verified it."""
         self.persist_level(meta.configuration.level)
         self.recovery.mark_unverified_copy()
 
     def snapshot_arrived(self, meta: SnapshotMeta, table: LockTable) -> None:
+        # A diverged or stuck node is waiting for this snapshot to replace its unusable state.
         if self.node.recovery.health.needs_snapshot(meta):
             self.recovery.start_resync(meta, table)
             return
@@ -311,7 +322,7 @@ class Engine(TurnIO):
         self.log.save(hard_state, entries, sync=sync)
         if sync:
             self.syncs.record(monotonic_ns() - start_ns)
-        return True
+        return True  # the write has completed, because `save` blocks
 
     def sync(self) -> bool:
         return self.write(None, (), sync=True)
@@ -338,6 +349,7 @@ class Engine(TurnIO):
 
     def apply(self, ready: Ready) -> None:
         if ready.committed:
+            # An entry with too much work for one turn is applied over several, with its own budget.
             in_pieces = self.node.applier.has_long_entry
             budget_ms = (
                 limits.INCREMENTAL_APPLY_MS_PER_TURN if in_pieces else limits.APPLY_MS_PER_TURN
@@ -403,6 +415,7 @@ class Engine(TurnIO):
         self._turn()
         assert self.node.core.is_leader
         core = self.node.core
+        # A node that is suspended after an apply error would never reach the end of its log.
         while core.applied_index < core.last_index and not core.is_suspended:
             self._turn()
             await asyncio.sleep(0)
@@ -411,7 +424,7 @@ class Engine(TurnIO):
     async def transfer_leadership(self) -> None:
         """Transfer leadership before stopping, if this node is the leader and there is another voter.
 
-        From now on, this node is not a target for handovers.
+        From now on, no leader transfers leadership to this node because of its priority.
         """
         self.node.priorities.mark_stopping()
         self.schedule()
@@ -424,7 +437,7 @@ class Engine(TurnIO):
     async def wait_for_disconnects(self) -> None:
         """Wait up to two election timeouts until the disconnects of this node's clients are logged.
 
-        Otherwise, the leader logs them later; see `limits.NODE_GONE_MS`.
+        Otherwise, the leader logs them once this node has been silent for `limits.NODE_GONE_MS`.
         """
         self._disconnects_done = self._loop.create_future()
         self._tick_soon()
@@ -437,6 +450,8 @@ class Engine(TurnIO):
         if self._tick_timer is not None:
             self._tick_timer.cancel()
         self._last_turn()
+        # Apply the remaining committed entries, so that their clients get replies. A node that is still
+        # replaying its log at startup does not finish that.
         while self.node.is_apply_budget_spent and not self.node.is_loading:
             self._last_turn()
         self._sync_deferred()
@@ -487,6 +502,7 @@ class Engine(TurnIO):
             self.snapshots.start()
 
     def _sync_deferred(self) -> None:
+        """Sync the entries that this leader has written without a sync, if any. A failure is fatal."""
         try:
             self._driver.sync_deferred()
         except Exception as error:
@@ -513,6 +529,7 @@ class Engine(TurnIO):
     def _start_background_work(self) -> None:
         """Start the timers, connections and jobs that the turn has made necessary."""
         node = self.node
+        # The core asks for an election before the normal timeout if it has lost its leader.
         early_campaign_ms = node.core.take_early_campaign_ms()
         if early_campaign_ms is not None:
             self._loop.call_later(early_campaign_ms / 1000, self._campaign)
@@ -561,6 +578,7 @@ class Engine(TurnIO):
             self._tick_timer = self._loop.call_later(_TICK_S, self._tick)
 
     def _is_late(self) -> bool:
+        """Return whether this turn has used up its time for applying entries."""
         return monotonic_ns() >= self._apply_deadline_ns
 
     def _campaign(self) -> None:

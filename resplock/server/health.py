@@ -66,7 +66,7 @@ class HealthTracker:
         self._since_ms = now_ms()
 
     def poll(self) -> tuple[Health, int]:
-        """Return the current condition, and how long the node has been in that state, in milliseconds."""
+        """Return the current health, and how long the node has been in that state, in milliseconds."""
         health, stamp_ms = self._assess(), now_ms()
         if health.state != self._state:
             self._state, self._since_ms = health.state, stamp_ms
@@ -81,13 +81,14 @@ def assess(
     awaits_users: bool = False,
     waiting: NotReadyReason | None = None,
 ) -> Health:
-    """Return a node's condition.
+    """Return a node's health.
 
     awaits_users: whether it rejects clients until it knows the ACL users.
-    waiting: the result of `AutoJoin.waiting_reason`.
+    waiting: with --auto-join, why the node is not a voter yet; otherwise None.
     """
     if node.not_ready_reason is not None:
         return Health(*node.not_ready_reason)
+    # A degraded node has an unusable state: it has either diverged or failed to apply an entry.
     if node.core.is_degraded and not node.recovery.health.divergence_reason:
         return _stuck(node)
     if node.core.is_degraded:
@@ -97,6 +98,7 @@ def assess(
             "wait until it has resynced from the leader. If that takes longer than a few minutes, see "
             "ResplockTablesDiffer in docs/runbooks.md",
         )
+    # The node knows no members, because no leader has added it yet.
     is_new = view.nodes == (view.me,) and not view.me.is_voter
     if view.is_leader:
         if node.is_loading or awaits_users:
@@ -131,6 +133,7 @@ def assess(
 
 
 def _stuck(node: Node) -> Health:
+    """Return the health of a node that has stopped applying entries. Only the leader can skip a command."""
     message = f"this node has stopped applying entries: {node.recovery.health.reason}"
     failure, skipper = node.recovery.health.failure, node.recovery.skipper
     if node.recovery.health.taint_reason:
@@ -155,6 +158,7 @@ def _stuck(node: Node) -> Health:
 
 
 def _joining(view: ClusterView, paths: DataPaths) -> Health:
+    """Return the health of a node that waits to be added, because it is new or has lost its log."""
     me = view.me
     if paths.quarantine is None:
         return Health(
@@ -214,7 +218,7 @@ def _leaderless(core: RaftCore, view: ClusterView, link: LinkLookup, paths: Data
 
 
 def _unreachable(view: ClusterView, link: LinkLookup) -> Health | None:
-    """Return the condition of a leaderless node that cannot reach some peers; None if it reaches all."""
+    """Return the health of a leaderless node that cannot reach some peers; None if it reaches all."""
     missing, is_rejected = [], False
     for other in view.others:
         status = link(other.id)

@@ -40,12 +40,13 @@ LEAK_TIMEOUT_S = 60.0
 """How long a replaced state may stay in use for no known reason before a full collection looks for it."""
 _PAUSE_S = 0.001
 _BATCH = 256
+"""The number of items that are taken from a large list or dict at a time."""
 _NEVER = 1 << 30
 """A collection threshold that is never reached."""
 _ONLY_REFERENCE = 2
 """`sys.getrefcount(items[i])` if only `items` refers to the object: the argument counts too."""
 _M_ARENA_MAX = -8
-"""See mallopt(3)."""
+"""The mallopt(3) parameter for the maximum number of arenas."""
 
 
 @dataclass(slots=True)
@@ -130,6 +131,8 @@ def poll_states(current: LockTable) -> None:
 
 
 def _mark_needed_states(current: LockTable, now_s: float) -> None:
+    """Record the time for each state that is in legitimate use. Any other one is a leak after a while."""
+    # The state from startup was not built by `load_state`.
     if all(state.table is not current for state in _states):
         _states.append(_State(current))
     for state in _states:
@@ -176,7 +179,7 @@ def free_in_slices(stack: list[Any]) -> Iterator[None]:
         while stack and budget > 0:
             size = len(stack)
             if sys.getrefcount(stack[-1]) > _ONLY_REFERENCE:
-                stack.pop()
+                stack.pop()  # something else refers to it, so it must stay intact
             else:
                 _push_parts(stack.pop(), stack)
             budget -= max(len(stack) - size, 1)

@@ -31,6 +31,7 @@ class LeasePromise:
 
     def expire_previous(self) -> None:
         """Discard the previous run's promise, which has expired. Raises StorageError."""
+        # Otherwise, the file already has the current duration.
         if self._promise_ms < self.previous_ms:
             self.previous_ms = self._promise_ms
             self._write()

@@ -70,7 +70,10 @@ def settle_withheld_limit(node: Node, budget: DiskBudget) -> None:
 
 
 def _previous_default(node: Node, budget: DiskBudget) -> MemoryLimit:
-    """Return the default of a node whose data exceeds `budget.data_bytes`, and warn if it is higher."""
+    """Return the default of a node whose data exceeds `budget.data_bytes`, and warn if it is higher.
+
+    That is the default which the memory alone allows, but no more than this node has announced in the log.
+    """
     memory = node.table.memory
     logged = [each.limit_bytes for each in memory.limits.voters if each.node == node.core.id]
     limit_bytes = max(min([default_limit_bytes(available_bytes()), *logged]), budget.data_bytes)
@@ -124,6 +127,7 @@ def _cgroup_limits(root: Path) -> Iterator[int]:
 
 
 def _read(path: Path) -> str:
+    """Return a file's text, or an empty string: which cgroup files exist depends on the system."""
     try:
         return path.read_text(errors="replace")
     except OSError:

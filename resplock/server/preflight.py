@@ -64,6 +64,7 @@ async def check(settings: Settings) -> list[PreflightResult]:
         found.append(_check_certificate(tls))
     directory, is_running = _check_data_directory(settings)
     found += [directory, _check_disk_space(settings)]
+    # A running node occupies its own ports.
     if not is_running:
         found.append(await _check_ports(settings, tls))
     found += await _check_peers(settings, tls)
@@ -215,5 +216,6 @@ async def _probe(peers: Peers, id: str, address: str) -> tuple[PreflightResult, 
 
 
 def _peers(settings: Settings, tls: TlsReloader) -> Peers:
+    # A probe only exchanges handshakes and is never checked, so the UUID and incarnation are placeholders.
     me = Member(NodeId(settings.node_id), "check", "", "")
     return Peers(Identity(me, 1), encode, decode, random.Random(), (settings.tls_cluster, tls))

@@ -57,6 +57,7 @@ class Reloader:
         changed = {name for name, value in found.items() if value != known[name]}
         if settings.auto_join and settings.cluster_file is not None:
             changed.discard("cluster")  # `join_rounds` rereads it
+        # Apply `requirepass` and the TLS settings even if unchanged, which also undoes a CONFIG SET.
         values = {
             name: found[name] for name in RELOADABLE if name in changed or name not in _ADJUSTABLE
         }

@@ -91,7 +91,9 @@ class Topology:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._owner_id: NodeId | None = None
+        """The last known leader, which Redis clients see as the owner of all hash slots."""
         self._inputs: tuple[object, ...] = ()
+        """What `_view` was built from. While that is unchanged, callers get the same object."""
         self._view: ClusterView | None = None
 
     def host_for(self, local_address: str) -> str:
@@ -135,6 +137,7 @@ class Topology:
         members = {member.id: (member, True) for member in configuration.voters}
         members |= {member.id: (member, False) for member in configuration.learners}
         my_id = NodeId(settings.node_id)
+        # A node that was removed or is not added yet still shows itself, as a non-voter.
         members.setdefault(my_id, (Member(my_id), False))
         nodes = {}
         for id, (member, is_voter) in sorted(members.items()):

@@ -106,9 +106,11 @@ class UsersFileWatcher:
         self._auth = auth
         self._proposer = UsersFileProposer(engine.node)
         self._contents: bytes | str = b""
+        """The last loaded contents, or the error message if the file was unreadable."""
         self._error = ""
         self._task: asyncio.Task[None] | None = None
         self._reported: tuple[UsersFileStatus, int] | None = None
+        """The status and committed revision that were last logged."""
         self._compared: tuple[int, bool] | None = None
         """The index of a change to the users, and whether the file matched them after that change."""
         self._reload_requested = asyncio.Event()
@@ -158,6 +160,7 @@ class UsersFileWatcher:
         """Submit the file if it is newer, and log changes of its status. Call this on every tick."""
         if self._proposer.poll(now_ms()):
             self._engine.schedule()
+        # `_install` has logged the error, and a node that is behind would compare with outdated users.
         if self._error or not self._engine.node.is_caught_up:
             return
         status, revision = self.status, self.committed_revision
@@ -195,6 +198,7 @@ class UsersFileWatcher:
                 "conflict",
                 f"{subject}, which was committed with other contents; raise the revision",
             )
+        # A newer file is not proposed if it would exceed the limit on users.
         if not self._proposer.is_pending:
             return UsersFileStatus(
                 "error",
@@ -238,6 +242,7 @@ class UsersFileWatcher:
         come from a backup that may be older than the file.
         """
         status = self.status
+        # Pending without a problem: the commit needs no operator.
         if status == UsersFileStatus("pending"):
             return UsersFileWait(
                 f"waiting for the cluster to commit revision {self.local_revision} of {self.name}"

@@ -23,6 +23,7 @@ class UsersMarker:
     def __init__(self, directory: Path) -> None:
         self._path = directory / NAME
         self._facts: set[bytes] | None = None
+        """The words in the file; None if it does not exist."""
         with storage_errors(self._path, "read it"):
             if self._path.exists():
                 self._facts = set(self._path.read_bytes().split())

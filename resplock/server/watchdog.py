@@ -14,6 +14,7 @@ from resplock.server.reporting import logs
 
 _CHECK_EVERY_S = 1.0
 EXIT_STALLED = 70
+"""The exit status after a hang: EX_SOFTWARE in sysexits.h."""
 
 
 class Watchdog:
