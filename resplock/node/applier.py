@@ -81,6 +81,7 @@ class Applier:
         self._forwarder = forwarder
         self.applied_term = applied_term
         """The term of the last applied entry."""
+        # The history starts with the snapshot's configuration, and `table` starts at that snapshot.
         self.applied_configuration: Configuration = core.membership.history[0][1]
         """The configuration as of the last applied entry."""
         self.applied_bytes = 0
@@ -104,6 +105,7 @@ class Applier:
 
         Return False if the entry is not fully applied. The next call must then pass the same entry.
         """
+        # `batch` is set if this node proposed the entry. A partially applied entry has already taken its own.
         batch = self._pipeline.take(entry) if self._pipeline and self._long_entry is None else None
         try:
             applied = self._apply_to_table(entry, batch, is_late)
@@ -112,6 +114,7 @@ class Applier:
             return False
         if applied is None:
             return False
+        # Nonzero after an apply error: it records an entry as never applied, which may now be untrue.
         if self._recovery.health.unapplied_from:
             self._recovery.health.on_applied(entry)
         if entry.kind is not _BATCH:
@@ -120,6 +123,7 @@ class Applier:
             self._route_outcomes(applied)
         if ends := self.table.take_ended_waits():
             if self._waiters.on_waits_ended(ends, self._forwarder.last_pending_serial):
+                # Another node's client was woken. That node replies to it as soon as it learns of the commit.
                 self.core.announce_commit()
         if self.table.collects_events:
             self._events += self.table.take_events()
@@ -142,6 +146,7 @@ class Applier:
                 raise TaintedStateError(
                     f"it has applied the skipped command at log index {taint.first}"
                 )
+            # A partially applied entry looked up its skipped commands when it was started.
             if self._long_entry is None:
                 skipped = self.core.skips.offsets_in(entry, self.core.commit_index)
                 record_skips(self.table, entry, skipped)
@@ -188,6 +193,7 @@ class Applier:
 
     def _apply_internal(self, entry: Entry) -> None:
         """Apply an entry without commands: a configuration, a clock, a skip, or a term's first entry."""
+        # Even without commands, the timestamp advances the clock and expires holds and waits.
         self.table.apply(entry.first, entry.stamp_ms, ())
         if entry.kind is EntryKind.CONFIG:
             self.table.raise_level(configuration_of(entry).level)
@@ -210,6 +216,7 @@ class Applier:
         elif batch is not None:
             self._leader.record_commit_latency(self.table.clock_ms)
             self._pipeline.on_applied(batch, batch.merge_rejections(outcomes))
+        # Another node proposed the entry. Its last operation lists the forwarded batches that it contains.
         elif isinstance(origins := operations[-1], RecordOrigins):
             for origin in origins.origins:
                 if (origin.node, origin.incarnation) == (self.core.id, self._incarnation):
@@ -226,6 +233,7 @@ class Applier:
     def _on_apply_error(self, entry: Entry, error: Exception) -> None:
         """Stop applying entries after an internal error. The state may be partially modified."""
         skipped = failing_commands(error, entry, self.table)
+        # The commands to blame are then the skipped ones that the state already contains.
         if isinstance(error, TaintedStateError):
             skipped = self._taint_before(entry)
         self._long_entry = None

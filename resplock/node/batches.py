@@ -76,10 +76,10 @@ class Batch:
         self.operations: list[Operation] = []
         self.clients: list[tuple[Client | None, int]] = []
         self.may_block = False
-        """Whether any result may be `Blocked`: see `resplock.node.blocking.waiters`."""
+        """Whether any command may wait for a lock or an item, so that `Waiters` must route the results."""
         self.rejections = _NO_REJECTIONS
-        """The results of the operations that were rejected without a log entry, by position: see
-        `contended_fast_path` and `admission`.
+        """The results of the operations that were rejected without a log entry, by position: tries on
+        held locks (`contended_fast_path`), or commands that an older member could not apply (`admission`).
         """
         self.read_id = 0
         """The ID of the ReadIndex round that confirms the rejections, if the whole batch was rejected."""
@@ -99,7 +99,7 @@ class Batch:
         self.is_returned = False
         """Whether the batch certainly had no effect, so that it can be resubmitted."""
         self.is_origin_logged = False
-        """Whether this node will recognize the forwarded batch in its own log: see `outcomes`."""
+        """Whether this node will recognize the forwarded batch in its own log (`forwarded_outcomes`)."""
         self.is_applied = False
         """Whether this node has applied the entry that contains the forwarded batch."""
         self.has_leader_reply = False

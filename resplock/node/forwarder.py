@@ -46,6 +46,7 @@ from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId, Term, hash_slot
 
 _NO_NAME = LockName(b"\0")
+"""The empty key of database 0 (a name's first byte is its database), which is in hash slot 0."""
 
 
 @final
@@ -107,6 +108,7 @@ class Forwarder:
         self._oldest_command = ReplyTimeout()
         self._oldest_query = ReplyTimeout()
         self._stale_since_ms: int | None = None
+        """When the wait for commands that were sent to a previous leader started; None if there are none."""
         self._applied = 0
         """The applied index at the last tick."""
         self._round = 0
@@ -138,6 +140,7 @@ class Forwarder:
             self.requeue_idempotent()
             self._view = view
         leader = self._peers.leader()
+        # Without a usable leader, requests stay queued until there is one, or `Node` times them out.
         if leader is None or view == self.rejected_by:
             if self.backlog.requests:
                 self._confirm_own_removal()
@@ -176,6 +179,7 @@ class Forwarder:
             return
         batch.rejections = self._admission.check_forward(batch.operations, leader)
         logged = batch.logged
+        # All of the commands need a newer release or feature level, so there is nothing to send.
         if not logged:
             self.pipeline.reply_in_order(batch, batch.merge_rejections(()))
             return
@@ -185,12 +189,15 @@ class Forwarder:
                 self._forward_batch(half, leader)
             return
         serial = self._next_serial()
+        # Ranges are positions in the whole batch, which would not match a message that omits commands.
         ranges = () if batch.rejections else fast_path_ranges_of(batch, self.pipeline, self.table)
         self.pipeline.add_forwarded(
             batch,
             leader.peer,
             self.core.term,
             serial,
+            # From that level on, entries list their forwarded batches, so this node can find the outcomes in
+            # its own log. A degraded node cannot trust the outcomes that it computes.
             is_origin_logged=self.table.feature_level >= levels.RELEASE_0_3
             and not self.core.is_degraded,
         )
@@ -224,6 +231,7 @@ class Forwarder:
         self.reads.queued = []
 
     def _client_address(self, id: NodeId) -> str:
+        """Return the address at which a member serves clients; empty if the local log does not list it."""
         configuration = self.core.configuration
         for member in configuration.voters + configuration.learners:
             if member.id == id:
@@ -245,6 +253,7 @@ class Forwarder:
             if rejection is not None:
                 self.replies.append((pending.client, [rejection]))
                 continue
+            # Only 0.3.0 and older announce no release. They could not decode these requests.
             if isinstance(request, CheckConsistency | SkipCommand) and not leader.release:
                 what = "compared" if isinstance(request, CheckConsistency) else "skipped"
                 text = f"not {what}: the leader, {leader.peer}, runs release 0.3.0"
@@ -265,6 +274,7 @@ class Forwarder:
             return CommandError(
                 f"not upgraded: the leader, {leader.peer}, runs an older release: upgrade it first"
             )
+        # Until this node's log has caught up, the level in the check above may be outdated.
         if leader.level < levels.NEWEST and not self._admission.knows_level():
             return LEVEL_UNKNOWN
         return None
@@ -324,6 +334,8 @@ class Forwarder:
         if serial in self.queries:
             self.requeue_queries()
         elif self.pipeline.on_not_proposed(serial):
+            # The leader rejects all further commands of the old round, so the resubmitted ones need a new
+            # one.
             self._round += 1
 
     def link_up(self, peer: NodeId) -> None:
@@ -387,6 +399,7 @@ class Forwarder:
         """
         if self._oldest_command.is_overdue(self.pipeline.serial, now_ms):
             self.pipeline.mark_in_doubt()
+        # Both dicts are ordered by serial number, so their first keys are their oldest messages.
         oldest = min([*islice(self.queries, 1), *islice(self.requests, 1)], default=0)
         if self._oldest_query.is_overdue(oldest, now_ms):
             self.requeue_idempotent()

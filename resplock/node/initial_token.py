@@ -27,5 +27,7 @@ def propose_floor(leader: Leader, stamp_ms: TimestampMs, unix_ms: int) -> None:
         )
     elif not core.is_transferring:
         batch = Batch()
+        # The floor is Unix time in microseconds. It is at least 1, because a last token of 0 means that this
+        # step is still to be done.
         batch.add(None, [RaiseTokenFloor(min(max(unix_ms * 1000, 1), limits.CLOCK_TOKEN_MAX))])
         leader.propose(batch, stamp_ms)

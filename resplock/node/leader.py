@@ -94,6 +94,7 @@ class Leader:
         self.failure_detector = FailureDetector(core.id, requests.incarnation)
         self._fast_path = ContendedFastPath(core, requests.pipeline, requests.reads, table)
         self._clock_is_proposed = False
+        """Whether a CLOCK entry is in flight. One at a time is enough."""
         self._proposed_ms = 0
         """When the last batch was proposed, on the replicated clock."""
         self._slow_commits = 0
@@ -112,6 +113,7 @@ class Leader:
 
     def propose_backlog(self, stamp_ms: TimestampMs, unix_ms: int) -> None:
         """Propose the commands submitted since the last turn as one entry, and start the queued reads."""
+        # Followers may have applied entries that this leader has not, and those may change users.
         if self.announced_index > self.core.applied_index:
             self.raise_acl_barrier()
         self._renew_unix_offset(stamp_ms, unix_ms)
@@ -167,13 +169,17 @@ class Leader:
                 self.propose(half, stamp_ms)
             return
         self._proposed_ms = stamp_ms
+        # With few clients, it is faster to send the entry immediately to only enough followers for a quorum.
         core.quorum_first = len(batch.clients) <= limits.QUORUM_ONLY_CLIENTS_MAX
+        # The list of forwarded batches takes a log index and gets an outcome, like a command. It is added
+        # only now, because each half of a split batch needs its own.
         if origins is not None:
             batch.add(None, [origins])
         entry = core.propose(payload, len(batch.operations) - len(batch.rejections), stamp_ms)
         if entry is None:
             self.pipeline.reject(batch, Busy("too many bytes are waiting to be committed"))
             return
+        # Only fast rejections count as contention, not commands that need a higher feature level.
         if batch.rejections and not unsupported:
             self._fast_path.count_rejections()
         self.pipeline.add_proposed(batch, core.id, entry)
@@ -279,6 +285,7 @@ class Leader:
                 batch = RemoteBatch(link, serial, fast_path_ranges, acl_index, round, senders)
                 if not batch.reject_if_outdated(self.table.users.changed_at):
                     self.backlog.batch.add(batch, operations)
+            # The peer checked permissions before the latest user change, so it must check them again.
             case ForwardQueries(_, serial, _, acl_index) if acl_index < self.table.users.changed_at:
                 link.send(AclOutdated(serial, self.table.users.changed_at))
             case ForwardQueries(_, serial, queries):
@@ -332,6 +339,7 @@ class Leader:
         """Return whether the log may contain user changes that this node has not applied yet."""
         core = self.core
         if core.apply_lag > limits.APPLY_LAG_MAX:
+            # The log is too long to scan in one turn, so assume that it does.
             return True
         return next(unapplied_changes(core, core.term_start), None) is not None
 

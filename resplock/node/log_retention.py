@@ -25,7 +25,7 @@ class LogRetention:
     __slots__ = ("_bytes", "_bytes_max", "_core", "_recent_snapshots", "_transfers")
 
     def __init__(self, core: RaftCore, interval_bytes_max: int) -> None:
-        """interval_bytes_max: see `NodeSettings.log_interval_bytes_max`."""
+        """interval_bytes_max: the most bytes to log between two snapshots, so that the log fits on disk."""
         self._core = core
         self._bytes_max = interval_bytes_max * 5 // 2  # two intervals, each slightly overshot
         self._transfers: dict[NodeId, Index] = {}
@@ -33,6 +33,7 @@ class LogRetention:
         self._recent_snapshots: deque[tuple[int, int]] = deque()
         """The index of each recent local snapshot, with the total bytes logged up to it."""
         self._bytes = 0
+        """The total bytes that this process had logged when it started its last snapshot."""
 
     def on_transfer_started(self, id: NodeId, index: int) -> None:
         """Record the start of a snapshot transfer. A transfer in progress continues and keeps its index."""
@@ -56,6 +57,8 @@ class LogRetention:
         bytes_max = min(limits.LOG_RETENTION_FACTOR * interval_bytes, self._bytes_max)
         while self._recent_snapshots and self._bytes - self._recent_snapshots[0][1] > bytes_max:
             self._recent_snapshots.popleft()
+        # `first` is the oldest position within the byte limit. A member that is further behind holds nothing
+        # back, and gets a snapshot instead.
         first = self._recent_snapshots[0][0] if self._recent_snapshots else snapshot
         needed = [self._needed_after(progress) for progress in self._core.progress.values()]
         end = min([index for index in needed if index >= first], default=snapshot + 1)
@@ -68,4 +71,5 @@ class LogRetention:
             return self._transfers[progress.id]
         if not is_active(self._core, progress):
             return self._core.last_index
+        # A match index of 0 is unknown, as after an election, so use the position that is being probed.
         return progress.match_index or Index(progress.next_index - 1)

@@ -51,6 +51,7 @@ class MemoryLimitTracker:
         self._backlog = backlog
         self.own = MemoryLimit() if own is None else own
         self._is_configured = own is not None
+        """Whether a limit was ever given. Until then, this node announces nothing."""
         self.is_withheld = False
         """Whether `own` is provisional. The log then keeps this node's earlier limit."""
         self._announced: dict[NodeId, MemoryLimit] = {}
@@ -100,6 +101,8 @@ class MemoryLimitTracker:
         ):
             self.is_due = False
             return
+        # Nothing is logged yet, and no operator has set a limit. Defer while the data is far below every
+        # limit.
         if not logged.voters and all(voter.is_default for voter in operation.voters):
             smallest_bytes = min([voter.limit_bytes for voter in operation.voters])
             self._defer_below_bytes = min(smallest_bytes // 4, limits.MEMORY_DEFERRED_BYTES_MAX)
@@ -109,6 +112,8 @@ class MemoryLimitTracker:
         is_pending = backlog.batch.has_operation(SetMemoryLimits) or backlog.pipeline.has_operation(
             SetMemoryLimits
         )
+        # Until `can_dispatch`, returned commands could be requeued ahead of the limits. `is_due` stays set
+        # until the state machine shows them.
         if not is_pending and backlog.can_dispatch():
             backlog.batch.prepend(operation)
 
@@ -125,6 +130,9 @@ class MemoryLimitTracker:
         return commands <= limits.MEMORY_DEFERRED_COMMANDS_MAX
 
     def _current_limits(self) -> SetMemoryLimits:
+        """Return the voters' limits. A voter without a limit is left out, and one that has announced nothing
+        is listed as unknown, so that it keeps its logged limit.
+        """
         voters: list[NodeMemoryLimit] = []
         unknown: list[NodeId] = []
         own = None if self.is_withheld else self.own

@@ -64,7 +64,7 @@ class ForwardQueries(_LeaderRequest, frozen=True, gc=False, array_like=True, tag
 
     queries: Annotated[list[Query], Meta(min_length=1, max_length=READS_FORWARDED_MAX)]
     acl_index: Natural = 0
-    """See `ForwardCommands.acl_index`."""
+    """The log index of the last user change that the sender had applied when it checked permissions."""
 
 
 class ForwardAdminRequest(_LeaderRequest, frozen=True, gc=False, array_like=True, tag=3):

@@ -83,6 +83,7 @@ _ACK_TYPES = (AppendReply, HeartbeatReply)
 
 
 def _never() -> bool:
+    """The default `is_late` of `Node.advance`: applying entries has no time limit."""
     return False
 
 
@@ -119,8 +120,11 @@ class Node:
         self._is_preparing = False
         """Whether very many deadlines are near, so that each tick sorts some of them in advance."""
         self._turn_start_index = core.applied_index
+        """The applied index at the start of this turn."""
         self._is_late = False
+        """Whether this turn must apply no more entries, usually because its time is up."""
         self._unavailable_since_ms: int | None = None
+        """Since when no leader has been able to serve this node's clients; None while one can."""
         self._requests = requests = ClientRequests(core, table, settings, incarnation)
         # Aliases, which save a lookup for each command.
         self.backlog = requests.backlog
@@ -158,6 +162,7 @@ class Node:
         """Join a new cluster at bootstrap; see `RaftCore.bootstrap`."""
         self.core.bootstrap(configuration)
         self.applier.applied_configuration = configuration
+        # A new cluster has no upgrade to roll back, so its feature level may rise immediately.
         self.upgrade.skip_delay()
 
     # --- client requests -------------------------------------------------------------------------
@@ -283,10 +288,12 @@ class Node:
         level: the newest feature level that the peer supports.
         release: the peer's version; empty for 0.3.0 and older.
         """
+        # If an earlier link is still registered, treat it as broken: its replies will not arrive.
         self.link_down(peer)
         previous = self._peers.connect(peer, incarnation, level, release)
         self.upgrade.on_link_up(peer, level, release)
         self.priorities.on_link_up(self._peers.links[peer], previous != incarnation)
+        # The peer's process has restarted since its last link.
         if previous != incarnation:
             self._leader.failure_detector.on_restart(peer, previous)
             self.recovery.on_peer_restarted(self._now_ms)
@@ -317,6 +324,8 @@ class Node:
         match message:
             case Results(serial, packed):
                 self._forwarder.on_results(serial, unpack(packed))
+            # A reachability probe is a query that every node rejects, so its reply is a `NotProposed`. Probes
+            # use a range of serial numbers that real requests never reach.
             case NotProposed(serial) if serial >= PROBE_SERIAL_MIN:
                 self.priorities.prober.on_reply(peer, serial)
             case NotProposed(serial):
@@ -353,6 +362,7 @@ class Node:
         change if all its submitted commands are still permitted.
         apply_current_rules: returns a client's operation, adjusted to the current rules.
         """
+        # The queued queries were checked against the rules as of this index.
         before = self.backlog.acl_index
         acl_index = self.table.users.changed_at
         self.backlog.on_acl_change(rules_changed_at, apply_current_rules, acl_index)
@@ -386,6 +396,7 @@ class Node:
             self.core.tick()
             self.memory_limits.invalidate()
             self._leader.membership_manager.is_due = True
+            # Keep the cadence, but after a late tick wait at least half a tick instead of catching up.
             self._next_tick_ms = max(
                 self._next_tick_ms + self.settings.tick_ms, now_ms + self.settings.tick_ms // 2
             )
@@ -396,6 +407,7 @@ class Node:
         self.waiters.tick(now_ms, self.pipeline.serial)
         core = self.core
         clock_ms = core.clock_ms if core.is_leader else core.leader_clock_ms
+        # After an apply error, the state is partially modified, and must not be touched until it is rebuilt.
         self._is_preparing = self.recovery.health.is_intact and self.table.prepare_timers(clock_ms)
         self.recovery.tick(now_ms, self.applier.has_long_entry)
         if self.priorities.is_active:
@@ -438,12 +450,15 @@ class Node:
     def _watch_leadership(self, now_ms: int) -> None:
         """Take over or give up the leader's role if the core's role or term has changed."""
         leader = self._leader
+        # The clock's term is the one in which this node last took over; 0 means not leading. Both branches
+        # below run if it lost leadership and was reelected between two turns.
         term = self.core.term if self.core.is_leader else 0
         if term == leader.clock.term:
             return
         if leader.clock.term:
             leader.step_down()
         if term:
+            # Queries and operator requests that were sent to the previous leader are now served here.
             self._forwarder.requeue_idempotent()
             self.memory_limits.invalidate()
             leader.on_elected(now_ms)
@@ -478,10 +493,13 @@ class Node:
                 applied += 1
                 if self._reads.has_deferred:
                     self._reads.finish_deferred(self.table, self.clock_ms, self.replies)
+                # A barrier is a replicated time at which every member hashes its state, or pauses for a
+                # resync.
                 if entry.stamp_ms >= self.recovery.barriers.next_ms:
                     self.recovery.run_barriers(entry)
                     # A snapshot for a resync must start at this entry, so end the turn.
                     self._is_late = self._is_late or self.recovery.needs_snapshot
+            # Reading the clock is pointless after the last committed entry.
             if not is_complete or (entry.last < self.core.commit_index and is_late()):
                 self._is_late = True
             if self._is_late or self.core.is_suspended:
@@ -501,6 +519,7 @@ class Node:
                 break  # this read depends on an entry that was left for the next turn
             self.pipeline.on_read_confirmed(read.read_id)
             names = self._reads.finish(read, self.table, self.clock_ms, self.replies)
+            # Some queries saw holds that have expired only by the clock. They wait for this entry.
             if names is not None:
                 self.submit(None, [ExpireOverdue(tuple(names))])
 
@@ -508,6 +527,8 @@ class Node:
         """Return the results produced since the last call, in order. Skip those for a client of None."""
         replies = self.replies[:]
         self.replies.clear()
+        # Popped items in these replies count as delivered, unless the runtime returns them before the next
+        # tick.
         self._disconnects.items.mark_sent()
         return replies
 
@@ -570,6 +591,7 @@ class Node:
         ):
             return 0
         idle_ms = limits.IDLE_SLEEP_MS_MAX
+        # A node without peers sends no heartbeats and holds no elections, so it may sleep through ticks.
         is_standalone = core.is_sole_voter and not core.configuration.learners
         if self._next_tick_ms is not None and not is_standalone:
             idle_ms = min(idle_ms, self._next_tick_ms - now_ms)
@@ -602,9 +624,13 @@ class Node:
         self.recovery.on_peer_state_loaded(meta, table)
         self._set_table(table)
         if self.pipeline:
+            # The snapshot may cover entries with this node's commands, but does not contain their outcomes.
             self.pipeline.mark_in_doubt_through(self.core.applied_index)
 
     def _set_table(self, table: LockTable) -> None:
+        """Switch every part of the node to a new state machine, which takes over event collection and the
+        lock history's journal.
+        """
         table.collects_events = self.table.collects_events
         if self.table.journal is not None:
             self.table.journal.move_to(table)
@@ -635,6 +661,7 @@ class Node:
         table, clock = self.table, self._leader.clock
         if table.script_clock is None:
             return None
+        # The leader's clock at local time 0 is its offset from the local clock.
         stamp_offset_ms = clock.read(0) if clock.term else table.clock_ms - self._applied_at_ms
         return stamp_offset_ms + table.time_offset_ms
 
@@ -687,6 +714,7 @@ class Node:
 
     @property
     def _awaits_token_floor(self) -> bool:
+        """Whether fencing tokens must start from the wall clock, and that start is not applied yet."""
         return self.has_clock_tokens and self.table.last_version == 0
 
     @property

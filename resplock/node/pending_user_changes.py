@@ -68,6 +68,7 @@ class LoggedUsers:
         """By log index."""
         self._scanned_index = 0
         self._scanned_term = 0
+        """The last index and the term of the last entry that `scan` read. The term reveals a truncation."""
         self.version = 0
         """Increases whenever the collected changes do."""
 
@@ -111,10 +112,12 @@ class LoggedUsers:
             ):
                 del self._changes[index]
                 self.version += 1
+        # `end` has moved back. Start again at the applied index, to find the dropped changes.
         if self._scanned_index > end:
             self._scanned_index = 0
 
     def _is_unapplied(self, index: int, term: int) -> bool:
+        """Return whether the entry of `term` at `index` is still in the log, and not yet applied."""
         core = self._core
         return (
             core.applied_index < index <= core.last_index and core.log.term_at(Index(index)) == term

@@ -16,7 +16,7 @@ from resplock.raft.entries import Entry, EntryKind, SkippedRange, configuration_
 from resplock.state.table import LockTable
 
 NO_OP: Final = RecordOrigins()
-"""The no-op that replaces a skipped or dropped command."""
+"""The no-op that replaces a skipped or dropped command. An empty `RecordOrigins` modifies nothing."""
 
 
 def operations_in(entry: Entry, skipped: Sequence[int]) -> tuple[list[Operation], Senders | None]:
@@ -25,6 +25,7 @@ def operations_in(entry: Entry, skipped: Sequence[int]) -> tuple[list[Operation]
     skipped: the positions of the skipped commands. Raises `msgspec.DecodeError` if the entry cannot be
     decoded, unless all its commands are skipped.
     """
+    # All commands are skipped, possibly because the payload cannot be decoded.
     if len(skipped) > entry.last - entry.first:
         return [NO_OP] * len(skipped), None
     operations, senders = decode_batch_with_senders(entry.payload)
@@ -40,6 +41,7 @@ def failing_commands(error: Exception, entry: Entry, table: LockTable) -> Skippe
     """
     if entry.kind is not EntryKind.BATCH:
         return None
+    # The state machine records the index of the command that it is executing.
     if entry.first <= table.applying_index <= entry.last:
         return SkippedRange(table.applying_index, table.applying_index)
     if isinstance(error, msgspec.MsgspecError):
@@ -50,6 +52,8 @@ def failing_commands(error: Exception, entry: Entry, table: LockTable) -> Skippe
 def record_skips(table: LockTable, entry: Entry, skipped: Sequence[int]) -> None:
     """Update `table.skipped` for an entry that is being applied. skipped: as for `operations_in`."""
     table.skipped.update([entry.first + position for position in skipped])
+    # The set lists a skipped command only until its SKIP entry is applied. A state that gets this far cannot
+    # contain the command's effect.
     if entry.kind is EntryKind.SKIP:
         first, last = skipped_range_of(entry)
         table.skipped.difference_update(range(first, last + 1))
@@ -67,4 +71,5 @@ def replay(table: LockTable, entry: Entry, skipped: Sequence[int]) -> Generator[
         table.apply(entry.first, entry.stamp_ms, operations, senders)
     if entry.kind is EntryKind.CONFIG:
         table.raise_level(configuration_of(entry).level)
+    # Discard them: no client waits for the results of a replay.
     table.take_ended_waits()

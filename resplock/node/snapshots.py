@@ -36,6 +36,7 @@ class SnapshotManager:
     ) -> None:
         self.core = core
         self._every_entries = settings.snapshot_entries
+        """The number of commands between snapshots; 0 to derive it from the size of the state."""
         self._interval_bytes_max = settings.log_interval_bytes_max
         self._applier = applier
         self._recovery = recovery
@@ -59,6 +60,7 @@ class SnapshotManager:
         did. The default command threshold is ignored while a long log is replayed at startup, because a
         snapshot would delay the replay.
         """
+        # The state is partially modified, or has diverged and is about to be replaced.
         if self.core.is_suspended and not self._recovery.health.has_valid_state:
             return False
         if self._recovery.needs_snapshot:
@@ -111,6 +113,7 @@ class SnapshotManager:
 
     def on_taken(self, meta: SnapshotMeta, length: int) -> None:
         """Record that a snapshot of `length` bytes is durable, and report the compaction to the core."""
+        # A peer's newer snapshot may have been installed while this one was being written.
         if meta.index > self.newest.index:
             self.newest = meta
             self._newest_bytes = length
@@ -151,6 +154,7 @@ class SnapshotManager:
 
     def take_installed(self, meta: SnapshotMeta) -> LockTable:
         """Return the state of the received snapshot that a `Ready` lists as `installed`."""
+        # If several snapshots were accepted before one `Ready`, only the last is installed.
         while self._installing[0][0] != meta:
             del self._installing[0]
         return self._installing.pop(0)[1]

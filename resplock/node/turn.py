@@ -33,6 +33,7 @@ from resplock.raft.ready import Ready
 from resplock.types import Index, NodeId
 
 _UNKNOWN: Final = -1
+"""An index that no user change has, so that the next turn enforces the ACL rules again."""
 
 
 # A base class rather than a protocol, because the compiled build calls its methods without a lookup by name.
@@ -123,8 +124,11 @@ class TurnDriver:
         self._syncing: Ready | None = None
         """The `Ready` whose sync the turn is waiting for."""
         self._persisted_level = levels.FIRST
+        """The highest feature level that this process has recorded on disk."""
         self._enforced_acl_index = node.table.users.changed_at
+        """The log index of the last user change that the runtime has enforced."""
         self._announced_losses = 0
+        """The number of expired and broken locks when `_announce_losses` last sent the commit index."""
 
     def propose(self, now_ms: int, unix_ms: int) -> None:
         """Start a turn: propose the submitted commands, or forward them to the leader."""
@@ -153,6 +157,7 @@ class TurnDriver:
     def on_synced(self) -> bool:
         """Continue after a sync that did not block. Return whether a turn must now `complete`."""
         ready, self._syncing = self._syncing, None
+        # The sync came from `sync_deferred`, so no turn is waiting for it.
         if ready is None:
             self._node.core.mark_synced()
             return False
@@ -164,6 +169,7 @@ class TurnDriver:
         if self._node.recovery.may_send_snapshot:
             self._io.send_snapshot(peer_id)
         else:
+            # Report a failed transfer, so that the core asks again later. The index is then ignored.
             self._node.core.report_snapshot(peer_id, Index(0), ok=False)
 
     # --- the steps, in order ---------------------------------------------------------------------
@@ -195,6 +201,7 @@ class TurnDriver:
 
     def _acknowledge_and_apply(self, ready: Ready) -> None:
         """Finish a `Ready` whose write is complete."""
+        # Votes and acknowledgments promise durability, so they are dropped if the log was deleted.
         if self._io.is_log_durable():
             self._io.send(ready.send_after_persist)
         self._io.apply(ready)

@@ -46,9 +46,11 @@ class UsersFileProposer:
         # A node with outdated state would only log files that `apply` ignores.
         if not node.is_caught_up or node.core.is_degraded:
             return False
+        # Below this level, some member may be unable to apply the operation.
         if node.table.feature_level < levels.RELEASE_0_6:
             return False
         self._retry_at_ms = now_ms + limits.USERS_FILE_RETRY_MS
+        # An earlier submission is still queued or in flight.
         if node.backlog.batch.has_operation(LoadUsersFile):
             return False
         if node.pipeline.has_operation(LoadUsersFile):

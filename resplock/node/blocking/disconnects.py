@@ -44,9 +44,12 @@ class Disconnects:
         client's earlier commands.
         """
         self._unlogged: deque[ops.ClientId] = deque()
+        """The disconnects that are still to be submitted."""
         self._undelivered: deque[ops.RevokeUndelivered] = deque()
+        """The releases, still to be submitted, of grants whose clients never got the reply."""
         self.items = ItemReports()
         self.submitted: list[ops.Operation] = []
+        """The operations in flight. Nothing else is submitted until they have their results."""
         self._now_ms = 0
         self.is_due = False
         """Whether `take` has something to submit."""
@@ -94,6 +97,7 @@ class Disconnects:
             self.submitted.append(ops.Disconnect(clients))
         if self.items:
             self.submitted.append(self.items.take())
+        # These operations must fit into one entry, and names and owners can be long.
         bytes_left = limits.UNDELIVERED_BYTES_PER_ENTRY
         while (
             self._undelivered
@@ -131,12 +135,14 @@ class Disconnects:
                     self._undelivered.append(operation)
             elif isinstance(operation, ops.Disconnect):
                 if is_applied:
+                    # A command that the client sent earlier is resolved, or times out, within this time.
                     until_ms = self._now_ms + limits.FORWARD_TIMEOUT_MS
                     self._logged.extend([(until_ms, id) for id in operation.clients])
                 else:
                     self._unlogged.extendleft(reversed(operation.clients))
             elif isinstance(operation, ops.ReportDeliveries):
                 self.items.resolve(operation, is_applied=is_applied)
+        # After a failure, wait for the next tick, so that an outage does not cause a busy loop.
         self.is_due = not have_failed and self._has_more
 
     @property

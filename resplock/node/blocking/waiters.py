@@ -47,6 +47,7 @@ from resplock.state.redis import blocking_pops
 from resplock.state.table import LockTable
 
 _CHECK_EVERY_MS = 500
+"""How often `tick` scans all waiters. Their deadlines are only a fallback, so they need not be precise."""
 
 WaitingOperation: TypeAlias = Acquire | AcquireAll | BlockingPop
 
@@ -140,7 +141,9 @@ class Waiters:
         for (client, share), (_, operations) in zip(
             batch.replies(results), batch.by_client(), strict=True
         ):
+            # An operation that may block is always submitted alone, so it is the first of its share.
             result, operation = share[0], operations[0]
+            # A peer gets `Blocked` itself, and tracks its own clients' waits.
             if isinstance(client, RemoteClient) or not isinstance(operation, WaitingOperation):
                 yield client, share
             elif isinstance(result, Blocked):
@@ -154,6 +157,7 @@ class Waiters:
 
     def _on_immediate_pop(self, operation: WaitingOperation, ticket: int) -> None:
         """Record the delivery of an item popped without waiting, or put it back if the client is gone."""
+        # A follower may have applied the pop first. Its early end would put the item back when it expires.
         self._early_ends.pop(ticket, None)
         if client_of(operation) in self._disconnects:
             self._disconnects.return_item(ticket)
@@ -170,6 +174,8 @@ class Waiters:
         early = self._early_ends.pop(ticket, None)
         if early is not None:
             return self.end(waiter, early[0])
+        # If this node has already applied the command and the state has no such waiter, the wait has ended
+        # unseen, as in a snapshot. A degraded node cannot see any wait end.
         is_in_table = not is_applied and ticket <= self._core.applied_index
         if self._core.is_degraded or (is_in_table and not self.table.is_waiting(operation, ticket)):
             return self._end_unseen(waiter, ticket)
@@ -182,6 +188,7 @@ class Waiters:
         """Return the local time at which to give up a wait that starts now; 0 for never."""
         if isinstance(operation, BlockingPop):
             wait_ms = operation.wait_ms
+            # As in Redis, a blocking pop with timeout 0 waits forever.
             if not wait_ms:
                 return 0
         else:
@@ -203,6 +210,8 @@ class Waiters:
                 has_others = not self._claim(ended) or has_others
                 continue
             self._disconnects.items.end(ended.ticket)
+            # The item was already delivered or returned, from the leader's reply or before a snapshot was
+            # loaded.
             if self._disconnects.items.is_resolved(ended.ticket):
                 continue
             id, waiter = ended.client, self._by_ticket.pop(ended.ticket, None)
@@ -217,6 +226,8 @@ class Waiters:
                 has_others = True
             elif id in self._disconnects:
                 self.return_grant(ended)
+            # The client is connected, but not registered as a waiter. If a reply from the leader is
+            # outstanding, it may be the `Blocked`; otherwise, the client has already got `InDoubt`.
             elif id.incarnation == self._incarnation:
                 if last_serial:
                     self._early_ends[ended.ticket] = ended, last_serial
@@ -231,6 +242,7 @@ class Waiters:
             return False
         if id in self._disconnects:
             self._disconnects.return_item(offered.ticket)
+        # An offer to an earlier process of this node is left alone: `NodeGone` puts that item back.
         elif id.incarnation == self._incarnation:
             self._disconnects.claim_item(offered.ticket)
         return True
@@ -307,6 +319,7 @@ class Waiters:
             ]
         )
         for ticket, (ended, last_serial) in list(self._early_ends.items()):
+            # Every message that could have carried the blocking command is resolved, so no `Blocked` follows.
             if not oldest or last_serial < oldest:
                 del self._early_ends[ticket]
                 self._return_item(ended)
@@ -326,6 +339,7 @@ class Waiters:
         if waiter.client is not None:
             return InDoubt()
         operation = waiter.operation
+        # An item needs no cleanup here: the state machine tracks it until it is reported or its node is gone.
         if isinstance(operation, BlockingPop):
             return None
         version = self.table.unconfirmed_version(operation, ticket)

@@ -65,6 +65,8 @@ class Admission:
 
         Until this node knows the feature level, the result is a retryable error.
         """
+        # Only 0.3.0 and older announce no release. Such a leader checks nothing, so this node enforces the
+        # cluster's level for it. A newer leader only has to be able to decode the command.
         checks_level = bool(leader.release)
         level = leader.level if checks_level else self._core.configuration.level
         errors = self._errors(operations, level)
@@ -89,6 +91,7 @@ class Admission:
     def _check_operation(self, operation: Operation, level: int) -> CommandError | None:
         if (needed := required_level(operation)).level > level:
             return CommandError(self._upgrade.level_required_message(needed.feature, needed.level))
+        # At any higher level, no member can run 0.3.0.
         if level == levels.RELEASE_0_3 and _crashes_legacy_nodes(operation):
             if legacy := self._upgrade.legacy_members():
                 return CommandError(

@@ -30,6 +30,7 @@ class FailureDetector:
         self._exited: dict[NodeId, int] = {}
         """Each node's last incarnation that is known to have exited, because a newer one connected."""
         self._missing_since_ms: dict[tuple[NodeId, int], int] = {}
+        """Since when each (node, incarnation) has been missing, or when its last `NodeGone` was proposed."""
         self._next_search_ms = 0
 
     def on_restart(self, node: NodeId, previous: int) -> None:
@@ -61,6 +62,7 @@ class FailureDetector:
         failed: list[NodeGone] = []
         for node, incarnation in attached:
             process = node, incarnation
+            # 0 if the node is not connected. `NodeGone` spares only the clients of this incarnation.
             current = self._incarnation if node == self._id else linked.get(node, 0)
             if current == incarnation:
                 continue
@@ -74,6 +76,7 @@ class FailureDetector:
                 is_due = now_ms - since_ms >= limits.NODE_GONE_MS
             if is_due:
                 failed.append(NodeGone(node, current))
+                # Restart the timer, so that the command is repeated only if it was lost.
                 missing[process] = now_ms
         self._missing_since_ms = missing
         return failed

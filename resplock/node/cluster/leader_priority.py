@@ -109,16 +109,19 @@ class PriorityPolicy:
         self._now_ms = 0
         self._next_apply_check_ms = 0
         self._apply_target = 0
+        """The commit index at the previous check of `_keeps_up`."""
         self._keeps_up = True
         """Whether this node has applied, within one check interval, everything that was committed."""
         self._next_check_ms = 0
         self._checked_term = 0
+        """The term in which this node last checked its peers as the leader."""
         self._checked_commit = 0
         """The commit index at the previous check. A peer that has reached it counts as caught up."""
         self._tenant: NodeId | None = None
         """The most recent leader, or the target of the handover in progress."""
         self._tenure_start_ms = 0
         self._tenure_end_ms = 0
+        """The local times at which `_tenant` was first and last seen as the leader."""
         self._pinned_term = 0
         self._pinned_until_ms = 0
         self.unlogged: deque[Handover] = deque(maxlen=_UNLOGGED_MAX)
@@ -151,6 +154,7 @@ class PriorityPolicy:
             self._announce_to(link)
 
     def _announce_to(self, link: PeerLink) -> None:
+        # A 0.5.0 leader would hand over without checking this node's links, so this node checks them itself.
         may_be_chosen = link.level >= levels.RELEASE_0_6 or self._reaches_all_voters
         self.send(link, LeaderPriority(self.own.priority, self.own.is_eligible and may_be_chosen))
 
@@ -177,6 +181,9 @@ class PriorityPolicy:
             link.send(message)
 
     def on_link_up(self, link: PeerLink, has_restarted: bool) -> None:
+        """Announce this node's priority to a peer. A restarted peer is ineligible until it announces itself,
+        and one that predates priorities is always eligible.
+        """
         record = self._records.setdefault(link.peer, PeerRecord())
         if has_restarted:
             record.is_eligible = False
@@ -196,6 +203,7 @@ class PriorityPolicy:
         record.is_eligible = message.is_eligible
         if not message.is_eligible:
             record.ready_since_ms = None
+        # This is the first sign that the cluster uses priorities, so this node has not announced its own yet.
         if not self.is_active:
             self.is_active = True
             self._announce(self.own)
@@ -204,8 +212,10 @@ class PriorityPolicy:
 
     def best_successor(self) -> NodeId | None:
         """Return the target for a transfer that names none; None to leave the choice to the core."""
+        # The records are from an earlier term, or priorities are unused.
         if self._checked_term != self._core.term:
             return None
+        # Prefer the fewest unreached members, then no pending setback, then priority, then the longest log.
         ranked: list[tuple[int, bool, int, int, NodeId]] = []
         for peer in self._core.voting_peers:
             record = self._records.get(peer.id)
@@ -228,6 +238,7 @@ class PriorityPolicy:
         if core.transferee is None:
             self.pin(core.term)
         elif core.transferee in self._peers.links:
+            # The transferee's election starts the next term.
             self.send(self._peers.links[core.transferee], PinLeadership(core.term + 1))
 
     def pin(self, term: int) -> None:
@@ -257,9 +268,11 @@ class PriorityPolicy:
         is_eligible = is_healthy and self._keeps_up and not self.is_stopping
         if is_eligible != self.own.is_eligible:
             self._announce(LeaderPriority(self.own.priority, is_eligible))
+        # During a handover, `_tenant` is already the target, which `_track_tenure` would count as a setback.
         if core.is_transferring:
             return
         self._track_tenure()
+        # Until its first entry is committed, a new leader cannot tell which peers are caught up.
         if not core.is_leader or core.commit_index < core.term_start:
             return
         if now_ms >= self._next_check_ms:
@@ -347,6 +360,7 @@ class PriorityPolicy:
 
     def probation_ms(self, record: PeerRecord) -> int:
         """Return how long a peer must have been ready before this node hands over to it."""
+        # Priority 0 means that this node should not lead, so it hands over much sooner.
         base_ms = (
             limits.LEADER_PROBATION_MS if self.own.priority else limits.LEADER_PROBATION_MS_MIN
         )
@@ -365,6 +379,7 @@ class PriorityPolicy:
             if record is not None and self.outranks(record.priority):
                 if self._has_served_probation(record) and not record.unreached:
                     ranked.append((record.priority, peer.match_index, peer.id))
+        # Do not interrupt a membership change that is not committed yet.
         if not ranked or core.membership.index > core.commit_index:
             return
         priority, _, target = max(ranked)
@@ -402,4 +417,5 @@ class PriorityPolicy:
 
 
 def _seconds(duration_ms: int) -> int:
+    """Round up to whole seconds, and never show 0 for a wait that is still in progress."""
     return max((duration_ms + 999) // 1000, 1)

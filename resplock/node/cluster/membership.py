@@ -108,7 +108,11 @@ class MembershipManager:
         self._replies = replies
         self._requests: deque[PendingRequest] = deque()
         self._seen: dict[NodeId, Member] = {}
+        """The identity that each peer last presented in a handshake. A node that starts as the only voter
+        also reports its own, because its addresses may differ from the logged ones.
+        """
         self._suggestion: tuple[Configuration, Configuration] | None = None
+        """The (base, target) configurations from the last `suggest`."""
         self.is_due = False
         """Whether `work` needs to be called."""
 
@@ -125,6 +129,7 @@ class MembershipManager:
 
     def on_member_seen(self, member: Member) -> None:
         """Record the identity that a server presented in a handshake."""
+        # Without a UUID, a wiped server could not be told from one that has moved.
         if member.uuid and self._seen.get(member.id) != member:
             self._seen[member.id] = member
             self.is_due = True
@@ -161,6 +166,7 @@ class MembershipManager:
         if self._requests:
             pending = self._requests[0]
             self._process_request(pending, now_ms)
+            # A request in progress goes first. One that was rejected for now may need a change below.
             if pending.rejection is None:
                 return
         if is_reconciling:
@@ -168,10 +174,12 @@ class MembershipManager:
         if is_ready:
             self._promote()
             self._follow_suggestion()
+        # After a transient rejection, try again in the next turn instead of on the next tick.
         if self._upgrade.poll(now_ms) and self._raise_level() in _RETRYABLE:
             self.is_due = True
 
     def _process_request(self, pending: PendingRequest, now_ms: int) -> None:
+        """Take the next step of the oldest request, and reply if it has finished or timed out."""
         if pending.deadline_ms is None:
             pending.deadline_ms = now_ms + MEMBERSHIP_CHANGE_MS_MAX
         pending.rejection = None
@@ -200,13 +208,15 @@ class MembershipManager:
         """
         core, priorities = self._core, self._priorities
         if transfer.is_done(core.id):
+            # The operator has chosen this node, so priorities must not move leadership away for a while.
             if transfer.id == core.id and not core.is_transferring:
                 priorities.pin_leader()
             return Done()
         if not pending.has_started:
             pending.has_started = True
             rejection = core.transfer(transfer.id or core.transferee or priorities.best_successor())
-            # A node that is unable to lead transfers on its own initiative.
+            # Pin the target only for an operator. A node that is not eligible to lead, as during a shutdown,
+            # submits a transfer without a target on its own initiative.
             if rejection is None and (transfer.id is not None or priorities.own.is_eligible):
                 priorities.pin_leader()
             return (
@@ -223,6 +233,7 @@ class MembershipManager:
         core = self._core
         target = _target_configuration(core.configuration, request)
         if isinstance(request, AddServer):
+            # If this server has moved, log its new addresses first. A later call then adds the member.
             target = self._with_own_addresses() or target
         if target == core.configuration:
             return Done() if core.membership.index <= core.commit_index else None
@@ -246,6 +257,7 @@ class MembershipManager:
             if pending.rejection is None or pending.rejection in _RETRYABLE:
                 return None
             return _rejection_error(pending.rejection)
+        # There is no level to raise to: either the newest is in effect, or some member blocks it.
         status = self._upgrade.status()
         return Done() if status is None else CommandError(f"not upgraded: {status}")
 
@@ -259,6 +271,8 @@ class MembershipManager:
         A single node may start at a different address each time, and a new member must be able to reach it.
         """
         configuration, id = self._core.configuration, self._core.id
+        # `_seen` has this node only if it started as the only voter. With another UUID, the logged member is
+        # a predecessor with the same ID, and replacing it would be more than an address update.
         known, own = _find(configuration, id), self._seen.get(id)
         if known is None or own is None or known == own or known.uuid != own.uuid:
             return None
@@ -272,8 +286,11 @@ class MembershipManager:
         configuration = self._core.configuration
         for _, member in sorted(self._seen.items()):
             known = _find(configuration, member.id)
+            # Only an operator or --auto-join adds an unknown ID. A member without a UUID matches any server
+            # with its ID. This node's own addresses are updated only when a member is added.
             if known is None or known == member or not known.uuid or known.id == self._core.id:
                 continue
+            # A server that was removed or replaced must not displace its successor.
             if configurations.tombstone(member) in configuration.removed:
                 continue
             rejection = self._core.propose_configuration(_with_member(configuration, member))
@@ -282,6 +299,9 @@ class MembershipManager:
         return False
 
     def _follow_suggestion(self) -> None:
+        """Propose the suggested change, after any change of this server's own addresses. A rejected proposal
+        is retried by a later call, and the suggestion is dropped once the configuration has changed.
+        """
         if self._suggestion is None:
             return
         base, target = self._suggestion
@@ -292,6 +312,7 @@ class MembershipManager:
 
     def _promote(self) -> None:
         """Promote a learner that has caught up."""
+        # The core decides who has caught up: it rejects the promotion of any other learner.
         for learner in self._core.configuration.learners:
             promoted = configurations.with_voter(self._core.configuration, learner.id)
             if not isinstance(self._core.propose_configuration(promoted), ChangeRejection):

@@ -44,7 +44,9 @@ class PeerLink:
         self.release = release
         self.is_up = True
         self.round = 0
-        """The lowest `ForwardCommands.round` that this node accepts: see `messages.AclOutdated`."""
+        """The lowest round of forwarded commands that this node accepts. The peer starts a new round
+        whenever its commands are rejected because it checked them against outdated ACL rules.
+        """
         self.reads = RemoteReads(self)
         self._outbox = outbox
 
@@ -86,6 +88,7 @@ class PeerLinks:
         next link.
         """
         self._uuids: dict[NodeId, str] = {}
+        """The UUID that each peer presented in its most recent handshake."""
         self._outbox: list[tuple[NodeId, NodeMessage]] = []
 
     def connect(self, id: NodeId, incarnation: int, level: int, release: str) -> int:
@@ -93,6 +96,7 @@ class PeerLinks:
         link = self.links[id] = PeerLink(id, incarnation, self._outbox, level, release)
         previous = self._incarnations.get(id, incarnation)
         self._incarnations[id] = incarnation
+        # A restarted peer counts its rounds from 0 again.
         if previous == incarnation:
             link.round = self._rounds.get(id, 0)
         return previous
@@ -119,6 +123,7 @@ class PeerLinks:
     def is_unresponsive(self, id: NodeId) -> bool:
         """Return whether a member has stopped responding to this leader, even if its link is up."""
         progress = self._core.progress.get(id)
+        # A wiped server's acknowledgments are ignored, so it looks inactive although it serves clients.
         return progress is not None and not (
             is_active(self._core, progress) or self.has_uuid_mismatch(id)
         )
@@ -173,7 +178,14 @@ class RemoteBatch(RemoteClient):
         round: int = 0,
         senders: Senders | None = None,
     ) -> None:
-        """acl_index, round, senders: see `messages.ForwardCommands`."""
+        """serial: identifies the peer's message, and is echoed in the reply.
+
+        acl_index: the log index of the last user change that the peer had applied when it checked
+        permissions.
+        round: how many times the peer has resubmitted its commands after an `AclOutdated`. It tells the
+        resubmitted batches from those that were already in flight.
+        senders: the identities of the peer's clients that sent the commands, to be logged with them.
+        """
         super().__init__(link)
         self._serial = serial
         self._acl_index = acl_index
@@ -197,7 +209,8 @@ class RemoteBatch(RemoteClient):
         """Reject the batch if its permissions were checked before the user change at `acl_index`.
 
         Return whether it was rejected. After a rejection, all batches of the same round are rejected too. The
-        peer starts a new round, and resubmits everything that it has sent meanwhile.
+        peer starts a new round, and resubmits everything that it has sent meanwhile. Accepting a later batch
+        of the old round would let a client's commands overtake each other.
         """
         link = self._link
         if self._round >= link.round and self._acl_index >= acl_index:
@@ -215,7 +228,9 @@ class RemoteReads(RemoteClient):
     def __init__(self, link: PeerLink) -> None:
         super().__init__(link)
         self._expected: deque[tuple[int, int]] = deque()
+        """(serial number, number of queries) for each message that awaits its reply, oldest first."""
         self._results: list[Result] = []
+        """The results so far. A message gets its reply once all of its queries have one."""
 
     def expect(self, serial: int, count: int) -> None:
         """Expect `count` results for the message `serial`."""

@@ -78,10 +78,13 @@ class Prober:
         self._leader, self._survey_serial = leader, survey_serial
         self.reached.clear()
         for link in self._peers.links.values():
+            # A leader that asked for the survey checks its own links.
             if link is not leader:
+                # No node leads term 0, so the peer replies `NotProposed` without evaluating the query.
                 link.send(ForwardQueries(term=0, serial=self._serial, queries=[DbSize(0)]))
 
     def on_reply(self, peer: NodeId, serial: int) -> None:
+        """Record a peer's reply to the latest probe, and report it to the leader that asked, if any."""
         if serial == self._serial:
             self.reached.add(peer)
             if self._leader is not None:

@@ -52,6 +52,7 @@ class Upgrade:
         """The release of each connected peer; empty for 0.3.0 and older."""
         self._now_ms = 0
         self._ready_since_ms: int | None = None
+        """Since when all members have supported a newer level, which starts the delay; None until then."""
 
     def skip_delay(self) -> None:
         """Record that this process has formed the cluster, so that the first raise has no delay."""
@@ -96,11 +97,13 @@ class Upgrade:
         is_ready = self.common_level > self._core.configuration.level
         if self._is_new_cluster:
             return is_ready
+        # A member with an older release resets the delay. One that is merely disconnected does not.
         if self._outdated_members():
             self._ready_since_ms = None
         elif is_ready and self._ready_since_ms is None:
             self._ready_since_ms = now_ms
         since_ms = self._ready_since_ms
+        # A negative `_after_ms` leaves the raise to an operator.
         return is_ready and since_ms is not None and 0 <= self._after_ms <= now_ms - since_ms
 
     def legacy_members(self) -> tuple[NodeId, ...]:
@@ -112,6 +115,7 @@ class Upgrade:
         progress = self.progress()
         if progress is None:
             reason = "`resplock status` shows which nodes run an older release"
+        # A follower knows which members block the level, but only the leader knows the remaining delay.
         elif progress.is_blocked or self._core.is_leader:
             reason = str(progress)
         else:

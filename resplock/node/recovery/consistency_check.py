@@ -8,6 +8,10 @@ round that also lists the keys in those buckets.
 The check excludes disconnected members, and members that run 0.3.0 or older, which do not support its
 messages.
 
+A member that diverges again soon after a resync is only reported, because the node itself is probably faulty.
+With RAFT.COMPARE TRUST, an operator declares one node's state correct, which overrides both the majority and
+that cooldown.
+
 Invariant: a state that was copied from a peer does not count toward a majority until a check has verified it.
 Otherwise a diverged leader could form a majority with the members that received its snapshot.
 """
@@ -53,10 +57,13 @@ class CheckResult(msgspec.Struct, frozen=True):
     keys: tuple[LockName, ...] = ()
     """The keys that differ between groups, up to `limits.DIVERGED_KEYS_MAX`."""
     has_more_keys: bool = False
+    """Whether more keys may differ than `keys` lists."""
     other_parts: tuple[str, ...] = ()
     """The titles of the differing parts of the state other than keys."""
     recently_resynced: tuple[NodeId, ...] = ()
-    """The members that resynced recently, and are therefore not resynced again automatically."""
+    """The members that resynced within `limits.RESYNC_COOLDOWN_MS`, and are therefore not resynced again
+    automatically. Empty while an operator trusts the first group.
+    """
 
     @property
     def is_consistent(self) -> bool:
@@ -126,6 +133,7 @@ class ConsistencyChecker:
         self._deadline_ms = 0
         """The local time at which to stop waiting for digests; 0 if no check is in progress."""
         self._serial = 0
+        """The number of the current round, which the replies echo."""
         self._listed_buckets: tuple[int, ...] = ()
         """The buckets whose keys the members list in the current round."""
         self._links: dict[NodeId, PeerLink] = {}
@@ -150,6 +158,7 @@ class ConsistencyChecker:
         """
         self._queued_requests.append(pending)
         id = request.trusted
+        # No node is trusted, or this one is, so no transfer is needed.
         if id in (None, self._core.id):
             return
         rejection = self._core.transfer(id)
@@ -207,8 +216,10 @@ class ConsistencyChecker:
             if now_ms >= self._deadline_ms or not self._is_waiting:
                 self._finish_round(now_ms, clock_ms)
             return
+        # The first check of a new leader comes early, instead of after a whole interval.
         if self._interval_ms and not self._next_ms:
             self._next_ms = now_ms + min(limits.CONSISTENCY_CHECK_DELAY_MS, self._interval_ms)
+        # The next leader runs the check, and a request that trusts it must wait for the transfer.
         if self._core.is_transferring:
             return
         self._fail_untransferred()
@@ -237,7 +248,10 @@ class ConsistencyChecker:
         return any(link.is_up and id not in self._digests for id, link in self._links.items())
 
     def _start_round(self, now_ms: int, clock_ms: int, buckets: tuple[int, ...]) -> None:
-        """Request digests from all members, as of a time slightly ahead on the replicated clock."""
+        """Request digests from all members, as of a time slightly ahead on the replicated clock.
+
+        buckets: the buckets whose keys the replies must list; empty in the first round.
+        """
         self._next_ms = now_ms + self._interval_ms if self._interval_ms else 0
         links = self._peers.links
         # Nodes without a `release` run 0.3.0 or older, and cannot decode the request.
@@ -299,6 +313,7 @@ class ConsistencyChecker:
         for id, each in replies.items():
             groups.setdefault((each.buckets, each.other_parts), []).append(id)
         copies = {id for id, each in replies.items() if each.is_unverified_copy}
+        # Most voters first. An unverified copy of a peer's state only breaks ties.
         ordered = sorted(
             groups.values(),
             key=lambda ids: (self._count_voters(ids, copies), self._count_voters(ids, ())),
@@ -320,8 +335,10 @@ class ConsistencyChecker:
             tuple(map(tuple, ordered)),
             is_decided,
             tuple(keys[: limits.DIVERGED_KEYS_MAX]),
+            # The key list is incomplete if it was cut, or if not all differing buckets were listed.
             len(keys) > limits.DIVERGED_KEYS_MAX or len(buckets) > len(self._listed_buckets),
             tuple(titles),
+            # The operator's trust overrides the cooldown, so that every other group is resynced.
             tuple(
                 [id for id, each in replies.items() if each.was_resynced and not self.is_trusted]
             ),

@@ -82,9 +82,11 @@ class Recovery:
         self._snapshot_taint = SnapshotTaint(core)
         self._snapshot_taint.on_loaded(table, snapshot_index)
         self._state_rebuild: StateRebuild | None = None
+        """The rebuild in progress. Any other instance is obsolete."""
         self.resync_snapshot: tuple[SnapshotMeta, LockTable] | None = None
         """A received snapshot that replaces the local state in the next turn; see `start_resync`."""
         self._resynced_from: SnapshotMeta | None = None
+        """The snapshot of the last resync, until the runtime takes it to record it on disk."""
 
     def set_table(self, table: LockTable) -> None:
         """Switch to a new state machine, after a snapshot install, a resync or a rebuild."""
@@ -152,6 +154,7 @@ class Recovery:
         """
         core = self._core
         self.health.tick(now_ms)
+        # Replace a snapshot that contains a skipped command. Taint can be checked only between entries.
         if core.skips and not has_long_entry and self._has_outdated_taint:
             self._resync_scheduler.needs_snapshot = True
         self._resync_scheduler.serve_requests(now_ms, self._snapshot_taint.index)
@@ -174,6 +177,7 @@ class Recovery:
         failure, failed_ms = self.health.failure, now_ms - self.health.failed_ms
         if failure is None or failed_ms >= 2 * self._tick_ms:
             self._resync_scheduler.transfer_leadership(now_ms)
+        # No node has taken over, and no skip has helped. Do not keep the clients waiting any longer.
         if failure is not None and failed_ms >= limits.FORWARD_TIMEOUT_MS:
             self._backlog.pipeline.mark_in_doubt()
             # The dropped batches can no longer be inspected for user changes.
@@ -195,6 +199,7 @@ class Recovery:
 
         skipped: the commands whose removal may let the entry apply; None if no command caused the error.
         """
+        # The entry of a pending digest may never be applied, so tell the leader now instead of timing out.
         self.hasher.abort()
         skipped_count = len(self._core.skips.offsets_in(entry, self._core.commit_index))
         self.health.on_apply_error(entry, skipped, skipped_count, error)
@@ -240,6 +245,7 @@ class Recovery:
     @property
     def may_send_snapshot(self) -> bool:
         """Whether this node's newest snapshot may be sent to peers."""
+        # The snapshot of a diverged node may contain the divergence.
         if not self.health.has_valid_state:
             return False
         return self._snapshot_taint.find(self._core.last_index) is None
@@ -287,6 +293,8 @@ class Recovery:
         self.resync_snapshot = None
         core = self._core
         taint = find_taint(table, meta.index, core.skips, core.last_index)
+        # Since the snapshot arrived, the node may have resumed by itself, or learned of a skip that taints
+        # it.
         if core.is_suspended and taint is None and core.resume_applying(meta):
             self._resynced_from = meta
             return True
@@ -300,6 +308,7 @@ class Recovery:
             self._state_rebuild = None
         self._snapshot_taint.on_loaded(table, meta.index)
         self.health.on_resynced()
+        # Index 0 tells the scheduled actions that the snapshot has passed over their entry.
         self.barriers.run_due(table.clock_ms, index=0)
 
     def take_resynced_snapshot(self) -> SnapshotMeta | None:

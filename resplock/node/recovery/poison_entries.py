@@ -68,7 +68,9 @@ class PoisonEntrySkipper:
         self._reports: dict[NodeId, tuple[PeerLink, ResyncRequest]] = {}
         """Each member's last failure report, with the link on which it arrived."""
         self._requested_ms = 0
+        """The local time of the last `_request_snapshot`."""
         self._requests: list[PendingRequest] = []
+        """The accepted RAFT.SKIP requests. While there is one, a skip that may be unsafe is allowed."""
 
     def on_failure_report(self, link: PeerLink, message: ResyncRequest) -> None:
         """Record a member's report of an entry that it cannot apply."""
@@ -92,6 +94,7 @@ class PoisonEntrySkipper:
         failure = self._state_health.failure
         if failure is None:
             return "the leader can apply all commands"
+        # `skipped` is the inclusive range of commands to blame. The message names the right index.
         if failure.skipped is None or not failure.skipped[0] <= index <= failure.skipped[1]:
             return str(failure)
         return self._impossible_reason() or self._unnecessary_reason()
@@ -228,6 +231,7 @@ class PoisonEntrySkipper:
 
     def _membership_changed_since(self, index: int) -> bool:
         """Return whether a server was added, removed or replaced since the entry at `index`."""
+        # The configuration that was active at `index`.
         previous = [each for at, each in self._core.membership.history if at <= index][-1]
         return _servers(previous) != _servers(self._core.configuration)
 

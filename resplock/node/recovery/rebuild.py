@@ -31,6 +31,7 @@ class StateRebuild:
 
     def work(self, is_late: Callable[[], bool]) -> bool:
         """Replay until `is_late` returns True or the rebuild is finished. Return whether it is finished."""
+        # Each item of the generator is one piece of work. The next call continues where `all` stopped.
         return self.is_obsolete or all(not is_late() for _ in self._pieces)
 
     def _replay_all(self, index: int) -> Generator[None]:

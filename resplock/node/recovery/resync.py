@@ -137,6 +137,7 @@ class ResyncScheduler:
         if result is None or result is self._last_result:
             return
         self._last_result = result
+        # The member's resync is over if it sent a digest again, which a suspended node cannot, or is gone.
         if any(self.resyncing in group for group in result.groups) or self._is_disconnected(
             self.resyncing
         ):
@@ -146,6 +147,7 @@ class ResyncScheduler:
         if self._core.id in result.diverged:
             self._state_health.mark_diverged("its state has diverged from the majority")
             return
+        # The check has verified this leader's own state.
         self._state_health.is_unverified_copy = False
         for group in result.groups:
             for id in group:
@@ -171,6 +173,7 @@ class ResyncScheduler:
         link.send(CheckVerdict(self._core.term, has_diverged=True, barrier_ms=barrier_ms))
 
     def _request_snapshot(self, _: int) -> None:
+        """Order a snapshot. Runs at the barrier, where the diverged member stops applying entries."""
         self.needs_snapshot = True
 
     def on_resync_request(self, id: NodeId, message: ResyncRequest) -> None:

@@ -66,6 +66,7 @@ class StateHasher:
             return
         self.abort()
         self._request, self._reply = request, reply
+        # This node has already passed the entry, or will not reach it, so it can only send an empty reply.
         if self.table.clock_ms >= request.barrier_ms or self._core.is_suspended:
             self._start(0)
         else:

@@ -209,6 +209,7 @@ class StateHealth:
             self.mark_diverged(reason)
 
     def _suspend(self, _: int) -> None:
+        """Stop applying entries. Runs at the barrier, which is where the leader takes its snapshot."""
         self._awaits_snapshot = True
         self._suspended_ms = self._now_ms
         self._update_core_flags()
@@ -239,6 +240,7 @@ class StateHealth:
             self.unlogged.append((str(error), None))
         else:
             self.unlogged.append((str(self.failure), error))
+        # Persisted, so that a restarted process can still report the entry as never applied.
         if never_applied:
             self.unapplied_from = entry.first
         self._update_core_flags()
@@ -272,6 +274,7 @@ class StateHealth:
         if failure is None or failure.skipped is None or not self.is_intact:
             return
         skips, end = core.skips, core.commit_index
+        # The failure may have depended on another command of the entry, so any new skip is worth a retry.
         if skips.is_skipped(failure.skipped[0], end) or (
             len(skips.indexes_between(failure.first, failure.last, end)) > failure.skipped_count
         ):
@@ -339,6 +342,7 @@ class StateHealth:
         if not core.is_degraded:
             self._cancel_resync_request()
             return
+        # The leader that promised the snapshot is gone, or is taking too long.
         if self._awaits_snapshot and (
             view != self._suspended_by or now_ms - self._suspended_ms >= limits.RESYNC_TIMEOUT_MS
         ):
@@ -347,6 +351,7 @@ class StateHealth:
         leader = self._peers.leader()
         if leader is None or not leader.release:
             return  # a leader that runs 0.3.0 or older cannot decode the request
+        # Send immediately if anything has changed, and otherwise periodically, because requests can be lost.
         request_key = (*view, self.failure)
         was_log_full = self._is_log_full
         if self.failure is not None:
@@ -361,6 +366,7 @@ class StateHealth:
 
     @property
     def _is_log_full(self) -> bool:
+        """Whether this node is stuck, and its unapplied entries have used up their share of the disk."""
         return self.failure is not None and self._unapplied_bytes.is_over_limit
 
     def resync_request(self) -> ResyncRequest:

@@ -35,6 +35,7 @@ class UnappliedBytes:
     def update(self) -> None:
         """Count the entries that were committed since the last call. Call this in each tick while stuck."""
         core = self._core
+        # The node is stuck at another entry than last time, so count again from there.
         if self._applied_index != core.applied_index:
             self._applied_index = self._counted_index = core.applied_index
             self._bytes = 0

@@ -36,11 +36,12 @@ RULES_CHANGED: Final = Busy("the user's ACL rules changed while the command was 
 
 
 def _never(_: Client) -> int:
+    """The initial `rules_changed_at`: until the first user change, no client's rules have changed."""
     return 0
 
 
 def unchanged(_: Client, operation: Operation) -> Operation:
-    """Return the operation unchanged."""
+    """The default `apply_current_rules`, for operations that need no adjustment to new ACL rules."""
     return operation
 
 
@@ -68,7 +69,9 @@ class Backlog:
         retry_safe_prefix: bytes,
         disconnects: Disconnects,
     ) -> None:
-        """retry_safe_prefix: see `NodeSettings`."""
+        """retry_safe_prefix: the key prefix under which a repeated `SET NX` with the same value counts as a
+        retry, and gets the same reply; empty to disable that.
+        """
         self.core = core
         self.pipeline = pipeline
         self._retry_safe_prefix = retry_safe_prefix
@@ -80,7 +83,11 @@ class Backlog:
         self.acl_index = 0
         """The log index of the last user change for which `on_acl_change` was called."""
         self._rules_changed_at: Callable[[Client], int] = _never
+        """Returns the log index of the last change to a client's permissions. From the last `on_acl_change`,
+        and kept for commands that the pipeline returns later.
+        """
         self._apply_current_rules: Callable[[Client, Operation], Operation] = unchanged
+        """Returns a client's operation, adjusted to the current rules. Kept in the same way."""
         self.acl_barrier = 0
         """The log index that a leader must apply before it proposes commands or starts reads, because the log
         up to there may contain a user change that another node has acknowledged."""
@@ -120,6 +127,8 @@ class Backlog:
             return
         returned, self.pipeline.returned = self.pipeline.returned, []
         requeued = keep_local_commands([self.reject_unauthorized(batch) for batch in returned])
+        # A client that has disconnected meanwhile must gain no waiter and no ONCLOSE hold. A no-op keeps the
+        # positions of the other commands.
         requeued.operations = [
             NO_OP if _client_of(operation) in self._disconnects else operation
             for operation in requeued.operations
@@ -153,6 +162,7 @@ class Backlog:
         """
         self._rules_changed_at, self._apply_current_rules = rules_changed_at, apply_current_rules
         self.requeue_returned()
+        # The queued commands were checked as of the previous index, which `reject_unauthorized` compares.
         self.batch.acl_index, self.acl_index = self.acl_index, acl_index
         self.batch = self.reject_unauthorized(self.batch)
         self.reject_outdated_forwards()
@@ -186,6 +196,7 @@ class Backlog:
 
 def _client_of(operation: Operation) -> ClientId | None:
     """Return the client whose disconnect ends the operation's wait or hold, or None."""
+    # An acquire carries the client in its options, and a blocking pop carries it directly.
     source = getattr(operation, "options", None) or operation
     client: ClientId | None = getattr(source, "client", None)
     return client

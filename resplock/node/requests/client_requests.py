@@ -37,6 +37,8 @@ class ClientRequests:
         self.replies: Replies = []
         """The results that the runtime has not taken yet. The list is shared, and never replaced."""
         self.disconnects = Disconnects()
+        # Only a leader can log that a wait has timed out. A waiter gets `InDoubt` this long after its
+        # timeout, which allows for an election: election timeouts are drawn from up to twice the setting.
         timeout_ms = 2 * settings.election_timeout_ms
         self.waiters = Waiters(core, incarnation, table, timeout_ms, self.disconnects, self.replies)
         self.pipeline = Pipeline(self.replies, self.waiters)

@@ -15,6 +15,9 @@ dry run on the applied state, provided that:
   before the rejection.
 
 All other tries are proposed.
+
+A *share* is one client's consecutive commands in a batch, and is identified by its position in
+`Batch.clients`. A batch that a peer forwarded is a single share.
 """
 
 from __future__ import annotations
@@ -57,7 +60,9 @@ class ContendedFastPath:
         self.uncounted = 0
         """The number of tries rejected since the last `take_uncounted`."""
         self._counted_ms = 0
+        """The replicated time at which `take_uncounted` last reported."""
         self._last_total = 0
+        """The total number of rejections at the last check. A change shows that locks are contended."""
         self._contended_ms = 0
         """The replicated time of the last known rejection, with or without a log entry."""
         self._table = table
@@ -65,6 +70,7 @@ class ContendedFastPath:
 
     def set_table(self, table: LockTable) -> None:
         """Switch to a new state machine."""
+        # Otherwise, reference cycles would keep the old state machine in memory until a garbage collection.
         self._dry_run.break_cycles()
         self._table = table
         self._dry_run = DryRun(table)
@@ -84,6 +90,7 @@ class ContendedFastPath:
         if len(batch.rejections) < len(batch.operations):
             return False
         read_id = self._reads.confirm_leadership(core)
+        # No round can start, so nothing would confirm the rejections. Propose the commands instead.
         if not read_id:
             batch.rejections = {}
             return False
@@ -107,7 +114,9 @@ class ContendedFastPath:
         return uncounted
 
     def _is_worthwhile(self, batch: Batch, stamp_ms: TimestampMs) -> bool:
-        """Return whether a search for tries is likely to pay off; see `limits.DRY_RUN_ALWAYS_BATCH_MAX`."""
+        """Return whether a search for tries is likely to pay off: the batch is small, so that the search is
+        cheap, or a try was rejected recently.
+        """
         rejections = self._table.totals.refusals + self.uncounted
         if rejections != self._last_total:
             self._last_total, self._contended_ms = rejections, stamp_ms
@@ -124,6 +133,7 @@ def fast_path_ranges_of(batch: Batch, pipeline: Pipeline, table: LockTable) -> F
     operations = batch.operations
     for share, (client, count) in enumerate(batch.clients):
         operation = operations[start]
+        # Only the forwarding node knows its clients' earlier commands, so it has marked the leading tries.
         if type(client) is RemoteBatch:
             if client.fast_path_ranges:
                 ranges += _within_share(client.fast_path_ranges, start, count)
@@ -137,14 +147,20 @@ def fast_path_ranges_of(batch: Batch, pipeline: Pipeline, table: LockTable) -> F
 
 def _within_share(ranges: FastPathRanges, start: int, count: int) -> FastPathRanges:
     """Convert a peer's `ranges` to positions in the batch, where its `count` commands begin at `start`."""
+    # A range that exceeds the share is invalid, and would cover another client's commands.
     return tuple((start + at, number) for at, number in ranges if at + number <= count)
 
 
 def without_earlier_writes(
     batch: Batch, pipeline: Pipeline, shares: Sequence[tuple[int, int, int]]
 ) -> FastPathRanges:
-    """Return (position, count) for each share whose client has no earlier unresolved command."""
+    """Return (position, count) for each share whose client has no earlier unresolved command.
+
+    shares: for each candidate, its position in `batch.clients`, the position of its first operation, and its
+    number of operations.
+    """
     writing = pipeline.writing_clients
+    # Each client's first share in this batch. In reverse order, the earliest one is written last.
     firsts = {client: share for share, (client, _) in reversed(list(enumerate(batch.clients)))}
     return tuple(
         (start, count)

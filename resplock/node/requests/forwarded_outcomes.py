@@ -27,11 +27,15 @@ from resplock.operations import BatchOrigin, Busy, InDoubt, RecordOrigins, Resul
 OVERTAKEN: Final = Busy(
     "the leader lost this command, but accepted a later one from the same client"
 )
+"""The result of a command that had no effect, but cannot be resubmitted without reordering its client's
+commands. Until `resolve` has decided that, it marks every command that is not in the log.
+"""
 
 
 def origins_of(batch: Batch) -> RecordOrigins | None:
     """Return the operation that lists the forwarded batches in the entry for `batch`, or None."""
     origins: list[BatchOrigin] = []
+    # `position` counts all of the batch's commands, and `start` only those that go into the entry.
     position = start = 0
     rejections = batch.rejections
     for client, count in batch.clients:
@@ -67,10 +71,12 @@ def resolve(batches: Sequence[Batch], later: Iterable[Batch]) -> list[Batch]:
     """
     ahead: set[Client | None] = {client for batch in later for client, _ in batch.clients}
     resolved: list[Batch] = []
+    # Newest first, so that `ahead` has the clients whose later commands may have taken effect.
     for batch in reversed(batches):
         if batch.is_returned:
             resolved.append(batch)
             continue
+        # The log would not identify this batch, so its absence proves nothing.
         if batch.results is None and not batch.is_origin_logged:
             batch.results = batch.fill_results(InDoubt())
         if batch.results is None:

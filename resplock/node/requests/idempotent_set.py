@@ -22,6 +22,7 @@ def mark_repeatable(batch: Batch, prefix: bytes) -> None:
     operations = batch.operations
     position = 0
     for client, count in batch.clients:
+        # Forwarded commands were already flagged by their own node, according to its own prefix.
         if type(client) is not RemoteBatch:
             for at in range(position, position + count):
                 operations[at] = _marked(operations[at], prefix)

@@ -1,7 +1,7 @@
 """Tracks in-flight batches, proposed or forwarded, until their outcome is known.
 
 Pure. A batch is resolved when its entry is applied or when the leader replies. A forwarded batch without a
-reply is resolved from the local log (see `outcomes`). If none of this happens in time, its result is
+reply is resolved from the local log (`forwarded_outcomes`). If none of this happens in time, its result is
 `InDoubt`. To "return" a batch is to hand it back to the `Backlog` for resubmission.
 
 Invariants:
@@ -16,7 +16,7 @@ Invariants:
 - In that case, no later batch of the view takes effect either: the later entries cannot be in the log, and a
   deposed leader accepts no more batches. So all later batches are returned too, and each client's commands
   are resubmitted in order. Only after a broken link can later messages reach a leader that earlier ones did
-  not; `outcomes` preserves the order in that case.
+  not; `forwarded_outcomes` preserves the order in that case.
 """
 
 from __future__ import annotations
@@ -83,6 +83,7 @@ class Pipeline:
         """The clients with unresolved commands that may modify the state. Their next commands must not be
         evaluated before those.
         """
+        # A batch with a read ID was rejected entirely, so it modifies nothing.
         return {
             client for batch in self.batches if not batch.read_id for client, _ in batch.clients
         }
@@ -109,7 +110,7 @@ class Pipeline:
     ) -> None:
         """Add a batch that was sent to the leader of `term` in the message `serial`.
 
-        is_origin_logged: see `Batch`.
+        is_origin_logged: whether this node will be able to find the batch and its outcomes in its own log.
         """
         batch.leader_id, batch.term, batch.serial = leader_id, term, serial
         batch.is_origin_logged = is_origin_logged
@@ -122,6 +123,7 @@ class Pipeline:
 
     def reject(self, batch: Batch, result: Result) -> None:
         """Reject a batch with `result`, along with the earlier batches that were about to be returned."""
+        # Resubmitted, they would take effect after a later command of the same client got its error.
         for earlier in self.batches:
             if earlier.is_returned:
                 earlier.is_returned = False
@@ -133,6 +135,7 @@ class Pipeline:
         """Add a batch that is not proposed, so that its results follow those of all earlier batches."""
         batch.results = results
         if self.batches:
+            # All batches must have the same view, because `view` reads it from whichever is the oldest.
             batch.leader_id, batch.term = self.view
         self._add(batch)
         self.flush_resolved()
@@ -151,15 +154,20 @@ class Pipeline:
         An entry of a later term resolves the forwarded batches. The pipeline must not be empty.
         """
         batch = self.batches[0]
+        # Forwarded. A leader proposes a batch only in the term that it was sent for, so after an entry of a
+        # later term, a batch that has not appeared in the log never will.
         if batch.serial:
             if entry.term > batch.term and batch.is_origin_logged:
                 self._resolve(len(self.batches))
             return None
+        # Rejected entirely, so it has no entry. Look at the oldest batch that has one.
         if batch.read_id:
             batch = next((each for each in self.batches if each.first), batch)
+        # No batch has an entry, or the oldest one's entry comes later.
         if not 0 < batch.first <= entry.last:
             return None
         if batch.first == entry.first and batch.term == entry.term:
+            # This commit proves that this node was still the leader after it rejected the earlier batches.
             if batch is not self.batches[0]:
                 self._confirm_rejections(takewhile(lambda each: each is not batch, self.batches))
             return batch
@@ -181,6 +189,7 @@ class Pipeline:
 
     def on_read_confirmed(self, read_id: int) -> None:
         """Deliver the rejections for which the ReadIndex round `read_id` has confirmed the leadership."""
+        # 0 is not a read ID: it marks the batches that wait for no round.
         self._confirm_rejections([batch for batch in self.batches if batch.read_id == read_id != 0])
 
     def on_reads_lost(self) -> None:
@@ -207,6 +216,7 @@ class Pipeline:
         batch = self.batches[position]
         batch.has_leader_reply = True
         if batch.results is None and not batch.is_returned:
+            # A reply with the wrong number of results cannot be matched to the commands.
             fits = len(results) == len(batch.logged)
             batch.results = (
                 batch.merge_rejections(results) if fits else batch.fill_results(InDoubt())
@@ -227,6 +237,7 @@ class Pipeline:
         batch.is_applied = True
         if batch.results is None and not batch.is_returned:
             results = outcomes_of(batch, origin, outcomes)
+            # Only the leader's reply has the results of the commands that it left out of the entry.
             if origin.rejected_positions:
                 batch.partial_outcomes = results
             elif position == 0:
@@ -234,6 +245,7 @@ class Pipeline:
                 return
             else:
                 batch.results = results
+        # Replies come in order, so the batches ahead of this one have lost theirs.
         if batch.has_leader_reply and position:
             self._on_replies_lost(position)
             self.flush_resolved()
@@ -252,7 +264,7 @@ class Pipeline:
                 earlier.results = earlier.fill_results(InDoubt())
 
     def _resolve(self, count: int) -> None:
-        """Resolve the oldest `count` batches, whose outcomes are final; see `outcomes`."""
+        """Resolve the oldest `count` batches, whose outcomes are final; see `forwarded_outcomes`."""
         batches = self.batches
         self.batches = [*resolve(batches[:count], batches[count:]), *batches[count:]]
         self.flush_resolved()
@@ -260,6 +272,7 @@ class Pipeline:
     def position_of(self, serial: int) -> int:
         """Return the position of the forwarded batch with this serial number, or `_NOT_FOUND`."""
         for position, batch in enumerate(self.batches):
+            # 0 is not a serial number: it marks the batches that were not forwarded.
             if batch.serial == serial != 0:
                 return position
         return _NOT_FOUND
@@ -310,6 +323,7 @@ class Pipeline:
         self.flush_resolved()
 
     def _confirm_rejections(self, batches: Iterable[Batch]) -> None:
+        """Resolve batches that were rejected entirely, now that this node's leadership is confirmed."""
         for batch in batches:
             if batch.results is None and not batch.is_returned:
                 batch.results = batch.merge_rejections(())
@@ -346,6 +360,10 @@ class Pipeline:
             self.pop()
 
     def _deliver(self, batch: Batch, results: Sequence[Result], *, is_applied: bool) -> None:
+        """Queue a batch's results for its clients, and register a waiter for each command that blocks.
+
+        is_applied: whether the results come from the entry that this node is applying right now.
+        """
         if batch.may_block:
             self._replies.extend(self._waiters.route_results(batch, results, is_applied=is_applied))
         else:

@@ -37,8 +37,13 @@ class Reads:
         self.queued: list[PendingQuery] = []
         """The queries that wait for the next ReadIndex round, or to be forwarded to the leader."""
         self._rounds: dict[int, list[PendingQuery]] = {}
+        """The queries of each started ReadIndex round, by read ID."""
         self._serial = 0
+        """The last read ID. IDs start at 1, so that 0 can mean none."""
         self._deferred: dict[Client, deque[tuple[Query, TimestampMs]]] = {}
+        """The confirmed queries that wait for an overdue hold to end, or behind such a query of the same
+        client. Each has the replicated time at which it was confirmed.
+        """
         self.errors: list[Exception] = []
         """Internal errors that the runtime has not logged yet."""
 
@@ -64,6 +69,7 @@ class Reads:
 
     def start(self, core: RaftCore) -> None:
         """Start one ReadIndex round for all queued queries."""
+        # A new or overloaded leader declines. The queries then stay queued for a later turn.
         if core.read_index(self._serial + 1):
             self._serial += 1
             self._rounds[self._serial], self.queued = self.queued, []
@@ -88,6 +94,7 @@ class Reads:
         """
         names: dict[LockName, None] = {}
         any_overdue = False
+        # A round has no queries if it came from `confirm_leadership`, or if they were requeued.
         for client, query in self._rounds.pop(read.read_id, ()):
             is_overdue = _is_overdue(table, query, stamp_ms)
             if is_overdue:
@@ -144,6 +151,7 @@ def evaluate(table: LockTable, query: Query, stamp_ms: TimestampMs) -> Result:
 def _is_overdue(table: LockTable, query: Query, stamp_ms: TimestampMs) -> bool:
     """Return whether the query would see a hold that has expired by the clock but not yet in the log."""
     names = keys_read_by(query)
+    # A query that names no key, such as DBSIZE, may see any hold.
     if not names:
         return table.is_expiry_due(stamp_ms)
     return any(table.is_overdue(name, stamp_ms) for name in names)

@@ -13,6 +13,7 @@ from resplock.operations import Operation, Release, Senders
 
 def senders_of(batch: Batch) -> Senders | None:
     """Return the senders of a batch's logged commands, or None if no sender needs to be recorded."""
+    # A shortcut for a batch from a single client or peer.
     if len(batch.clients) == 1 and not batch.rejections:
         [(client, count)] = batch.clients
         if type(client) is RemoteBatch:
@@ -22,12 +23,14 @@ def senders_of(batch: Batch) -> Senders | None:
             return Senders((sender,)) if sender else None
         return None if client is None or not client.sender else Senders((client.sender,), (count,))
     clients: list[bytes] = []
+    # `counts` has the number of consecutive commands of each sender. Empty means one each, which is shorter.
     counts: list[int] = []
     if len(batch.clients) == len(batch.operations):
         for position, operation in enumerate(batch.operations):
             clients.append(_sender_of(batch.clients[position][0], operation))
     else:
         for client, count in batch.clients:
+            # A forwarded batch brings the senders of the peer's own clients.
             if type(client) is RemoteBatch and (forwarded := client.senders) is not None:
                 clients += forwarded.clients
                 counts += forwarded.counts or [1] * len(forwarded.clients)
@@ -52,5 +55,6 @@ def _sender_of(client: Client | None, operation: Operation) -> bytes:
 
 
 def _logged_senders(senders: Senders, batch: Batch) -> Senders:
+    """Return `senders` without those of the rejected commands, which the entry leaves out."""
     each = enumerate(senders.per_operation())
     return Senders(tuple([sender for at, sender in each if at not in batch.rejections]))
