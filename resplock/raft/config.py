@@ -82,14 +82,17 @@ class RaftConfig(msgspec.Struct, frozen=True):
     @property
     def promise_ms(self) -> int:
         """The minimum time, on its own clock, for which a voter ignores candidates after a heartbeat."""
+        # Two ticks do not count: the first may fire immediately, and the second one early.
         return (self.election_ticks - 2) * self.tick_ms
 
     @property
     def lease_ms(self) -> int:
         """The lease duration on the leader's clock, counted from when the heartbeats were sent."""
+        # Shorter than the promise, because a voter's clock may run faster than the leader's.
         return self.promise_ms * 100 // (100 + CLOCK_DRIFT_PERCENT)
 
     @property
     def previous_promise_ticks(self) -> int:
         """The number of ticks after startup during which `previous_promise_ms` applies; 0 if none."""
+        # Round up, and add the two ticks that may pass early (see `promise_ms`).
         return -(-self.previous_promise_ms // self.tick_ms) + 2 if self.previous_promise_ms else 0

@@ -117,7 +117,7 @@ def with_addresses(configuration: Configuration, member: Member) -> Configuratio
     """Return the configuration with the member's addresses updated. Raises KeyError."""
     if member.id in member_ids(configuration.voters):
         return replace(configuration, voters=_upsert(configuration.voters, member))
-    _find(configuration.learners, member.id)
+    _find(configuration.learners, member.id)  # raises KeyError, instead of adding an unknown server
     return with_learner(configuration, member)
 
 
@@ -166,6 +166,7 @@ def validate_change(old: Configuration, new: Configuration) -> ChangeRejection |
     if new.level != old.level:
         is_raised = new.level > old.level and new == with_level(old, new.level)
         return None if is_raised else ChangeRejection.INVALID_LEVEL_CHANGE
+    # Unblocking a removed ID changes no member, only the tombstones.
     if new in [with_unlisted(old, id) for id in blocked_ids(old)]:
         return None
     before, after = _servers(old), _servers(new)
@@ -173,6 +174,7 @@ def validate_change(old: Configuration, new: Configuration) -> ChangeRejection |
     if len(changed) != 1 and not _is_replacement(before, after, changed):
         return ChangeRejection.NOT_ONE_SERVER
     removed_servers = before.keys() - after.keys()
+    # The tombstones must gain exactly the removed server, and no member may have one.
     if new.removed != with_tombstones(old.removed, *removed_servers) or after.keys() & set(
         new.removed
     ):

@@ -224,6 +224,7 @@ class RaftCore(Replica):
         """Process a message from a peer. Never raises, regardless of the message's content."""
         if message.to_id != self.id or message.from_id == self.id:
             return
+        # Only a corrupt term is this far ahead. Adopting it could exhaust the cluster's terms.
         if message.term > self.term + TERM_JUMP_MAX:
             return
         if message.term == self.term or isinstance(message, PreVoteRequest):
@@ -247,6 +248,7 @@ class RaftCore(Replica):
         """
         match message:
             case AppendRequest():
+                # A rejection with match index 0. Only its term matters, which makes the sender step down.
                 index = message.prev_index
                 self.send(AppendReply(self.term, self.id, message.from_id, False, 0, index))
             case Heartbeat():
@@ -480,6 +482,7 @@ class RaftCore(Replica):
         ready = self.outstanding_ready
         assert ready is not None, "no Ready is outstanding: call ready() first"
         self.outstanding_ready = None
+        # The stored log now starts at the snapshot, unless an even newer one was accepted meanwhile.
         if ready.installed is not None and self.installed is None:
             self.log.mark_reader_valid()
         if self.persisting:
@@ -490,8 +493,10 @@ class RaftCore(Replica):
         if done := ready.committed[:applied]:
             self._release_uncommitted_bytes(done)
             self.log.mark_applied(done)
+        # Applying entries normally evicts them from memory, so a suspended server must do that here.
         if self.is_suspended:
             self.log.shrink()
+        # The runtime did not serve the reads that depend on the entries that it left unapplied.
         if len(done) < len(ready.committed):
             at = self.log.applied_index
             self.reads.requeue([read for read in ready.reads if read.index > at])

@@ -154,10 +154,17 @@ def _other_voters(replica: Replica) -> list[Member]:
 
 
 def schedule_early_campaign(replica: Replica, not_before_ms: int = 0) -> None:
-    """Schedule `campaign_early` after a short random delay, because the connection to the leader broke."""
+    """Schedule `campaign_early` after a short random delay, because the connection to the leader broke.
+
+    not_before_ms: the minimum delay. If it is nonzero, a campaign that is already scheduled is postponed.
+    """
     config = replica.config
+    # Without a pre-vote, one broken link could depose a healthy leader. With leases, voters would ignore the
+    # request for an election timeout anyway.
     if not config.pre_vote or config.lease or not may_campaign(replica):
         return
+    # `early_campaigns` counts the attempts since the leader was lost. After the last one, the regular
+    # election timeout takes over.
     if replica.early_campaigns >= EARLY_VOTES_MAX or (
         replica.is_early_campaign_scheduled and not not_before_ms
     ):
@@ -190,6 +197,7 @@ def has_leader_contact(replica: Replica) -> bool:
         return True
     if is_in_lease(replica):
         return True
+    # With leases, only the promise counts, and it has expired.
     if replica.config.lease:
         return False
     leader_id = replica.leader_id
@@ -202,6 +210,7 @@ def is_in_lease(replica: Replica) -> bool:
     config = replica.config
     if config.lease and replica.now - replica.last_leader_contact < config.election_ticks:
         return True
+    # Right after startup, a promise that the previous process made may still be running.
     return replica.now < config.previous_promise_ticks
 
 
@@ -248,6 +257,7 @@ def on_pre_vote_request(replica: Replica, message: PreVoteRequest) -> None:
             )
         )
         return
+    # Ignore the request: a server that still hears from the leader must not help to depose it.
     if has_leader_contact(replica):
         return
     granted = (
@@ -255,6 +265,8 @@ def on_pre_vote_request(replica: Replica, message: PreVoteRequest) -> None:
         and is_up_to_date(replica, message.last_term, message.last_index)
         and may_vote(replica, message.voter_uuid)
     )
+    # Early campaigns replace a leader whose connection broke, without waiting for the election timeout. A
+    # nonzero `early_campaigns` means that this server has already tried one.
     if granted and replica.is_early_campaign_scheduled:
         schedule_early_campaign(replica, EARLY_VOTE_JITTER_MS)  # let the sender go first
     elif not granted and replica.early_campaigns:
@@ -278,6 +290,7 @@ def on_vote_request(replica: Replica, message: VoteRequest) -> None:
     )
     if granted:
         replica.cancel_early_campaign()
+        # Give up the pre-vote, which could otherwise succeed and depose the server that just got this vote.
         if replica.role is Role.PRE_CANDIDATE:
             replica.become_follower(replica.term, None)
         replica.vote = message.from_id
@@ -291,6 +304,7 @@ def on_vote_request(replica: Replica, message: VoteRequest) -> None:
 def on_pre_vote_reply(replica: Replica, message: PreVoteReply) -> None:
     """Count a pre-vote if this server is still a pre-candidate in that term; handle a removal notice."""
     if message.removed and replica.role is not Role.LEADER:
+        # A notice with another UUID is for an earlier server that had this ID.
         if message.uuid in ("", replica.config.uuid):
             replica.on_removal_notice()
     if replica.role is Role.PRE_CANDIDATE and message.request_term == replica.term:
@@ -304,6 +318,7 @@ def on_vote_reply(replica: Replica, message: VoteReply) -> None:
 
 
 def count_vote(replica: Replica, from_id: NodeId, granted: bool) -> None:
+    """Record a voter's first reply, and end the pre-vote or election once its outcome is certain."""
     replica.votes_received.setdefault(from_id, granted)
     if is_won(replica):
         if replica.role is Role.PRE_CANDIDATE:
@@ -312,6 +327,8 @@ def count_vote(replica: Replica, from_id: NodeId, granted: bool) -> None:
             become_leader(replica)
     elif is_lost(replica):
         replica.become_follower(replica.term, None)
+        # This was an early campaign, after the leader's connection broke. Retry soon, but let a rival go
+        # first.
         if replica.early_campaigns:
             schedule_early_campaign(replica, EARLY_VOTE_JITTER_MS)
 
@@ -323,6 +340,7 @@ def is_won(replica: Replica) -> bool:
 def is_lost(replica: Replica) -> bool:
     """Return whether too many voters have denied their vote or are disconnected to reach a quorum."""
     votes_received, voters = replica.votes_received, replica.membership.voter_ids
+    # A voter that has not replied may still grant its vote, if it is connected.
     possible_voters = [id for id in voters if votes_received.get(id, id not in replica.links_down)]
     return len(possible_voters) < replica.membership.quorum
 

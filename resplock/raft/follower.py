@@ -26,8 +26,10 @@ def on_heartbeat(replica: Replica, message: Heartbeat) -> None:
     if not _accept_leader(replica, message):
         return
     end, term = Index(message.commit_index), Term(message.commit_term)
+    # A log that has the leader's last committed entry matches the leader's log up to that entry.
     if end > replica.log.commit_index and replica.log.matches(end, term):
         commit(replica, end, end)
+    # Stale disk detection needs to know when this server first has, or again has, all committed entries.
     if not replica.was_caught_up or replica.has_stale_log:
         stale_disk.on_leader_commit(replica, end, term)
     replica.send(
@@ -57,6 +59,7 @@ def on_append(replica: Replica, message: AppendRequest) -> None:
         _reject(replica, message)
         return
     entries = [entry for entry in message.entries if entry.last > matched_index]
+    # Only a faulty leader sends such entries, so the message is dropped without a reply.
     if entries and not _can_append_after(replica, matched_index, entries[0]):
         return
     _merge_entries(replica, entries)
@@ -90,6 +93,7 @@ def _can_append_after(replica: Replica, matched_index: Index, entry: Entry) -> b
 
 def _accept_leader(replica: Replica, message: AppendRequest | Heartbeat) -> bool:
     """Accept the sender as this term's leader. Return False if the term already has a different leader."""
+    # The passive role is follower or learner. A candidate yields to the leader of its own term.
     if replica.leader_id is None or replica.role is not replica.passive_role:
         if replica.role is Role.LEADER:
             return False
@@ -136,6 +140,7 @@ def commit(replica: Replica, leader_commit: Index, verified: Index) -> None:
     log = replica.log
     replica.verified_index = Index(max(replica.verified_index, verified))
     end = Index(min(leader_commit, verified))
+    # The commit index must never split an entry, even if a faulty leader asks for that.
     if end > log.commit_index and log.is_entry_end(end):
         replica.commit_to(end)
 

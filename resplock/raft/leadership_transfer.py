@@ -43,6 +43,7 @@ def transfer(replica: Replica, id: NodeId | None) -> TransferRejection | None:
     """
     if replica.role is not Role.LEADER:
         return TransferRejection.NOT_LEADER
+    # There is nothing to start: the target already leads, or a matching transfer is in progress.
     if id == replica.id or (replica.transferee is not None and id in (None, replica.transferee)):
         return None
     if replica.transferee is not None:
@@ -68,6 +69,7 @@ def _voter_progress(replica: Replica, id: NodeId) -> Progress | None:
 def start(replica: Replica, progress: Progress) -> None:
     replica.transferee = progress.id
     replica.transfer_started_at = replica.now
+    # Voters waive their lease promises for the transferee, so the lease no longer excludes another leader.
     if replica.lease is not None:
         replica.lease.revoke()
     replication.send_timeout_now(replica)

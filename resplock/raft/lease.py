@@ -52,6 +52,7 @@ class Lease:
 
     def record_round(self, round: int, clock_ms: TimestampMs) -> None:
         """Record the send time of a heartbeat round. At most one round per millisecond is kept."""
+        # A round at `_started_ms` is left out too, because the clock may not have been advanced yet.
         last_ms = self._rounds[-1][1] if self._rounds else self._started_ms
         if clock_ms > last_ms and not self._is_revoked:
             self._rounds.append((round, clock_ms))

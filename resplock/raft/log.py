@@ -42,6 +42,7 @@ _NEWEST_ENTRIES: Final = 4
 
 def entry_bytes(entry: Entry) -> int:
     """Return an entry's approximate size, as counted against byte limits."""
+    # 32 bytes stand for the entry's other fields, so that entries without a payload count too.
     return len(entry.payload) + 32
 
 
@@ -92,6 +93,7 @@ class RaftLog:
             return self.last_term
         if index == self.base.index:
             return Term(self.base.term)
+        # After a snapshot install, the reader shows the old log until the runtime has replaced it.
         if index >= self.tail_first or self._is_reader_stale:
             entry = self.entry_at(index)
             return Term(entry.term) if entry is not None else None
@@ -173,6 +175,7 @@ class RaftLog:
             position = self._position(first)
             assert self.tail[position].first == first, "entries are never split"
         else:
+            # The conflict is in entries that are only on disk. The new, empty tail hides them from now on.
             self.tail_first = first
         self._tail_bytes -= sum(map(entry_bytes, self.tail[position:]))
         del self.tail[position:]
@@ -262,6 +265,7 @@ class RaftLog:
         if last >= self.tail_first:
             self._apply_position += len(entries)
         if self._tail_bytes > self._tail_bytes_max:
+            # Evict only entries that are both applied and written, and keep the last one.
             self._evict(min(self._apply_position, self._unwritten_position, len(self.tail) - 1))
 
     def skip_to(self, index: Index) -> None:

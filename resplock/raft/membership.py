@@ -4,8 +4,7 @@ Pure. A configuration becomes active as soon as it is in the server's log, commi
 truncated, the previous configuration becomes active again (thesis 4.1).
 
 Invariant: `Membership.history` holds the configurations of the snapshot and of the log's CONFIG entries,
-    oldest
-first. The last one is active.
+oldest first. The last one is active.
 """
 
 from __future__ import annotations

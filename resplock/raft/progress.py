@@ -171,6 +171,7 @@ class Progress:
             self.match_index = match_index
             self.next_index = Index(max(self.next_index, match_index + 1))
             self.window.free(match_index)
+        # A delayed reply with a lower index does not show where the logs match now, so it ends no probe.
         if self.state is PeerState.PROBE and match_index == self.match_index:
             self._become(PeerState.REPLICATE)
             self.next_index = Index(match_index + 1)

@@ -75,7 +75,7 @@ class Ready:
         self.send_now = send_now
         """Appends and heartbeats, from a leader whose term is durable."""
         self.installed = installed
-        """The snapshot accepted by `RaftCore.install_snapshot`. `restore` may be called with a newer snapshot
+        """The snapshot accepted by `RaftCore.install_snapshot`. That method may accept a newer snapshot
         before this one is installed.
         """
         self.hard_state = hard_state

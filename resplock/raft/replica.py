@@ -188,7 +188,9 @@ class Replica:
         self.is_early_campaign_scheduled = False
         """Whether an early election is scheduled."""
         self.early_campaign_ms: int | None = None
+        """The delay for that election, until the runtime takes it to set a timer."""
         self.early_campaigns = 0
+        """The number of early elections that this server has started since it lost the leader."""
 
         # On a candidate: the votes received so far, including its own.
         self.votes_received: dict[NodeId, bool] = {}
@@ -215,6 +217,7 @@ class Replica:
         tick; see `RaftCore`.
         """
         self.eager_followers: frozenset[NodeId] = frozenset()
+        """The most up-to-date followers, just enough of them to form a quorum with the leader."""
 
         # For the next Ready.
         self.to_send_now: list[Message] = []
@@ -287,6 +290,7 @@ class Replica:
         """The role of this server while it neither leads nor campaigns."""
         if self.is_removal_reported:
             return Role.LEARNER
+        # A voter whose removal is not committed yet may be the only one whose log can win an election.
         needed = self.is_voter or self.membership.may_be_voter(
             self.id, self.config.uuid, self.log.commit_index
         )
@@ -314,6 +318,7 @@ class Replica:
             self.cancel_early_campaign()
             self.events.append(LeaderFound(leader_id, term))
         self.leader_id = leader_id
+        # The log was verified only against the previous leader's.
         self.verified_index = Index(0)
         self.votes_received.clear()
         self.set_role(self.passive_role)
@@ -321,6 +326,7 @@ class Replica:
     def _stop_leading(self) -> None:
         """Clear the leader-only state, and keep this server's clock as the last known leader clock."""
         assert self.leader_clock_term <= self.term
+        # Record what the followers have acknowledged, before `progress` is cleared.
         self.update_watermarks()
         self.leader_clock_term, self.leader_clock_ms = self.term, self.clock_ms
         self.stepped_down_at = self.now
@@ -371,6 +377,7 @@ class Replica:
 
         A leader that removes itself keeps leading until the change is committed (thesis 4.2.2).
         """
+        # The log's configuration supersedes a peer's report. A removal that still holds is reported again.
         self.is_removal_reported = False
         self.is_voter = self.membership.has_voter(self.id, self.config.uuid)
         if self.is_voter:

@@ -69,6 +69,7 @@ def tick(replica: Replica) -> None:
 
 
 def _has_quorum_contact(replica: Replica) -> bool:
+    """Return whether the leader has heard from a quorum, counting itself, within an election timeout."""
     now = replica.now
     last_contact = replica.quorum_value(now, [peer.last_active for peer in replica.voting_peers])
     return now - last_contact < replica.config.election_ticks
@@ -94,6 +95,7 @@ def choose_eager_followers(replica: Replica) -> None:
         for peer in replica.voting_peers
         if peer.state is PeerState.REPLICATE and is_reachable(replica, peer)
     ]
+    # On a tie, keep the current eager followers, so that the choice does not alternate.
     reachable.sort(
         key=lambda peer: (-peer.match_index, peer.id not in replica.eager_followers, peer.id)
     )
@@ -123,6 +125,7 @@ def _can_defer_appends(replica: Replica, progress: Progress) -> bool:
 def followers_are_quorum(replica: Replica) -> bool:
     """Return whether the followers that get entries immediately form a quorum without the leader."""
     peers, quorum = replica.voting_peers, replica.membership.quorum
+    # With `quorum_first`, the eager followers are one short of a quorum by design.
     if replica.quorum_first or len(peers) < quorum:
         return False
     return sum([is_reachable(replica, peer) for peer in peers]) >= quorum
@@ -222,6 +225,7 @@ def _send_appends(replica: Replica, progress: Progress) -> None:
         prev_index = Index(progress.next_index - 1)
         prev_term = log.term_at(prev_index)
         entries = log.entries_from(progress.next_index, replica.config.append_bytes_max)
+        # The entries that the follower needs were compacted.
         if prev_term is None or entries is None:
             _request_snapshot(replica, progress)
             return
@@ -277,13 +281,16 @@ def on_heartbeat_reply(replica: Replica, message: HeartbeatReply) -> None:
     if progress is None:
         return
     progress.record_activity(replica.now)
+    # A faulty peer must not be able to confirm a round that has not started.
     round = min(message.round, replica.reads.round)
     progress.acked_round = max(progress.acked_round, round)
+    # The reply extends the lease only if the voter ignores candidates for as long as the lease assumes.
     if message.promise_ms >= replica.config.promise_ms:
         progress.leased_round = max(progress.leased_round, round)
     confirm_reads(replica)
     if message.match_index > progress.match_index:
         _on_match(replica, progress, Index(message.match_index))
+    # `_on_match` may have committed this leader's own removal, which makes it step down.
     if replica.role is Role.LEADER:
         _recover_lost_messages(replica, progress, Index(message.match_index))
 
@@ -318,6 +325,7 @@ def _recover_lost_messages(replica: Replica, progress: Progress, match_index: In
 def _send_empty_append(replica: Replica, progress: Progress) -> None:
     """Send an empty append at `next_index`, which the follower rejects if it lacks any earlier entry."""
     prev_term = replica.log.term_at(Index(progress.next_index - 1))
+    # That entry was compacted. Probing from the match index leads to a snapshot.
     if prev_term is None:
         progress.probe_from(Index(progress.match_index + 1))
         schedule_appends(replica, progress)
@@ -330,6 +338,7 @@ def _on_match(replica: Replica, progress: Progress, match_index: Index) -> None:
     if not _is_valid_match_index(replica, match_index):
         return
     if progress.on_accepted(match_index):
+        # The follower can now continue from the retained log, so it need not wait for the snapshot.
         if progress.state is PeerState.SNAPSHOT and match_index + 1 >= replica.log.first_index:
             progress.probe_from(Index(match_index + 1))
         if replica.transferee == progress.id:
@@ -371,6 +380,7 @@ def _on_rejected_match(replica: Replica, progress: Progress, message: AppendRepl
     The reply is usually just delayed, so the leader asks again. A second rejection means that the follower
     has lost entries, because its VM was resumed from an old memory image.
     """
+    # A later acknowledgment has superseded this rejection, or a snapshot is on its way anyway.
     if message.prev_index < progress.match_index or progress.state is PeerState.SNAPSHOT:
         return
     if progress.is_verifying_match:
@@ -395,6 +405,7 @@ def _next_probe_index(replica: Replica, progress: Progress, message: AppendReply
         last = log.last_index_with_term_at_most(term, low, Index(rejected - 1))
         if log.term_at(last) == term:
             next_index = Index(last + 1)
+    # Whatever the hint says, back up by at least one index, but never into the part that is known to match.
     next_index = Index(max(min(next_index, rejected), progress.match_index + 1))
     return log.start_of(next_index)
 
@@ -419,6 +430,7 @@ def on_peer_restarted(replica: Replica, id: NodeId) -> None:
     """Probe a restarted follower from the end of the log, since it may have lost acknowledged entries."""
     progress = replica.progress.get(id)
     if progress is not None:
+        # Remember what the follower has acknowledged before resetting it, to detect a stale disk.
         replica.update_watermarks()
         progress.reset(Index(replica.log.last_index + 1))
         schedule_appends(replica, progress)
@@ -433,6 +445,7 @@ def advance_commit(replica: Replica) -> None:
     index = quorum_match_index(replica)
     if index <= log.commit_index or not may_commit_by_count(replica, index):
         return
+    # This commits the active configuration, which may remove a server.
     if log.commit_index < replica.membership.index <= index:
         _notify_removed(replica)
     replica.commit_to(index)

@@ -65,7 +65,7 @@ class Accept(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 
 class Decline(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """Declines the file: the receiver already has that state (`has_it`), or is receiving a newer file."""
+    """Declines the file: the receiver already has that state (`has_snapshot`), or is getting a newer one."""
 
     has_snapshot: bool
 
@@ -196,6 +196,7 @@ class SnapshotReceiver:
         self.offset = 0
         """The offset up to which the runtime has written the file."""
         self._received = 0
+        """The offset up to which chunks have arrived. It is ahead of `offset` until they are written."""
         self._has_progressed = False
         """Whether the current transfer has made progress since an older offer was last declined."""
 

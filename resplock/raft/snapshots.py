@@ -37,6 +37,7 @@ def install(replica: Replica, meta: SnapshotMeta) -> bool:
     Return False if the snapshot is not newer than the commit index, or if the log already has its entries.
     """
     index = Index(meta.index)
+    # A leader's log already has every committed entry, and must never be replaced.
     if replica.role is Role.LEADER or index <= replica.log.commit_index:
         return False
     if meta.term > replica.term:
@@ -69,6 +70,7 @@ def _replace_log(replica: Replica, meta: SnapshotMeta) -> None:
     """Replace the log with the snapshot, and disregard any entries that are being written."""
     replica.log.reset_to_snapshot(meta)
     replica.membership.reset(Index(meta.index), meta.configuration)
+    # Drop all SKIP entries, along with the log that held them.
     replica.skips.truncate(Index(0))
     replica.installed = meta
     replica.persisting = ()
@@ -90,6 +92,7 @@ def on_transfer_result(replica: Replica, id: NodeId, index: Index, ok: bool) -> 
     After a failure, the next attempt waits for a heartbeat reply from the follower.
     """
     progress = replica.progress.get(id)
+    # The result is obsolete, or the snapshot was sent for a resync and not for replication.
     if progress is None or progress.state is not PeerState.SNAPSHOT:
         return
     if ok:

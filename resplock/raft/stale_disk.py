@@ -74,6 +74,7 @@ def mark_stale(replica: Replica) -> None:
     """Stop voting and campaigning until a leader has caught this server up."""
     if not replica.has_stale_log:
         replica.has_stale_log = True
+        # A process that was caught up cannot lose entries, unless it was resumed from an old memory image.
         replica.was_rolled_back = replica.was_caught_up
         replica.events.append(StaleLogDetected(replica.log.last_index))
         _forfeit_vote(replica)
@@ -104,12 +105,14 @@ def forfeit_reported_term(replica: Replica, term: Term) -> None:
 
 def _forfeit_vote(replica: Replica) -> None:
     """Stop campaigning or leading, and use up this server's vote in the highest reported term."""
+    # `newest` is the highest plausible term. A report beyond it is corrupt, and is ignored as in `step`.
     term, newest = replica.term, replica.term + TERM_JUMP_MAX
     for peer_report in replica.reports.values():
         if term < peer_report.term <= newest:
             term = Term(peer_report.term)
     if term > replica.term or replica.role in (Role.PRE_CANDIDATE, Role.CANDIDATE, Role.LEADER):
         replica.become_follower(term, None)
+    # A vote for itself elects no one, since this server is not a candidate, but rules out any other vote.
     if replica.vote == NO_VOTE:
         replica.vote = replica.id
 
