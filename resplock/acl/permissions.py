@@ -76,6 +76,11 @@ class _SelectorChecker:
         self._channels = [_matcher(pattern) for pattern in selector.channels]
 
     def allows_command(self, subject: AclCommand, argv: Sequence[bytes]) -> bool:
+        """Return whether the rules allow the command. The last rule that covers it decides.
+
+        A rule such as `+select|0` allows a command only with that first argument, until a later rule covers
+        the whole command.
+        """
         if subject.is_no_auth or self.selector.commands == ALL_COMMANDS:
             return True
         allowed, first_args = False, set[str]()
@@ -100,11 +105,15 @@ class _SelectorChecker:
     def allows_channel(self, access: ChannelAccess) -> bool:
         if self.has_all_channels:
             return True
+        # As in Redis, a subscription pattern must equal an allowed pattern, and is not matched against it.
         if access.is_pattern:
             return access.name in self.selector.channels
         return any(matches(access.name) for matches in self._channels)
 
     def allows_in_script(self, command: bytes) -> bool:
+        """Return whether a script may call the command, given by its upper-case name. A `script_commands` of
+        None allows all.
+        """
         commands = self.selector.script_commands
         return commands is None or command in commands
 
@@ -128,6 +137,7 @@ class Permissions:
     def key_predicate(self) -> Callable[[bytes], bool] | None:
         """A fast predicate for key access; None if access depends on the command or the access mode."""
         [first, *others] = self._checkers
+        # With several selectors, the command determines which one's patterns apply.
         if others or not all(rule.reads and rule.writes for rule in first.selector.keys):
             return None
         patterns = [rule.pattern for rule in first.selector.keys]
@@ -148,6 +158,8 @@ class Permissions:
 
         If several selectors deny it, report the one that came closest to allowing it, as Redis does.
         """
+        # Denials are ranked by kind (command 0, key 1, channel 2), then by the position of the denied
+        # argument.
         closest = (0, 0, Denial(DenialReason.COMMAND, subject.name.encode()))
         for checker in self._checkers:
             if not checker.allows_command(subject, argv):
@@ -231,6 +243,7 @@ def _allow_all(_: bytes) -> bool:
 
 
 def _matcher(pattern: bytes) -> Callable[[bytes], bool]:
+    # To `glob`, the empty pattern matches everything. In an ACL rule, it matches only the empty name.
     return glob.compile(pattern) if pattern else _MATCHES_EMPTY
 
 

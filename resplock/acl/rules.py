@@ -118,6 +118,7 @@ def _merge_selectors(words: Sequence[bytes]) -> list[tuple[int, bytes]]:
 
 def _apply_rule(user: User, word: bytes, catalog: Catalog) -> User:
     """Return the user with one rule applied. Raises RuleError."""
+    # As in Redis, an empty rule is ignored.
     if not word:
         return user
     simple = _USER_RULES.get(word.lower())
@@ -151,6 +152,7 @@ _USER_RULES: Final[dict[bytes, Callable[[User], User]]] = {
 
 
 def _apply_password_rule(user: User, word: bytes) -> User:
+    """Add (`>password`, `#hash`) or remove (`<password`, `!hash`) a password. Raises RuleError."""
     kind, text = word[:1], word[1:]
     if kind in b"#!":
         if not _HASH.fullmatch(text):
@@ -202,6 +204,10 @@ def _apply_selector_rule(selector: Selector, word: bytes, catalog: Catalog) -> S
 
 
 def _apply_key_rule(selector: Selector, word: bytes) -> Selector:
+    """Add a key pattern: `~pattern` for full access, or `%R~`, `%W~` or `%RW~` followed by the pattern.
+
+    Access that an earlier rule gave for the same pattern is kept. Raises RuleError.
+    """
     if ALL_KEYS in selector.keys:
         raise RuleError(_PATTERN_AFTER_WILDCARD_ERROR.format("allkeys", "resetkeys", "patterns"))
     reads = writes = word[:1] == b"~"
@@ -220,6 +226,9 @@ def _apply_key_rule(selector: Selector, word: bytes) -> Selector:
 
 
 def _check_pattern(pattern: bytes) -> bytes:
+    """Return the pattern if it is valid. As in Redis, whitespace and NUL are not, because ACL LIST and ACL
+    files separate rules with spaces.
+    """
     if any(byte in b" \t\n\v\f\r\0" for byte in pattern):
         raise RuleError(_SYNTAX_ERROR)
     if len(pattern) > limits.PATTERN_BYTES_MAX:
@@ -236,6 +245,8 @@ def _command_rule(rule: str, catalog: Catalog) -> str:
         return rule
     if name in catalog or _MODULE_COMMAND.fullmatch(name):
         return rule
+    # What remains is `+command|argument`, which allows a command only with that first argument. As in Redis,
+    # it cannot deny, and is not for subcommands or for commands that have them.
     command, bar, first = name.rpartition("|")
     if sign == "-" or not bar or command not in catalog:
         raise RuleError(_UNKNOWN_NAME_ERROR)
@@ -251,6 +262,7 @@ def _command_rule(rule: str, catalog: Catalog) -> str:
 
 def _is_superseded(old: str, new: str) -> bool:
     """Return whether a rule for `new` supersedes one for `old`: the same name, or a subcommand of it."""
+    # The leading `+@all` or `-@all` is the baseline that all later rules modify, so it always stays.
     return old != "@all" and (old == new or old.startswith(new + "|"))
 
 
@@ -279,6 +291,7 @@ def quotas_by_name(bounds: UserQuotas) -> dict[str, int]:
 
 def _format_selector(selector: Selector) -> str:
     channels = format_channel_patterns(selector)
+    # Redis prints this too, so that the rules mean the same under any `acl-pubsub-default`.
     if ALL_CHANNELS not in selector.channels:
         channels = f"resetchannels {channels}".rstrip()
     return " ".join(

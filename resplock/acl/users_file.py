@@ -26,6 +26,7 @@ _HASH: Final = re.compile(r"[0-9a-fA-F]{64}")
 _EMPTY_PASSWORD_HASHES: Final = (password_hash(b""), password_hash(b"\n"))
 """What `printf` and `echo` pass to sha256sum if the shell variable is not set."""
 _FIRST_RULE_POSITION: Final = 3
+"""Error messages count words from 1, and the rules follow `user NAME`."""
 _ENGLISH_RULES: Final = frozenset({"on", "off", "reset"})
 """Rules that are also ordinary words, and so may be a comment."""
 
@@ -86,6 +87,7 @@ def parse_users_file(
 def declared_revision(text: str) -> int:
     """Return the revision of a file that may be invalid otherwise; 0 if it has no valid revision line."""
     for line in text.split("\n"):
+        # `parse_users_file` reports the errors. Here, an invalid line must not hide the revision.
         with contextlib.suppress(_LineError):
             words = _split_line(line)
             if words and words[0].lower() == "revision":
@@ -101,6 +103,7 @@ def _split_line(line: str) -> list[str]:
     if "#" not in words:
         return words
     start = words.index("#")
+    # Read as a comment, this would silently drop the password and all later rules.
     if words[start + 1 :] and _HASH.fullmatch(words[start + 1]):
         raise _LineError("remove the space between # and the password hash")
     return words[:start]
@@ -133,6 +136,7 @@ def _parse_revision(words: list[str]) -> int:
 
 
 def _parse_user(words: list[str], catalog: Catalog) -> User:
+    # A password rule in this position means that the name is missing.
     if len(words) < 2 or words[1][0] in "#>":
         raise _LineError("expected a user name after `user`")
     name = words[1].encode()
@@ -153,6 +157,7 @@ def _parse_user(words: list[str], catalog: Catalog) -> User:
 def _check_rule(word: str, position: int) -> bytes:
     """Return a rule as ACL SETUSER takes it, unless it is a plaintext password or an unusable hash."""
     problem = ""
+    # `>` adds a plaintext password and `<` removes one. Quotes copied from a shell command do not hide them.
     if word.lstrip("'\"").startswith((">", "<")):
         problem = "plaintext passwords are not allowed"
     elif word.startswith("#"):
