@@ -56,6 +56,8 @@ def is_likely_rejected(table: LockTable, operation: Operation) -> bool:
         lock = table.locks.get(operation.name)
         if lock is None:
             return False
+        # A lock with `extra` has waiters, options or shared holds. Only a dry run can tell whether it is
+        # free.
         return lock.extra is not None or lock.holds[0].owner != operation.owner
     if kind is SetString:
         operation = cast(SetString, operation)
@@ -83,6 +85,7 @@ def is_dry_run_candidate(operation: Operation) -> bool:
     """Return whether an operation is eligible for a dry run: it neither queues nor has a REQUEST ID."""
     if isinstance(operation, Acquire | AcquireAll):
         options = operation.options
+        # Both forms add a waiter: WAIT, and LOCK.ENQUEUE, which queues without blocking.
         if options is not None and (options.wait_ms or not options.blocking):
             return False
         return not operation.request
@@ -97,6 +100,7 @@ class ScratchLocks(SlotMap[Lock]):
     def __init__(self, locks: SlotMap[Lock]) -> None:
         self._inner = locks
         self._copies: list[tuple[Slot, LockName, Lock | None]] = []
+        """Each scratch slot, with the name and the original record that it was created for."""
 
     def get(self, name: LockName) -> Lock | None:
         return self._inner.get(name)
@@ -108,7 +112,10 @@ class ScratchLocks(SlotMap[Lock]):
         return slot
 
     def were_unchanged(self) -> bool:
-        """Return whether all scratch slots created since the last call are unmodified."""
+        """Return whether all scratch slots created since the last call are unmodified.
+
+        Fast paths write to a slot directly, which cannot raise `WouldChange`.
+        """
         copies, self._copies = self._copies, []
         return all(
             slot.get(name) is lock and len(slot) == (lock is not None)
@@ -215,6 +222,7 @@ class DryRun(LockTable):
     """Computes the same replies as `LockTable.apply`, for operations that modify nothing."""
 
     def __init__(self, table: LockTable) -> None:
+        # `super().__init__` would build an empty state. Set only what the handlers below read.
         self._table = table
         self._locks = self.locks = ScratchLocks(table.locks)
         self.collections = ReadOnlyCollections(table.collections)
@@ -272,6 +280,7 @@ class DryRun(LockTable):
             return None
         rejections = self.totals.refusals
         journal = self.journal
+        # The revision rises when the journal notes a late attempt: a command that uses a hold after its loss.
         revision = 0 if journal is None else journal.losses.revision
         outcome = self._run_handler(operation)
         if not self._locks.were_unchanged():
@@ -281,11 +290,13 @@ class DryRun(LockTable):
                 None  # A late attempt must be logged, so that its record survives this leader.
             )
         if outcome is None:
+            # The operation goes through the log, where `apply` counts its rejection.
             self.totals.refusals = rejections
         return outcome
 
     def _run_handler(self, operation: Operation) -> Answer | None:
         try:
+            # There is no log index. Only writes would use it.
             return self._handlers[type(operation)](operation, 0)
         except WouldChange:
             return None

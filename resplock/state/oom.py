@@ -88,6 +88,7 @@ def apply_guarded(
     after_bytes = memory.used_bytes + changes.reply_cache.buffered_bytes
     if after_bytes > allowed_bytes and isinstance(operation, _PROGRAMS):
         allowed_bytes = _allowed_for_program(store, operation, changes, after_bytes - before_bytes)
+    # A command that does not grow the data always succeeds, even far above the limit.
     if after_bytes > max(allowed_bytes, before_bytes):
         undo.roll_back(store, savepoint)
         outcome = OUT_OF_MEMORY
@@ -100,6 +101,7 @@ def _allowed_bytes(store: Store, operation: Any) -> int:
     memory = store.memory
     ceiling_bytes = memory.settle_ceiling()
     if type(operation) is ops.SetString:
+        # A --once marker has a TTL, and its value is a fencing token.
         is_small = len(operation.value) <= _COUNTER_BYTES_MAX
         may_be_marker = is_small or store.feature_level < levels.RELEASE_0_6
         if may_be_marker and operation.ttl_ms > 0 and _is_once_marker(store, operation.name):
@@ -123,6 +125,7 @@ def _continues_work(store: Store, operation: Any) -> bool:
 
 def _is_once_marker(store: Store, name: LockName) -> bool:
     """Return whether a key is `<lock>:once:<ID>` for a held lock. Without its marker, a job runs again."""
+    # Skip the database byte. The lock's name may contain the infix too, so try every occurrence.
     end = name.find(_ONCE_INFIX, 1)
     while end >= 0:
         lock = store.locks.get(LockName(name[:end]))
@@ -153,10 +156,12 @@ def _allowed_for_program(
     if not (may_release or _removes_item(store, changes.collections)):
         updates_element = any(before is not None for before in elements.values())
         continues_work = updates_element or _allows_oom(store, operation)
+        # 0 allows no growth at all.
         return ceiling_bytes - reserve_bytes if continues_work else 0
     if store.feature_level < levels.RELEASE_0_6:
         return ceiling_bytes
     frees_key = any(mode is not Mode.LIST for mode in lost_holds)
+    # The tiers of the module docstring, from the highest allowance to the lowest.
     if growth_bytes <= _added_digits(store, locks):
         return ceiling_bytes
     if frees_key or _reduces_expiring_key(store, operation, reduced):
@@ -212,6 +217,7 @@ def _added_digits(store: Store, locks: dict[LockName, Lock | None]) -> int:
 
 
 def _is_counter(lock: Lock) -> bool:
+    """Return whether a key is a string that holds an integer. A string's value is its hold's owner."""
     if lock.mode is not Mode.EXCLUSIVE or not lock.holds:
         return False
     value = lock.holds[0].owner
@@ -261,6 +267,7 @@ def _is_decrement(before: bytes | float, after: bytes | float) -> bool:
     """Return whether a hash field is a counter, such as a reentrancy count, that has decreased."""
     if not isinstance(before, bytes) or not isinstance(after, bytes):
         return False
+    # Comparing lengths first orders the numbers without parsing a value of arbitrary size.
     return before.isdigit() and after.isdigit() and (len(after), after) < (len(before), before)
 
 

@@ -26,6 +26,7 @@ def evaluate(table: LockTable, query: ops.Query, now_ms: int) -> ops.Answer:
     match query:
         case ops.GetLock():
             lock = table.locks.get(query.name)
+            # A lock that has only a lock-delay or cooldown holds is reported as free.
             if lock is None or not (lock.holds or lock.has_waiters):
                 return None
             return lock_info(
@@ -37,6 +38,7 @@ def evaluate(table: LockTable, query: ops.Query, now_ms: int) -> ops.Answer:
                 hides_addresses=query.hides_addresses,
             )
         case ops.CheckFencingToken():
+            # If the token belongs to a lost hold, the lock history records the check. It names no owner.
             table.record_use(query.name, b"", query.version, "check", now_ms + table.unix_offset_ms)
             return int(_is_current_token(table, query))
         case ops.GetBackoff():
@@ -86,6 +88,7 @@ def _evaluate_redis(table: LockTable, query: ops.RedisQuery, now_ms: int) -> ops
 def _is_current_token(table: LockTable, query: ops.CheckFencingToken) -> bool:
     """Evaluate LOCK.CHECK: return whether a hold or element of the key has this fencing token."""
     lock = table.locks.get(query.name)
+    # A collection, whose elements each have a fencing token.
     if lock is not None and lock.mode >= Mode.HASH:
         collection = table.collections.get(query.name)
         assert collection is not None, "key is missing its collection"
@@ -97,6 +100,7 @@ def _backoff_advice(table: LockTable, name: LockName, now_ms: int) -> ops.Backof
     lock = table.locks.get(name)
     if lock is None:
         return backoff.FREE_LOCK_ADVICE
+    # The advice is for a new waiter with the default priority, 0.
     return table.hold_times.advice(name, lock, table.queues.count_ahead(name, 0), now_ms)
 
 
@@ -107,7 +111,7 @@ def _stats(table: LockTable) -> ops.Stats:
         active_locks=sum(table.locks_by_db),
         waiters=len(table.queues),
         contested_locks=table.queues.lock_count,
-        average_hold_ms=-(-table.totals.hold_mean_us // 1000),
+        average_hold_ms=-(-table.totals.hold_mean_us // 1000),  # rounded up
         acquisitions_per_s=acquisitions_per_s,
         releases_per_s=releases_per_s,
         last_version=table.last_version,

@@ -13,6 +13,10 @@ Invariants (verified by `check`, which tests and the simulator call):
 - the head of a queue is never grantable: the log entry that frees a lock also grants it to the next waiter;
 - each fencing token is greater than all earlier tokens, across all locks;
 - the timers, queues, counts and indexes by owner and client agree with the records.
+
+A `LockName` is one byte for the database number, followed by the client's key. Modes from `Mode.HASH` on are
+collections: hashes, sets, sorted sets and lists. A plain lock (`Lock.extra` is None) has one exclusive hold
+without options, and no waiters. A deadline of 0 means never.
 """
 
 from __future__ import annotations
@@ -180,6 +184,7 @@ class Store:
         """The number of held locks without an expiry, by database. They are rare, so this is cheap."""
         self.clock_ms = TimestampMs(0)
         self.unix_offset_ms = 0
+        """Unix time minus the replicated clock."""
         self.now = EntryTime(0, 0)
         """The current entry's time: `clock_ms` and the corresponding Unix time."""
         self.sender = b""
@@ -187,6 +192,7 @@ class Store:
         self.script_clock: ScriptClock | None = None
         """The clock for TIME in scripts. None while TIME is Unix time, as it always is below RELEASE_0_3."""
         self.last_version = 0
+        """The highest fencing token issued so far."""
         self.restored_version = 0
         """Holds with fencing tokens up to this one come from a backup; 0 if there was no restore."""
         self.feature_level = levels.FIRST
@@ -213,6 +219,7 @@ class Store:
         self.pending_end_events = 0
         """The number of holds that ended together and whose events have not been emitted yet."""
         self.ended_waits: list[WaitEnded | ItemOffered] = []
+        """The notifications for blocked commands that the current entry has produced."""
 
     def count_keys(self, db: int) -> int:
         """Return the number of keys in a database, for DBSIZE in a script."""
@@ -243,6 +250,8 @@ class Store:
     def adjust_unix_time(self, offset_ms: int) -> None:
         """Set the offset of Unix time from the replicated clock."""
         if self.script_clock is not None:
+            # TIME follows a backward jump immediately, but a forward jump could expire locks whose deadlines
+            # are stored as scores. Without keys, there are no such locks.
             time_offset_ms = min(self.time_offset_ms, offset_ms)
             has_keys = any(self.locks_by_db)
             self.script_clock = ScriptClock(time_offset_ms, self.clock_ms) if has_keys else None
@@ -266,6 +275,7 @@ class Store:
 
     def _set_level(self, level: int) -> None:
         self.feature_level = level
+        # From this level on, the memory limit also bounds the watched keys and the mean hold times.
         self.memory.bounds_tracked_keys = level >= levels.RELEASE_0_7
 
     def mark_restored(self, token_floor: int) -> None:
@@ -306,9 +316,11 @@ class Store:
         before_ms = before.next_deadline_ms if before is not None else 0
         if (stored := slot.get(name)) is not None:
             self.memory.used_bytes -= lock_bytes(name, stored)
+        # A lock without holds is kept for its waiters, cooldown holds or lock-delay.
         if after.holds or after.extra != NO_EXTRA:
             slot[name] = after
             self.memory.used_bytes += lock_bytes(name, after)
+            # Only a large hash slot has a sorted index to update.
             if stored is None and len(slot) > SMALL_SLOT_MAX:
                 self.sorted_slots.on_added(name)
         elif before is not None:
@@ -349,6 +361,7 @@ class Store:
     def add_hold(self, name: LockName, before: Lock | None, after: Lock, hold: Hold) -> None:
         """Store `after`, which is `before` plus `hold`. Update the indexes and emit the `acquired` event."""
         extra = after.extra
+        # If the new hold is lost, its release must not pass for a repeated release of an earlier hold.
         if extra is not None and extra.cooldowns and self.feature_level >= levels.RELEASE_0_5:
             after = without_repeatable_release(after, hold.owner)
         self.put(name, before, after)
@@ -410,6 +423,7 @@ class Store:
         if lock is before:
             return
         if lock is not None:
+            # Holds that both records share need no reindexing, which saves time on a lock with many holds.
             for hold in without_shared_blocks(lock.holds, (before or FREE_LOCK).holds):
                 if lock.mode < Mode.HASH:
                     self.owners.remove(hold.owner, name)
@@ -528,6 +542,7 @@ class Store:
             position = bisect_left(keys, key)
             if position == len(keys) or keys[position] != key:
                 added.append(key)
+        # One key is inserted in place. For several, one sort is cheaper than shifting the list for each.
         if len(added) == 1:
             keys.insert(bisect_left(keys, added[0]), added[0])
         elif added:
@@ -536,7 +551,7 @@ class Store:
 
     def unblock_with(self, waiter: QueueEntry, outcome: Answer) -> None:
         """Record the reply for the command that is blocked on a waiter, if there is one."""
-        if waiter.ticket:
+        if waiter.ticket:  # 0 after LOCK.ENQUEUE or a disconnect
             self.ended_waits.append(
                 WaitEnded(
                     waiter.ticket,
@@ -568,6 +583,7 @@ class Store:
         if self.collects_events:
             self.events.append(LockEvent(kind, name, owner, version, reason))
             if kind in _HOLD_END_EVENTS:
+                # Redis emits no `del` when a key expires or is overwritten.
                 self._emit_del_event(name, emits_del=kind != "expired" and reason != b"replaced")
 
     def _emit_del_event(self, name: LockName, emits_del: bool) -> None:
@@ -589,6 +605,10 @@ class Store:
             self.events.append(message)
 
     def _index_on_close(self, name: LockName, hold: Hold) -> None:
+        """Index an ONCLOSE RELEASE hold under each connection that it is tied to.
+
+        If `terms.client` is None, its latest connection has closed, and only former ones remain.
+        """
         if (terms := hold.terms) is not None:
             for client in terms.clients:
                 self.on_close_holds.add(client, (name, hold.owner))
@@ -603,6 +623,7 @@ class Store:
                     self._former_ties.remove(client, (name, hold.owner))
 
     def deadline_of(self, name: LockName) -> int:
+        """Return a lock's earliest deadline, or 0. `timers` uses it to recognize stale entries."""
         lock = self.locks.get(name)
         return lock.next_deadline_ms if lock else 0
 
@@ -709,7 +730,7 @@ class Store:
             assert (element, each.version) == (hold.owner, hold.version), (
                 "hold does not match the oldest element"
             )
-            break
+            break  # only the oldest element
         versions = [each.version for each in collection.elements.values()]
         assert versions == sorted(set(versions)), "element versions are not strictly increasing"
         assert max(versions, default=0) <= self.last_version, (

@@ -6,6 +6,11 @@ no waiters) are the common case and have fast paths here.
 
 The current time is the entry's timestamp. Each command first processes overdue expiries on the locks that it
 touches, so it never sees an expired hold, even if the entry's expiry budget has run out.
+
+A budget (`keys_left`, `script_steps_left` and others) limits the work of one log entry. The journal is the
+node-local observer that feeds the lock history. `journal.owner_named` tells it that an owner was named in a
+LOCK command, and so may be shown, unlike a secret token. Modes from `Mode.HASH` on are collections: hashes,
+sets, sorted sets and lists.
 """
 
 from __future__ import annotations
@@ -150,6 +155,7 @@ class LockTable(Store):
     def is_expensive(self, operations: Sequence[ops.Operation]) -> bool:
         """Return whether an entry is expensive enough to need `apply_incrementally`."""
         if len(operations) == 1:
+            # `apply_incrementally` yields between operations. Only LOCK.KEEPALIVE can also yield midway.
             only = operations[0]
             if type(only) is KeepAlive:
                 return self.owners.count(only.owner) > limits.KEEPALIVE_HOLDS_PER_YIELD
@@ -178,6 +184,7 @@ class LockTable(Store):
         outcomes: list[ops.Answer] = []
         clients: list[bytes] = [] if senders is None else senders.per_operation()
         per_yield = limits.OPERATIONS_PER_YIELD
+        # Most scripts are short, so yield only once the entry's script budget has fallen below this value.
         script_steps = self.script_steps_left - limits.SCRIPT_STEPS_PER_YIELD
         for index, operation in enumerate(operations, first):
             self._set_sender(clients, index - first)
@@ -275,12 +282,13 @@ class LockTable(Store):
             return True
         if self.blocked_pops.timers.due(now_ms) is not None:
             return True
+        # Near the memory limit, cached replies expire `reply_lead_ms` early.
         return 0 < self.reply_cache.next_deadline_ms <= now_ms + self.memory.reply_lead_ms
 
     @property
     def next_expiry_ms(self) -> int:
         """A lower bound on the time at which `is_expiry_due` becomes True; 0 if there are no deadlines."""
-        if self.disconnected:
+        if self.disconnected:  # their cleanup is unfinished, and due immediately
             return self.clock_ms
         soonest_ms = self.timers.earliest_ms
         if (end_ms := self.queues.timers.earliest_ms) and not 0 < soonest_ms <= end_ms:
@@ -288,7 +296,7 @@ class LockTable(Store):
         if (end_ms := self.blocked_pops.timers.earliest_ms) and not 0 < soonest_ms <= end_ms:
             soonest_ms = end_ms
         if end_ms := self.reply_cache.next_deadline_ms:
-            end_ms = max(end_ms - self.memory.reply_lead_ms, 1)
+            end_ms = max(end_ms - self.memory.reply_lead_ms, 1)  # 0 would mean no deadline
             if not 0 < soonest_ms <= end_ms:
                 soonest_ms = end_ms
         return soonest_ms
@@ -340,12 +348,14 @@ class LockTable(Store):
         self.applying_index = index
         if self.feature_level >= levels.RELEASE_0_6:
             self._start_operation(operation, index)
+        # A release adds no data, defers no handoff and creates no key, so it skips the steps below.
         if type(operation) is _RELEASE:
             outcome = self.release(operation, index)
             if outcome is not _RELEASED:
                 self._record_failure(operation, outcome)
             return outcome
         memory = self.memory
+        # From `guard_bytes` on, a single command could overshoot the memory limit.
         if memory.used_bytes >= memory.guard_bytes and type(operation) in oom.MAY_GROW:
             outcome = oom.apply_guarded(self, self.handlers[type(operation)], operation, index)
         elif type(operation) is _ACQUIRE:
@@ -363,6 +373,7 @@ class LockTable(Store):
         if self.deferred_handoffs is not None:
             last_version = self.last_version
             promote_deferred(self, index)
+            # The handoffs have granted a lock, and the LOCK.RELEASE replies must name its new holder.
             if type(operation) is ops.Exec and self.last_version > last_version:
                 outcome = transactions.with_promoted(self, operation, outcome, last_version)
         if self.blocked_pops.ready_keys:
@@ -438,6 +449,7 @@ class LockTable(Store):
             return outcome
         # Removing a waiter may have granted the owner another lock under the same REQUEST ID.
         if self.reply_cache.get(owner, request) is None:
+            # LOCK.CANCEL may undo a request only if it created the hold or raised its reentrancy count.
             is_revocable = (
                 self.feature_level >= levels.RELEASE_0_6
                 and isinstance(outcome, Granted)
@@ -486,6 +498,7 @@ class LockTable(Store):
             ):
                 return ties.TOO_MANY_TIES
             held.append((name, hold))
+        # A separate loop, so that a rejection above changes no hold.
         for name, hold in held:
             confirm_hold(self, name, hold, options)
         return outcome
@@ -619,6 +632,7 @@ class LockTable(Store):
         renewed = 0
         user = operation.user
         for number, name in enumerate(sort.all(), 1):
+            # `user` is set only for a restricted user. Holds on forbidden keys are skipped.
             if not user or authorization.may_keep_alive(self, user, name):
                 renewed += self._keep_alive_one(name, operation, index)
             if number % limits.KEEPALIVE_HOLDS_PER_YIELD == 0:
@@ -646,6 +660,7 @@ class LockTable(Store):
             if self._current_hold(name, operation.owner, version, index) is None
         )
         if lost:
+            # The journal ignores the holds that were not lost.
             for name, version in operation.versions:
                 self.record_use(name, operation.owner, version, "renew", self.now.unix_ms)
         return ops.KeepAliveResult(renewed, lost)
@@ -712,6 +727,7 @@ class LockTable(Store):
     def node_gone(self, operation: ops.NodeGone, index: int) -> ops.Done:
         disconnects.node_gone(self, operation, index)
         gone = disconnects.clients_of_gone_node(self.blocked_pops.by_client.keys, operation)
+        # The node may have sent claimed items before it exited, so they must not return to their keys.
         blocking_pops.discard_claimed(self, gone)
         blocking_pops.disconnect(self, gone, index)
         return _DONE
@@ -723,7 +739,7 @@ class LockTable(Store):
     def _publish(self, operation: ops.Publish, index: int) -> ops.Number:
         """Apply PUBLISH or SPUBLISH."""
         pubsub.publish(self, operation)
-        return strings.ZERO
+        return strings.ZERO  # subscribers are local to each node, so `apply` cannot count them
 
     # --- transactions ----------------------------------------------------------------------------
 
@@ -749,9 +765,8 @@ class LockTable(Store):
         if isinstance(step, KeepAlive):  # a transaction cannot yield, so the old limit applies
             if rejection := self._keep_alive_limit_error(step, levels.FIRST):
                 return rejection
-        if (
-            type(step) in LARGE_REPLY_HANDLERS
-        ):  # transactions do their own accounting of reply bytes
+        # Transactions do their own accounting of reply bytes.
+        if type(step) in LARGE_REPLY_HANDLERS:
             return LARGE_REPLY_HANDLERS[type(step)](self, step, index)
         outcome = self.handlers[type(step)](step, index)
         self._record_failure(step, outcome)
@@ -852,6 +867,7 @@ class LockTable(Store):
         if ttl_ms == KEEP_TTL:
             ttl_ms = hold.ttl_ms
         deadline_ms = self.deadline_after(ttl_ms)
+        # A renewal shows that the owner knows of the grant, which clears any claim deadline.
         terms = hold.terms and confirmed(hold.terms)
         after = renewed(hold, self.now, deadline_ms, ttl_ms, hold.metadata, terms, self.sender)
         self.put_hold(name, lock, hold, after)

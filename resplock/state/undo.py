@@ -36,6 +36,7 @@ class UndoLoggedLocks(SlotMap[Lock]):
 
     def __init__(self, locks: SlotMap[Lock]) -> None:
         self.inner = locks
+        # Inherited reads use the wrapped map's storage. Its views are served by `inner.writable`.
         self._slots, self._allocated = locks._slots, locks._allocated
         self._views = []
         self.before: list[tuple[LockName, Lock | None]] = []
@@ -83,6 +84,8 @@ class BufferedReplyCache(ReplyCache):
         is_revocable: bool = False,
         connection: int = 0,
     ) -> None:
+        # Until `flush`, `deadline_ms` holds the timestamp and `sequence` is 0. `ReplyCache.add` computes
+        # both.
         self.buffered[request_key(owner, request)] = CachedReply(
             owner,
             request,
@@ -135,7 +138,7 @@ class BufferedReplyCache(ReplyCache):
                 is_revocable=each.is_revocable,
                 connection=each.connection,
                 index=each.index,
-                timestamp_ms=each.deadline_ms,
+                timestamp_ms=each.deadline_ms,  # `add` has stored the timestamp in this field
             )
 
 
@@ -211,6 +214,7 @@ class UndoLog:
         self.reply_cache = BufferedReplyCache(store.reply_cache)
         self.collections = CollectionUndoLog()
         self.in_transaction = False
+        """Whether a transaction is running, in which case scripts share its step budget."""
         self.waiters: list[tuple[QueueEntry | None, QueueEntry | None]] = []
         """Changes to waiters, as (before, after) pairs."""
         self.change_numbers: list[tuple[LockName, int]] = []
@@ -241,7 +245,7 @@ def create_savepoint(store: Store) -> Savepoint:
 def release_savepoint(store: Store, savepoint: Savepoint) -> None:
     """Release a savepoint and keep its changes. An enclosing savepoint can still roll them back."""
     undo = store.undo
-    if undo is None or not savepoint.is_outermost:
+    if undo is None or not savepoint.is_outermost:  # the outermost savepoint closes the log
         return
     store.undo = None
     store.locks, store.hold_times, store.reply_cache = (
@@ -267,6 +271,7 @@ def roll_back(store: Store, savepoint: Savepoint) -> None:
     before = dict(reversed(saved[savepoint.locks :]))
     for name, lock in before.items():
         store.roll_back_lock(name, lock)
+    # This also drops the records that `roll_back_lock` has just saved.
     del saved[savepoint.locks :]
     store.collections.undo(savepoint.keys, savepoint.elements, savepoint.items)
     store.queues.undo(undo.waiters[savepoint.waiters :])
@@ -279,6 +284,7 @@ def roll_back(store: Store, savepoint: Savepoint) -> None:
         undo.reply_cache.overwrite(undo.reply_cache.overwritten.pop())
     for key in list(undo.reply_cache.buffered)[savepoint.cached_replies :]:
         del undo.reply_cache.buffered[key]
+    # SCRIPT FLUSH ran after this savepoint.
     if undo.flushed_scripts is not None and not savepoint.has_flushed_scripts:
         store.scripts.undo_clear(*undo.flushed_scripts)
         undo.flushed_scripts = None

@@ -40,6 +40,7 @@ class Users:
     def __init__(self) -> None:
         self._by_name: dict[bytes, User] = {}
         self._permissions: dict[bytes, Permissions] = {}
+        """A cache of compiled permissions, cleared whenever a user changes."""
         self.changed_at = 0
         """The log index of the last change to any user."""
         self.file = CommittedUsersFile()
@@ -162,6 +163,7 @@ class Users:
         """Restore users from a snapshot."""
         self._by_name.update((user.name, user) for user in users)
         self.removed.update(user.name for user in users)  # any may have been recreated
+        # This is called for each chunk, and only the first one has `changed_at`.
         self.changed_at = max(self.changed_at, changed_at)
 
     def _changed(self, index: int) -> None:

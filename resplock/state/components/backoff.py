@@ -64,6 +64,7 @@ class MeanHoldTimes:
         mean = self.by_lock.get(name)
         if mean is not None:
             self.by_lock[name] = mean + ((held_us - mean) >> _WEIGHT_SHIFT)
+        # More than twice or less than half the overall mean. The 2 ms margin keeps short holds out.
         elif held_us > 2 * overall + 2000 or overall > 2 * held_us:
             self._add(name, overall + ((held_us - overall) >> _WEIGHT_SHIFT))
 
@@ -95,6 +96,7 @@ class MeanHoldTimes:
         """
         mean_ms = self.mean_ms(name)
         first_ms = mean_ms
+        # Only a lock-delay or a cooldown hold is in the way, and its end is known.
         if not lock.holds and lock.cooldown_ends_ms:
             first_ms = lock.cooldown_ends_ms - timestamp_ms
         elif lock.next_deadline_ms:
@@ -114,5 +116,6 @@ class MeanHoldTimes:
         return BackoffAdvice(
             retry_after_ms=min(wait_ms, left_ms) if left_ms else wait_ms,
             initial_ms=min(mean_ms, _BACKOFF_CAP_MIN_MS),
+            # The client's exponential backoff grows from one mean hold time to eight, within these limits.
             max_ms=min(max(_BACKOFF_CAP_MIN_MS, 8 * mean_ms), _BACKOFF_CAP_MAX_MS),
         )

@@ -35,7 +35,7 @@ from resplock.state.containers.timers import Timers
 from resplock.types import LockName, Natural
 
 _ITEM_BYTES = LIST_ITEM_OVERHEAD + ELEMENT_BYTES
-_MEMBER_BYTES = SCORED_ELEMENT_OVERHEAD + ELEMENT_BYTES + 8
+_MEMBER_BYTES = SCORED_ELEMENT_OVERHEAD + ELEMENT_BYTES + 8  # 8 for the score
 
 
 class BlockedPop(msgspec.Struct, frozen=True, gc=False, array_like=True):
@@ -137,6 +137,7 @@ class BlockedPops:
         """Remove a wait from the queues of all its keys."""
         del self.waits[wait.ticket]
         self._memory.used_bytes -= wait.memory_bytes
+        # A command may name a key twice. The order does not affect the result.
         for name in set(wait.operation.sources):
             queue = self._queues[wait.operation.kind, name]
             del queue[wait.ticket]
@@ -163,6 +164,7 @@ class BlockedPops:
             self.ready_keys.append(name)
 
     def deadline_of(self, ticket: int) -> int:
+        """Return a wait's deadline, or 0. `timers` uses it to recognize stale entries."""
         wait = self.waits.get(ticket)
         return wait.deadline_ms if wait is not None else 0
 

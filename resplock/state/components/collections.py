@@ -152,6 +152,7 @@ class Collection:
         """The number of further removals that update `_names` before the cache is dropped."""
 
     def __len__(self) -> int:
+        # At most one of the two is in use.
         return len(self._array) - self._head or len(self.elements)
 
     @property
@@ -250,6 +251,7 @@ class Collection:
         return position < len(names) and self.elements[names[position]].version == version
 
     def _bisect(self, names: list[bytes], version: int) -> int:
+        """Find a fencing token in `names`. Insertion order is also the order of the fencing tokens."""
         low, high = 0, len(names)
         while low < high:
             middle = (low + high) // 2
@@ -301,18 +303,20 @@ class Collection:
         return element
 
     def remove_ranked(self, start: int, end: int) -> list[tuple[bytes, Element]]:
-        """Remove and return the sorted set members with ranks in [begin, end), in rank order."""
+        """Remove and return the sorted set members with ranks in [start, end), in rank order."""
         removed = [(name, self._pop(name)) for _, name in self.by_score[start:end]]
         if self.undo_log is not None:
             self._charge_removal(self.undo_log)
             self.undo_log.elements += [(self, name, element) for name, element in removed]
         del self.by_score[start:end]
+        # A score counts as 8 bytes.
         self.size_bytes -= sum([len(name) for name, _ in removed]) + (8 + ELEMENT_BYTES) * len(
             removed
         )
         return removed
 
     def _charge_removal(self, changes: CollectionUndoLog) -> None:
+        """Charge the script in advance, once per undo log, for the sort that undoing a removal takes."""
         if self.removal_charged_to is not changes:
             self.removal_charged_to = changes
             changes.steps += len(self.elements) // limits.SCRIPT_SEARCHED_PER_STEP
@@ -361,6 +365,7 @@ class Collection:
             self._replace_head(count, items)
         else:
             self._array[start : start + count] = items
+        # Drop the gap once it is longer than the list, or the list is short again.
         if self._head and (self._head > len(self) or len(self) <= limits.ELEMENTS_MAX):
             del self._array[: self._head]
             self._head = 0
@@ -373,6 +378,7 @@ class Collection:
         end = self._head + count
         self._array[self._head : end] = [b""] * count
         if end < len(items):
+            # The gap is too small. Growing it in proportion to the list keeps pushes at amortized O(1).
             extra = len(items) + len(self._array) // 8
             self._array[:0] = [b""] * extra
             end += extra
@@ -381,6 +387,7 @@ class Collection:
 
     def undo_elements(self, before: dict[bytes, Element | None]) -> None:
         """Restore each name to its element in `before`. None means that the name was absent."""
+        # `put` and `remove` must not log the rollback itself.
         self.undo_log = None
         self._names = None
         needs_reorder, is_bulk = False, _BULK_UNDO_DIVISOR * len(before) > len(self.elements)
@@ -398,6 +405,7 @@ class Collection:
                 self.remove(name)
             else:
                 self.put(name, element)
+        # An element that was removed, or removed and added again, is not at its original position.
         if needs_reorder:
             self.elements = dict(sorted(self.elements.items(), key=_by_version))
         if is_bulk:
@@ -467,7 +475,7 @@ def _by_version(pair: tuple[bytes, Element]) -> int:
 
 
 def _value_bytes(value: bytes | float) -> int:
-    return len(value) if isinstance(value, bytes) else 8
+    return len(value) if isinstance(value, bytes) else 8  # a score is a double
 
 
 def _is_integer(member: bytes) -> bool:
@@ -493,12 +501,15 @@ def _fits_listpack(items: list[bytes]) -> bool:
 def _packed_length(item: bytes) -> int:
     """Return an item's size in a listpack, in bytes. Integers have a shorter encoding."""
     if _is_integer(item):
-        bits = int(item).bit_length() + 1
+        bits = int(item).bit_length() + 1  # with the sign
+        # Each entry also has an encoding byte and a back-length byte. For a string of 64 bytes or more, each
+        # is counted as two.
         return next(size + 2 for size in (0, 1, 2, 3, 4, 8) if bits <= _BITS_BY_SIZE[size])
     return len(item) + (2 if len(item) < 64 else 4)
 
 
 _BITS_BY_SIZE: Final = {0: 8, 1: 13, 2: 16, 3: 24, 4: 32, 8: 64}
+"""The width of the integers that a listpack entry can store, by its number of payload bytes."""
 _LISTPACK_ENTRY_BYTES_MIN: Final = 2
 _LISTPACK_HEADER_BYTES: Final = 7
 _LISTPACK_MAX: Final = 128
@@ -529,6 +540,7 @@ class Collections:
         """Return an existing collection for immediate modification. The caller must not keep it."""
         slot = self._by_name.writable(name)
         collection = slot[name]
+        # An open view may still read a collection that was stored before the last `freeze`.
         if self._by_name.is_frozen and collection.generation < self._generation:
             collection = slot[name] = collection.copy()
             collection.generation = self._generation
@@ -578,6 +590,7 @@ class Collections:
                 slot[name] = collection
                 self._charge(collection, collection.memory_bytes)
         before: dict[Collection, dict[bytes, Element | None]] = {}
+        # Iterate in reverse, so that each element's oldest saved value wins.
         for changed, element, earlier in reversed(changes.elements[elements:]):
             before.setdefault(changed, {})[element] = earlier
         for changed, earlier_elements in before.items():

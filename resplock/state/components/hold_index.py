@@ -176,6 +176,7 @@ class HoldIndex(Sequence[Item]):
         copy._blocks = self._blocks.copy()
         copy._ends_ms = self._ends_ms.copy()
         copy._count = self._count
+        # The rest is shared: updates replace these containers instead of modifying them.
         copy._starts = self._starts
         copy._shards = self._shards
         copy.permits_by_kind = self.permits_by_kind
@@ -194,6 +195,7 @@ class HoldIndex(Sequence[Item]):
             self._register(key, hold)
         else:
             self.memory_bytes += hold.memory_bytes - old.memory_bytes
+        # If the old hold had the block's earliest end time, that minimum must be recomputed.
         if block.ends_ms[position] == self._ends_ms[block_index]:
             self._ends_ms[block_index] = min(ends_ms)
         elif ends_ms[position] < self._ends_ms[block_index]:
@@ -257,6 +259,7 @@ class HoldIndex(Sequence[Item]):
         return shard
 
     def _add_to_totals(self, hold: Item, change: int) -> None:
+        """Add a hold to the counts (`change` is 1), or remove it from them (-1)."""
         self._count += change
         self.memory_bytes += change * hold.memory_bytes
         totals = self.permits_by_kind = self.permits_by_kind.copy()
@@ -265,6 +268,11 @@ class HoldIndex(Sequence[Item]):
             totals[kind] = permits
 
     def _without(self, keys: list[int]) -> Sequence[Item]:
+        """Return the holds without those that have these keys.
+
+        An index is kept down to half of limits.HOLDS_INDEXED_MIN, so that a lock near that size is not
+        converted back and forth.
+        """
         left = self._count - len(keys)
         if 2 * left >= limits.HOLDS_INDEXED_MIN and len(keys) <= 1 + left // _REBUILD_DIVISOR:
             copy = self._copy()
@@ -325,6 +333,7 @@ def lookup(holds: Sequence[Item], lookup_key: bytes) -> list[Item]:
     """Return the holds that have this `lookup_key`, in order."""
     if type(holds) is HoldIndex:
         keys = holds._keys_of(lookup_key)
+        # With many matches, one scan is faster than a binary search for each.
         if len(keys) <= 1 + len(holds) // _REBUILD_DIVISOR:
             return [holds._at(key) for key in keys]
     return [hold for hold in holds if hold.lookup_key == lookup_key]

@@ -135,7 +135,9 @@ class MemoryMeter:
         self.bounds_tracked_keys = False
         """Whether the feature level is at least RELEASE_0_7; see `tracked_key_bytes_max`."""
         self._pressure_bytes = _UNLIMITED
+        """The size from which cached replies expire early: limits.MEMORY_PRESSURE_PERCENT of the limit."""
         self._reserve_bytes = 0
+        """How far the ceiling is above the limit; 0 if there is no limit."""
 
     @property
     def is_full(self) -> bool:
@@ -185,10 +187,13 @@ class MemoryMeter:
     def set_limits(self, voters: tuple[NodeMemoryLimit, ...]) -> None:
         """Replace the limits of all voters."""
         before, before_bytes = self.limits, self.threshold_bytes
+        # A default limit that the data already exceeds is exempt, unless it was in force before. Otherwise,
+        # an upgrade that introduces the default would stop a working cluster.
         counted = [voter.node for voter in before.voters if voter.node not in before.exempt]
         exceeded = [v.node for v in voters if v.is_default and v.limit_bytes <= self.used_bytes]
         exempt = tuple([node for node in exceeded if node not in counted])
         self.restore(MemoryLimits(voters, exempt, before.ceiling_bytes))
+        # Only a new limit resets the ceiling. Otherwise, each call at the limit would add another reserve.
         if self.threshold_bytes != before_bytes:
             self.limits = MemoryLimits(voters, exempt, self._fresh_ceiling_bytes())
 

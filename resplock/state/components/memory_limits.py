@@ -35,6 +35,7 @@ class MemoryLimits(msgspec.Struct, frozen=True, array_like=True):
 
     def voters_after(self, operation: SetMemoryLimits) -> tuple[NodeMemoryLimit, ...]:
         """Return the value of `voters` once `operation` is applied."""
+        # The `unknown` voters are not connected to the leader, and keep their current limits.
         by_node = {voter.node: voter for voter in self.voters if voter.node in operation.unknown}
         for voter in operation.voters:
             by_node[voter.node] = voter

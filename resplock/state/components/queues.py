@@ -59,6 +59,7 @@ class WaitQueue:
 
     def remove(self, waiter: QueueEntry) -> None:
         position = self._position(waiter)
+        # Deleting the head would shift the whole list, so it is only marked stale, and trimmed in bulk.
         if position == self._stale_count:
             self._stale_count += 1
             if self._stale_count >= _TRIM_THRESHOLD and 2 * self._stale_count >= len(self._keys):
@@ -79,6 +80,7 @@ class WaitQueue:
     def count_ahead(self, priority: int) -> int:
         """Return the number of waiters that would be ahead of a new waiter with this priority."""
         return (
+            # The first possible key of the next lower priority: equal priorities are ahead too.
             bisect_left(self._keys, sort_key(priority - 1, 0), lo=self._stale_count)
             - self._stale_count
         )
@@ -177,6 +179,7 @@ class WaitQueues:
             self.entries = dict(sorted(self.entries.items()))
 
     def track(self, waiter: QueueEntry) -> None:
+        """Add a waiter to the memory estimate, the timers and the index by client."""
         self._memory.used_bytes += waiter_bytes(waiter)
         self.timers.add(waiter.index, waiter.ends_ms)
         for client in waiter.clients:
@@ -229,6 +232,7 @@ class WaitQueues:
             yield self.entries[index]
 
     def ends_ms(self, index: int) -> int:
+        """Return when a wait ends, or 0 if it is gone. `timers` uses it to recognize stale entries."""
         waiter = self.entries.get(index)
         return waiter.ends_ms if waiter is not None else 0
 

@@ -23,6 +23,7 @@ class Rates:
     def __init__(self, totals: Totals) -> None:
         self._totals = totals
         self._samples: deque[tuple[int, int, int]] = deque(maxlen=_SAMPLES)
+        """(timestamp, acquisitions, releases), oldest first."""
         self._next_ms = 0
 
     def sample(self, timestamp_ms: int) -> None:
@@ -37,6 +38,7 @@ class Rates:
         if not self._samples:
             return 0, 0
         since_ms, acquisitions, releases = self._samples[0]
+        # A shorter interval would exaggerate the rate, or divide by zero.
         elapsed_ms = max(timestamp_ms - since_ms, 1_000)
         totals = self._totals
         return (

@@ -496,6 +496,7 @@ def without_holds(
     extra = lock.extra or NO_EXTRA
     holds = hold_index.removed(lock.holds, removed)
     if extra.assigned_slots:
+        # A cooldown hold keeps the semaphore slot of its hold.
         kept = {each.semaphore_slot for each in cooldowns}
         slots = [hold.semaphore_slot for hold in removed]
         extra = _with_slots_freed(extra, [each for each in slots if each not in kept])
@@ -508,6 +509,7 @@ def without_holds(
             extra, used_permits=extra.used_permits - sum([hold.permits for hold in removed])
         )
     next_ms = lock.next_deadline_ms
+    # Scan the remaining holds only if the earliest deadline may have changed.
     if cooldowns or (next_ms and earliest_end_ms(removed) == next_ms):
         next_ms = earlier_deadline(earliest_end_ms(holds), extra.cooldown_ends_ms)
     return _build_lock(holds, next_ms, lock.mode, extra)
@@ -553,6 +555,7 @@ def without_cooldown_delay(lock: Lock, cooldown: CooldownHold, now_ms: int) -> L
 def _with_remaining_cooldowns(
     lock: Lock, left: CooldownHolds, removed: Sequence[CooldownHold]
 ) -> Lock:
+    """Return the lock with the cooldown holds in `left`, and with the slots of those in `removed` freed."""
     extra = replace(lock.extra or NO_EXTRA, cooldowns=left)
     extra = _with_slots_freed(extra, [each.semaphore_slot for each in removed])
     if not lock.holds:
@@ -569,6 +572,7 @@ def with_replaced_hold(lock: Lock, old: Hold, new: Hold) -> Lock:
     """Return the lock with hold `old` replaced by `new`, which must have the same owner and permits."""
     holds = hold_index.replaced(lock.holds, old, new)
     next_ms = lock.next_deadline_ms
+    # Scan all holds only if the old one had the earliest deadline.
     if next_ms and old.ends_ms == next_ms:
         next_ms = earlier_deadline(earliest_end_ms(holds), lock.cooldown_ends_ms)
     else:
@@ -625,6 +629,7 @@ def with_waiters_flag(lock: Lock, *, has_waiters: bool) -> Lock:
 
 
 def _build_lock(holds: Holds, next_ms: int, mode: Mode, extra: LockExtra) -> Lock:
+    """Build a lock, with `extra` set to None if it is plain, so that commands take the fast path."""
     is_plain = mode is Mode.EXCLUSIVE and len(holds) == 1 and holds[0].terms is None
     return Lock(holds, next_ms, mode, None if is_plain and extra == NO_EXTRA else extra)
 

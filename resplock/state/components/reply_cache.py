@@ -74,6 +74,7 @@ class _RepliesByUser:
                 del self._fronts[user]
 
     def _recount(self, user: Any, before: int, after: int) -> None:
+        """Move a user within `_heavy`, after its number of replies has changed by one."""
         heavy = self._heavy
         if before > limits.REQUESTS_PER_LIGHT_USER:
             del heavy[before][user]
@@ -116,6 +117,8 @@ class ReplyCache:
         self._memory = memory
         self.replies: SlotMap[CachedReply] = SlotMap()
         self._by_owner, self._by_connection = _RepliesByUser(), _RepliesByUser()
+        # The eviction rules: whether a full cache evicts from its heaviest user, and whether the per-owner
+        # limit applies.
         self._evicts_heaviest, self._limits_owners = False, True
         self.queue: OrderedDict[LockName, CachedReply] = OrderedDict()  # oldest first
         self._index, self._sequence = 0, 0  # position of the newest reply
@@ -126,6 +129,7 @@ class ReplyCache:
     def start_entry(self, feature_level: int) -> None:
         """Select the eviction rules for a log entry."""
         self._evicts_heaviest = feature_level >= levels.RELEASE_0_7
+        # `reply_lead_ms` is positive near the memory limit.
         self._limits_owners = not self._evicts_heaviest or self._memory.reply_lead_ms > 0
 
     def has_owner(self, owner: bytes) -> bool:

@@ -58,6 +58,7 @@ class ScriptCache:
     def charge(self, sha: bytes, sender: bytes) -> None:
         """Record that a client has loaded or run a cached script. sender: see `operations.senders`."""
         account = self._accounts.get(sha)
+        # The first known sender's user is charged. A second user makes the script shared.
         if account is None:
             self._assign(sha, sender.partition(b"\0")[0] + b"\0")
         elif not sender.startswith(account):
@@ -71,6 +72,7 @@ class ScriptCache:
 
     def get(self, sha: bytes) -> Program | None:
         """Return the script with this SHA1 and mark it as most recently used; None if it is not cached."""
+        # Reinserting moves the script to the end of the order. A repeat of the last script skips that.
         if sha != self._last_used and (source := self._sources.pop(sha, None)) is not None:
             self._sources[sha] = source
             self._last_used = sha
@@ -79,7 +81,7 @@ class ScriptCache:
     def peek(self, sha: bytes) -> Program | None:
         """Return the script with this SHA1, or None, without changing the replicated LRU order."""
         program = self._programs.get(sha)
-        if program is None and sha in self._sources:
+        if program is None and sha in self._sources:  # restored scripts are compiled on first use
             program = self._programs[sha] = Program(self._sources[sha])
         return program
 
@@ -100,7 +102,7 @@ class ScriptCache:
 
     def restore(self, sha: bytes, source: bytes) -> None:
         """Cache the source of a script that some node has already compiled, evicting others if necessary."""
-        self._make_room(len(source), False)
+        self._make_room(len(source), False)  # spares no recent scripts
         self._sources[sha] = source
         self._last_used = b""
         self._tally(sha, 1)

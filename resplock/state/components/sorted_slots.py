@@ -68,7 +68,7 @@ class _NameOrder:
         number = bisect_right(self._starts, name)
         block = self._blocks[number]
         del block[bisect_left(block, name)]
-        if not block and self._starts:
+        if not block and self._starts:  # the only block stays, even if it is empty
             del self._blocks[number]
             del self._starts[max(number - 1, 0)]
 
@@ -105,7 +105,7 @@ class _PositionOrder:
         positions.insert(offset, position)
         if len(names) > BLOCK_MAX:
             middle = bisect_left(positions, positions[len(names) // 2])
-            if middle:
+            if middle:  # 0 if the first half has a single position, which must not be divided
                 self._starts.insert(number, positions[middle])
                 self._names[number : number + 1] = [names[:middle], names[middle:]]
                 self._positions[number : number + 1] = [positions[:middle], positions[middle:]]
@@ -117,7 +117,7 @@ class _PositionOrder:
         offset = names.index(name, bisect_left(positions, position))
         del names[offset]
         del positions[offset]
-        if not names and self._starts:
+        if not names and self._starts:  # the only block stays, even if it is empty
             del self._names[number]
             del self._positions[number]
             del self._starts[max(number - 1, 0)]

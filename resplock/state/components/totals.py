@@ -20,10 +20,12 @@ class Totals:
     def __init__(self) -> None:
         self.acquisitions = 0
         self.refusals = 0
+        """Acquires that were rejected, and conditional writes whose condition was not met."""
         self.releases = 0
         self.renewals = 0
         self.expired = 0
         self.broken = 0
+        """Holds that LOCK.BREAK has ended."""
         self.hold_mean_us = 0
         """The exponentially weighted mean of all hold times, in microseconds; 0 before the first release."""
 

@@ -146,6 +146,7 @@ class FrozenView(Generic[Record]):
 
     def close(self) -> None:
         """Detach this view from the map, and discard its saved slots."""
+        # Every slot now counts as read, so `preserve` saves nothing.
         self._last_read = SLOTS
         self._slot_numbers = iter(())
         self._saved.clear()

@@ -80,6 +80,7 @@ class Timers(Generic[Name]):
             return
         bucket = self._buckets.get(bucket_number)
         if not bucket:
+            # The bucket is new, or was kept after it became empty.
             self._nonempty_buckets += 1
             if bucket is None:
                 bucket = self._buckets[bucket_number] = {}
@@ -90,7 +91,7 @@ class Timers(Generic[Name]):
         """Remove the timer for `deadline_ms`. `deadline_of` must already reflect the change."""
         bucket = self._buckets.get(deadline_ms >> _BUCKET_BITS)
         if not bucket:
-            return
+            return  # the timer is in the heap, where `due` drops it as stale
         try:
             del bucket[name]
         except KeyError:
@@ -121,8 +122,9 @@ class Timers(Generic[Name]):
         if self._nonempty_buckets:
             bucket_number = self._bucket_heap[0]
             if len(self._buckets[bucket_number]) > limits.DEADLINES_PRESORTED_PER_TICK:
+                # Wake the caller early enough for `prepare` to spread out a large bucket.
                 bucket_number -= _PREPARE_AHEAD_BUCKETS
-            far = max(bucket_number << _BUCKET_BITS, 1)
+            far = max(bucket_number << _BUCKET_BITS, 1)  # 0 would mean no timers
         return min(near, far) if near and far else near or far
 
     def prepare(self, now_ms: int) -> bool:

@@ -6,6 +6,10 @@ waiter, and the previously blocked command is unblocked.
 A wait that would close a cycle of blocked owners is rejected as a deadlock, and its waiter is removed. This
 includes an existing non-blocking waiter: an owner that was told it is not waiting would never learn of the
 grant.
+
+`promote` grants a lock to its next waiters. Its last argument is an exclusive bound, so `clock_ms + 1` first
+times out every waiter whose deadline is now or earlier. A waiter's `ticket` is the log index of the command
+that is blocked on it, or 0 if none is, as after LOCK.ENQUEUE.
 """
 
 from __future__ import annotations
@@ -69,6 +73,7 @@ def acquire_or_queue(store: Store, operation: Acquisition, index: int) -> ops.An
     if held:
         return _extend_all(store, names, held, operation, index)
     if all(is_free_for(store, name, options) for name in names):
+        # With a ticket, the hold starts unconfirmed, and is revoked if its reply cannot be delivered.
         return grant(store, names, operation, index, ticket=index if _may_block(options) else 0)
     if not _may_queue(options):
         return _reject(store, names, operation.owner, options)
@@ -93,6 +98,7 @@ def _find_waiter(
         return waiter
     expire_waiter(store, waiter, index)
     promote(store, waiter.names, index, store.clock_ms + 1)
+    # The owner may have a separate waiter for another of these locks.
     return _find_waiter(store, names, owner, index)
 
 
@@ -109,6 +115,7 @@ def _may_block(options: ops.AcquireOptions) -> bool:
 
 
 def _may_queue(options: ops.AcquireOptions) -> bool:
+    """Return whether the command joins the queue of a held lock: it has WAIT, or is LOCK.ENQUEUE."""
     return options.wait_ms > 0 or not options.blocking
 
 
@@ -135,6 +142,7 @@ def _extend_all(
         outcomes = [reissue(store, *each, operation, version) for each in held]
     else:
         outcomes = [extend(store, *each, operation, index) for each in held]
+    # A TTL of 0 means no expiry.
     ttl_ms = min((outcome.ttl_ms for outcome in outcomes if outcome.ttl_ms), default=0)
     return replace(outcomes[0], ttl_ms=ttl_ms, waiters=count_waiters(store, names))
 
@@ -165,6 +173,7 @@ def _enqueue(
     waiter = _new_waiter(store, names, operation, index)
     store.add_waiter(waiter)
     if (cycle := deadlocks.find_cycle(store, waiter)) is not None:
+        # The search needs the waiter in its queues. `end=None` keeps the wait out of the lock history.
         store.remove_waiter(waiter, end=None)
         return ops.Deadlock(cycle)
     for name in names:
@@ -181,6 +190,7 @@ def _new_waiter(
         index=index,
         names=names,
         owner=operation.owner,
+        # LOCK.ENQUEUE may have no timeout, but every waiter needs a deadline.
         deadline_ms=store.clock_ms + (options.wait_ms or limits.WAIT_MS_MAX),
         ticket=index if options.blocking else 0,
         ttl_ms=operation.ttl_ms,
@@ -231,6 +241,7 @@ def _acquire_while_queued(
         copy_clients = ties.inherited_clients(waiter, options)
     if ties.exceeds_limit(copy_clients, mode_of(options), options):
         return ties.TOO_MANY_TIES
+    # The original index and priority keep the waiter's position in the queue.
     newer = replace(
         _new_waiter(store, waiter.names, operation, index),
         index=waiter.index,
@@ -241,6 +252,7 @@ def _acquire_while_queued(
     )
     store.replace_waiter(waiter, newer)
     unblock_superseded(store, waiter, newer, index)
+    # Only blocked waiters have edges in the wait-for graph. If this one was blocked before, none is new.
     if not waiter.ticket and (cycle := deadlocks.find_cycle(store, newer)) is not None:
         reject_waiter(store, newer, b"deadlock", index)
         return ops.Deadlock(cycle)

@@ -24,6 +24,7 @@ _DENIED: Final = ops.Rejected("No permissions to access a key that this command 
 
 def may_keep_alive(store: Store, user: bytes, name: LockName) -> bool:
     """Return whether LOCK.KEEPALIVE by this user may renew a hold on this key."""
+    # Older levels check only the key permissions, regardless of the command.
     if store.feature_level < levels.RELEASE_0_7:
         return store.users.permissions(user).may_write(key_of(name))
     return _allows(store, user, LOCK_KEEPALIVE, (name,))
@@ -34,6 +35,7 @@ def cancel_denial(store: Store, operation: ops.Cancel) -> ops.Rejected | None:
     name, owner, request = operation.name, operation.owner, operation.request
     names: list[LockName] = []
     waiter = store.queues.find_waiter((name,), owner)
+    # Without REQUEST, the command cancels any waiter of this owner.
     if waiter is not None and request in (b"", waiter.request):
         names += waiter.names
     cached = store.reply_cache.get(owner, request) if request else None
@@ -61,5 +63,5 @@ def awaited_keys(store: Store, client: ops.ClientId) -> list[LockName]:
 
 
 def _allows(store: Store, user: bytes, command: AclCommand, names: Sequence[LockName]) -> bool:
-    keys = [KeyAccess(key_of(name), False, True) for name in names]
+    keys = [KeyAccess(key_of(name), False, True) for name in names]  # write access only
     return store.users.permissions(user).denial(command, (), keys, ()) is None

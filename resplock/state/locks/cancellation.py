@@ -15,6 +15,9 @@ Invariants:
   that another acquire of the same owner was granted. `grants.extend` upholds this.
 - From feature level RELEASE_0_7 on, a hold ends once each of its acquires is canceled or released, in any
   order, within limits.REACQUISITIONS_PER_HOLD.
+
+`promote` grants a lock to its next waiters. Its last argument is an exclusive bound, so `clock_ms + 1` first
+times out every waiter whose deadline is now or earlier.
 """
 
 from __future__ import annotations
@@ -61,6 +64,8 @@ def cancel_request(store: Store, operation: ops.Cancel, index: int) -> ops.Cance
         return REQUEST_REUSED
     store.reply_cache.update(replace(cached, outcome=CANCELLED, is_revocable=False))
     granted = cached.outcome
+    # A revocable request created the hold or raised its count. From RELEASE_0_7 on, any other request may
+    # have inherited an acquisition, and its `Reacquisition` must be removed.
     may_be_undone = cached.is_revocable or store.feature_level >= levels.RELEASE_0_7
     if not may_be_undone or not isinstance(granted, ops.Granted):
         return ops.Cancelled(0)
@@ -116,6 +121,8 @@ def _undo_grant(
 
 def _without_request(terms: HoldTerms, cached: CachedReply) -> HoldTerms:
     """Return the terms that a hold would have without a request. Their count is 0 if it would have ended."""
+    # A record's `found_count` is the reentrancy count that its acquire found, less later cancellations. At 0,
+    # the record owns an inherited acquisition.
     records, owns_acquisition = list(terms.reacquisitions), cached.is_revocable
     first_later = len([each for each in records if each.index < cached.index])
     for position, each in enumerate(records):

@@ -8,6 +8,9 @@ the nearest blocked waiter ahead, which itself waits for the rest, so a long que
 A multi-lock waiter has the same index in all of its queues, so such waiters never form a cycle among
 themselves. False positives are possible: an owner with several connections can wait on one and release on
 another, but its cycle is still rejected.
+
+A waiter is blocked if its `ticket` is not 0. `limit` is a semaphore's number of permits, and 0 for other
+locks.
 """
 
 from __future__ import annotations
@@ -38,6 +41,7 @@ def find_cycle(store: Store, waiter: QueueEntry) -> tuple[WaitEdge, ...] | None:
     steps = 0
     while frontier:
         waiting = frontier.popleft()
+        # Even sorting this owner's waiters would exceed the step limit.
         if store.queues.by_owner.count(waiting) > limits.DEADLOCK_STEPS_MAX:
             return None
         for name, other in outgoing_edges(store, waiting):
@@ -60,12 +64,14 @@ def may_be_waited_for(store: Store, waiter: QueueEntry) -> bool:
     have existed before. Waiters behind a multi-lock waiter now also wait for its other locks.
     """
     queues = store.queues
+    # Another owner may be queued behind one of this owner's other waiters.
     if queues.by_owner.count(waiter.owner) > 1:
         return True
     if len(waiter.names) > 1 and any(
         queues.position(name, waiter) + 1 < queues.count(name) for name in waiter.names
     ):
         return True
+    # Too many holds to inspect. Leave the decision to the bounded search.
     if store.owners.count(waiter.owner) > limits.DEADLOCK_STEPS_MAX:
         return True
     return any(queues.count(name) for name in store.owners.unordered_members(waiter.owner))

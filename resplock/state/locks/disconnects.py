@@ -4,6 +4,9 @@ Pure. A waiter without a REQUEST ID is removed immediately. A waiter with an ID 
 client, for a grace period of limits.WAITER_GRACE_MS. If the owner retries within that time, it keeps its
 position or claims the grant that was made in the meantime. Otherwise, the waiter is removed or the grant is
 released. A hold or waiter that is tied to several connections only loses the closed one; see `ties`.
+
+`promote` grants a lock to its next waiters. Its last argument is an exclusive bound, so `clock_ms + 1` first
+times out every waiter whose deadline is now or earlier.
 """
 
 from __future__ import annotations
@@ -41,6 +44,7 @@ def clients_of_gone_node(clients: Iterable[ClientId], operation: NodeGone) -> li
         client
         for client in clients
         if client.node == operation.node
+        # Incarnation 0 means that no process of the node is left.
         and (not operation.incarnation or client.incarnation != operation.incarnation)
     )
 
@@ -68,6 +72,7 @@ def clean_up_disconnected(store: Store, index: int) -> None:
             if store.expiries_left <= 0:
                 return
             releases.expire_overdue(store, name, index)
+            # The hold may have just expired.
             if store.on_close_holds.has(client, (name, owner)):
                 store.expiries_left -= limits.WAITER_REMOVAL_COST
                 _untie_hold(store, name, owner, client, index)
@@ -97,7 +102,7 @@ def disconnected_waiter(store: Store, key: int) -> QueueEntry | None:
 def detach_waiter(store: Store, waiter: QueueEntry, index: int) -> None:
     """Remove a disconnected client's waiter, or start its grace period if it has a REQUEST ID."""
     remaining = [client for client in waiter.clients if client not in store.disconnected]
-    if remaining:
+    if remaining:  # the waiter stays tied to its other connections
         options = replace(waiter.options, client=remaining[0])
         store.replace_waiter(
             waiter, replace(waiter, options=options, copy_clients=tuple(remaining[1:]))
@@ -109,7 +114,7 @@ def detach_waiter(store: Store, waiter: QueueEntry, index: int) -> None:
     store.unblock_with(waiter, Unblocked("disconnected"))
     detached = replace(
         waiter,
-        ticket=0,
+        ticket=0,  # no command is blocked on the waiter until the owner retries
         copy_clients=(),
         options=replace(waiter.options, client=None),
         grace_deadline_ms=store.clock_ms + limits.WAITER_GRACE_MS,
@@ -142,6 +147,8 @@ def revoke_grant(
     if cached is not None and isinstance(cached.outcome, Granted):
         assert hold.terms is not None, "unconfirmed hold is missing its terms"
         claim_deadline_ms = store.clock_ms + limits.WAITER_GRACE_MS
+        # The blocked command is gone (`ticket=0`). Clearing `is_unconfirmed` makes a repeated revocation do
+        # nothing, so that it cannot extend the claim deadline.
         terms = replace(
             hold.terms, is_unconfirmed=False, claim_deadline_ms=claim_deadline_ms, ticket=0
         )

@@ -2,6 +2,10 @@
 
 Pure. One compatibility rule, `fits`, covers all lock types. An acquire never overtakes a waiter of equal or
 higher priority, even if the lock is currently free.
+
+A hold's terms are its options, such as the lock-delay and the reentrancy count; None means all defaults. A
+`limit` is a semaphore's number of permits, and 0 for other locks. Modes from `Mode.HASH` on are collections:
+hashes, sets, sorted sets and lists.
 """
 
 from __future__ import annotations
@@ -111,6 +115,7 @@ def _is_compatible_with_cooldowns(lock: Lock, extra: LockExtra, options: Acquire
         permits_by_kind(extra.cooldowns),
         hold_kind(mode, wants_slot=options.wants_slot),
     )
+    # A kind is a mode, with or without SLOT. A cooldown hold of any other kind blocks the acquire.
     if len(cooldowns) > 1 or kind not in cooldowns:
         return False
     used = extra.used_permits + cooldowns[kind]
@@ -120,6 +125,7 @@ def _is_compatible_with_cooldowns(lock: Lock, extra: LockExtra, options: Acquire
         return False
     if options.wants_slot:
         return next_free_slot(lock, options.limit) is not None
+    # The lock's limit is 0 if only cooldown holds remain.
     return extra.limit in (0, options.limit) and used + options.permits <= options.limit
 
 
@@ -237,6 +243,7 @@ def _held_reply_for_lock(
         left_ms = max(lock.cooldown_ends_ms - now_ms, 1)
     advice = store.hold_times.advice(name, lock, ahead, now_ms, left_ms)
     waiters = store.queues.count(name)
+    # Tell the client if only the number of holders is in its way, because the lock looks available.
     if store.feature_level >= levels.RELEASE_0_5 and _has_max_holders(lock):
         if _is_compatible(lock, options):
             return HeldAtHolderLimit(
@@ -333,6 +340,7 @@ def _extended(store: Store, hold: Hold, operation: Acquisition) -> Hold:
     """Return a hold with the TTL, metadata and options of its owner's new acquire."""
     ttl_ms, options = operation.ttl_ms, operation.options or NO_OPTIONS
     deadline_ms = store.deadline_after(ttl_ms)
+    # Keep the later deadline, where 0 means never.
     if deadline_ms and (not hold.deadline_ms or deadline_ms < hold.deadline_ms):
         ttl_ms, deadline_ms = hold.ttl_ms, hold.deadline_ms
     metadata = operation.metadata or hold.metadata
@@ -404,6 +412,7 @@ def _protect_from_cancellation(store: Store, hold: Hold) -> None:
         and isinstance(cached.outcome, Granted)
         and cached.outcome.version == hold.version
     ]
+    # Leave at most `reentry_count - 1` requests revocable, so that one acquisition always remains.
     for cached in revocable[: max(len(revocable) - hold.reentry_count + 1, 0)]:
         store.reply_cache.update(replace(cached, is_revocable=False))
 

@@ -10,6 +10,9 @@ handoffs until it ends. Otherwise, it could overwrite or delete a grant on a key
 Below RELEASE_0_7, a LOCK.* write in a transaction is an exception.
 
 The cost of a handoff is independent of the queue length, because `promote` inspects only the head.
+
+The last argument of `promote` is an exclusive bound, so `clock_ms + 1` first times out every waiter whose
+deadline is now or earlier.
 """
 
 from __future__ import annotations
@@ -50,7 +53,7 @@ def promote(store: Store, names: Iterable[LockName], index: int, before_ms: int)
         while (waiter := store.queues.front(name)) is not None:
             if waiter.ends_ms < before_ms:
                 expire_waiter(store, waiter, index)
-                pending.extend(waiter.names)
+                pending.extend(waiter.names)  # its other queues may have a new head too
             elif can_be_granted(store, waiter):
                 hand_over(store, waiter, index)
                 first = waiter.owner if first is None else first
@@ -75,6 +78,7 @@ def hand_over(store: Store, waiter: QueueEntry, index: int) -> None:
         waiter,
         index,
         ticket=waiter.ticket,
+        # If the client has disconnected, the owner must claim the hold within the rest of its grace period.
         claim_deadline_ms=waiter.grace_deadline_ms,
     )
     _complete_wait(store, waiter, granted, index)
@@ -91,7 +95,7 @@ def expire_waiter(store: Store, waiter: QueueEntry, index: int) -> None:
 def time_out(store: Store, waiter: QueueEntry, index: int) -> None:
     """End a wait as timed out. The caller must promote the next waiter."""
     held = held_reply(store, waiter.names, waiter.options, waiter)
-    waiters = held.waiters - 1
+    waiters = held.waiters - 1  # without this waiter, which is still queued
     outcome: TimedOut
     if isinstance(held, HeldAtHolderLimit):
         outcome = TimedOutAtHolderLimit(
@@ -123,6 +127,7 @@ def reject_waiter(store: Store, waiter: QueueEntry, reason: bytes, index: int) -
 
 
 def end_wait(store: Store, waiter: QueueEntry, outcome: Answer, reason: bytes, index: int) -> None:
+    """Remove a waiter and reply with `outcome`. reason: the reason in its `cancelled` event."""
     _remove_from_queues(store, waiter, reason)
     _complete_wait(store, waiter, outcome, index)
 

@@ -10,6 +10,10 @@ or if it is lost and has a lock-delay (DELAY). The lock-delay ends early if the 
 by its fencing token, which shows that its work has stopped. The minimum hold time guards against clock skew
 between hosts, so a release does not end it. Only LOCK.BREAK ends both. Below feature level RELEASE_0_4, a
 lock-delay applies to the whole lock.
+
+`promote` grants a lock to its next waiters. Its last argument is an exclusive bound, so `clock_ms + 1` first
+times out every waiter whose deadline is now or earlier. An expiry passes its own deadline instead, so that a
+waiter that was still waiting at that time gets the lock.
 """
 
 from __future__ import annotations
@@ -54,7 +58,9 @@ def expire_due(store: Store, index: int) -> None:
             promote(store, waiter.names, index, waiter_due[0])
         else:
             break
+        # Charge for every wait that this step has ended, by timeout or by handoff.
         store.expiries_left -= limits.WAITER_REMOVAL_COST * (waiting - len(queues))
+    # Near the memory limit, cached replies expire `reply_lead_ms` early.
     if store.expiries_left > 0:
         store.expiries_left -= store.reply_cache.evict_expired(
             timestamp_ms + reply_lead_ms, store.expiries_left
@@ -147,6 +153,8 @@ def _end_cooldowns(store: Store, name: LockName, lock: Lock, due_ms: int) -> Non
 def _expire_holds(store: Store, name: LockName, lock: Lock, overdue: list[Hold]) -> None:
     """End holds whose TTL or claim deadline has passed."""
     overdue.sort(key=lambda hold: (hold.ends_ms, hold.version))
+    # A hold that ends before its TTL has reached its claim deadline. Its owner never claimed the grant and
+    # did no work, so it counts as a release, and leaves no lock-delay or minimum hold time.
     expired = [hold for hold in overdue if hold.ends_ms == hold.deadline_ms]
     store.remove_holds(name, lock, overdue, cooldowns_after_loss(store, lock, expired), "expired")
     for hold in overdue:
@@ -248,6 +256,7 @@ def release(store: Store, name: LockName, lock: Lock, hold: Hold, index: int) ->
     terms = hold.terms
     if terms is not None and terms.reentry_count > 1:
         left = terms.reentry_count - 1
+        # Work was done, so the minimum hold time must apply even if the last acquisition is canceled.
         has_finished_work = terms.at_least_ms > 0 and store.feature_level >= levels.RELEASE_0_7
         terms = replace(terms, reentry_count=left, has_finished_work=has_finished_work)
         store.put_hold(name, lock, hold, replace(hold, terms=confirmed(terms)))
@@ -269,6 +278,7 @@ def release_without_hold(store: Store, operation: Release, rejection: Answer, in
     if lock is None or not lock.cooldowns:
         return rejection
     for each in lock.cooldowns_of(operation.owner, is_released=True):
+        # 0 means that the release names no fencing token.
         if operation.version in (0, each.version):
             return Released()
     if not operation.version:
@@ -324,7 +334,7 @@ def break_lock(store: Store, operation: Break, index: int) -> Broken | NotHeld |
     if lock is not None and not lock.holds and lock.cooldown_ends_ms and not operation.version:
         store.put(name, lock, with_cooldowns(with_delay(lock, 0), ()))
         promote(store, (name,), index, store.clock_ms + 1)
-        return Broken(b"", 0)
+        return Broken(b"", 0)  # no owner, no fencing token
     if lock is None or not lock.holds:
         return NotHeld(name)
     if not operation.version:

@@ -61,11 +61,13 @@ def without_client(terms: HoldTerms, client: ClientId) -> HoldTerms:
     copies, former = _without(terms.copy_clients, client), _without(terms.former_clients, client)
     if client != terms.client:
         return replace(terms, copy_clients=copies, former_clients=former)
+    # A copy takes over as the current connection. `client` is not among the former ones.
     return replace(terms, client=copies[0] if copies else None, copy_clients=copies[1:])
 
 
 def inherited_clients(waiter: QueueEntry, options: AcquireOptions) -> tuple[ClientId, ...]:
     """Return the connections that stay tied to a waiter when an acquire takes it over."""
+    # Ties accumulate only from one LOCK.ENQUEUE to the next. A ticket means that the waiter is blocked.
     if waiter.ticket or options.blocking or not options.on_close:
         return ()
     return _without(waiter.clients, options.client)

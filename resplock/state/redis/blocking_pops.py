@@ -59,7 +59,7 @@ def blocking_pop(store: Store, operation: ops.BlockingPop, index: int) -> ops.An
     if rejection := lists.pop_error(found[1], operation.count, operation.from_front):
         return rejection
     result, expires_ms = _pop(store, *found, operation, index)
-    if client is None:
+    if client is None:  # in a script or transaction, whose reply is not tracked
         return result
     delivery = _new_delivery(index, client, result, operation, expires_ms, is_claimed=True)
     store.blocked_pops.put_delivery(delivery)
@@ -135,6 +135,7 @@ def _unblock_with(store: Store, wait: BlockedPop, outcome: ops.Answer) -> None:
     """Unblock a waiter with the answer `outcome`."""
     store.blocked_pops.remove(wait)
     store.ended_waits.append(
+        # A pop has no owner and no REQUEST ID.
         ops.WaitEnded(wait.ticket, wait.client, outcome, wait.operation.names, b"", b"")
     )
 
@@ -150,6 +151,8 @@ def time_out_due(store: Store) -> None:
 def serve_blocked_clients(store: Store, index: int) -> None:
     """Serve the clients that are blocked on keys that the last operation created."""
     waits = store.blocked_pops
+    # A heap of (first waiter's ticket, key), which serves clients in log order across keys. A new key enters
+    # with ticket 0, and is pushed again with the real one.
     fronts: list[tuple[int, LockName]] = []
     while True:
         for name in waits.ready_keys:
@@ -241,7 +244,7 @@ def report_deliveries(store: Store, operation: ops.ReportDeliveries, index: int)
     waits = store.blocked_pops
     for ticket in operation.delivered:
         waits.pop_delivery(ticket)
-    for ticket in sorted(operation.returned, reverse=True):
+    for ticket in sorted(operation.returned, reverse=True):  # restore items in reverse pop order
         _return_to_key(store, ticket, index)
     for ticket in operation.claimed:
         delivery = waits.deliveries.get(ticket)
@@ -296,9 +299,10 @@ def _return_to_key(store: Store, ticket: int, index: int) -> None:
         _return_items(store, found, popped.items, to_front=delivery.from_front)
     else:
         _return_members(store, name, found, popped.pairs, index)
-    if len(found) == size:
+    if len(found) == size:  # no item could be returned
         return
     elements.finish_write(store, name, found, index)
+    # The key was created again, so it gets its original expiry back.
     if not size and delivery.expires_ms:
         strings.expire(store, ops.Expire(name, delivery.expires_ms - store.clock_ms), index)
 
@@ -328,7 +332,7 @@ def _return_members(
     for member, score in pairs:
         if member in found.elements:
             continue
-        if elements.growth_error(found, 1, len(member) + 8):
+        if elements.growth_error(found, 1, len(member) + 8):  # 8 bytes for the score
             return
         elements.put(store, name, found, member, score, index)
 

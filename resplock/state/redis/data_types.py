@@ -71,5 +71,6 @@ def evaluate_in_apply(store: Store, query: ops.CollectionQuery, index: int) -> o
     else:
         releases.expire_overdue(store, query.name, index)
     if isinstance(query, ops.RandomElements):
+        # All replicas must draw the same elements.
         query = random_elements.with_seed(store, query, index)
     return QUERY_HANDLERS[type(query)](store, query)

@@ -31,6 +31,7 @@ def _scan_elements(store: Store, query: ScanElements) -> Answer:
     names = collection.names()
     start = collection.position_of(query.cursor)
     end = len(names) if len(names) <= _SINGLE_PAGE_MAX else min(start + query.count, len(names))
+    # As in Redis, an empty pattern matches only an empty name. `glob.compile` would match everything.
     matches = glob.compile(query.pattern) if query.pattern else b"".__eq__
     per_byte = glob.steps_per_byte(query.pattern)
     words: list[bytes] = []

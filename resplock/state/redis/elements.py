@@ -3,6 +3,10 @@
 Pure and deterministic. A write handler gets the collection with `lookup_write`, checks the size limits with
 `growth_error`, modifies elements with `put` and `remove`, and then calls `finish_write`. A rejected command
 must leave the state unchanged.
+
+A collection key is a lock with one hold, which carries the key's expiry, and the name and fencing token of
+its oldest element. `Store.uncharged_steps` collects the work that is later charged to the running script or
+transaction.
 """
 
 from __future__ import annotations
@@ -105,6 +109,7 @@ def charge_full_scan(store: Store, names: Sequence[LockName], index: int) -> boo
 def full_scan_cost(store: Store, names: Sequence[LockName]) -> int:
     """Return the cost of a full scan of these keys, in units of the key budget (`keys_left`)."""
     found = [store.collections.get(name) for name in names]
+    # A long list is free, because commands reject it instead of scanning it.
     scanned = sum([len(each) for each in found if each is not None and not each.is_long])
     return len(names) + scanned // ELEMENTS_PER_KEY
 
@@ -124,7 +129,7 @@ def put(
 ) -> bool:
     """Set an element's value or score. Return True if the element is new, and so gets a new version."""
     store.uncharged_steps += SCRIPT_CHANGE_STEPS
-    if collection.by_score:
+    if collection.by_score:  # an insertion shifts the sorted list
         store.uncharged_steps += len(collection.by_score) // SCRIPT_MEMBERS_SHIFTED_PER_STEP
     before = collection.elements.get(element)
     if before is not None:
@@ -160,7 +165,7 @@ def pop_members(store: Store, name: LockName, collection: Collection, members: l
 def remove_ranked(
     store: Store, name: LockName, collection: Collection, start: int, end: int, index: int
 ) -> list[tuple[bytes, Element]]:
-    """Remove and return the sorted set members with ranks in [begin, end). Calls `finish_write`."""
+    """Remove and return the sorted set members with ranks in [start, end). Calls `finish_write`."""
     gone = collection.remove_ranked(start, end)
     for member, element in gone:
         _record_release(store, name, member, element, collection.mode, "deleted")
@@ -194,8 +199,9 @@ def finish_write(store: Store, name: LockName, collection: Collection, index: in
         return
     owner, version = collection.oldest
     if lock is None:
+        # List items have no fencing tokens (`version` is 0), so a list gets one of its own.
         version = version or store.next_version(index)
-        hold = new_hold(store.now, owner, version, 0, 0, sender=store.sender)
+        hold = new_hold(store.now, owner, version, 0, 0, sender=store.sender)  # no expiry
         store.collections.add(name, collection)
         store.put(name, None, Lock((hold,), 0, collection.mode, NO_EXTRA))
         store.blocked_pops.key_created(name)

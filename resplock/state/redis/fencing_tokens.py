@@ -4,6 +4,8 @@ Pure and deterministic. On each acquisition, Redisson's script first increments 
 and returns the result to the application. In Redis, that key is a plain counter, which restarts at 1 if it is
 deleted. Here, INCR on the key returns the fencing token (version) that the lock NAME is about to get, or its
 current token on reentry.
+
+A `LockName` is one byte for the database number, followed by the client's key.
 """
 
 from __future__ import annotations
@@ -47,5 +49,7 @@ def _token_for_lock(store: Store, name: LockName, index: int) -> int:
         lock = store.locks.get(guarded)
         if lock is not None and lock.holds and lock.mode is Mode.HASH:
             return lock.holds[0].version
+    # The lock is free. The next fencing token goes to the token key's new value, and the one after it to the
+    # lock.
     version_of_token = max(store.last_version + 1, index)
     return version_of_token + 1

@@ -34,6 +34,7 @@ def _hset(store: Store, operation: ops.HSet, index: int) -> ops.Answer:
     if operation.if_absent and pairs[0] in collection.elements:
         return ZERO
     new = len({field for field in pairs[::2] if field not in collection.elements})
+    # An upper bound: the values that are overwritten are not subtracted.
     if rejection := elements.growth_error(collection, new, sum(map(len, pairs))):
         return rejection
     for field, value in zip(pairs[::2], pairs[1::2], strict=False):

@@ -46,6 +46,7 @@ def flushdb(store: Store, operation: ops.FlushDb, index: int) -> ops.Done | ops.
     flushed = _key_count(store, operation.db)
     if not flushed:
         return _DONE
+    # The scan below visits the keys of all databases.
     if _key_count(store, ops.ALL_DATABASES) > store.keys_left:
         return _BUSY
     store.keys_left -= flushed + _FLUSH_COST
@@ -92,9 +93,11 @@ class _KeyFilter:
         self._may_read = may_read
         self.steps = 0
         self._prefix = b"" if db == ops.ALL_DATABASES else DB_PREFIXES[db]
+        # Here an empty pattern matches no key, whereas `glob.compile` would match all.
         self._matches = glob.compile(pattern) if pattern else None
         self._steps_per_byte = glob.steps_per_byte(pattern)
         self._filters_type = bool(kind)
+        # None for an unknown type, which then matches no key.
         self._mode = next(
             (mode for mode, name in strings.TYPES.items() if name.encode() == kind), None
         )
@@ -145,6 +148,7 @@ def randomkey(store: Store, query: ops.RandomKey) -> ops.Bulk:
     key_filter = _KeyFilter(query.db, may_read=store.users.read_filter(query.user))
     left = limits.SCAN_EXAMINED_MAX
     start = rng.randrange(limits.SLOTS)
+    # Search from a random hash slot, and wrap around.
     for first, last in ((start, limits.SLOTS), (0, start)):
         slot = first - 1
         while left > 0 and (slot := store.locks.next_used_slot(slot + 1)) < last:

@@ -126,7 +126,7 @@ def _linsert(store: Store, operation: ops.LInsert, index: int) -> ops.Answer:
     if collection.is_long:
         return LIST_TOO_LONG
     if operation.pivot not in collection.items:
-        return ops.Number(-1)
+        return ops.Number(-1)  # Redis's reply for a missing pivot
     if rejection := growth_error(store, collection, 1, len(operation.item)):
         return rejection
     collection.insert(
@@ -143,6 +143,7 @@ def _lrem(store: Store, operation: ops.LRem, index: int) -> ops.Answer:
         return collection
     if collection.is_long:
         return LIST_TOO_LONG
+    # As in Redis, a count of 0 removes all matches, and a negative count searches from the tail.
     size, count = len(collection), operation.count
     positions = _search(
         collection.items, operation.item, size, abs(count) or size, from_front=count >= 0
@@ -250,6 +251,7 @@ def _lpos(store: Store, query: ops.LPos) -> ops.Answer:
 def _lpos_matches(items: list[bytes], query: ops.LPos) -> list[int]:
     """Return the matching indexes for LPOS, in search order."""
     size = len(items)
+    # As in Redis, MAXLEN 0 and COUNT 0 mean no limit, and a negative RANK searches from the tail.
     maxlen = min(query.maxlen or size, size)
     skipped = abs(query.rank) - 1
     count = 1 if query.count is None else query.count or size
@@ -260,7 +262,7 @@ def _lpos_matches(items: list[bytes], query: ops.LPos) -> list[int]:
 def _search(
     items: list[bytes], item: bytes, maxlen: int, limit: int, *, from_front: bool
 ) -> list[int]:
-    """Search `maxlen` items from one end of a list. Return the positions of the first `most` matches."""
+    """Search `maxlen` items from one end of a list. Return the positions of the first `limit` matches."""
     positions: list[int] = []
     last = len(items) - 1
     for offset in range(maxlen):

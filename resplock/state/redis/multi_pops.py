@@ -36,6 +36,7 @@ def pop_elements(
     """Pop and return up to `count` elements from one end of a list or sorted set."""
     if collection.mode is Mode.LIST:
         return PoppedItems(name, lists.pop_items(store, name, collection, count, from_front, index))
+    # Sorted sets take the opposite flag, `from_end`.
     return PoppedScores(
         name, sorted_sets.pop_members(store, name, collection, count, not from_front, index)
     )

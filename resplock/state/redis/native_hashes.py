@@ -2,6 +2,9 @@
 
 Pure and deterministic. The holder is a hash field whose value is the reentry count. A release also stores its
 result in a string key, the latch, so that a retried release gets the same reply.
+
+A native script returns None to leave the call to the interpreter, which also produces any error reply. The
+fast paths do not update WATCH change numbers, so they apply only while no key is watched.
 """
 
 from __future__ import annotations
@@ -29,6 +32,7 @@ _FAST_PATH_BYTES_MAX: Final = 512
 """Arguments up to this length cannot exceed any size limit."""
 _PUBLISH_COMMANDS: Final = (b"PUBLISH", b"SPUBLISH", b"publish", b"spublish")
 _DUMMY_KEY: Final = lock_name(0, b"any")
+"""Stands in for the key when only a TTL is parsed."""
 
 
 def _is_holder(store: Store, name: LockName, holder: bytes, index: int) -> bool | None:
@@ -62,6 +66,7 @@ def _parse_ttl_ms(word: bytes) -> int:
         )
     except CommandError:
         return 0
+    # Both commands must read the word as the same positive TTL.
     return latch.ttl_ms if 0 < latch.ttl_ms == expiry.ms else 0
 
 
@@ -78,6 +83,7 @@ def acquire(store: Store, operation: Eval, index: int) -> ScriptReply | None:
         expiry = _parse_command(name, b"PEXPIRE", ttl)
     except CommandError:
         return None
+    # Another client holds the lock. None would mean that it is free.
     if is_mine is False:
         if store.feature_level >= levels.RELEASE_0_5:
             store.totals.refusals += 1
@@ -101,6 +107,7 @@ def release(store: Store, operation: Eval, index: int) -> ScriptReply | None:
     name, channel, latch = names[0], names[1], names[2]
     message, ttl, holder, publish, latch_ttl, *_ = arguments
     releases.expire_overdue(store, latch, index)
+    # An existing latch means a retry, which is rare enough to leave to the interpreter.
     if store.locks.get(latch) is not None or publish.upper() not in (b"PUBLISH", b"SPUBLISH"):
         return None
     try:
@@ -110,6 +117,7 @@ def release(store: Store, operation: Eval, index: int) -> ScriptReply | None:
         notification = WITH_COLLECTIONS[publish.upper()].bind(
             [publish, key_of(channel), message], channel[0]
         )
+        # Parse both possible results now: after the first write, the interpreter can no longer take over.
         set_latch = [
             _parse_command(latch, b"SET", answer, b"PX", latch_ttl) for answer in (b"0", b"1")
         ]
@@ -152,7 +160,7 @@ def _acquire_free_lock(
     store.collections.add(name, collection)
     store.blocked_pops.key_created(name)
     store.totals.acquisitions += 1
-    store.totals.renewals += 1
+    store.totals.renewals += 1  # for the script's PEXPIRE
     if store.collects_events:
         store.add_event("acquired", name, holder, version)
         store.add_event("renewed", name, holder, version)
@@ -187,7 +195,9 @@ def _release_last_hold(store: Store, operation: Eval, index: int) -> bool:
     store.totals.releases += 1
     if store.collects_events:
         store.add_event("deleted", name, holder, hold.version)
-        pubsub.publish(store, Publish(key_of(channel), message, publish[0] in b"sS"))
+        pubsub.publish(
+            store, Publish(key_of(channel), message, publish[0] in b"sS")
+        )  # sharded if SPUBLISH
     _set_latch(store, latch_slot, latch, latch_ms, index)
     return True
 

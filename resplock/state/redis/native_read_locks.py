@@ -3,6 +3,9 @@
 Pure and deterministic. The lock is a hash that maps each reader to its reentry count. Every acquisition also
 has its own timeout key with a TTL, and the lock expires with the last of these keys. A release therefore
 checks the timeout keys of all readers, which would take the interpreter 30 microseconds per key.
+
+The latch is a key that stores the result of a release, so that a retry gets the same reply. Returning None
+leaves the call to the interpreter, which handles retries, unusual data and errors.
 """
 
 from __future__ import annotations
@@ -31,7 +34,7 @@ def release(store: Store, operation: ops.Eval, index: int) -> ops.ScriptReply | 
     """Decrement the reader's count. After the last reader, delete the lock and publish the unlock message."""
     if len(operation.names) < 5 or len(operation.arguments) < 4:
         return None
-    if store.feature_level < levels.RELEASE_0_3:
+    if store.feature_level < levels.RELEASE_0_3:  # hashes do not exist yet
         return None
     name, channel, own_timeout_prefix, timeout_prefix, latch, *_ = operation.names
     message, reader, publish, latch_ttl, *_ = operation.arguments
@@ -41,6 +44,7 @@ def release(store: Store, operation: ops.Eval, index: int) -> ops.ScriptReply | 
     counts = _counts_after_release(store, name, reader, index)
     if counts is None or not _timeout_keys_fit(own_timeout_prefix, timeout_prefix, counts):
         return None
+    # The timeout key of the acquisition that ends. It must not be the lock, which is updated below.
     released = LockName(b"%b:%d" % (own_timeout_prefix, counts[reader] + 1))
     if released == name or publish.upper() not in PUBLISHING:
         return None
@@ -84,11 +88,13 @@ def _counts_after_release(
         return None
     counts: dict[bytes, int] = {}
     for field, value in values.items():
+        # Accept only positive integers without leading zeros, of at most three digits.
         if not isinstance(value, bytes) or not value.isdigit() or value.startswith(b"0"):
             return None
         if len(value) > 3:
             return None
         counts[field] = int(value)
+    # The script would access too many undeclared keys, and the interpreter must report that.
     if sum(counts.values()) > limits.SCRIPT_OTHER_KEYS_MAX:
         return None
     counts[reader] -= 1
@@ -100,6 +106,7 @@ def _timeout_keys_fit(
 ) -> bool:
     """Return whether the names of all timeout keys fit within the key length limit."""
     longest = len(timeout_prefix) + max(map(len, readers)) + len(b"::rwlock_timeout:")
+    # 1 for the colon, and 3 for the digits of a count.
     return max(len(own_timeout_prefix) + 1, longest) + 3 <= limits.KEY_BYTES_MAX
 
 
@@ -111,6 +118,7 @@ def _longest_ttl_ms(
     for reader, count in counts.items():
         for number in range(count, 0, -1):
             key = LockName(b"%b:%b:rwlock_timeout:%d" % (timeout_prefix, reader, number))
+            # PTTL: the unit is 1 ms.
             answer = strings.execute(store, ops.GetTtl(key, 1), index)
             assert isinstance(answer, ops.Number)
             longest_ms = max(longest_ms, answer.value)

@@ -49,8 +49,11 @@ def _check_owner(
 
 
 def make_release(absent: ScriptReply) -> NativeScript:
+    """Return a compare-and-delete script. absent: its reply if the key does not exist."""
+
     def release(store: Store, operation: Eval, index: int) -> ScriptReply | None:
         names, arguments = operation.names, operation.arguments
+        # The fast path: a missing key, or an unexpired lock without options or waiters.
         if names and arguments:
             slot = store.locks.writable(names[0])
             lock = slot.get(names[0])
@@ -70,6 +73,8 @@ def make_release(absent: ScriptReply) -> NativeScript:
 
 
 def make_renew(expire: SetExpiry) -> NativeScript:
+    """Return a script that sets the TTL to ARGV[2] if the key's value is ARGV[1]."""
+
     def renew(store: Store, operation: Eval, index: int) -> ScriptReply | None:
         reply = _check_owner(store, operation, index, 2, _ZERO)
         return expire(store, operation, operation.arguments[1], index) if reply is _ONE else reply
@@ -86,7 +91,7 @@ def make_extend(expire: SetExpiry) -> NativeScript:
             return reply
         left = strings.read(store, GetTtl(operation.names[0], unit_ms=1), store.clock_ms)
         assert isinstance(left, Number)
-        if left.value < 0:
+        if left.value < 0:  # the key has no expiry
             return _ZERO
         _, ttl, replaces, *_ = operation.arguments
         if replaces != b"0":
@@ -94,12 +99,14 @@ def make_extend(expire: SetExpiry) -> NativeScript:
         added = to_number(ttl)
         if added is None:
             return None
+        # Format the sum as Redis does when a script passes a number to a command.
         return expire(store, operation, format_17_digits(added + left.value), index)
 
     return extend
 
 
 def pexpire(store: Store, operation: Eval, ttl: bytes, index: int) -> ScriptReply | None:
+    """Apply PEXPIRE to KEYS[1]. Return None if the TTL is invalid, so that the interpreter reports it."""
     name: LockName = operation.names[0]
     try:
         bound = _PEXPIRE.bind([b"PEXPIRE", key_of(name), ttl], name[0])

@@ -34,6 +34,7 @@ def with_seed(store: Store, query: ops.RandomElements, index: int) -> ops.Random
 
 
 def _next_seed(store: Store, index: int) -> int:
+    """Return a seed for each draw of a command. It is never 0, which marks a query outside `apply`."""
     store.entry_random_count += 1
     return (index * _SEEDS_PER_INDEX + store.entry_random_count) % INTEGER_MAX + 1
 
@@ -68,6 +69,7 @@ def _random_elements(store: Store, query: ops.RandomElements) -> ops.Answer:
     rng = Random(query.seed or store.local_random_count)
     if query.count is None:
         return ops.Bulk(_sample(collection, rng, 1)[0])
+    # A negative count allows repetition, so the collection's size does not bound the reply.
     if query.count < -ELEMENTS_MAX:
         return _TOO_MANY
     names = _sample(collection, rng, query.count)

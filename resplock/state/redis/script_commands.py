@@ -5,6 +5,9 @@ feature level RELEASE_0_3 on, a script and its commands share one step budget.
 
 From level RELEASE_0_5 on, a script starts in its client's database, and SELECT switches databases for the
 rest of the script. A declared key that is accessed in another database counts as undeclared.
+
+`ScriptContext._run` is None below RELEASE_0_3, so a test for it selects the older rules. A step is the unit
+of a script's work. A `LockName` is one byte for the database number, followed by the client's key.
 """
 
 from __future__ import annotations
@@ -109,6 +112,7 @@ class ScriptContext:
         RELEASE_0_3, where they have separate limits.
         """
         self.ledger = store
+        """The store that the commands run against."""
         self._declared = frozenset(operation.names)
         self._db = 0
         if operation.names:
@@ -118,19 +122,23 @@ class ScriptContext:
         self._read_only = read_only
         self._index = index
         self._rewritten_bytes = 0
+        """The bytes that APPEND and SETRANGE have copied. Counted only below RELEASE_0_3."""
         self._undeclared: set[LockName] = set()
         user = operation.user
         self._permissions = store.users.permissions(user) if user else None
         self._messages = 0
         self.first_command = self.last_command = b""
+        """The names of the script's first and latest commands, to recognize a rejected lock attempt."""
         self._unix_offset_ms = store.unix_offset_ms
         self._level = store.feature_level
         self._commands = _COMMANDS_BY_LEVEL[self._level]
         self._steps_max = steps_max
         self._run: Run | None = None
         self._is_exceeded = False
+        """Whether the run has exhausted a budget. Set by `finish`."""
         self._limit_errors: list[bytes] = []
         """The error texts of commands that hit a limit. The script may have caught these errors."""
+        # The entry's key budget before the script, and the script's keys that were already charged as steps.
         self._keys_left, self._keys_counted = store.keys_left, 0
         if steps_max:
             store.keys_left = _KEY_BUDGET  # earlier commands cannot starve the script
@@ -154,6 +162,7 @@ class ScriptContext:
         """Return whether a limit aborted the script, given the script's final reply."""
         if self._is_exceeded or not self._limit_errors:
             return self._is_exceeded
+        # A limit error that the script has caught does not abort it. An uncaught one starts its reply.
         return isinstance(reply, ErrorReply) and any(map(reply.text.startswith, self._limit_errors))
 
     def call(self, argv: list[bytes]) -> Reply:
@@ -196,6 +205,7 @@ class ScriptContext:
         if grammar is None:
             return self._call_special(argv)
         arity = grammar.arity
+        # As in Redis, a negative arity is a minimum.
         if len(argv) != arity if arity > 0 else len(argv) < -arity:
             return _ARITY
         try:
@@ -204,6 +214,7 @@ class ScriptContext:
             if self._run is not None and isinstance(error, LimitExceeded):
                 raise
             return ErrorReply(b"ERR " + error.text.encode())
+        # An option that this feature level lacks gets the same reply as on the older nodes.
         if self._level < levels.NEWEST and ops.required_level(command).level > self._level:
             return _SYNTAX_ERROR
         if type(command) in data_types.FULL_SCAN_COMMANDS:
@@ -291,6 +302,7 @@ class ScriptContext:
             raise BudgetExceeded(
                 f"the script uses more than {limits.SCRIPT_OTHER_KEYS_MAX} keys besides KEYS"
             )
+        # A new undeclared key raises the step limit, as a declared key does.
         if count > known:
             more = limits.SCRIPT_KEY_STEPS * (count - known)
             more += steps_for_elements(self.ledger, names)
@@ -306,7 +318,7 @@ class ScriptContext:
                 f"the script publishes more than {limits.SCRIPT_MESSAGES_MAX} messages"
             )
         pubsub.publish(self.ledger, operation)
-        return 0
+        return 0  # subscribers are local to each node, and the reply must be equal on all replicas
 
     def _charge_scan(self, name: LockName) -> None:
         assert self._run is not None, "collection commands need a feature level that counts steps"
@@ -315,6 +327,7 @@ class ScriptContext:
         self._run.spend(scanned // limits.SCRIPT_SEARCHED_PER_STEP)
 
     def _charge_rewrite(self, count: int) -> None:
+        """Charge the script for copying a value of `count` bytes. Raises BudgetExceeded."""
         if self._run is not None:
             self._run.spend(count // limits.SCRIPT_BYTES_PER_STEP)
             return
@@ -350,6 +363,7 @@ class ScriptContext:
             return self._select(argv[1])
         if name == b"DBSIZE":
             return self.ledger.count_keys(self._db)
+        # Only PING gets here with too many arguments. Redis reports that from within the command.
         if len(argv) > 2:
             return ErrorReply(b"ERR " + wrong_arity("ping").text.encode())
         return argv[1] if len(argv) == 2 else _PONG

@@ -2,6 +2,9 @@
 
 Pure and deterministic. A script and all its commands run within the `apply` of one log entry, so scripts are
 atomic. Error messages match Redis exactly.
+
+A step is the unit of a script's work. A program's `flags` come from its `#!lua` line, and are None without
+one.
 """
 
 from __future__ import annotations
@@ -82,6 +85,7 @@ def eval_script(store: Store, operation: ops.Eval, index: int) -> _Outcome:
         finally:
             store.script_arguments = ()
         if done is not None:
+            # Some holds were lost. The lock history records it if this script tried to use one of them.
             if store.journal is not None and store.journal.losses.by_lock:
                 store.journal.late_script(store, operation, ACTIONS[native])
             store.script_steps_left -= limits.SCRIPT_NATIVE_STEPS
@@ -93,6 +97,7 @@ def eval_script(store: Store, operation: ops.Eval, index: int) -> _Outcome:
     read_only = operation.read_only or (flags is not None and NO_WRITES in flags)
     if store.feature_level >= levels.RELEASE_0_3:
         return _run(store, operation, read_only, index, program.run)
+    # Below RELEASE_0_3, there is no rollback, and commands cost no steps.
     keys = [key_of(name) for name in operation.names]
     context = ScriptContext(store, operation, read_only, index)
     # Charge the whole budget now and refund the unused steps later, because a `DryRun` may abort the script.
@@ -111,6 +116,7 @@ def _may_overdraw(store: Store, operation: ops.Eval) -> bool:
     """Return whether a script is a cached native one, which may run after the entry's budget is spent."""
     if store.feature_level < levels.RELEASE_0_6:
         return False
+    # The overdraft is limited to one more budget.
     if store.script_steps_left <= -limits.SCRIPT_STEPS_PER_ENTRY:
         return False
     sha = operation.script.lower() if operation.by_sha else script_sha1(operation.script)
@@ -119,7 +125,7 @@ def _may_overdraw(store: Store, operation: ops.Eval) -> bool:
 
 
 def _charge_sender(store: Store, sha: bytes) -> None:
-    """Count a cached script toward the share of the sender's user. A `DryRun` has no sender."""
+    """Count a cached script toward the account of the sender's user. A `DryRun` has no sender."""
     if store.sender and store.feature_level >= levels.RELEASE_0_7:
         store.scripts.charge(sha, store.sender)
 
@@ -152,6 +158,7 @@ def _run(
     finally:
         context.finish()
         store.script_arguments = ()
+    # No hold has changed, so the script may have been a failed acquire, or a late release or renewal.
     if changes == totals.acquisitions + totals.releases + totals.renewals:
         if store.feature_level >= levels.RELEASE_0_5 and _found_hash_held(
             store, operation, context
@@ -162,6 +169,7 @@ def _run(
             store.journal.script_had_no_effect(store, operation, first, last)
     store.script_steps_left += budget - steps
     if savepoint is not None:
+        # In a nested savepoint, the enclosing transaction or `oom` checks the memory instead.
         has_overshot = savepoint.is_outermost and store.memory.has_overshot(savepoint.used_bytes, 0)
         if has_overshot or context.was_aborted(reply):
             undo.roll_back(store, savepoint)
@@ -188,7 +196,7 @@ def script_load(store: Store, operation: ops.ScriptLoad, index: int) -> ops.Scri
         return _BUSY
     sha = script_sha1(operation.script)
     try:
-        _get_or_compile(store, sha, operation.script, False)
+        _get_or_compile(store, sha, operation.script, False)  # not single-use
     except CompileError as error:
         return _unsupported_reply(error)
     _charge_sender(store, sha)
@@ -197,6 +205,7 @@ def script_load(store: Store, operation: ops.ScriptLoad, index: int) -> ops.Scri
 
 def script_flush(store: Store, operation: ops.ScriptFlush, index: int) -> ops.Done:
     """Apply SCRIPT FLUSH."""
+    # Save the cache for a rollback of the transaction. Only its first flush matters.
     if store.undo is not None and store.undo.flushed_scripts is None:
         store.undo.flushed_scripts = (store.scripts.sources(), store.scripts.accounts())
     store.scripts.clear()
@@ -346,6 +355,7 @@ def encode_reply(reply: Reply) -> ops.ScriptReply:
 
 
 def _unsupported_reply(error: CompileError) -> ops.ScriptReply:
+    """Return the reply for a script that does not compile. A RESP error cannot contain line breaks."""
     text = f"ERR {error.reply}"
     return encode_reply(ErrorReply(text.encode().replace(b"\r", b" ").replace(b"\n", b" ")))
 
@@ -375,6 +385,7 @@ def _failed_compile_steps(store: Store, error: CompileError) -> int:
 
 
 def _dialect(store: Store) -> Dialect:
+    """Return the Lua subset of the current feature level, so that all replicas accept the same scripts."""
     if store.feature_level >= levels.RELEASE_0_6:
         return dialects.RELEASE_0_6
     return (

@@ -170,6 +170,7 @@ def _combined_members(sources: list[Collection], operator: ops.SetOperator) -> l
     first, *others = sources
     left = dict.fromkeys(first.elements)
     for other in others:
+        # Iterate over the shorter of the two, for speed. The order of `left` is the same either way.
         for member in [each for each in _shorter(left, other.elements) if each in left]:
             if member in other.elements:
                 del left[member]

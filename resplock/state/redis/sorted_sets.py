@@ -31,6 +31,7 @@ def _zadd(store: Store, operation: ops.ZAdd, index: int) -> ops.Answer:
         return collection
     new = {member for _, member in operation.pairs if member not in collection.elements}
     if operation.condition != "XX":
+        # A score counts as 8 bytes.
         if rejection := elements.growth_error(
             collection, len(new), sum([len(each) + 8 for each in new])
         ):
@@ -42,6 +43,7 @@ def _zadd(store: Store, operation: ops.ZAdd, index: int) -> ops.Answer:
         score = _new_score(operation, before, given)
         if score is None:
             continue
+        # Only an increment can yield NaN. It has a single member, so nothing has changed yet.
         if math.isnan(score):
             return _NOT_A_NUMBER
         if score != before:
@@ -178,6 +180,8 @@ def _lex_range(collection: Collection, first: ops.LexBound, last: ops.LexBound) 
     order = collection.by_score
     find_first = bisect_right if first.is_exclusive else bisect_left
     find_last = bisect_left if last.is_exclusive else bisect_right
+    # None stands for `-` or `+`. It is marked exclusive if it is the wrong one for its side, which selects
+    # nothing.
     if first.member is None:
         start = len(order) if first.is_exclusive else 0
     else:
@@ -268,7 +272,7 @@ def _selected_ranks(collection: Collection, query: RangeQuery) -> tuple[int, int
         size = len(collection)
         start, end = elements.index_range(size, query.first, query.last)
         return (size - end, size - start) if query.is_reversed else (start, end)
-    if query.offset < 0:
+    if query.offset < 0:  # as in Redis, a negative offset selects nothing
         return 0, 0
     if isinstance(query, ops.ZRangeByLex):
         start, end = _lex_range(collection, query.first, query.last)

@@ -2,6 +2,8 @@
 
 Pure and deterministic. BY and GET patterns look up other keys for each element. These lookups are limited to
 limits.SORT_LOOKUPS_MAX, and are charged to the log entry's key budget.
+
+A `LockName` is one byte for the database number, followed by the client's key.
 """
 
 from __future__ import annotations
@@ -40,6 +42,7 @@ def _sort(store: Store, operation: Sort, index: int) -> Answer:
         return found
     if target is None:
         return _values_reply(found)
+    # As in Redis, a missing value is stored as an empty string.
     return store_items(store, target, [value or b"" for value in found], index)
 
 
@@ -134,6 +137,7 @@ def _sorted_elements(store: Store, query: SortRo, collection: Collection) -> lis
         values = _lookup_pattern(store, query.name[:1], by_pattern, members)
     keys: list[Any]
     if query.is_alpha:  # missing values sort first
+        # The prefix sorts an empty value after a missing one.
         keys = [b"" if value is None else b"=" + value for value in values]
         order = sorted(range(len(keys)), key=keys.__getitem__, reverse=query.is_reversed)
         return [members[at] for at in order]
@@ -161,6 +165,7 @@ def _parse_sort_key(value: bytes | None) -> float:
     if not value:
         return 0.0
     number = parse_decimal_score(value.lstrip())
+    # An infinity that is not spelled `inf` or `infinity` is an overflow.
     if math.isinf(number) and b"n" not in value.lower():
         raise CommandError("out of range")
     return number
@@ -173,10 +178,11 @@ def _lookup_pattern(
     if raw_pattern == SELF_PATTERN:
         return members
     pattern = parse_pattern(raw_pattern)
-    if pattern is None:
+    if pattern is None:  # it has no `*`
         return [None] * len(members)
     before, after, now_ms = db + pattern.before, pattern.after, store.clock_ms
     locks = [store.locks.get(LockName(before + member + after)) for member in members]
+    # Treat overdue keys as missing, because this lookup must not modify the state.
     alive = [lock if lock and not 0 < lock.next_deadline_ms <= now_ms else None for lock in locks]
     if not pattern.field:
         return [

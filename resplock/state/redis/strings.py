@@ -16,6 +16,11 @@ of the other.
 - Every command that reports, compares or keeps a key's expiry uses `Store.expiry_ms`.
 
 Scripts call these commands through `execute`, during `apply`.
+
+`promote` grants a lock to its next waiters. Its last argument is an exclusive bound, so `clock_ms + 1` first
+times out every waiter whose deadline is now or earlier. Modes from `Mode.HASH` on are collections: hashes,
+sets, sorted sets and lists. A deadline of 0 means never. `Store.record_use` lets the lock history note a
+command that refers to a lost hold; with a fencing token of 0, the hold is identified by its owner.
 """
 
 from __future__ import annotations
@@ -150,8 +155,10 @@ def set_string(store: Store, operation: ops.SetString, index: int) -> ops.Answer
     """Apply SET, SETNX, SETEX, PSETEX or GETSET."""
     name = operation.name
     lock, hold = expire_and_lookup(store, name, index)
+    # As in Redis, SET overwrites a collection, unless it has to return the old value.
     if isinstance(hold, ops.WrongType) and operation.returns_old_value:
         return hold
+    # Under --retry-safe-prefix, SET NX with the current value is a retry after a lost reply.
     if operation.is_retry_safe and lock is not None and isinstance(hold, Hold):
         if hold.owner == operation.value:
             return _retry_set_nx(store, operation, lock, hold)
@@ -202,7 +209,7 @@ def _retry_set_nx(
         deadline_ms = 0
     set_deadline(store, operation.name, lock, hold, deadline_ms)
     if operation.returns_old_value:
-        return NULL_BULK
+        return NULL_BULK  # the first attempt found no key
     return ONE if operation.returns_count else DONE
 
 
@@ -257,6 +264,7 @@ def put_value(store: Store, name: LockName, value: bytes, deadline_ms: int, inde
     store.add_hold(
         name, store.locks.get(name), with_hold(lock or FREE_LOCK, hold, NO_OPTIONS), hold
     )
+    # Only now that the key is taken, so that the next waiter cannot be granted it first.
     if waiter is not None:
         promote(store, waiter.names, index, store.clock_ms + 1)
     _expire_if_past(store, name, deadline_ms, index)
@@ -268,6 +276,7 @@ def _expire_if_past(store: Store, name: LockName, deadline_ms: int, index: int) 
 
 
 def _ttl_until(store: Store, deadline_ms: int) -> int:
+    """Return the TTL for a deadline: 0 for no expiry, and otherwise at least 1, even if it has passed."""
     return max(deadline_ms - store.clock_ms, 1) if deadline_ms else 0
 
 
@@ -312,6 +321,7 @@ def _restore_collection(store: Store, operation: ops.RestoreCollection, index: i
         store, name, index, if_absent=not operation.replaces, for_collection=True
     )
     if rejection is not None:
+        # ZERO means that the key is in use.
         return _KEY_EXISTS if rejection is ZERO else rejection
     deadline_ms = _new_deadline(store, None, operation)
     _create_collection(store, name, MODES[kind], values, items, deadline_ms, index)
@@ -617,7 +627,10 @@ def _charge_copy(store: Store, elements: Collection) -> bool:
 def _clear_destination(
     store: Store, name: LockName, index: int, *, if_absent: bool, for_collection: bool
 ) -> ops.Number | ops.WrongType | None:
-    """Revoke a destination key so that it can be overwritten. Return None, or the answer on failure."""
+    """Revoke a destination key so that it can be overwritten. Return None, or the answer on failure.
+
+    The answer is ZERO if `if_absent` is set and the key is in use.
+    """
     lock, existing = expire_and_lookup(store, name, index)
     if if_absent and (existing is not None or not is_free_for(store, name, NO_OPTIONS)):
         store.totals.refusals += 1
@@ -686,6 +699,7 @@ def _create_collection(
     }
     created = Collection.from_contents(mode, elements, items)
     owner, version = created.oldest
+    # List items have no fencing tokens (`version` is 0), so a list gets one of its own.
     version = version or store.next_version(index)
     ttl_ms = _ttl_until(store, deadline_ms)
     hold = new_hold(store.now, owner, version, deadline_ms, ttl_ms, sender=sender)
@@ -706,6 +720,7 @@ def _getex(store: Store, operation: ops.GetEx, index: int) -> ops.Answer:
         return hold
     if lock is None or hold is None:
         return NULL_BULK
+    # As in Redis, an invalid expiry is reported only if the key exists.
     if operation.error:
         return ops.Rejected(operation.error)
     deadline_ms = _new_deadline(store, hold, operation)
@@ -847,6 +862,7 @@ def _dump_collection(store: Store, name: LockName) -> ops.Bulk | ops.WrongType:
         return WRONG_TYPE
     if found.is_long:
         raise CommandError(LIST_TOO_LONG.text)
+    # A lower bound on the payload's length, which avoids serializing a key that is far too large.
     if found.size_bytes - ELEMENT_BYTES * len(found) > ARGUMENT_BYTES_MAX:
         raise CommandError(_TOO_LONG_TO_RESTORE)
     payload = dump_collection(found)
@@ -894,6 +910,7 @@ def _mget(store: Store, names: Sequence[LockName]) -> ops.Values:
 
 def _getrange(value: bytes, first: int, last: int) -> bytes:
     """Return the GETRANGE substring. Both bounds are inclusive, and negative ones count from the end."""
+    # As in Redis, this is checked first, because clamping could make the range nonempty.
     if last < first < 0:
         return b""
     size = len(value)
@@ -914,4 +931,5 @@ def _ttl(store: Store, lock: Lock | None, query: ops.GetTtl, now_ms: int) -> ops
         last_ms = max(last_ms, expiry_ms)
     unix_ms = min(last_ms + store.unix_offset_ms, INTEGER_MAX)
     ms = unix_ms if query.is_unix else max(last_ms - now_ms, 0)
+    # Round to the nearest unit, as Redis does.
     return ops.Number((ms + query.unit_ms // 2) // query.unit_ms)

@@ -80,7 +80,7 @@ _SHORT_BYTES: Final = 2 * limits.KEY_BYTES_MAX
 _NEWER_LOCK_FIELDS_BYTES: Final = 6
 """The bytes that the fields from `holds` on add to an encoded LockInfo, including two header bytes."""
 _NEWER_HOLD_FIELDS_BYTES: Final = 4
-"""The bytes that the fields from `number` on add to an encoded HoldInfo."""
+"""The bytes that the fields from `semaphore_slot` on add to an encoded HoldInfo."""
 _encode = msgspec.msgpack.Encoder().encode
 
 
@@ -90,6 +90,7 @@ def watch(store: Store, operation: ops.Watch, index: int) -> ops.Watched:
 
 
 def watch_key(store: Store, name: LockName, index: int) -> int:
+    """Track one key as the most recently watched, and return its change number."""
     releases.expire_overdue(store, name, index)
     watched = store.watched
     if name in watched:
@@ -127,6 +128,7 @@ def execute(
             undo.roll_back(store, savepoint)
         undo.release_savepoint(store, savepoint)
         return outcome
+    # Below RELEASE_0_3, there is no savepoint, so the steps that have run keep their effect.
     results: list[ops.Answer] = []
     bytes_left, steps_left = limits.TRANSACTION_REPLY_BYTES_MAX, limits.TRANSACTION_STEPS_PER_ENTRY
     for step in operation.steps:
@@ -164,8 +166,10 @@ def _run_steps(
             error = _TOO_LONG_REPLIES if bytes_left <= 0 else _TOO_MANY_STEPS
             break
         if type(step) in _LIBRARY_WRITES:
+            # The savepoint keeps the original for a rollback.
             store.libraries = store.libraries.copy()
         steps_left -= step_cost(store, step)
+        # Lend the step what is left of the transaction's budgets, converted to script steps.
         store.reply_bytes_left = bytes_left
         store.script_steps_left = budget = (
             max(steps_left, 1) * limits.SCRIPT_STEPS_PER_TRANSACTION_STEP
@@ -182,6 +186,7 @@ def _run_steps(
             break
         bytes_left -= _reply_size(step, result)
         results.append(result)
+    # Restore the entry's budgets, less what the transaction has used.
     steps_taken = limits.TRANSACTION_STEPS_MAX - steps_left
     store.transaction_steps_left -= steps_taken
     store.keys_left += keys_left - limits.KEYS_PER_ENTRY
@@ -230,6 +235,7 @@ def _holders_after(store: Store, name: LockName, version: int) -> list[bytes]:
 
 
 def is_unchanged(store: Store, name: LockName, number: int, index: int) -> bool:
+    """Return whether a key still has the change number that WATCH returned. False if it was evicted."""
     releases.expire_overdue(store, name, index)
     return store.watched.get(name) == number
 

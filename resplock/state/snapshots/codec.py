@@ -111,6 +111,7 @@ class TableSnapshot:
         self._frozen.close()
 
     def _encode_chunks(self, frozen: FrozenTable) -> Iterator[bytes]:
+        # Whether nodes of release 0.3, or of 0.6 and earlier, may have to read this snapshot.
         is_0_3 = frozen.feature_level < levels.RELEASE_0_4
         is_0_6 = frozen.feature_level < levels.RELEASE_0_7
         header = SnapshotHeader(
@@ -128,6 +129,7 @@ class TableSnapshot:
         if frozen.script_clock is not None:
             yield _encoder.encode(ScriptClockChunk(frozen.script_clock))
         if frozen.users_changed_at:
+            # A chunk of its own carries `changed_at`, which must survive even if all users were deleted.
             yield _encoder.encode(UsersChunk([], frozen.users_changed_at))
             yield from _chunks(UsersChunk, frozen.users)
         locks: Iterable[object] = _records(frozen.locks)
@@ -203,6 +205,7 @@ def _lock_in_0_3(record: Any) -> object:
     name, lock = record
     holds = [
         (
+            # The last field in 0.3 is `terms`, which must be shortened too.
             *astuple(hold)[: _HOLD_FIELDS_0_3 - 1],
             hold.terms and astuple(hold.terms)[:_TERMS_FIELDS_0_3],
         )
@@ -222,6 +225,7 @@ def restore(chunks: Iterator[bytes], empty: LockTable | None = None) -> LockTabl
     replies: list[list[CachedReply]] = []
     interner = Interner(_INTERNED_MAX)
     try:
+        # An empty snapshot fails to decode, and is reported as corrupt.
         header = header_decoder.decode(next(chunks, b""))
         if header.format > FORMAT:
             raise UnsupportedFormat(

@@ -79,6 +79,8 @@ class TableDigest:
         while (locks := frozen.locks.next_slot()) is not None:
             count = 0
             for name, lock in locks:
+                # A lock without `extra` has exactly one hold. A lock with only waiters counts as one record
+                # too.
                 holds = 1 if lock.extra is None else max(len(lock.holds) + len(lock.cooldowns), 1)
                 if holds > _RECORDS_PER_STEP:
                     yield from self._add_incrementally(name, lock)
@@ -100,6 +102,7 @@ class TableDigest:
             "versions and times": [
                 (frozen.feature_level, frozen.clock_ms, frozen.unix_offset_ms),
                 frozen.last_version,
+                # Omitted if 0, so that the digest matches that of older releases.
                 *([frozen.restored_version] if frozen.restored_version else []),
             ],
             TITLES[ScriptClockChunk]: [frozen.script_clock],
@@ -141,6 +144,7 @@ class TableDigest:
         if name not in listed:
             self._listed_bytes += len(name) + DIGEST_BYTES
         listed[name] = listed.get(name, 0) ^ number
+        # Drop whole buckets, because an incomplete one would make its missing keys appear diverged.
         while self._listed_bytes > limits.DIGEST_KEYS_BYTES_MAX:
             _, dropped = self.key_digests.popitem()
             self._listed_bytes -= sum(map(len, dropped)) + DIGEST_BYTES * len(dropped)
@@ -207,6 +211,7 @@ def canonical_form(value: Any) -> Any:
             value = replace(value, sender=b"")
         fields, defaults = value.__struct_fields__, value.__struct_defaults__
         values = [getattr(value, field) for field in fields]
+        # `defaults` belongs to the last fields, after the `needed` ones that have no default.
         needed = len(fields) - len(defaults)
         while len(values) > needed and values[-1] == defaults[len(values) - needed - 1]:
             values.pop()

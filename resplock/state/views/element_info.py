@@ -55,7 +55,7 @@ def element_info(
         expires_at=expires_at,
         last_modified=UnixMs(hold.modified_at),
         ttl_ms=ttl_ms,
-        limit=1 if is_exclusive else 0,
+        limit=1 if is_exclusive else 0,  # 0 means unlimited
         waiter_count=0,
         metadata=(),
         holders=() if is_exclusive else holders,
@@ -89,6 +89,7 @@ def _holders(
     for owner, each in collection.elements.items():
         if owner == reserved:
             continue
+        # 250 bytes approximates the field names and numbers of one holder in the reply.
         bytes_left -= 250 + len(owner) + len(each.sender)
         if bytes_left < 0 and shown:
             return
@@ -112,6 +113,7 @@ def _holders(
 
 def _reentry_count(value: bytes | float) -> int:
     """Return the reentrancy count that a hash field's value encodes, or 1 if it is not a count."""
+    # The length check keeps `int` from parsing a huge value.
     if isinstance(value, bytes) and value.isdigit() and len(value) <= len(str(_REENTRY_COUNT_MAX)):
         return min(max(int(value), 1), _REENTRY_COUNT_MAX)
     return 1

@@ -23,7 +23,7 @@ NO_CLIENT: Final = ClientDetails(b"", b"", b"")
 
 
 def client_details(by: bytes, *, hides_addresses: bool) -> ClientDetails:
-    """Return the reported details of a hold's client. sender: the packed sender, as in `Hold.sender`."""
+    """Return the reported details of a hold's client. by: the packed sender, as in `Hold.sender`."""
     sender = unpack_sender(by)
     if sender is None:
         return ClientDetails()

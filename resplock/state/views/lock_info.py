@@ -2,6 +2,10 @@
 
 Pure. Times are reported as Unix time. `now_ms` is the reader's view of the replicated clock, and is used only
 to compute remaining TTLs.
+
+Reply sizes are estimates. Their constants (250, 300, 400 and 16 bytes) stand for the field names, numbers and
+RESP framing of one item. The holders and the waiters each get half of the allowed size, and at least one of
+each is shown.
 """
 
 from __future__ import annotations
@@ -82,6 +86,7 @@ def _data_info(table: Store, name: LockName, lock: Lock, hold: Hold, now_ms: int
 
 
 _NO_HOLD = Hold(b"", 0, 0, 0, 0, 0, 0)
+"""Stands in for the hold of a lock that has only waiters, so that its token and times are reported as 0."""
 
 
 def _mode_and_limit(table: Store, name: LockName, lock: Lock) -> tuple[Mode, int]:
@@ -93,6 +98,7 @@ def _mode_and_limit(table: Store, name: LockName, lock: Lock) -> tuple[Mode, int
 
 
 def _to_unix_ms(clock_ms: int, offset_ms: int) -> UnixMs:
+    """Convert a deadline on the replicated clock to Unix time. 0 (never) stays 0."""
     return UnixMs(min(clock_ms + offset_ms, limits.INTEGER_MAX) if clock_ms else 0)
 
 

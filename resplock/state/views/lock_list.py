@@ -50,13 +50,17 @@ class _Cursor(msgspec.Struct):
         """Move past a name, and return whether the listing visits it for the first time."""
         if self.hashed_after is not None:
             self.hashed_after = name
-            return name > self.after
+            return name > self.after  # the others were visited in name order
         self.after = name
         if self.names_left is not None:
             self.names_left -= 1
         return True
 
     def encode(self) -> bytes:
+        """Encode the cursor. The third field is `-<names_left>` in name order, or `-0<name>` in hashed order.
+
+        The name is written as an integer, because older releases must be able to parse the field.
+        """
         start = b"%d-%b" % (self.slot, self.after.hex().encode())
         if self.hashed_after is None and self.names_left is None:
             return start
@@ -141,7 +145,7 @@ def _parse_cursor(cursor: bytes) -> _Cursor:
     try:
         parsed = _Cursor.decode(slot, after, third)
     except ValueError:
-        dash = b""
+        dash = b""  # reported below
     if not dash or not slot.isdigit() or parsed.slot >= limits.SLOTS:
         raise CommandError(
             "LOCK.LIST: CURSOR must be 0 to begin, or what the last page gave", "ERR"
@@ -212,6 +216,7 @@ class _Filter:
         if not (before or after):
             return True
         expiry_ms = self._table.expiry_ms(hold)
+        # A hold that never expires matches neither bound.
         if not expiry_ms:
             return False
         expires_at = expiry_ms + self._offset_ms

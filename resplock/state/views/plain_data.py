@@ -48,6 +48,7 @@ _SAMPLE_SIZE: Final = 10
 def is_plain_data(table: Store, name: LockName, lock: Lock) -> bool:
     """Return whether an existing key holds plain data instead of a lock."""
     key = key_of(name)
+    # Only LOCK commands create these modes.
     if lock.mode in (Mode.SHARED, Mode.SEMAPHORE):
         return False
     if key.startswith(_REDISSON_PREFIXES) or _READ_TIMEOUT_MARKER in key:
@@ -86,6 +87,7 @@ def _is_rate_limiter_key(table: Store, name: LockName, key: bytes) -> bool:
         if found:
             if limiter[:1] == b"{" and limiter[-1:] == b"}":
                 limiter = limiter[1:-1]
+            # The limiter's settings are in a hash, in the same database (`name[:1]`).
             settings = table.collections.get(LockName(name[:1] + limiter))
             return settings is not None and settings.elements.keys() >= _RATE_LIMITER_FIELDS[0]
     return False
