@@ -213,7 +213,9 @@ def run(
     from resplock.client import Lock, Semaphore
     from resplock.client.runtime import naming
 
+    # Name the connections after the command, so that operators can see which job holds the lock.
     naming.name_after(command[0])
+    # The lock has its own retries and failover, so redis-py must report an error immediately.
     retry = Retry(NoBackoff(), 0)
     clients: list[Any] = [
         redis.Redis.from_pool(
@@ -228,12 +230,14 @@ def run(
         ttl=ttl,
         blocking=wait_s != 0,
         blocking_timeout=wait_s,
+        # After a loss, the lock-delay keeps other owners out until the command has been killed.
         delay=min(grace_s * (1 + _CLOCK_DRIFT_MAX) + _KILL_WAIT_S, _DELAY_MAX_S),
         at_least=at_least_s,
         retry_timeout=_RETRY_TIMEOUT_S,
         thread_local=False,
         discover_nodes=True,
     )
+    # Without --wait, a second host waits out --at-least and then runs the job too.
     may_run_twice = at_least_s and wait_s is None and not once
     options = RunOptions(
         grace_s, close, signal_all, conflict_status, _WAIT_WARNING if may_run_twice else ""

@@ -86,6 +86,7 @@ class GroupMonitor:
                 self.disconnect()
 
     def _receive(self) -> bool | None:
+        """Return the monitor's reply, or None if it is gone or too slow, after which it is not used again."""
         if self._socket is not None:
             with suppress(OSError):
                 if reply := self._socket.recv(1):
@@ -102,9 +103,11 @@ def _serve(connection: socket.socket, command_pid: int) -> None:
             with suppress(OSError):
                 os.close(descriptor)
     _set_title()
+    # Tell the parent that the monitor is ready.
     connection.send(b"\1")
     requests = select.poll()
     requests.register(connection, select.POLLIN)
+    # The signals that were pending at the last idle check. If no request follows, they are stale.
     unclaimed: set[int] = set()
     while True:
         if not requests.poll(_STALE_AFTER_S * 1000):
@@ -126,6 +129,7 @@ def _serve(connection: socket.socket, command_pid: int) -> None:
 def _set_title() -> None:
     """Replace the process's name and command line, as setproctitle(3) does. Raises OSError."""
     addresses = procfs.argument_addresses()
+    # The title and its null byte must fit in the memory of the original arguments.
     if len(addresses) <= len(_TITLE):
         raise OSError("the command line cannot be replaced")
     ctypes.memmove(addresses.start, _TITLE.ljust(len(addresses), b"\0"), len(addresses))
@@ -133,6 +137,7 @@ def _set_title() -> None:
 
 
 def _await_signal(number: int) -> bool:
+    """Consume a signal and return whether it arrived. Wait briefly, but only for a terminating signal."""
     deadline = time.monotonic() + (_SETTLE_S if number in TERMINATING else 0)
     while not take_pending(number):
         if time.monotonic() >= deadline:
@@ -145,5 +150,6 @@ def _continue_parent_if_running(command_pid: int) -> None:
     """Continue the stopped parent if the command was continued or killed behind its back."""
     command, parent = procfs.read_process(command_pid), procfs.read_process(os.getppid())
     if command and parent and command.parent == parent.pid:
+        # The states of ps(1): T is stopped by a signal, and t is stopped by a debugger.
         if parent.state == b"T" and command.state not in (b"T", b"t"):
             os.kill(parent.pid, signal.SIGCONT)

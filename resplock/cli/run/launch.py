@@ -24,6 +24,7 @@ _STDERR = 2
 
 def caller_environment() -> dict[bytes, bytes]:
     """Return the environment as it was before Python's locale coercion."""
+    # `os.execve` rejects a variable with an empty name.
     environment = {name: value for name, value in os.environb.items() if name}
     if environment.get(b"LC_CTYPE") in _COERCED_LOCALES and (
         entries := procfs.initial_environment()
@@ -39,18 +40,17 @@ def caller_environment() -> dict[bytes, bytes]:
 def fork() -> int:
     """Fork. The child must not use anything that another thread may have locked, such as a connection."""
     with warnings.catch_warnings():
-        warnings.simplefilter(
-            "ignore", DeprecationWarning
-        )  # Python 3.12 warns if there are threads
+        # Python 3.12 warns if there are threads.
+        warnings.simplefilter("ignore", DeprecationWarning)
         return os.fork()
 
 
 def open_descriptors() -> list[int]:
-    """Return this process's file descriptors. The list includes one that has been closed since."""
+    """Return this process's file descriptors, including the closed one that was used to list them."""
     try:
         return [int(name) for name in os.listdir("/dev/fd")]
     except OSError:
-        return list(range(256))
+        return list(range(256))  # a guess; callers ignore descriptors that are not open
 
 
 def close_inherited_descriptors() -> None:
@@ -62,6 +62,7 @@ def close_inherited_descriptors() -> None:
         for descriptor in open_descriptors():
             with suppress(OSError):
                 if descriptor < _STDERR:
+                    # Keep 0 and 1 occupied, so that a new socket cannot become a standard stream.
                     os.dup2(null.fileno(), descriptor)
                 elif descriptor > _STDERR and os.get_inheritable(descriptor):
                     os.close(descriptor)  # Python's own descriptors are never inheritable
@@ -92,6 +93,7 @@ def _find(name: bytes, search_path: bytes) -> bytes | None:
     """Return the first executable file with this name in PATH, or else the first file of any kind."""
     if b"/" in name:
         return name
+    # As in a shell, an empty PATH entry means the current directory.
     candidates = [os.path.join(directory or b".", name) for directory in search_path.split(b":")]
     files = [path for path in candidates if os.path.isfile(path)]
     executables = [path for path in files if os.access(path, os.X_OK)]

@@ -50,14 +50,16 @@ class ProcessTree:
         """The signal that stopped the command, while it is stopped."""
         self._pid = 0
         self._signaled: set[int] = set()
+        """The descendants that were already asked to exit, which `terminate_orphans` leaves alone."""
         self._unrelated: set[int] = set()
         """Children that are not the command's: the monitor, and any that the caller started before exec."""
-        if self.reap():
+        if self.reap():  # this process already has children
             children = (each for each in procfs.descendants() if each.parent == os.getpid())
             self._unrelated.update(child.pid for child in children)
         become_subreaper()
         self._background_pipe, background_end = os.pipe()
         os.set_blocking(self._background_pipe, False)
+        # The child waits for a byte on this pipe before it executes the command.
         gate, gate_opener = os.pipe()
         self._pid = launch.fork()
         if not self._pid:
@@ -98,19 +100,23 @@ class ProcessTree:
     def has_background_processes(self) -> bool:
         """Return whether any process still has the pipe open that the command inherited."""
         try:
+            # End of file means that every copy of the write end is closed.
             return bool(os.read(self._background_pipe, 4096))
         except BlockingIOError:
             return True
 
     def has_descendants(self) -> bool:
         """Return whether any process of the tree remains."""
+        # Without unrelated children, any child belongs to the tree, and /proc need not be read.
         return self.reap() and (not self._unrelated or bool(self._descendants()))
 
     def stop_monitor(self) -> None:
         """Kill and reap the monitor. Afterwards, `has_descendants` does not depend on /proc."""
         self.monitor.disconnect()
         pid = self.monitor.pid
-        if pid is not None and pid in self._unrelated:
+        if (
+            pid is not None and pid in self._unrelated
+        ):  # otherwise it is reaped, and its PID is free
             self._unrelated.remove(pid)
             _signal(pid, signal.SIGKILL)
             os.waitpid(pid, 0)
@@ -149,6 +155,7 @@ class ProcessTree:
             if self.returncode is None and (group := os.getpgid(self._pid)) not in groups:
                 if group == self._pid:
                     groups.append(group)
+                # Signal the whole group (a negative PID) only if the command leads it.
                 _signal(-group if group == self._pid else self._pid, number)
         return groups
 
@@ -207,6 +214,7 @@ def _start(
         set_parent_death_signal()
         if background_end is not None:
             try:
+                # Unlike the original, the duplicate survives exec.
                 fcntl.fcntl(background_end, fcntl.F_DUPFD, _FIRST_PRIVATE_DESCRIPTOR)
             except OSError:  # the descriptor limit is too low
                 os.set_inheritable(background_end, True)

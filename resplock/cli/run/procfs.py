@@ -20,6 +20,7 @@ class Process(NamedTuple):
     @property
     def is_running(self) -> bool:
         """Whether the process is neither stopped nor a zombie."""
+        # Stopped by a signal, stopped by a debugger, zombie, dead.
         return self.state not in (b"T", b"t", b"Z", b"X")
 
 

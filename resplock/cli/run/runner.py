@@ -52,6 +52,7 @@ _POLL_INTERVAL_S = 0.1
 _NOTICE_DELAY_S = 1.0
 """How long background processes may keep the lock before a message reports it."""
 _LOSS_HANDLER_WAIT_S = 1.0
+"""How long the main thread waits for the client's thread to signal the command and report a loss."""
 
 
 class ExitStatus(IntEnum):
@@ -99,7 +100,9 @@ class Runner:
         self._tree: ProcessTree | None = None
         self._has_started = threading.Event()
         self._has_exited = threading.Event()
+        """Set once the command, and all other processes that the lock covers, have exited."""
         self._is_lost = False
+        """Whether the loss handler has started to terminate the command."""
         self._is_loss_handled = threading.Event()
         """Set once the command has been signaled and the loss has been reported."""
         lock.on_lost(self._terminate_after_loss)
@@ -116,6 +119,7 @@ class Runner:
             flush_streams()
         if status == -signal.SIGINT:
             take_default_action(signal.SIGINT)
+        # -N stands for signal N, which shells report as 128 + N.
         return 128 - status if status < 0 else status
 
     @property
@@ -130,6 +134,7 @@ class Runner:
         except Interrupted as interrupted:
             status = -interrupted.number
         if status is not None:
+            # The command will not run, but the lock may have been granted already.
             if self._lock.version is not None:
                 self._release(reports_loss=False)
             return status
@@ -162,6 +167,7 @@ class Runner:
             return ExitStatus.SERVER_ERROR
 
     def _wait_for_lock(self) -> bool:
+        # Try once first, so that the warning appears only if there is a wait.
         if self._options.wait_warning:
             if self._lock.acquire(blocking=False):
                 return True
@@ -175,7 +181,7 @@ class Runner:
         try:
             info = self._lock.info()
         except _SERVER_ERRORS:
-            info = None
+            info = None  # the owner only adds detail to the message
         owner = info and info.get("owner")
         holder = f": it is held by {owner.decode(errors='replace')!r}" if owner else ""
         _report(f"could not acquire the lock {self._name} in time{holder}")
@@ -229,8 +235,10 @@ class Runner:
             self._terminate_descendants(tree, forwarder)
         self._has_exited.set()
         if not status and self._once_marker is not None:
+            # Under nohup(1), the command ignores SIGHUP too, so it was not cut short.
             nohup = {signal.SIGHUP} & self._signals.inherited_ignored
             self._record_success(self._once_marker, forwarder.received - nohup)
+        # Only a SIGINT that this process received too stays negative, so that `run` dies of it.
         if status < 0 and not (status == -signal.SIGINT and signal.SIGINT in forwarder.received):
             return 128 - status
         return status
@@ -257,6 +265,7 @@ class Runner:
             self._is_loss_handled.wait(_LOSS_HANDLER_WAIT_S)
 
     def _is_terminating(self, forwarder: SignalForwarder) -> bool:
+        """Return whether the lock is lost, or a terminating signal has arrived that is not ignored."""
         return self._is_lost or bool(forwarder.received - self._signals.inherited_ignored)
 
     def _wait_for_background(self, tree: ProcessTree, forwarder: SignalForwarder) -> None:
@@ -265,7 +274,7 @@ class Runner:
         while not self._is_terminating(forwarder) and tree.has_background_processes():
             self._poll(forwarder)
             if time.monotonic() >= notice_at:
-                notice_at = math.inf
+                notice_at = math.inf  # report it only once
                 _report(
                     f"the command has exited, but its background processes still hold the lock {self._name}"
                 )
@@ -317,10 +326,12 @@ class Runner:
         The command gets SIGTERM first, because it may need its descendants to finish. They get SIGTERM
         halfway through the grace period, and all remaining processes get SIGKILL at its end.
         """
+        # The loss may come between the grant and the start of the command.
         self._has_started.wait()
         assert self._tree is not None
         self._is_lost = True
         grace_s = self._options.grace_s
+        # The grace period counts from the deadline of the hold, even after a suspend.
         kill_at = clock() + grace_s - lost.overdue_s
         if clock() < kill_at:
             self._tree.signal_command(signal.SIGTERM)
@@ -331,6 +342,7 @@ class Runner:
         if not self._exits_before(kill_at - grace_s / 2) and clock() < kill_at:
             self._tree.signal_descendants(signal.SIGTERM)
         has_exited = self._exits_before(kill_at)
+        # Repeat, because a process may fork while the tree is being killed.
         while not has_exited:
             self._tree.signal_all(signal.SIGKILL)
             has_exited = self._has_exited.wait(_POLL_INTERVAL_S)

@@ -24,6 +24,7 @@ from resplock.cli.run.signals import (
 _TERMINAL_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGTSTP, signal.SIGWINCH)
 """Signals that a terminal sends to its foreground process group."""
 _SIGNALS_PER_POLL_MAX = 16
+"""Bounds one poll, so that a flood of signals cannot starve the caller."""
 
 
 class SignalForwarder:
@@ -68,7 +69,7 @@ class SignalForwarder:
             self._suspend(number_to_mirror)
 
     def _forward(self, number: int) -> None:
-        if number == signal.SIGCHLD:
+        if number == signal.SIGCHLD:  # only a wake-up: a child's change, or the 100 ms tick
             return
         is_for_group = self._was_sent_to_group(number)
         if number in JOB_CONTROL_STOPS:
@@ -92,7 +93,7 @@ class SignalForwarder:
     def _was_sent_to_group(self, number: int) -> bool:
         monitor = self._tree.monitor
         is_for_group = monitor.has_received(number)
-        if is_for_group is None:
+        if is_for_group is None:  # there is no monitor, so guess
             return number in _TERMINAL_SIGNALS and _is_in_foreground()
         # timeout(1) signals its child and then the group. Merge the two, as the kernel would have.
         if is_for_group and number in TERMINATING and take_pending(number):
@@ -106,6 +107,7 @@ class SignalForwarder:
         """
         tree = self._tree
         if tree.returncode is not None:
+            # The command has exited. Stop only along with the background processes that keep the lock.
             is_ignored = self._requested_stop in self._signals.inherited_ignored
             return (
                 self._requested_stop if tree.has_background_processes() and not is_ignored else None
@@ -118,7 +120,7 @@ class SignalForwarder:
     def _suspend(self, number: int) -> None:
         self._requested_stop = self._tree.stop_signal = None
         with self._tree.frozen():
-            if signal.SIGCONT not in signal.sigpending():
+            if signal.SIGCONT not in signal.sigpending():  # unless the job was continued meanwhile
                 with self._tree.monitor.watching_command():
                     take_default_action(number)
             self._before_resume()

@@ -47,6 +47,7 @@ class BlockedSignals:
         self.inherited_ignored = ignored - _IGNORED_BY_PYTHON
         """The signals that the caller ignores, such as SIGHUP under nohup(1)."""
         self._is_interruptible = False
+        # This handler runs only in `interruptible`, the one place where SIGCHLD is unblocked.
         signal.signal(signal.SIGCHLD, lambda *_: self._act_on_pending())
         threading.Thread(target=self._tick, name="signal ticker", daemon=True).start()
 
@@ -62,9 +63,11 @@ class BlockedSignals:
         """
         try:
             self._is_interruptible = True
+            # All other signals stay blocked. When one is pending, the ticker thread sends SIGCHLD, which
+            # interrupts any system call, and whose handler raises Interrupted.
             signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGCHLD])
             yield
-            self._act_on_pending()
+            self._act_on_pending()  # a signal may have arrived since the last tick
         finally:
             self._is_interruptible = False
             signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGCHLD])
@@ -77,6 +80,7 @@ class BlockedSignals:
         signal.pthread_sigmask(signal.SIG_SETMASK, self._inherited_mask)
 
     def _act_on_pending(self) -> None:
+        """In an `interruptible` block, emulate the default action of each pending signal."""
         harmless = self.inherited_ignored | _IGNORED_BY_DEFAULT | _IGNORED_BY_PYTHON
         for number in sorted(signal.sigpending() - self._inherited_mask):
             if not self._is_interruptible or not take_pending(number) or number in harmless:
@@ -97,6 +101,7 @@ class BlockedSignals:
         assert main_thread is not None
         while True:
             time.sleep(_TICK_S)
+            # In `interruptible`, disturb the main thread only if there is a signal to act on.
             if not self._is_interruptible or signal.sigpending():
                 signal.pthread_kill(main_thread, signal.SIGCHLD)
 
@@ -114,10 +119,11 @@ def take_default_action(number: int) -> None:
     Returns when the process is continued, or immediately if the kernel discards the signal, as it does for
     PID 1 and for job-control stops in an orphaned process group.
     """
-    if number == signal.SIGSTOP:
+    if number == signal.SIGSTOP:  # it can be neither handled nor blocked
         signal.raise_signal(number)
         return
     signal.signal(number, signal.SIG_DFL)
     signal.raise_signal(number)
+    # The signal is pending, and takes effect as soon as it is unblocked.
     signal.pthread_sigmask(signal.SIG_UNBLOCK, [number])
     signal.pthread_sigmask(signal.SIG_BLOCK, [number])
