@@ -27,6 +27,7 @@ class CallSite:
     def __init__(self, frame: FrameType | None) -> None:
         """Describe the call from `frame`, the result of `calling_frame`."""
         driver = frame
+        # Walk up through nested generators to the plain function that advances them.
         while driver is not None and driver.f_code.co_flags & CO_GENERATOR:
             driver = _skip_wrappers(driver).f_back
 
@@ -43,6 +44,7 @@ class CallSite:
     def is_abandoned(self) -> bool:
         """Whether the calling thread has moved on: the function that drove the call has returned."""
         driver = self._driver
+        # A pool thread goes on to other jobs, so it never continues this call's work.
         if driver is None or self.is_pool_job:
             return True
         if driver.f_code.co_flags & _ASYNC:
@@ -61,6 +63,7 @@ def calling_frame() -> FrameType | None:
     wrapper = _skip_wrappers(sys._getframe(1))
     frame = wrapper.f_back
     if frame is not None and wrapper.f_code.co_flags & _ASYNC:
+        # Only another coroutine can have awaited the call. A plain function is the event loop.
         return frame if frame.f_code.co_flags & _ASYNC else None
     return frame
 

@@ -55,6 +55,7 @@ class _ElectionBase(LockBase[LostT], Generic[LostT]):
         """Wait until the leader differs from `known`, and return the new leader or None."""
         while True:
             try:
+                # Any event, or a timeout, only triggers the query below.
                 yield Receive(push_connection, (), _POLL_INTERVAL_S)
             except COMMAND_ERRORS as error:
                 yield Disconnect(push_connection, error)
@@ -65,6 +66,7 @@ class _ElectionBase(LockBase[LostT], Generic[LostT]):
 
     @property
     def _subscription(self) -> Args:
+        """The command that subscribes to the lock's events."""
         name = self.name
         return ("SUBSCRIBE", b"__lock__:" + (name.encode() if isinstance(name, str) else name))
 

@@ -221,6 +221,7 @@ class LockBase(Generic[LostT]):
             settings.blocking_timeout if blocking_timeout is None else to_seconds(blocking_timeout)
         )
         owner = new_token() if token is None else _encode(token)
+        # An owner that the application chose may be reused, so its holds can share a fencing token.
         is_named = token is not None
         on_grant = partial(self._register_hold, caller, site, owner, is_named)
         timeout_s = seconds if blocking else 0.0
@@ -249,7 +250,7 @@ class LockBase(Generic[LostT]):
         )
         try:
             return (yield from acquisition.steps(on_grant))
-        except GeneratorExit:
+        except GeneratorExit:  # closed in a forked child or by the garbage collector: no cleanup
             raise
         except BaseException:
             if acquisition.unconfirmed_cancellation is not None:
@@ -259,6 +260,7 @@ class LockBase(Generic[LostT]):
             attempt.finish(acquisition.last_reply)
 
     def _retry_in_background(self, cancellation: Cancellation) -> None:
+        """Keep sending a cancellation that no server has replied to, without delaying the caller."""
         pending = self._runtime.shared(PendingCancellations)
         if pending.add(cancellation, self._runtime.clock()):
             self._runtime.start(pending.retry(self._dependencies), lambda: None)
@@ -300,6 +302,7 @@ class LockBase(Generic[LostT]):
         if record is None or hold is None:
             message = "Cannot release a lock that's not owned or is already unlocked."
             raise LockError(message + self._ownership_hint(caller), lock_name=self.title)
+        # After any other error, the record stays open, so that the release can be retried.
         try:
             yield from self._rules.release(hold)
         except LockNotOwnedError:
@@ -344,7 +347,7 @@ class LockBase(Generic[LostT]):
             raise LockError("Cannot extend a lock with no timeout", lock_name=hold.title)
         seconds = to_seconds(additional_time)
         total_s = seconds if replace_ttl else seconds + hold.remaining_s
-        if not total_s <= TTL_MAX_S:
+        if not total_s <= TTL_MAX_S:  # also rejects NaN
             text = f"Cannot extend a lock to {total_s:.0f} seconds; the maximum is {TTL_MAX_S} (24 hours)"
             raise LockError(text, lock_name=hold.title)
         yield from self._rules.extend(hold, seconds, replaces=replace_ttl)
@@ -399,6 +402,7 @@ class LockBase(Generic[LostT]):
             slot=grant.slot,
             waiters=grant.waiters,
         )
+        # An unacknowledged renewal may still arrive, and cut a later extension back to this TTL.
         if grant.is_renewal_in_doubt:
             hold.limit_ttl(grant.sent_at, hold.ttl_s)
         try:
@@ -424,7 +428,7 @@ class LockBase(Generic[LostT]):
             timer.stop()
             if (monitor := self._monitors.pop(hold, None)) is not None:
                 monitor.stop()
-            if not hold.is_ended:
+            if not hold.is_ended:  # it was lost, not released
                 self._runtime.notify(record.lost, list(self._lost_callbacks))
 
         hold.on_end = self._runtime.from_any_thread(on_end)
@@ -470,6 +474,7 @@ class LockBase(Generic[LostT]):
             )
 
     def _hold(self, caller: Caller | None) -> Hold | None:
+        """Return the hold that the caller sees, which may be lost, or None after its release."""
         record = self._registry.visible(caller)
         hold = None if record is None else record.hold
         return None if hold is None or hold.is_ended else hold

@@ -85,9 +85,12 @@ class HoldRecord(Generic[LostT]):
         self.site: CallSite | None = None
         """The unfinished `with` block or generator that owns the hold, if any."""
         self.is_block = False
+        """Whether `site` is a `with` block. A generator that calls `acquire` is not."""
         self.is_pool_job = False
+        """Whether a thread pool job acquired the hold."""
         self.sequence = next(_sequence)
         self._was_handed_off = False
+        """The last value of `is_handed_off` before `site` was dropped."""
         self._process = hold.process
 
     @property
@@ -204,6 +207,7 @@ class HoldRegistry(Generic[LostT]):
         record = None if frame is None else self._by_frame.get(frame)
         if record is None or not record.is_block:
             record = self._block_entered_elsewhere(caller)
+        # If the block's own hold is already gone, fall back to what `release` would find.
         if record is not None:
             self._detach(record)
             if record.hold is not None or record.is_handed_off or not record.is_from_this_process:
@@ -212,6 +216,7 @@ class HoldRegistry(Generic[LostT]):
 
     def _block_entered_elsewhere(self, caller: Caller | None) -> HoldRecord[LostT] | None:
         """Find the block for an `__exit__` that is called by another function than its `__enter__`."""
+        # In order: the caller's own hold, a block whose entering function has returned, and any open block.
         own = self._lookup(caller)
         if own is not None and (own.is_block or own.is_open) and not own.is_handed_off:
             return own
@@ -221,6 +226,7 @@ class HoldRegistry(Generic[LostT]):
                 return record
         if own is None and blocks:
             return blocks[0][0]
+        # A block that was inherited through a fork is returned, so that its exit does nothing.
         last = own or self._last
         return None if last is None or last.is_from_this_process else last
 
@@ -228,6 +234,7 @@ class HoldRegistry(Generic[LostT]):
 
     def previous(self, caller: Caller | None) -> HoldRecord[LostT] | None:
         """Return the record that a new acquisition by the caller would replace."""
+        # A fast path for the first acquisition.
         if not self._all:
             return None
         own = self._own(caller)
@@ -250,6 +257,7 @@ class HoldRegistry(Generic[LostT]):
         return [record for record in self._all[:] if record.is_open]
 
     def _find(self, caller: Caller | None, *, is_release: bool) -> HoldRecord[LostT] | None:
+        """Apply the rules of the module docstring. is_release: whether the hold is to be released."""
         last_own = self._own(caller)
         own = None if last_own is None or last_own.is_handed_off else last_own
         if own is not None and own.hold is not None:
@@ -257,14 +265,18 @@ class HoldRegistry(Generic[LostT]):
         if (enclosing := self._enclosing()) is not None:
             return enclosing
         records, attempt = self.open_records(), self.failed_attempt(caller)
+        # The caller's last acquire failed, so it gets only a hold that a helper has acquired since.
         if attempt is not None and (is_release or not attempt.is_pool_job):
             candidates = filter(attempt.is_superseded_by, records if self.is_shared else [])
             return next((each for each in candidates if each.site is None), own)
+        # A thread-local lock never releases another thread's hold, and a caller that has lost its own hold
+        # must keep seeing that loss.
         if (is_release and not self.is_shared) or (own and own.lost and not own.is_pool_job):
             return last_own
         for record in records:
             if record.is_handed_off or (self.is_shared and _may_take_over(own, record)):
                 return record
+        # No hold is open. The last record still has the `lost` flag.
         return last_own or (_unless_inherited(self._last) if self.is_shared else None)
 
     def _enclosing(self) -> HoldRecord[LostT] | None:

@@ -25,6 +25,7 @@ def process_key() -> int:
 
 
 def _count_fork() -> None:
+    """Move the child's keys to a new range, in case it has the same PID as an ancestor."""
     global _fork_offset
     _fork_offset += _PID_RANGE
 

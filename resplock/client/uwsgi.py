@@ -23,6 +23,7 @@ def is_master() -> bool:
     uwsgi = sys.modules.get("uwsgi")  # exists only inside uWSGI
     if uwsgi is None or not hasattr(uwsgi, "mule_id"):
         return False
+    # Workers and mules (uWSGI's background processes) are numbered from 1.
     return bool(uwsgi.worker_id() == 0 and uwsgi.mule_id() == 0)
 
 

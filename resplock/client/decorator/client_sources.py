@@ -20,6 +20,7 @@ def is_late_bound(source: Any) -> bool:
         return any(map(is_late_bound, source))
     if is_a(source, (*_CLIENTS, type)):
         return False
+    # A class with `__getattr__` is taken to be a proxy.
     return callable(source) or hasattr(type(source), "__getattr__")
 
 
@@ -38,7 +39,7 @@ def resolve(source: Any) -> Any:
     if _is_function(source):
         source = source()
     if inspect.iscoroutine(source):
-        source.close()
+        source.close()  # avoids the warning that it was never awaited
         raise TypeError("only an async function can get its client from an async function")
     source = _unproxied(source)
     return [resolve(each) for each in source] if isinstance(source, (list, tuple)) else source

@@ -79,6 +79,7 @@ def locked(
                 create(redis, "", ttl=ttl, **options)
 
         new_lock = partial(create, ttl=ttl, **options)
+        # A class creates a new lock for each call. A factory function may return the same one every time.
         running = partial(_running, may_be_shared=not isinstance(create, type))
         check_result = ResultCheck(function, is_async=is_async)
 
@@ -130,7 +131,10 @@ class _Call:
         """
         self.is_running = True
         self._lock = self._pinned = lock
-        if isinstance(lock, LockBase):
+        """`_pinned` attributes every access to this call's thread or task, whichever one makes it. It is the
+        lock itself, or a shallow copy if other calls may use the lock too.
+        """
+        if isinstance(lock, LockBase):  # `lock_class` may return any context manager
             self._caller = caller = lock._caller
             registry = copy.copy(lock._registry)  # shares the records with the original
             registry.caller = lambda: caller
@@ -140,6 +144,7 @@ class _Call:
 
     def lock(self) -> SyncLock | AsyncLockBase:
         """Return a lock object through which the current thread or task sees this call's hold."""
+        # The call's own thread or task gets the original object, and only others need the copy.
         is_original = self._pinned is self._lock or self._lock._caller is self._caller
         return cast("SyncLock | AsyncLockBase", self._lock if is_original else self._pinned)
 

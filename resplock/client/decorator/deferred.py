@@ -26,7 +26,10 @@ from resplock.client.decorator.references import is_a, reachable
 
 _RESUMABLE_FLAGS = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 _PREFIXES = {GeneratorType: "gi", CoroutineType: "cr", AsyncGeneratorType: "ag"}
+"""The prefix of each type's attributes, as in `gi_frame` and `cr_code`."""
 _ADAPTERS = (map, filter, zip, enumerate, contextlib._GeneratorContextManagerBase)
+"""Objects that do nothing but run the iterator or generator that they wrap."""
+# Limits on the search, which runs on each call: objects, references per object, and nested decorators.
 _OBJECTS_MAX = 200
 _WIDTH_MAX = 50
 _LAYERS_MAX = 100
@@ -102,9 +105,8 @@ def _resumable_bodies(function: Callable[..., Any]) -> set[CodeType | None]:
             may_forward = bool(layer.__code__.co_flags & inspect.CO_VARARGS)
         else:
             may_forward = not is_a(layer, (partial, MethodType))
-        if (
-            may_forward
-        ):  # without `functools.wraps`, only a closure or an attribute leads to the function
+        # Without `functools.wraps`, only a closure or an attribute leads to the function.
+        if may_forward:
             candidates.extend(reachable([layer], limit=_WIDTH_MAX, width=_WIDTH_MAX))
     codes = (each.__code__ for each in candidates if is_a(each, FunctionType))
     return {each for each in codes if each.co_flags & _RESUMABLE_FLAGS}

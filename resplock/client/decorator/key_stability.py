@@ -43,10 +43,12 @@ def find_problem(value: Any, conversion: str | None, text: str) -> str | None:
         return None
     if hasattr(type(value), "_get_current_object"):  # a proxy of Werkzeug or Celery
         value = value._get_current_object()
+    # The default text is `<Name object at 0x...>`.
     if all(_inherits(value, each, object) for each in ("__repr__", "__str__", "__format__")):
         return _ADDRESS
     if isinstance(value, Enum) and (problem := _enum_problem(value, conversion)):
         return problem
+    # Skip the costly walk if the text has nothing that could be unstable.
     if not any(each.search(text) for each in (_NESTED_TEXT, _LONG_NUMBER, _REPR_ADDRESS)):
         return None
     parts = _parts([value], text)
@@ -76,7 +78,7 @@ def _has_id(text: str, parts: list[Any]) -> bool:
     numbers = set()
     for digits in _LONG_NUMBER.findall(text):
         numbers.add(int(digits, 16))
-        if digits.isdigit() and len(digits) <= 20:
+        if digits.isdigit() and len(digits) <= 20:  # the longest 64-bit address
             numbers.add(int(digits))
     # A low address could equal an application's number by chance.
     return any(id(each) in numbers and id(each) >= 2**32 for each in parts)
@@ -91,6 +93,7 @@ def _has_unexplained_address(text: str, parts: list[Any]) -> bool:
 
 
 def _explains(part: Any, address: str) -> bool:
+    """Return whether an address (`0x...`) is this part's own data, and therefore stable."""
     if is_a(part, str):
         return str.__contains__(part, address[2:])
     if is_a(part, (bytes, bytearray)):
@@ -100,6 +103,7 @@ def _explains(part: Any, address: str) -> bool:
 
 def _nested_problem(part: Any, text: str) -> str | None:
     """Check an object that may or may not be shown in the text."""
+    # A set of one item has only one order, and one with more items than characters is not shown in full.
     if is_a(part, (set, frozenset)):
         if (
             "{" in text
@@ -144,6 +148,7 @@ def _enum_problem(member: Enum, conversion: str | None) -> str | None:
     if conversion is None:
         if is_int_enum or not _inherits(member, "__format__", Enum):
             return None
+        # An enum with a mixed-in type, such as `(str, Enum)`, formatted as its value before Python 3.11.
         if getattr(type(member), "_member_type_", object) is not object:
             return UNNAMED_FLAG if is_unnamed_flag(member) else _MIXED_ENUM
     return UNNAMED_FLAG if is_unnamed_flag(member) else None

@@ -2,6 +2,9 @@
 
 Invariant: a template produces exactly the text of `str.format`, or an error. Keys are never normalized:
 during a rolling upgrade, old and new processes would lock different keys and both run the function.
+
+A route is one way in which the decorators below `locked` may pass the arguments on to the function; see
+`wrappers`.
 """
 
 from __future__ import annotations
@@ -25,6 +28,8 @@ def compile_key(key: str | Callable[..., Any], function: Callable[..., Any]) -> 
 
 
 def _checked(key_function: Callable[..., Any]) -> Callable[..., Any]:
+    """Wrap a key function, to reject a result that is None or contains an argument's memory address."""
+
     def key_for(*args: Any, **kwargs: Any) -> Any:
         key = key_function(*args, **kwargs)
         if key is None:
@@ -44,6 +49,7 @@ def _compile_template(template: str, function: Callable[..., Any]) -> Callable[.
     has_extra = any(each.kind is each.VAR_KEYWORD for each in parameters.values())
     names = []
     for field in _fields(template):
+        # The parameter is the part before any attribute or index, as in `{order.id}` or `{ids[0]}`.
         names.append(name := re.split(r"[.\[]", field)[0])
         if name not in parameters and not (has_extra and name.isidentifier()):
             raise ValueError(
@@ -59,7 +65,7 @@ def _compile_template(template: str, function: Callable[..., Any]) -> Callable[.
                 if _is_unknown(arguments.get(name)):
                     raise _undetermined(f"{{{name}}} in the lock's key")
             keys.add(_FORMATTER.vformat(template, (), arguments))
-        if len(keys) > 1:
+        if len(keys) > 1:  # the routes disagree
             raise _undetermined(f"the key {template!r}")
         return keys.pop()
 
@@ -67,6 +73,7 @@ def _compile_template(template: str, function: Callable[..., Any]) -> Callable[.
 
 
 def _fields(template: str) -> Iterator[str]:
+    """Yield a template's replacement fields, including those nested in a format specification."""
     for _, field, format_spec, _ in _FORMATTER.parse(template):
         if field is not None:
             yield field
@@ -90,6 +97,7 @@ def _bind(
 
 
 def _bind_route(routes: wrappers.Routes, given: wrappers.Arguments) -> dict[str, Any]:
+    """Return one route's arguments by name, with UNKNOWN for missing ones. Raises TypeError."""
     signature, kwargs = routes.signature, given.kwargs
     parameters = signature.parameters
     extra = next((name for name, each in parameters.items() if each.kind is each.VAR_KEYWORD), None)
@@ -100,6 +108,7 @@ def _bind_route(routes: wrappers.Routes, given: wrappers.Arguments) -> dict[str,
     bound = (signature.bind_partial if may_be_partial else signature.bind)(*given.args, **kwargs)
     bound.apply_defaults()
     arguments = {**dict.fromkeys(parameters, UNKNOWN), **bound.arguments}
+    # A template may name the entries of `**kwargs` directly.
     return {**arguments[extra], **arguments} if extra else arguments
 
 
@@ -136,12 +145,14 @@ class _KeyFormatter(string.Formatter):
     def get_field(self, field_name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
         value, used = super().get_field(field_name, args, kwargs)
         path, _, attribute = field_name.rpartition(".")
+        # The `.name` of combined flags is None before Python 3.11, and a string from then on.
         if attribute == "name" and path:
             if key_stability.is_unnamed_flag(super().get_field(path, args, kwargs)[0]):
                 raise _unstable(field_name, key_stability.UNNAMED_FLAG)
         return _Field(field_name, value), used
 
     def convert_field(self, value: _Field, conversion: str | None) -> _Field:
+        """Postpone the conversion to `format_field`, which needs the original value."""
         return value._replace(conversion=conversion)
 
     def format_field(self, value: _Field, format_spec: str) -> str:

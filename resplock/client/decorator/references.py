@@ -40,9 +40,9 @@ def _referents(value: Any, width: int) -> Iterable[Any]:
     if is_a(value, _OPAQUE):
         return ()
     if is_a(value, FunctionType):
-        return value.__closure__ or ()
+        return value.__closure__ or ()  # not its globals, which lead to the whole program
     if type(value) in (list, tuple):
-        return tuple(value[:width])
+        return tuple(value[:width])  # `get_referents` would copy all items
     if is_a(value, dict):  # the garbage collector omits string keys
         return [*gc.get_referents(value)[: width // 2], *islice(dict.keys(value), width // 2)]
     return gc.get_referents(value)

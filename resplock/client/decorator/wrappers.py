@@ -60,6 +60,7 @@ class Routes:
 
     def __init__(self, function: Callable[..., Any]) -> None:
         self.is_wrapped = False
+        """Whether a decorator lies between the caller and the innermost function."""
         self.is_guess = False
         """Whether a wrapper was not understood."""
         self._routes: list[tuple[_Step, ...]] = [()]
@@ -103,6 +104,7 @@ class Routes:
         return wrapped
 
     def _add(self, alternatives: Sequence[_Step]) -> None:
+        """Extend each route with each alternative. If that makes too many, treat the arguments as unknown."""
         if len(self._routes) * len(alternatives) > _ROUTES_MAX:
             alternatives = [partial(_forward, (), _Call((), None))]
         self._routes = [(*route, step) for route in self._routes for step in alternatives]
@@ -126,7 +128,7 @@ def _forward(names: tuple[str, ...], call: _Call, given: Arguments) -> Arguments
     """Pass arguments through a wrapper whose positional parameters are `names`."""
     own, rest = dict(zip(names, given.args)), given.args[len(names) :]
     named = {**own, **given.named} if call.is_by_name else given.named
-    if call.skipped is None:
+    if call.skipped is None:  # the positions are unknown
         return Arguments((UNKNOWN,) * len(given.args), given.kwargs, named)
     if len(call.leading) == len(names) + call.skipped:  # it may convert arguments, but moves none
         return given._replace(named=named)
@@ -160,11 +162,13 @@ def _read_wrapper(wrapper: Any, wrapped: Any) -> tuple[tuple[str, ...], list[_Ca
     if not is_a(function, FunctionType):  # written in C, like `lru_cache`
         return (), []
     code = function.__code__
+    # For a callable object, skip `self`.
     names = code.co_varnames[0 if is_function else 1 : code.co_argcount]
     if not code.co_flags & inspect.CO_VARARGS:
         return names, [_Call(names, is_by_name=True)]
     args = code.co_varnames[code.co_argcount + code.co_kwonlyargcount]
     instructions = [*_instructions(code), *_END]
+    # The position after each load of the wrapped function.
     starts = [
         index + len(path)
         for path in _paths_to(wrapped, wrapper)
@@ -174,7 +178,7 @@ def _read_wrapper(wrapper: Any, wrapped: Any) -> tuple[tuple[str, ...], list[_Ca
     calls = dict.fromkeys(_read_call(instructions[start:], args) for start in starts)
     is_changed = any(each.name.startswith("STORE") and each.value == args for each in instructions)
     if _prepends_to(instructions, args, is_called=any(calls)):
-        return names, [_Call((), None)]
+        return names, [_Call((), None)]  # rearranged in an unknown way
     # A wrapper that assigns to `args` usually converts them, so its calls count, unless they move none.
     return names, [each for each in calls if each and (each.leading != names or not is_changed)]
 
@@ -199,6 +203,7 @@ def _instructions(code: CodeType) -> Iterator[_Instruction]:
         if name.startswith(("LOAD_FAST", "LOAD_DEREF")):  # Python 3.13 can load two at a time
             for variable in value if isinstance(value, tuple) else (value,):
                 yield _Instruction(_LOAD, variable, 1, offset)
+        # Python 3.13 also fuses a store with the next load or store.
         elif name.startswith("STORE_FAST_"):
             yield _Instruction("STORE_FAST", value[0], -1, offset)
             is_load = name.endswith("LOAD_FAST")
@@ -212,13 +217,14 @@ def _instructions(code: CodeType) -> Iterator[_Instruction]:
 
 def _read_call(following: list[_Instruction], args: str) -> _Call | None:
     """Read the instructions after the load of a function, as far as its call with `*args`."""
-    if following[0].name == "LOAD_ATTR":
+    if following[0].name == "LOAD_ATTR":  # it reads an attribute of the function
         return None
     following = following[following[0].name == "PUSH_NULL" :]
     if following[0][:2] == (_LOAD, args) and following[1].name in _AFTER_POSITIONAL:
         # A string is the name of a keyword argument, and any other constant is an index.
         if following[1].name != "LOAD_CONST" or isinstance(following[1].value, str):
             return _Call(())
+    # Simulate the stack above the function: a variable's name, or None for a computed value.
     stack: list[str | None] = []
     skip_to = 0
     for index, each in enumerate(following):
@@ -236,6 +242,7 @@ def _read_call(following: list[_Instruction], args: str) -> _Call | None:
         elif each.name == _LOAD:
             stack.append(each.value)
         else:
+            # Any other instruction leaves computed values on top.
             stack = [*stack[: size - 1], None, None, None][:size]
     return None
 
@@ -248,6 +255,7 @@ def _read_unpacking(leading: tuple[str | None, ...], following: list[_Instructio
     """Read the rest of `*args` or `*args[n:]`."""
     if following[0].name == "LIST_EXTEND":
         return _Call(leading)
+    # A slice `[n:]` compiles to at most four instructions, the first of which loads `n` or the slice.
     between = list(takewhile(lambda each: each.name != "LIST_EXTEND", following))
     start = between[0].value
     start = start.start if isinstance(start, slice) else start
@@ -260,6 +268,7 @@ def _prepends_to(instructions: list[_Instruction], args: str, *, is_called: bool
     Such a tuple may also be a cache key, so it counts only if it is assigned to `args`, or, unless the
     function `is_called` with `*args`, to another variable that is later unpacked.
     """
+    # The variables that are passed as `*name`. LOAD_CONST is left out, because it may start an index.
     unpacked = {
         each.value
         for each, following in zip(instructions, instructions[1:])

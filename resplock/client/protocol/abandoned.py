@@ -60,6 +60,7 @@ class Cancellation(NamedTuple):
             return True
         if is_node_error(error):
             return False
+        # The server has rejected LOCK.CANCEL with REQUEST, so fall back to the older commands.
         self.on_failure()
         if was_queued:
             error = yield from _try(("LOCK.CANCEL", self.names[0], self.owner))
@@ -80,11 +81,13 @@ class Cancellation(NamedTuple):
             return error
         info = {} if reply is None else parse_lock_info(reply)
         owners = (self.owner, text(self.owner))  # the client may decode replies
+        # An exclusive lock has no `holders`, and describes its only hold at the top level.
         holders = [each for each in info.get("holders", [info]) if each.get("owner") in owners]
         version = int(holders[0]["version"]) if holders else 0
         holds = named_owners.holds([name], self.owner, version)
         if not version or any(hold.is_held for hold in holds):
             return None
+        # Until a server replies, no acquire may use this fencing token: the release could still end it.
         named_owners.retire([name], self.owner, version)
         failure = yield from _try(release(name, self.owner, version))
         if failure is None or classify(failure) is ErrorKind.HOLD_GONE:
@@ -138,6 +141,7 @@ class PendingCancellations:
         last, attempts = None, Attempts()
         try:
             while (cancellation := self._next(handled, dependencies.clock())) is not None:
+                # Retries share one `Attempts`, so that a late reply to an earlier one still counts.
                 if cancellation is not last:
                     last, attempts = cancellation, Attempts()
                 error = yield from _try(cancellation.command, attempts=attempts)
@@ -145,6 +149,7 @@ class PendingCancellations:
                     yield Sleep(backoff.next_s(dependencies.clock()))
                 else:
                     handled = cancellation
+                    # OOM means that the server had no trace of the request, and so nothing to undo.
                     if error is not None and not isinstance(error, OutOfMemoryError):
                         cancellation.on_failure()
         except BaseException:  # the task was canceled, so the next `add` must start another one

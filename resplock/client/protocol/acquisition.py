@@ -16,6 +16,9 @@ Invariants:
   `abandoned`.
 - A grant is given up by its fencing token, and the next request is sent only after a server has replied to
   that release. Until then, the server would grant the same token again, and a late release would end it.
+
+`token` is the owner ID, and `version` is the fencing token. A named owner is one that the application chose,
+and may reuse. A fencing token is retired while a release of it may still arrive.
 """
 
 from __future__ import annotations
@@ -95,7 +98,7 @@ def timeout_error(target: AnyTarget, rejection: Fields | None) -> LockTimeoutErr
         state = "is not available"
     elif rejection["owner"] is None:
         state = "is in its lock-delay or minimum hold time"
-    elif rejection["version"]:
+    elif rejection["version"]:  # 0 if the owner is the first waiter, not a holder
         holder = text(rejection["owner"])
         state = f"is held by {holder!r}"
     else:
@@ -165,11 +168,14 @@ class Acquisition:
         self._blocks = deadline > now
         self._give_up_at = deadline + OVERRUN_S if self._blocks else math.inf
         self._patience_s = PATIENCE_S if self._blocks else REPLY_TIMEOUT_S
+        """How long to wait for a reply before trying the next node."""
+        # The nodes to try (0 without a deadline), the failed sends, and the grants that ended before use.
         self._nodes = self._errors = self._expired_grants = 0
         if self._give_up_at < math.inf:  # leave time to try every node
             self._nodes = connections.node_count()
             self._patience_s = min(PATIENCE_S, (self._give_up_at - now) / (self._nodes + 1))
         self._waits = self._blocks and settings.queues
+        """Whether to wait in the server's queue, instead of polling or trying once."""
         self._poll_backoff: AdvisedBackoff | None = None
         self._is_queuing = False
         """Whether requests have WAIT, because the first try is over."""
@@ -195,7 +201,7 @@ class Acquisition:
                 on_grant(grant)
                 self._in_doubt = False
             return grant is not None
-        except GeneratorExit:
+        except GeneratorExit:  # a closed generator cannot yield the cleanup
             raise
         except BaseException:
             if self._in_doubt:
@@ -205,6 +211,7 @@ class Acquisition:
     def _cancel(self) -> Steps[None]:
         cancellation = Cancellation(self._target.names, self._token, self._request)
         if self._is_shared:
+            # If the wait cannot be canceled, only closing the shared connection removes it from the queue.
             cancellation = cancellation._replace(on_failure=self._connections.reset_waits)
         if self._may_have_executed:  # set first, in case a second interrupt ends the command
             self.unconfirmed_cancellation = cancellation
@@ -232,7 +239,7 @@ class Acquisition:
                     return confirmed
                 else:
                     yield from self._give_up_grant(version)
-            elif status == "lost":
+            elif status == "lost":  # an earlier send was granted, and that hold has ended
                 yield from self._give_up_grant(int(reply["version"]))
             elif status == "held" and self._waits:
                 if self._clock() >= self._deadline:
@@ -241,7 +248,7 @@ class Acquisition:
             elif status == "held":
                 if not (yield from self._backoff_before_poll(reply)):
                     return None
-            elif not self._may_wait_longer:
+            elif not self._may_wait_longer:  # the wait has timed out
                 return None
             self._new_request()
 
@@ -276,6 +283,7 @@ class Acquisition:
 
     @property
     def _may_restart(self) -> bool:
+        """Whether there is time for a new request. A nonblocking call gets a fixed number instead."""
         if self._blocks:
             return self._clock() < self._deadline
         return self._expired_grants < _NONBLOCKING_REQUESTS_MAX
@@ -323,13 +331,13 @@ class Acquisition:
                     if self._is_end_of_slice(error):
                         continue
                 yield from self._backoff_or_raise(error, backoff)
-            except (
-                BaseException
-            ):  # an interrupt or a cancellation, possibly after the command was written
+            except BaseException:
+                # An interrupt or a cancellation, possibly after the command was written.
                 self._may_have_executed = True
                 raise
             else:
                 parsed = fields(reply)
+                # A reply settles the request. Only a grant leaves anything to clean up.
                 self._in_doubt = self._may_have_executed = parsed["status"] == "granted"
                 return parsed
 
@@ -352,12 +360,12 @@ class Acquisition:
                         try_for=try_for,
                     )
                 )
-            except Skipped:
+            except Skipped:  # the lock is contended or connections are scarce, so queue directly
                 self._is_queuing = True
         try:
             self._is_shared, command = True, self._shared_command
             return (yield SharedWait(names, self._token, self._request, command, self._give_up_at))
-        except Skipped:
+        except Skipped:  # there is no shared connection
             self._is_shared = False
         # With a deadline, a slice must leave time to try another node.
         slice_s = min(SLICE_S, max((self._deadline - now) / 2, PATIENCE_S))
@@ -454,6 +462,7 @@ class Acquisition:
                     grant = grant._replace(is_renewal_in_doubt=True)
                 yield from self._backoff_or_raise(error, backoff)
             else:
+                # The reply may belong to an earlier send, and the TTL counts from that one.
                 sent_at = min(each.sent_at or started_at for each in attempts.values())
                 is_valid = self._clock() < sent_at + ttl_ms / 1000 - margin_s(ttl_ms / 1000)
                 return grant._replace(sent_at=sent_at) if is_valid else None

@@ -42,6 +42,7 @@ class ContentionMonitor:
         self._pending: Cancellable | None = None
         """The timer of the next poll, or the poll in progress."""
         self._is_denied = False
+        """Whether LOCK.GET was rejected permanently, for example by an ACL. Polling then stops."""
 
     def start(self) -> None:
         """Notify new callbacks of any known waiters, and start polling unless it has started."""

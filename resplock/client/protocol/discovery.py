@@ -46,7 +46,7 @@ class MemberList:
 
     def invalidate(self) -> None:
         """Require a refresh, because the next command may go to another node."""
-        if self._refresh_at < math.inf:
+        if self._refresh_at < math.inf:  # infinity means that discovery was given up
             self._refresh_at = -math.inf
 
     def update(self, source: Address, reply: Any, now: float) -> None:
@@ -71,8 +71,9 @@ class MemberList:
 def _parse(reply: Any) -> tuple[str | None, dict[str, Address]]:
     """Return the replying node's ID and all members' addresses, from lines like `id host:port@port flags`."""
     own_id, addresses = None, {}
+    # In RESP3, the reply is a verbatim string, whose format prefix a parser may leave in place.
     for line in text(reply).removeprefix("txt:").splitlines():
-        node_id, endpoint, flags, *_ = (*line.split(), "", "", "")
+        node_id, endpoint, flags, *_ = (*line.split(), "", "", "")  # padded for short lines
         host, _colon, port = endpoint.partition("@")[0].rpartition(":")
         if "myself" in flags.split(","):
             own_id = node_id

@@ -94,6 +94,7 @@ class Hold:
     def renewed(self, sent_at: float, ttl_s: float) -> None:
         """Recompute the deadline after the server acknowledged a renewal that was sent at `sent_at`."""
         if ttl_s:
+            # A shorter renewal that is still in doubt may be executed after this one.
             self._deadline_ttl_s = min(ttl_s, self._min_in_doubt_ttl_s)
             self._move(_deadline(sent_at, self._deadline_ttl_s))
 
@@ -144,6 +145,7 @@ class Hold:
         if self.deadline == math.inf:
             return math.inf
         ttl_s = min(self.ttl_s, self._deadline_ttl_s)
+        # Count back from the deadline, with its margin restored, so that an extension delays the renewal.
         return self.deadline - ttl_s * (1 - RENEW_AFTER_FRACTION) + margin_s(ttl_s)
 
     @property
@@ -198,6 +200,7 @@ class Hold:
                 return
             self._state = state
             self.reason = reason
+        # Drop the callbacks, which refer back to this hold.
         on_end, self.on_end, self.on_shortened = self.on_end, _noop, _noop
         on_end()
 
@@ -230,7 +233,7 @@ class LostBase:
         return self._hold is not None and self._hold.is_lost
 
     def is_set(self) -> bool:
-        """Return whether the lock was lost, like `threading.LockEvent.is_set`."""
+        """Return whether the lock was lost, like `threading.Event.is_set`."""
         return bool(self)
 
     @property

@@ -71,7 +71,7 @@ class LossListener:
         """Listen until there have been no holds for a while, or the server rejects a command."""
         try:
             yield from self._listen(connection, dependencies)
-        except GeneratorExit:
+        except GeneratorExit:  # a closed generator cannot yield the cleanup
             raise
         except BaseException:  # the task was canceled
             self._clear()
@@ -161,7 +161,7 @@ class LossListener:
     def _receive(self, connection: PushConnection, args: Args, timeout_s: float) -> Steps[Any]:
         """Return the reply to a command, or None on timeout. Handle any pushes that arrive first."""
         reply = yield Receive(connection, args, timeout_s)
-        while isinstance(reply, list):
+        while isinstance(reply, list):  # only pushes are lists
             self._read_push(reply)
             reply = yield Receive(connection, (), timeout_s)
         return reply

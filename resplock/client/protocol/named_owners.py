@@ -50,6 +50,7 @@ class NamedOwners:
                 each.holds = [other for other in each.holds if not other.is_ended] + [hold]
         if is_retired:  # by another thread, since the grant was checked
             hold.lose(_RELEASED)
+        # A renewal of an earlier hold with this token may still arrive, and shorten the new one.
         for other in others:
             hold.limit_ttl(sent_at, other.min_in_doubt_ttl_s)
 

@@ -110,6 +110,7 @@ def to_seconds_or_none(duration: Duration | None) -> float | None:
 
 def parse_options(ttl: Duration | None, options: LockOptions) -> ParsedOptions:
     """Validate a lock's arguments and fill in the defaults. Raises TypeError or ValueError."""
+    # Any other type bypasses the cache, because an invalid one may be unhashable, or equal a number (True).
     return (
         _parse(ttl, options) if options or type(ttl) not in (int, float) else _parse_ttl_only(ttl)
     )

@@ -41,6 +41,7 @@ from resplock.client.protocol.retries import (
 _ATTEMPT_FRACTION = 1 / 6
 """The fraction of the TTL after which a renewal is sent again. A late reply to the first one still counts."""
 _BACKOFF_FRACTION = 1 / 12
+"""The longest pause between renewal attempts, as a fraction of the TTL."""
 _ATTEMPT_MIN_S = 0.05
 _CLEANUP_TIMEOUT_S = 1.0
 """The reply timeout for releasing a hold that is already lost."""
@@ -124,6 +125,7 @@ class HoldRules:
         sent_at, ttl_ms = self._clock(), max(round(ttl_s * 1000), 1)
         timeout_s = min(max(hold.ttl_s * _ATTEMPT_FRACTION, _ATTEMPT_MIN_S), PATIENCE_S)
         on_reply = hold.renewal_in_doubt(sent_at, ttl_ms / 1000)  # persists if this is canceled
+        # Other lock objects may have this fencing token too, and the renewal can shorten their holds.
         if hold.has_named_owner:
             holds = self._named_owners().holds(self._target.names, hold.token, hold.version)
             for other in holds - {hold}:
@@ -137,6 +139,7 @@ class HoldRules:
                 yield Send(
                     args, timeout_s, priority=Priority.RENEWAL, deadline=hold.deadline, attempts=own
                 )
+                # The reply may belong to an earlier send, and the TTL counts from that one.
                 starts_at = min(starts_at, own.sent_at or sent_at)
             except COMMAND_ERRORS as error:
                 kind = classify(error)
@@ -158,6 +161,7 @@ class HoldRules:
         After any other error or an interruption, the server may still have the hold. The hold is no longer
         renewed, and the release can be retried.
         """
+        # A hold that has already ended means a retry of `release`, whose first call may have succeeded.
         is_lost, may_be_released = hold.is_lost, hold.is_ended
         hold.end()
         if hold.has_named_owner:
@@ -174,7 +178,7 @@ class HoldRules:
                 self._released(hold, name)
         except (*COMMAND_ERRORS, GeneratorExit):
             raise
-        except BaseException:
+        except BaseException:  # an interrupt or a cancellation: try once more, briefly
             yield from self._release_lost(hold, retry_s=0)
             raise
         if gone is not None:
@@ -202,6 +206,8 @@ class HoldRules:
                 in_doubt = in_doubt or kind is ErrorKind.IN_DOUBT
                 backoff = backoff or self._new_backoff()
                 delay_s = backoff.next_s(self._clock())
+                # Give up once the hold is about to expire anyway. After the retry timeout, the delay is
+                # infinite.
                 if delay_s >= hold.remaining_s:
                     raise unwrap(error) from None
                 yield Sleep(delay_s)
@@ -310,7 +316,7 @@ class HoldTimer:
             self._timer.cancel()
         if not hold.is_held:
             return
-        is_next = self._renew is not None and self._renewal is None
+        is_next = self._renew is not None and self._renewal is None  # none is in progress
         when = min(hold.renew_at if is_next else math.inf, hold.deadline, self._listen_at)
         if when < math.inf:
             self._timer = self._scheduler.call_at(when, self._check)

@@ -32,6 +32,7 @@ _NOT_EXECUTED = frozenset(
 )
 _HOLD_GONE = frozenset({"NOTHELD", "NOTOWNER", "STALE"})
 _IN_EVERY_RELEASE = frozenset({"LOCK.ACQUIRE", "LOCK.GET"})
+"""A server that does not know one of these commands is not merely an old resplock."""
 
 
 class Unsent(Exception):
@@ -98,6 +99,7 @@ _BY_CLASS: tuple[tuple[tuple[type[Exception], ...], ErrorKind], ...] = (
 def classify(error: Exception) -> ErrorKind:
     """Classify an error by what it implies about its command."""
     if isinstance(error, Unsent):
+        # Even a connection error leaves no doubt, because the command was never written.
         is_final = classify(error.error) is ErrorKind.FINAL
         return ErrorKind.FINAL if is_final else ErrorKind.NOT_EXECUTED
     for classes, kind in _BY_CLASS:
@@ -211,6 +213,7 @@ class AdvisedBackoff:
         self._rng = rng
         self._max_s = max_s
         self._last_s = 0.0
+        """The next pause before jitter; 0 until the first reply."""
 
     def next_s(self, rejection: Mapping[str, Any]) -> float:
         """Return the next pause, given the fields of a `held` reply."""

@@ -76,7 +76,7 @@ class _TaskJob:
             self._task.get_loop().call_later(_CANCEL_AGAIN_S, self.cancel)
 
     def join(self) -> None:
-        pass
+        pass  # only a thread can be caught halfway by a fork or a monkey patch
 
 
 class _AsyncReceiver:
@@ -104,7 +104,7 @@ class _AsyncReceiver:
                 self._error = error
                 self.wake()
                 return
-            if message is not None:
+            if message is not None:  # None is a read timeout
                 self._messages.append(message)
                 self.wake()
 
@@ -136,6 +136,7 @@ class AsyncPlatform:
         return True
 
     async def take(self, connector: AsyncConnector, source: Source) -> Borrowed:
+        # Call this first: after a fork, it detaches the parent's sockets before the pool hands one out.
         own_streams = _streams.get()
         if source is Source.POOL_NOWAIT:
             pool = connector.own_pool
@@ -169,6 +170,7 @@ class AsyncPlatform:
     async def write(self, connection: Any, packed: Any) -> None:
         cancellations = cancellation_count()
         await connection.send_packed_command(packed)
+        # Before Python 3.12, redis-py's send can swallow a cancellation.
         raise_if_canceled(cancellations)
 
     async def read(self, connection: Any, timeout_s: float) -> Any:

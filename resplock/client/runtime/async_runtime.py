@@ -243,6 +243,7 @@ class PushConnection:
             self._connector = self._clients.current
             self._connection = await self._connector.new_connection()
             await self._connection.connect()
+            # A new connection needs `on_connect`, such as a subscription, unless the caller has a command.
             args = args or self._on_connect
         if args:
             await self._connection.send_command(*args)

@@ -63,6 +63,7 @@ else:
         return task.result()
 
     def _cancel_until_done(task: asyncio.Task[Any]) -> None:
+        """Cancel the task repeatedly, because it may ignore a cancellation."""
         if task.cancel():
             task.get_loop().call_later(_CANCEL_AGAIN_S, _cancel_until_done, task)
 

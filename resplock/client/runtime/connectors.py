@@ -48,6 +48,7 @@ ConnectorT_co = TypeVar("ConnectorT_co", bound="AnyConnector", covariant=True)
 Value = TypeVar("Value")
 
 _FALLBACK_IDLE_S = 15.0
+"""How long an idle asyncio connection to a fallback node stays open."""
 
 
 class AnyConnector(Protocol):
@@ -202,15 +203,16 @@ class _ConnectorBase:
 
     def failed(self, error: Exception) -> None:
         """Follow a -MOVED redirect, or switch to the next fallback node, or else to the default node."""
+        # Require a probe before the next command.
         self.last_reply_at = -math.inf
         self.generation += 1
         if self.members is not None:
             self.members.invalidate()
-        if isinstance(error, MovedError):
+        if isinstance(error, MovedError):  # a redirect does not count as a failure of this client
             self._address = (error.host, error.port)
             return
         self.last_failure = next(_failure_sequence)
-        if self._address is None:
+        if self._address is None:  # the default node has failed, so a new round starts
             self._untried = self._fallback_nodes()
         self._address = self._untried.pop(0) if self._untried else None
 
@@ -223,6 +225,7 @@ class _RedisConnectorBase(_ConnectorBase):
         self._client_pool = client.connection_pool
         self._client = weakref.ref(client)
         self._member_turns = itertools.count()
+        """Selects the discovered members in round-robin order."""
 
     @property
     def is_stale(self) -> bool:
@@ -360,6 +363,7 @@ class AsyncRedisConnector(_RedisConnectorBase):
         return is_current and is_open(connection) and not connection._reader.at_eof()
 
     def _close_if_idle(self, connection: Any, task: asyncio.Task[None]) -> None:
+        # `take` removes the entry before it cancels the task, and the connection then stays open.
         if self._idle.get(connection) is task:
             del self._idle[connection]
             connection._close()  # `disconnect` would need another task, in a loop that may be ending
@@ -391,6 +395,7 @@ class _ClusterConnectorBase(_ConnectorBase):
         """Return all nodes that the client knows, except the presumed leader."""
         client = self._client
         try:
+            # Any key leads to the leader, which owns all hash slots.
             leader = client.get_node_from_key("")
         except RedisClusterException:
             leader = None
@@ -637,6 +642,7 @@ def shared_instance(
     """Return the only instance of `kind` for a client, or for all lists of the same clients."""
     members = clients.members
     instances = by_client.get(members[0]) or by_client.setdefault(members[0], {})
+    # A list's instances are stored under its first client, and keyed by the others.
     key = kind if len(members) == 1 else (kind, *map(weakref.ref, members[1:]))
     instance: Value = instances[key] if key in instances else instances.setdefault(key, kind())
     return instance
@@ -754,6 +760,7 @@ def _pool_at(pool: Any, host: str, port: int) -> Any:
 def _connection_class(pool: Any) -> Any:
     """Return the pool's connection class or, for a Sentinel pool, its base class that connects directly."""
     kind = pool.connection_class
+    # Only redis-py's Sentinel connections have `connect_to`.
     if not hasattr(kind, "connect_to"):
         return kind
     return next(base for base in kind.__mro__ if not hasattr(base, "connect_to"))

@@ -16,6 +16,7 @@ from collections import OrderedDict
 from resplock.client.protocol.effects import Priority, clock
 from resplock.client.runtime.platform import Signal
 
+# The width is the current limit: the number of places for concurrent commands.
 WIDTH_MIN = 4
 WIDTH_MAX = 64
 RENEWAL_RESERVE = 2
@@ -38,6 +39,8 @@ class Gate:
         self._inside: set[object] = set()
         self._queues: list[OrderedDict[object, Signal]] = [OrderedDict() for _ in Priority]
         self._was_full = False
+        """Whether a caller has recently found no free place. If not, `leave` takes a fast path."""
+        # When the width may next rise, and until when `limit` also suspends the reserve for renewals.
         self._grows_at = self._limited_until = -math.inf
         self._mutex = threading.RLock()  # a signal handler may use a lock
 
@@ -87,6 +90,7 @@ class Gate:
         return len(self._inside) < self._width + RENEWAL_RESERVE * has_reserve
 
     def _admit(self, *, may_grow: bool) -> None:
+        """Widen the gate by one place if that is due, and give the free places to the queued callers."""
         if may_grow and self.progress_at >= self._grows_at:
             # Demand that ended long ago is no reason to grow.
             if self.progress_at < self._grows_at + _GROWTH_INTERVAL_S or any(self._queues):

@@ -1,4 +1,7 @@
-"""A connection that is borrowed for one command, and what must be sent on it first."""
+"""A connection that is borrowed for one command, and what must be sent on it first.
+
+A probe is a PING, or CLUSTER NODES with discovery, that checks a node before a lock command is sent to it.
+"""
 
 from __future__ import annotations
 
@@ -49,6 +52,7 @@ class Node:
         return None if now - self.connector.last_reply_at < RECENT_REPLY_S else _PING
 
     def replied(self) -> None:
+        """Record a reply, unless the connector has moved on to another node."""
         if self.connector.generation == self.generation:
             self.connector.last_reply_at = clock()
 
@@ -82,6 +86,7 @@ class Lease:
         try:
             reply = await self._platform.read(self.connection, timeout_s)
         except ResponseError as error:
+            # The server has rejected the connection, not this command.
             if is_connection_limit(error):
                 raise
             return error
@@ -94,8 +99,10 @@ class Lease:
         reply = await self.call(probe, timeout_s)
         is_error, members = isinstance(reply, ResponseError), self.node.connector.members
         if probe is _PING or members is None:
+            # A denied or throttled PING still shows that the node is responsive.
             if is_error and not (isinstance(reply, NoPermissionError) or is_throttled(reply)):
                 raise reply
+        # Retry later: `update` would take the error to mean that discovery is unavailable.
         elif is_error and is_throttled(reply):
             raise reply
         else:
@@ -113,6 +120,7 @@ class Lease:
     async def set_name(self, timeout_s: float) -> None:
         """Give the connection the default name, unless the application has named it."""
         name = None
+        # `call` returns an error reply instead of raising it, so a rejected name never fails the lock.
         if naming.should_ask_for_name(self.connection):
             name = await self.call(naming.GETNAME, timeout_s)
         if naming.is_unnamed(self.connection, name):

@@ -9,6 +9,11 @@ command that was reported as `Unsent` is never sent.
 
 redis-py retries only connecting, never a command: after a hidden retry, the reply to the duplicate would be
 indistinguishable from a rejection.
+
+Terms: a dial is one attempt to get a usable connection, and a lease is a borrowed connection. A race collects
+the results of one command's background jobs. A gate limits concurrent commands, each of which is identified
+by a ticket. A probe is the PING that precedes a command if its node has not replied recently. A slice is one
+part of a long wait, on a connection of its own.
 """
 
 from __future__ import annotations
@@ -115,7 +120,9 @@ class Link:
         """The connections that only waiters use. One is closed if a holder cannot connect."""
         self._commands = Gate()
         self._wait_dials = Gate(WIDTH_MIN)
+        """Limits the handshakes of waiters separately, so that they cannot starve other commands."""
         self._waits_paused_until = -math.inf
+        """Until this time, waiters open no connection, so that a holder gets the one that was freed."""
         self._round_trips_s: deque[float] = deque(maxlen=3)
         self.round_trip_s = 0.0
         """The shortest recent round trip, so that a single stall does not slow down a later failover."""
@@ -128,11 +135,13 @@ class Link:
         gate, ticket, has_reply = self._commands, object(), False
         try:
             if not gate.enter(ticket, command.priority):
+                # A first try is optional: the acquire can go straight to the shared connection.
                 if command.try_for:
                     raise Skipped
                 await self._queue(gate, ticket, command, clients)
             node = Node(clients.current)
             found: Lease | _Reply | None = None
+            # The fast path: no earlier send is pending, no probe is due, and a connection may be idle.
             if (
                 attempts.state is None
                 and node.probe is None
@@ -185,6 +194,7 @@ class Link:
         signal, started_at = self.platform.signal(), clock()
         gate.enter(ticket, command.priority, signal)
         while ticket not in gate:
+            # On a slow link, allow for the several round trips of the handshakes ahead in the queue.
             timeout_s = max(command.timeout_s, PATIENCE_S, 8 * self.round_trip_s)
             until = min(max(started_at, gate.progress_at) + timeout_s, command.deadline)
             if (left_s := until - clock()) <= 0:
@@ -223,6 +233,7 @@ class Link:
         try:
             race.is_connecting = True
             node.connector.prefer_open_connections()
+            # A late reply that has already arrived needs no connection.
             if not any(isinstance(each, _Reply) for each in list(race.events)):
                 jobs.append(self.platform.spawn(self._dial(dial, race), BACKGROUND_TIMEOUT_S))
             event = await _next_event(race, dial, halfway_at)
@@ -241,6 +252,7 @@ class Link:
                 await unused.end(is_reusable=True)
         if isinstance(event, (Lease, _Reply)):
             return event
+        # Without an event, the time ran out: the pool stayed exhausted, or the node was silent.
         error = dial.pool_error if event is None else event.error
         if error is None:
             error = reply_timeout_error(
@@ -254,6 +266,7 @@ class Link:
         raise Unsent(error) from error
 
     async def _dial(self, dial: _Dial, race: _Race) -> None:
+        """In the background, connect, probe and name a connection, and offer it or the error to `race`."""
         lease = None
         try:
             lease = Lease(self.platform, dial.node, await self._take(dial, race))
@@ -279,6 +292,7 @@ class Link:
         """Borrow a connection. Polls an exhausted pool, whose other users do not signal a return."""
         connector, command, source = dial.node.connector, dial.command, dial.source
         is_renewal = command.priority is Priority.RENEWAL
+        # Neither may block on the pool: a renewal opens an extra connection, and a try is skipped.
         if source is Source.POOL and (is_renewal or command.try_for):
             source = Source.POOL_NOWAIT
         while True:
@@ -326,6 +340,7 @@ class Link:
             # The limit of a user, unlike that of a node, may be used up by this client's own pool.
             if isinstance(error, ResponseError):
                 await self.platform.close_spare(node.connector)
+        # A holder's command, with no other in flight whose connection it could reuse: close a waiter's.
         elif command.priority is not Priority.OTHER and len(self._commands) == 1:
             self._waits_paused_until = clock() + LIMITED_S
             victim = next((each for each in list(self.waiting) if each is not None), None)
@@ -348,6 +363,7 @@ class Link:
         try:
             await self.platform.write(connection, encode_command(connection, command.args))
             is_written = True
+            # While an earlier reply may still arrive, read in the background, and take whichever is first.
             reply = NO_REPLY if is_racing else await self.platform.read(connection, timeout_s)
             while (
                 reply is NO_REPLY and command.waits and self._extends_slice(lease, command, sent_at)
@@ -413,6 +429,7 @@ class Link:
             race.offer(_Reply(reply, sent_at))
 
     async def _end_after_error(self, lease: Lease, command: Send, error: BaseException) -> None:
+        # After an error reply, the connection is still usable, unless the server is about to close it.
         is_reply = isinstance(error, ResponseError) and not is_connection_limit(error)
         if isinstance(error, ResponseError):
             lease.node.replied()

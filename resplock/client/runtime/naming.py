@@ -78,6 +78,7 @@ def single_use(connection: Any) -> Any:
 
 def should_ask_for_name(connection: Any) -> bool:
     """Return whether to send GETNAME, in case the application has run CLIENT SETNAME on the connection."""
+    # The application can name such a connection only in its connect callback.
     if hasattr(connection, "_resplock_is_single_use") and not connection.redis_connect_func:
         return False
     return _wrapped_program is None and _user_at_node(connection) not in _denied_users

@@ -70,7 +70,9 @@ class _Waiter:
         self.command: Send | None = None
         """The last command that was sent."""
         self.unanswered = 0
+        """How many sends of the request have no final reply yet."""
         self.repeat_at = math.inf
+        """When to send the request again, which restarts its WAIT; infinity while it is in the outbox."""
 
 
 class SharedWaits:
@@ -81,6 +83,7 @@ class SharedWaits:
         self._waiters: dict[tuple[bytes, bytes], _Waiter] = {}
         self._count_by_name: Counter[Name] = Counter()
         self._outbox: deque[_Waiter] = deque()
+        """The waiters whose requests the background job has yet to write."""
         self._receiver: Receiver | None = None
         self._is_running = self._must_reset = False
         self._unsupported_until = -math.inf
@@ -141,7 +144,7 @@ class SharedWaits:
         with self._mutex:
             waiter.repeat_at = math.inf
             self._outbox.append(waiter)
-            if self._receiver is not None and len(self._outbox) == 1:
+            if self._receiver is not None and len(self._outbox) == 1:  # one wakeup is enough
                 self._receiver.wake()
 
     def _remove(self, waiter: _Waiter) -> bool:
@@ -180,7 +183,7 @@ class SharedWaits:
                     raise
                 except Exception as error:  # noqa: BLE001 - each waiter retries or raises it
                     self._fail_all(unwrap(error))
-                    if clock() - started_at > PATIENCE_S:
+                    if clock() - started_at > PATIENCE_S:  # this was not an immediate failure
                         backoff.reset()
                     await self._link.platform.signal().wait(backoff.next_s(clock()))
         except BaseException:  # the task was canceled, or this is its copy in a forked child
@@ -208,6 +211,7 @@ class SharedWaits:
             self._receiver = receiver = link.platform.receiver(lease.connection)
             await self._converse(clients, lease, receiver)
         except Exception as error:
+            # A deliberate reset is no reason to leave the node.
             if is_node_error(error) and not self._must_reset:
                 lease.node.failed(error)
             raise
@@ -238,6 +242,7 @@ class SharedWaits:
             if isinstance(error, ResponseError) and not is_node_error(error):
                 self._unsupported_until = clock() + UNSUPPORTED_S
                 raise Skipped from error
+            # The node failed during HELLO. `open_for_waits` has already recorded any earlier failure.
             if lease is not None:
                 self._timeouts += 1
                 lease.node.failed(error)
@@ -248,11 +253,13 @@ class SharedWaits:
     def _silence_s(self) -> float:
         """How long the connection may be silent while a reply is due."""
         base_s = max(PATIENCE_S, 4 * self._link.round_trip_s)
+        # Double the time after each of the first two timeouts, in case the node is only slow.
         return max(base_s, min(base_s * (1 << min(self._timeouts, 2)), _SILENCE_MAX_S))
 
     async def _converse(
         self, clients: Clients[AnyConnector], lease: Lease, receiver: Receiver
     ) -> None:
+        """Write requests and heartbeats, and dispatch messages. Return once the connection is not needed."""
         due: deque[_Waiter | None] = deque()
         """The commands whose immediate replies are outstanding. None is a heartbeat."""
         silent_since = clock()
@@ -261,6 +268,7 @@ class SharedWaits:
                 raise ConnectionError("the connection was closed to remove an abandoned waiter")
             check_pool(lease.node.connector)
             now, was_due = clock(), bool(due)
+            # The comparison avoids scanning all waiters in the common case.
             is_unused = len(self._waiters) <= len(self._outbox) and self._is_unused()
             has_moved = clients.current is not lease.node.connector or not lease.node.is_current
             if is_unused and (has_moved or now - silent_since > IDLE_S):
@@ -272,13 +280,16 @@ class SharedWaits:
                 due.extend(waiter for waiter, _ in batch)
                 parts = (it for _, args in batch for it in encode_command(lease.connection, args))
                 await self._link.platform.write(lease.connection, [b"".join(parts)])
+                # Silence counts from the oldest unanswered write, so further writes cannot hide it.
                 silent_since = silent_since if was_due else clock()
             limit_s = self._silence_s if due else HEARTBEAT_INTERVAL_S if self._waiters else IDLE_S
             left_s = silent_since + limit_s - clock()
+            # Do not block while there is more to write.
             timeout_s = 0 if self._outbox and left_s > 0 else max(left_s, _LAST_CHANCE_S)
             started_at = clock()
             if messages := await receiver.receive(timeout_s):
                 silent_since = clock()
+            # A read that returned early was only woken, and does not count as the last chance.
             elif due and left_s <= 0 and clock() - started_at >= _LAST_CHANCE_S / 2:
                 self._timeouts += 1
                 raise reply_timeout_error("a heartbeat", limit_s, node_of(lease.connection))
@@ -308,9 +319,9 @@ class SharedWaits:
         if isinstance(message, list):
             if message[0] == b"wait" and (waiter := self._waiters.get((message[1], message[2]))):
                 self._answer(waiter, message[3], lease)
-        elif (waiter := due.popleft()) is None:
+        elif (waiter := due.popleft()) is None:  # a heartbeat's reply
             self._timeouts = 0
-        elif isinstance(message, Exception):
+        elif isinstance(message, Exception):  # otherwise it is WAITING, and a push follows
             self._answer(waiter, message, lease)
 
     def _answer(self, waiter: _Waiter, reply: Any, lease: Lease) -> None:
@@ -325,7 +336,7 @@ class SharedWaits:
             explain(reply, waiter.command or Send(_ENABLE, 0), node_of(lease.connection))
             self._finish(waiter, reply)
             if is_node_error(reply) and not is_about_one_request(reply):
-                raise reply
+                raise reply  # the node is unusable, so all waiters must move
 
 
 def _error_for(waiter: _Waiter, error: Exception) -> Exception:
@@ -337,4 +348,5 @@ def _error_for(waiter: _Waiter, error: Exception) -> Exception:
     own.args, own.__dict__ = error.args, dict(vars(error))
     if not waiter.unanswered:
         return Unsent(own)
+    # The error reply was another waiter's. This request was sent, so its outcome is in doubt.
     return ConnectionError(str(error)) if isinstance(error, ResponseError) else own

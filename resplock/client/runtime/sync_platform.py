@@ -130,6 +130,7 @@ class _SyncReceiver:
 
     async def receive(self, timeout_s: float) -> list[Any]:
         connection, messages = self._connection, list[Any]()
+        # Check first, because the selector does not see data that the parser or TLS has buffered.
         if not connection.can_read(timeout=0):
             ready = self._selector.select(timeout_s)
             raise_if_forked(self._process)  # before it takes a message from the parent
@@ -170,13 +171,15 @@ class SyncPlatform:
             _forget_unpatched_tls_contexts()
         elif source is Source.POOL_NOWAIT and type(pool) is ConnectionPool:  # the common case
             return partial(_put_back, pool, None), pool.get_connection()
+        # A native thread from before a gevent or eventlet patch cannot share the pool's sockets.
         if source is Source.EXTRA or (is_patched and is_unpatched_thread()):
             return self.disconnect, open_extra(pool)
+        # A blocking pool would wait, so raise what a plain pool raises.
         if source is Source.POOL_NOWAIT and isinstance(pool, BlockingConnectionPool):
             if pool.pool.empty():
                 raise MaxConnectionsError("Too many connections")
         slots = wait_slots(pool) if source is Source.WAIT else None
-        if slots is not None and not slots.take():
+        if slots is not None and not slots.take():  # waiters may use only half of the pool
             return self.disconnect, open_extra(pool)
         try:
             connection = _get_cooperative_connection(pool) if is_patched else pool.get_connection()
@@ -190,9 +193,8 @@ class SyncPlatform:
         connection.send_packed_command(packed)
 
     async def read(self, connection: Any, timeout_s: float) -> Any:
-        if (
-            not SUPPORTS_READ_TIMEOUT
-        ):  # these versions may report a read timeout as a broken connection
+        if not SUPPORTS_READ_TIMEOUT:
+            # These versions may report a read timeout as a broken connection.
             return (
                 connection.read_response() if connection.can_read(timeout=timeout_s) else NO_REPLY
             )
@@ -242,6 +244,7 @@ async def _put_back(pool: Any, slots: WaitSlots | None, connection: Any) -> None
 def _get_cooperative_connection(pool: Any) -> Any:
     """Borrow a pooled connection. Reconnect it if its socket would block all greenlets."""
     connection = pool.get_connection()
+    # A socket from the standard library was opened before gevent or eventlet patched it.
     if type(getattr(connection, "_sock", None)).__module__ in ("socket", "ssl"):
         try:
             connection.disconnect()

@@ -67,6 +67,7 @@ class Lost(LostBase):
         """Block until the lock is lost or `timeout` seconds have passed. Return whether the lock was lost."""
         event = vars(self).setdefault("_event", threading.Event())  # atomic
         # Create the event before checking the hold, which is marked as lost before `set` reads `_event`.
+        # Check again after a timeout, because the deadline may have passed without a timer.
         return (
             bool(self) or event.wait(self._wait_limit_s(to_seconds_or_none(timeout))) or bool(self)
         )
@@ -93,6 +94,7 @@ class SyncRuntime:
                 raise
             return self._drive(steps, error)  # a signal arrived between two steps
         finally:
+            # uWSGI may fork as soon as this returns, and a thread that wants the GIL could hang the worker.
             if uwsgi.is_master():
                 current_threads().quiesce()
 
@@ -220,6 +222,7 @@ class PushConnection:
         else:
             self._connector = self._clients.current
             self._connection = open_extra(self._connector.pool())
+            # A new connection needs `on_connect`, such as a subscription, unless the caller has a command.
             args = args or self._on_connect
         if args:
             self._connection.send_command(*args)

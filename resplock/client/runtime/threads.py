@@ -4,6 +4,10 @@ gevent and eventlet replace threads with greenlets by patching the standard libr
 module was imported or used. A primitive from before the patch would block all greenlets. The client therefore
 looks up each primitive when it needs one (`threading.Lock()`, never `from threading import Lock`), and starts
 a new set of threads after a patch.
+
+uWSGI's master forks its workers in C, without resetting the interpreter. If another thread holds or is
+waiting for the GIL at that moment, the worker can deadlock. In the master, threads therefore exit when they
+are idle, and each call ends with `quiesce`.
 """
 
 from __future__ import annotations
@@ -36,6 +40,7 @@ class Threads:
 
     def __init__(self) -> None:
         self.key = _threads_key()
+        """The process and the `threading.Lock` implementation that these threads belong to."""
         self.timers = TimerThread(self)
         self.workers = WorkerPool(owner=self)
         self.shared: weakref.WeakKeyDictionary[Any, dict[Any, Any]] = weakref.WeakKeyDictionary()
@@ -55,6 +60,7 @@ class Threads:
 
     def quiesce(self) -> None:
         """Prepare a uWSGI master for a fork: stop idle threads, and wait for the timer thread to block."""
+        # A background thread does not fork, and would wait for itself.
         if _this_thread.owner is self:
             return
         deadline = clock() + _QUIESCE_TIMEOUT_S
@@ -66,6 +72,7 @@ class Threads:
     def _join_if_idle(self, deadline: float) -> None:
         """Wait for all threads to exit, unless a hold still needs them."""
         shared = [each for by_kind in list(self.shared.values()) for each in list(by_kind.values())]
+        # The loss listener's thread runs for as long as a hold is watched.
         if any(isinstance(each, LossListener) and each.is_watching for each in shared):
             return
         self.timers.stop_if_idle()
@@ -104,6 +111,7 @@ def is_unpatched_thread() -> bool:
 
 
 def _unpatched_threads() -> Threads | None:
+    """Return the calling thread's `Threads`, if they are from this process but from before a patch."""
     owner = _this_thread.owner
     if owner is None or owner.key[0] != process_key() or owner.key[1] is threading.Lock:
         return None
@@ -157,7 +165,7 @@ class WorkerPool:
         while True:
             work()
             del work  # drop the reference to the renewed hold
-            if uwsgi.is_master():
+            if uwsgi.is_master():  # an idle thread must not wake up during a fork
                 return
             with self._mutex:
                 self._idle.append(inbox)
@@ -194,6 +202,7 @@ class TimerThread:
 
     def __init__(self, owner: Threads | None = None) -> None:
         self._owner = owner
+        # Whether the thread exists, is waiting for a timer, and was asked to exit.
         self._is_running = self._is_blocked = self.is_stopping = False
         self._heap: list[tuple[float, int, Timer]] = []
         self._sequence = itertools.count()

@@ -51,6 +51,7 @@ def connect(connection: Any, pool: Any) -> None:
 
 def share_context(connection: Any, owner: Any) -> None:
     """Give an asyncio connection the context of the earlier connections of `owner`, before it connects."""
+    # Only a TLS connection has redis-py's wrapper, whose `get` builds the context once.
     if hasattr(own := getattr(connection, "ssl_context", None), "get"):
         if (entry := _current(owner)) is None:
             entry = _entries.get()[owner] = _Entry(clock() + REUSE_S, own)
@@ -71,6 +72,7 @@ def _is_plain_tls(connection: Any) -> bool:
 
 
 def _wrap(connection: Any, entry: _Entry, plain: Any) -> Any:
+    """Replace redis-py's TLS handshake with one that reuses the entry's context and session."""
     session = entry.session if entry.address == (connection.host, connection.port) else None
     plain.settimeout(connection.socket_connect_timeout)
     wrapped = entry.context.wrap_socket(plain, server_hostname=connection.host, session=session)
