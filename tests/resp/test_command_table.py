@@ -110,7 +110,9 @@ def test_every_operation_field_has_a_declared_argument() -> None:
 FIELDS_WITHOUT_ARGUMENT = {
     "LOCK.ACQUIRE": {"client", "blocking"},  # supplied by the connection
     "LOCK.ENQUEUE": {"client"},
+    "LOCK.CANCEL": {"user"},
     "LOCK.KEEPALIVE": {"user"},
+    "RANDOMKEY": {"user"},
     "LOCK.GET": {"hides_addresses"},
     "LOCK.LIST": {"user", "hides_addresses"},
     "KEYS": {"user"},

@@ -273,9 +273,9 @@ class Simulation:
     def _is_window_too_small(self) -> bool:
         """Return whether a learner may be unable to catch up until the clients stop.
 
-        While few clients write, a node outside the quorum gets one replication window per tick. A real window
-        holds megabytes, but a simulated one can be smaller than the writes of one tick, or lose most of its
-        small appends to reordering. The membership is then checked at rest instead.
+        A learner gets one replication window per round trip. A real window holds megabytes, but a simulated
+        one can be smaller than the writes of one round trip, or lose most of its small appends to reordering.
+        The membership is then checked at rest instead.
         """
         knobs = self.knobs
         if knobs.append_bytes_max * knobs.inflight_messages_max <= _SMALL_WINDOW_BYTES:

@@ -179,7 +179,7 @@ def test_liveness_check_allows_late_promotion_only_if_reordering_causes_lag(
 
 
 class TestLearnerBehindTinyWindow:
-    """The learner gets one entry per tick, which is less than the clients write."""
+    """The leader sends the learner one entry at a time, while the clients write."""
 
     def simulation(self):
         knobs = Knobs(
@@ -194,16 +194,17 @@ class TestLearnerBehindTinyWindow:
         simulation.world.after(5 * S, simulation.operator.add)
         return simulation
 
-    def test_learner_is_promoted_once_clients_stop(self, monkeypatch):
-        """Without its exception for small windows, the liveness check would reject this correct run."""
+    def test_learner_is_promoted_while_clients_write(self, monkeypatch):
+        """Appends to a learner are not deferred to the next tick, so this run needs no exception."""
+        monkeypatch.setattr(Simulation, "_is_window_too_small", lambda _: False)
         simulation = self.simulation()
         assert simulation.run().violation == ""
         assert all(len(each.core.configuration.voters) == 2 for each in simulation.processes())
-        monkeypatch.setattr(Simulation, "_is_window_too_small", lambda _: False)
-        assert "the membership is not" in self.simulation().run().violation
 
     def test_learner_that_is_never_promoted_is_violation(self, monkeypatch):
         monkeypatch.setattr(Operator, "is_busy", True)
+        assert "the membership is not" in self.simulation().run().violation
+        monkeypatch.setattr(Simulation, "_is_window_too_small", lambda _: True)
         assert "do not converge" in self.simulation().run().violation
 
 

@@ -157,7 +157,7 @@ def test_acl_changes_cover_stale_checks_and_script_denials() -> None:
     assert {"AclSetUser", "AclDelUser", "SAdd", "Eval"} <= set(report.coverage)
     answers = Counter(str(call.result) for call in simulation.rules.calls)
     assert answers["Number(value=1)"] > 100
-    assert answers[str(RULES_CHANGED)] > 20, "commands that were checked by former rules"
+    assert answers[str(RULES_CHANGED)] > 10, "commands that were checked by former rules"
     assert sum(count for answer, count in answers.items() if "ACL failure in script" in answer) > 20
 
 

@@ -273,7 +273,7 @@ def test_restore_into_existing_mount_point(make_server: MakeServer) -> None:
     fresh.directory.chmod(0o700)
     assert (ended.status, ended.errors) == (0, "")
     assert {path.name for path in fresh.data_dir.iterdir()} == {
-        *("lost+found", "snapshots", "log", "cluster", "identity")
+        *("lost+found", "snapshots", "log", "cluster", "provenance", "identity")
     }
     assert by_field(fresh.start().call("LOCK.GET", "a"))["version"] == version
 

@@ -304,5 +304,6 @@ def test_time_after_backup_is_a_gap_on_restored_and_joining_nodes(
         reply = history(node, *period)
         assert (reply["holds"], reply["complete"]) == ([], 0)
         assert [each[b"reason"] for each in reply["gaps"]] == [b"start"]
-    [new] = history(restored, "KEY", "new")["holds"]
-    assert history(restored, "FROM", new[b"ended_at"] + 1)["complete"] == 1
+    assert len(history(restored, "KEY", "new")["holds"]) == 1
+    # The gap ends at the node's start on the wall clock, which the records' times can lag by up to a second.
+    assert history(restored, "FROM", time.time_ns() // 1_000_000)["complete"] == 1

@@ -359,6 +359,7 @@ class TestHealth:
     def test_follower_is_serving_once_it_knows_current_users(self) -> None:
         server = self.follower("n1")
         assert self.health(server) == ("SERVING", "following n1")
+        server.engine.node.core.last_index = 1
         server.clients.startup_gate.start()
         server.engine.node.is_caught_up = False
         text = "following n1, but does not know the current ACL users yet"
