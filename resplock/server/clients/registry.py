@@ -439,6 +439,8 @@ class Clients:
                 self._swept_bytes += self.pubsub.of(
                     connection
                 ).bytes + self.lock_events.watched_bytes(connection)
+                if connection.async_waits is not None:
+                    self._swept_bytes += connection.async_waits.memory_bytes
         slices = _SWEEP_SLICES if len(self._connections) > _SLICE_SIZE_MIN else 1
         self._sweep_timer = self._loop.call_later(_SWEEP_INTERVAL_S / slices, self._sweep)
 

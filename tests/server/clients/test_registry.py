@@ -11,7 +11,7 @@ from typing import Any, cast
 import pytest
 from structlog.testing import capture_logs
 
-from resplock import limits
+from resplock import levels, limits
 from resplock.resp.commands import COMMANDS, Command
 from resplock.server.clients import registry
 from resplock.server.reporting import throttled_warnings
@@ -655,6 +655,22 @@ def test_client_memory_limit_evicts_largest_clients(
     assert {entry["event"] for entry in log} == {
         "client closed: client memory limit exceeded, evicting the largest consumer"
     }
+
+
+def test_async_waits_count_toward_client_memory_limit(
+    monkeypatch: pytest.MonkeyPatch, clock: Clock
+) -> None:
+    monkeypatch.setattr(limits, "CLIENTS_BYTES_MAX", 30_000)
+    server = started()
+    server.engine.raise_level(levels.NEWEST)
+    client = server.connect()
+    client.call(b"HELLO", b"3", b"ASYNCWAIT")
+    client.take()
+    for number in range(100):
+        client.send(array(b"LOCK.ACQUIRE", b"job", b"owner-%d" % number, b"WAIT", b"60000"))
+        assert client.take() == [b"WAITING"]
+    sweep_for(server, clock, 2 * SECOND_MS)
+    assert not client.open
 
 
 def test_memory_burst_evicts_clients_before_next_sweep(monkeypatch: pytest.MonkeyPatch) -> None:
