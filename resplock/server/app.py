@@ -397,7 +397,7 @@ class Server:
         """
 
         def report_waiting(obstacle: Obstacle) -> None:
-            if self._settings.own_address is None:
+            if self._settings.own_address is None:  # this node is not in its own --cluster list
                 reason = unlisted_reason(self._identity.member)
             else:
                 message = f"the cluster has not formed yet: {obstacle.reason}"

@@ -202,7 +202,7 @@ class Store:
         self.journal: Journal | None = None
         """The observer for the lock history, or None if there is no history. Local to this node."""
         self.open_entry = 0
-        """The first log index of the entry that is being applied; 0 between entries. For the journal."""
+        """The first log index of the entry that is being applied or has failed, else 0. For the journal."""
         self.script_arguments: tuple[bytes, ...] = ()
         """The arguments of the running script. For the journal."""
         self.released_owner = b""

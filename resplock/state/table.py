@@ -189,7 +189,7 @@ class LockTable(Store):
         for index, operation in enumerate(operations, first):
             self._set_sender(clients, index - first)
             if type(operation) is _KEEP_ALIVE:
-                self.applying_index = index
+                self.applying_index = index  # `_apply_operation` sets it for other operations
                 outcomes.append((yield from self._keep_alive_incrementally(operation, index)))
             else:
                 outcomes.append(self._apply_operation(operation, index))
@@ -201,7 +201,9 @@ class LockTable(Store):
                 yield
             if len(outcomes) % per_yield == 0:
                 yield
-        self.open_entry = 0
+        self.open_entry = (
+            0  # after an error it stays set, so the journal discards the entry's records
+        )
         if self.on_applied is not None:
             self.on_applied(first, timestamp_ms, operations, outcomes)
         return outcomes

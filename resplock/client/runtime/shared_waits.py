@@ -179,7 +179,7 @@ class SharedWaits:
                 started_at = clock()
                 try:
                     await self._serve(clients, attempts)
-                except ForkedError:
+                except ForkedError:  # the parent still runs this job, so its copy must not retry
                     raise
                 except Exception as error:  # noqa: BLE001 - each waiter retries or raises it
                     self._fail_all(unwrap(error))
@@ -190,7 +190,9 @@ class SharedWaits:
             with self._mutex:
                 self._is_running = False
                 self._fail_all(ConnectionError("the connection for waiters was closed"))
-            if process == process_key():
+            if (
+                process == process_key()
+            ):  # a forked child ends quietly: its waiters have their error
                 raise
 
     def _has_waiters(self) -> bool:

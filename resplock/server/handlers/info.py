@@ -198,6 +198,10 @@ def _format_bytes(size: int) -> str:
 
 
 def _persistence(context: ServerContext) -> Fields:
+    """Describe the Raft log as an AOF that is never rewritten, and snapshots as RDB saves.
+
+    The duration of a running snapshot is not tracked, so it is reported as 0.
+    """
     snapshots = context.engine.snapshots
     last = snapshots.last
     space = disk_space(context.settings.data_dir)

@@ -139,6 +139,8 @@ def is_free_for(store: Store, name: LockName, options: AcquireOptions) -> bool:
     lock = store.locks.get(name)
     if lock is None:
         return True
+    # `delayed_until_ms` is the whole-lock delay of levels below RELEASE_0_4, and is cleared when it expires.
+    # Later levels use cooldown holds, which `fits` counts.
     if lock.delayed_until_ms or not fits(lock, options):
         return False
     if not lock.has_waiters:

@@ -187,7 +187,8 @@ def cooldowns_after_loss(store: Store, lock: Lock, lost: Sequence[Hold]) -> list
     """Return the cooldown holds for holds that end now without a release by their owners.
 
     A hold with a semaphore slot and no DELAY uses its TTL as the lock-delay, or the default TTL if it has
-    none.
+    none, because its owner may only be suspended, and may still use the slot. A plain lock, which has no
+    `extra`, has no DELAY, ATLEAST or slot.
     """
     if lock.extra is None or store.feature_level < levels.RELEASE_0_4:
         return []
@@ -301,6 +302,7 @@ def end_as_released(
 ) -> None:
     """End a hold as released, with `reason` in the event. The caller must promote the next waiter.
 
+    reason: empty for the owner's own release. Otherwise, the lock history records it as how the hold ended.
     cooldowns: the cooldown hold that it leaves behind, if any.
     """
     store.remove_holds(name, lock, [hold], cooldowns, reason.decode() or "released")
