@@ -201,9 +201,8 @@ class LockTable(Store):
                 yield
             if len(outcomes) % per_yield == 0:
                 yield
-        self.open_entry = (
-            0  # after an error it stays set, so the journal discards the entry's records
-        )
+        # After an error, this stays set, so that the journal discards the entry's records.
+        self.open_entry = 0
         if self.on_applied is not None:
             self.on_applied(first, timestamp_ms, operations, outcomes)
         return outcomes

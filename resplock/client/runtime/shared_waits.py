@@ -190,9 +190,8 @@ class SharedWaits:
             with self._mutex:
                 self._is_running = False
                 self._fail_all(ConnectionError("the connection for waiters was closed"))
-            if (
-                process == process_key()
-            ):  # a forked child ends quietly: its waiters have their error
+            # In a forked child, end quietly: its waiters have their error.
+            if process == process_key():
                 raise
 
     def _has_waiters(self) -> bool:
