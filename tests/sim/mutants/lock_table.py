@@ -13,10 +13,11 @@ from msgspec.structs import replace
 
 from resplock import limits
 from resplock.operations import Blocked, Granted
-from resplock.state import snapshots, table
+from resplock.state import table
 from resplock.state.components import queues
 from resplock.state.components.records import Hold
 from resplock.state.locks import acquire, deadlocks, disconnects, grants, handoffs, releases, ties
+from resplock.state.snapshots import codec
 from resplock.state.store import Store
 from tests.sim.environment.world import MS
 from tests.sim.mutants.mutation import QUEUES, Patch, mutant_with
@@ -128,13 +129,13 @@ def reader_is_granted_exclusive_access(patch: Patch) -> None:
 @mutant_with(**INTERRUPTED_WAITS)
 def snapshot_loses_hold_terms(patch: Patch) -> None:
     """Pitfall 23: a hold that was restored from a snapshot loses its terms, such as ONCLOSE and DELAY."""
-    original = snapshots.intern_lock
+    original = codec.intern_lock
 
     def sharing(lock, shared):
         kept = original(lock, shared)
         return replace(kept, holds=tuple(replace(hold, terms=None) for hold in kept.holds))
 
-    patch.setattr(snapshots, "intern_lock", sharing)
+    patch.setattr(codec, "intern_lock", sharing)
 
 
 # --- the order of grants --------------------------------------------------------------------------
