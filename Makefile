@@ -21,6 +21,7 @@
 #   make test-pythons      Run the Python client's tests on Python 3.9, 3.10 and 3.14.
 #   make test-kubernetes   Follow docs/kubernetes.md on a real, private Kubernetes, with clients. Needs root.
 #   make sim               Run 200 simulator seeds, starting at a random seed.
+#   make spec              Check the models in spec/ with Spin at full bounds, and replay them on the real classes.
 #   make safety            Check real nodes under faults for ten minutes, with Redis as a control.
 #   make fuzz              Run the property tests with many more examples.
 #   make drills            Run the documented operator procedures and crash drills. Needs root.
@@ -131,6 +132,7 @@ test-all: test-tools $(COMPILED)
 test-tools: $(DEV_READY)
 	@scripts/fetch-redis || echo "make: the tests that need these tools will fail"
 	@{ command -v strace && command -v ip; } >/dev/null || scripts/apt-install strace iproute2 || true
+	@{ command -v spin && command -v gcc; } >/dev/null || scripts/apt-install spin gcc libc6-dev || true
 
 test-rare: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis
@@ -198,6 +200,10 @@ fuzz: $(DEV_READY)
 
 sim: $(DEV_READY) $(COMPILED)
 	$(BIN)/python -m tests.sim --seeds 200 $(ARGS)
+
+spec: $(DEV_READY)
+	@{ command -v spin && command -v gcc; } >/dev/null || scripts/apt-install spin gcc libc6-dev
+	RESPLOCK_THOROUGH=1 $(BIN)/python -m pytest -n 0 -q -s --timeout 0 tests/spec $(ARGS)
 
 safety: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis || true
