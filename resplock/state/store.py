@@ -482,9 +482,9 @@ class Store:
 
     def add_waiter(self, waiter: QueueEntry) -> None:
         """Add a new waiter to the queues of its locks."""
+        if self.journal is not None:
+            self.journal.wait_starting(waiter)
         for name in waiter.names:
-            if self.journal is not None:
-                self.journal.queue_changing(name)
             if not self.queues.count(name):
                 lock = self.locks.get(name)
                 self.put(name, lock, with_waiters_flag(lock or FREE_LOCK, has_waiters=True))

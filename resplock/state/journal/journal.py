@@ -408,6 +408,16 @@ class Journal:
         except Exception as error:
             self.error = error
 
+    def wait_starting(self, waiter: QueueEntry) -> None:
+        """Note a waiter before it joins its queues."""
+        try:
+            for name in waiter.names:
+                self.waits.charge_queue(self._store, name)
+                if self.waits.pollers:
+                    self.waits.join_queue(name, waiter.owner)
+        except Exception as error:
+            self.error = error
+
     def wait_ended(self, waiter: QueueEntry, outcome: str) -> None:
         """Record the end of a queued wait."""
         try:

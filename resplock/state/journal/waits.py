@@ -189,6 +189,17 @@ class WaitTracker:
         poller.last_ms = max(poller.last_ms, store.clock_ms)
         self._end_polling(store, name, token, poller, "granted")
 
+    def join_queue(self, name: LockName, token: bytes) -> None:
+        """Stop tracking a poller that now queues, or its wait would count twice.
+
+        The official clients do this in every blocking acquire: they first try without WAIT.
+        """
+        pollers = self.pollers.get(name)
+        poller = None if pollers is None else pollers.get(token)
+        if poller is not None:
+            self._charge_poller(name, poller)
+            self._remove_poller(name, token)
+
     def forget_pollers(self) -> None:
         """Drop the pollers, because another leader will see their next attempts."""
         for name, pollers in self.pollers.items():
@@ -215,6 +226,13 @@ class WaitTracker:
         pollers[token] = poller
         self._poller_count += 1
 
+    def _remove_poller(self, name: LockName, token: bytes) -> None:
+        pollers = self.pollers[name]
+        del pollers[token]
+        if not pollers:
+            del self.pollers[name]
+        self._poller_count -= 1
+
     def _charge_poller(self, name: LockName, poller: _Poller) -> None:
         """Charge the time between a poller's attempts that has not been charged yet."""
         last_at = poller.started_at + poller.last_ms - poller.first_ms
@@ -232,11 +250,7 @@ class WaitTracker:
         self, store: Store, name: LockName, token: bytes, poller: _Poller, outcome: str
     ) -> None:
         """Stop tracking a poller, and record its wait."""
-        pollers = self.pollers[name]
-        del pollers[token]
-        if not pollers:
-            del self.pollers[name]
-        self._poller_count -= 1
+        self._remove_poller(name, token)
         waited_ms = poller.last_ms - poller.first_ms
         if not waited_ms:
             return  # a single attempt is not a wait

@@ -191,6 +191,18 @@ async def test_polling_wait_is_recorded_from_second_rejection(replica: Replica) 
     assert waits == [(b"subscribes", 20_000, b"polling", b"holder")]
 
 
+@pytest.mark.parametrize("polls", [0, 1])
+async def test_wait_that_starts_with_a_rejection_and_then_queues_counts_once(
+    replica: Replica, polls: int
+) -> None:
+    replica.run("LOCK.ACQUIRE k a TTL 0", "LOCK.ACQUIRE k b")
+    replica.run(*["LOCK.ACQUIRE k b"] * polls, "LOCK.ENQUEUE k b", after_ms=500)
+    replica.run("LOCK.RELEASE k a", after_ms=2000)
+    assert pick((await replica.ask("waits"))["waits"], "kind", "waited_ms") == [(b"queued", 2000)]
+    locks = (await replica.ask("ranking"))["locks"]
+    assert pick(locks, "waits", "waited_ms") == [(1, 2000 + 500 * polls)]
+
+
 async def test_long_waits_are_logged_once_per_minute_by_the_leader(
     make_replica: MakeReplica,
 ) -> None:
