@@ -38,4 +38,5 @@ Checks:
     waiting           polls for a condition with a deadline
     histories         records histories of commands under load, and checks their linearizability
     beliefs           checks that no two clients believe that they hold conflicting locks
+    belief_reader     derives those beliefs from commands and replies
 """

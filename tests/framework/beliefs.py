@@ -165,6 +165,18 @@ class Beliefs:
         if (belief := self.held.get(hold)) is not None:
             self.held[hold] = belief._replace(count=max(belief.count - 1, 0))
 
+    def canceled(self, hold: Hold) -> None:
+        """Like `released`, for a grant that the client cancels unused, so that ATLEAST need not apply."""
+        self.released(hold)
+        if (belief := self.held.get(hold)) is not None and not belief.count:
+            self.held[hold] = belief._replace(min_hold_until_ms=-NEVER)
+
+    def tying(self, hold: Hold, connection: Hashable) -> None:
+        """The holder asks to tie its hold to a connection. An earlier tie counts until the reply arrives."""
+        belief = self.held[hold]
+        if belief.terms.connection is None:
+            self.held[hold] = belief._replace(terms=belief.terms._replace(connection=connection))
+
     def lost(self, hold: Hold) -> None:
         """The client was told that it has lost the hold."""
         if (belief := self.held.get(hold)) is not None:
