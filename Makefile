@@ -21,6 +21,7 @@
 #   make test-pythons      Run the Python client's tests on Python 3.9, 3.10 and 3.14.
 #   make test-kubernetes   Follow docs/kubernetes.md on a real, private Kubernetes, with clients. Needs root.
 #   make sim               Run 200 simulator seeds, starting at a random seed.
+#   make explore           Check every short sequence of commands and faults on the real state machine and Raft core.
 #   make spec              Check the models in spec/ with Spin at full bounds, and replay them on the real classes.
 #   make safety            Check real nodes under faults for ten minutes, with Redis as a control.
 #   make fuzz              Run the property tests with many more examples.
@@ -200,6 +201,9 @@ fuzz: $(DEV_READY)
 
 sim: $(DEV_READY) $(COMPILED)
 	$(BIN)/python -m tests.sim --seeds 200 $(ARGS)
+
+explore: $(DEV_READY) $(COMPILED)
+	$(BIN)/python -m tests.explore $(ARGS)
 
 spec: $(DEV_READY)
 	@{ command -v spin && command -v gcc; } >/dev/null || scripts/apt-install spin gcc libc6-dev

@@ -1,0 +1,10 @@
+"""Exhaustive search of the real code: every short sequence of steps from a small alphabet.
+
+    python -m tests.explore [--only GLOB] [--depth N] [--list] [--pure-python]
+
+The report gives the depth that each search has exhausted. For a violation, it prints the shortest
+counterexample, and the exit status is 1.
+
+    search      breadth-first search of any state space
+    campaign    the command line: runs all searches in parallel, and prints the report
+"""

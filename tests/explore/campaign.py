@@ -1,0 +1,87 @@
+"""The command line of `python -m tests.explore`: runs the searches in parallel, and prints the report."""
+
+# ruff: noqa: T201
+
+from __future__ import annotations
+
+import argparse
+import dataclasses
+import fnmatch
+import math
+import multiprocessing
+import os
+import time
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+from resplock import compiled
+from tests.explore.search import Search
+
+
+def all_searches() -> list[Search[Any, Any]]:
+    """Return the searches of a full run, the longest first, so that all cores stay busy until the end."""
+    return []
+
+
+class _Row(NamedTuple):
+    text: str
+    states: int
+    seconds: float
+    counterexample: str
+
+
+def _run(search: Search[Any, Any]) -> _Row:
+    started = time.process_time()
+    outcome = search.run()
+    seconds = time.process_time() - started
+    verdict = "VIOLATION" if outcome.violation else "exhausted" if outcome.is_exhausted else ""
+    counts = f"{outcome.depth:>5} {outcome.states:>9} {outcome.transitions:>11} {seconds:>7.1f}"
+    return _Row(
+        f"{search.name:<36} {counts}  {verdict}".rstrip(),
+        outcome.states,
+        seconds,
+        search.explain(outcome),
+    )
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.explore")
+    parser.add_argument(
+        "--only", default="*", metavar="GLOB", help="run the searches with matching names"
+    )
+    parser.add_argument(
+        "--depth", type=int, help="search to this depth instead of the default bounds"
+    )
+    parser.add_argument(
+        "--jobs", type=int, default=os.cpu_count(), help="processes (default: one per core)"
+    )
+    parser.add_argument("--list", action="store_true", help="print the names of the searches")
+    parser.add_argument("--pure-python", action="store_true", help="ignore the compiled build")
+    options = parser.parse_args(arguments)
+    searches = [each for each in all_searches() if fnmatch.fnmatchcase(each.name, options.only)]
+    if not searches:
+        parser.error(f"no search matches {options.only!r}; --list prints their names")
+    if options.list:
+        print(*(each.name for each in searches), sep="\n")
+        return 0
+    if options.depth is not None:
+        searches = [
+            dataclasses.replace(each, max_depth=options.depth, max_states=math.inf)
+            for each in searches
+        ]
+    print(f"build: {'compiled' if compiled.is_in_use() else 'pure Python'}")
+    print(f"{'search':<36} depth    states transitions   CPU s", flush=True)
+    rows = []
+    # Forked workers inherit the choice of build. Each runs one search, and so returns its memory.
+    with multiprocessing.get_context("fork").Pool(options.jobs, maxtasksperchild=1) as pool:
+        for row in pool.imap(_run, searches):
+            print(row.text, flush=True)
+            rows.append(row)
+    counterexamples = [row.counterexample for row in rows if row.counterexample]
+    for each in counterexamples:
+        print(f"\n{each}")
+    print(
+        f"\n{len(rows)} searches, {sum(row.states for row in rows)} states, "
+        f"{sum(row.seconds for row in rows):.0f} s of CPU time, {len(counterexamples)} violations"
+    )
+    return 1 if counterexamples else 0
