@@ -1,4 +1,4 @@
-"""The Go SDK as a user gets it: installed from Git into an empty project, with the documented programs.
+"""The Go SDK as a user gets it: installed from Git into an existing project, with the documented programs.
 
 sdk/go/check runs its unit tests and linters.
 """
@@ -6,7 +6,6 @@ sdk/go/check runs its unit tests and linters.
 from __future__ import annotations
 
 import re
-import shutil
 import signal
 import subprocess
 import sys
@@ -24,19 +23,14 @@ from tests.framework.waiting import eventually
 from tests.recipes import postgres
 from tests.recipes.hosts import Host, Site
 from tests.sdk import go_toolchain
+from tests.sdk.readme import block
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900)]  # a first run downloads and compiles
 
 README = go_toolchain.SDK / "README.md"
 PAGE = ROOT / "docs" / "go.md"
 PGX = "github.com/jackc/pgx/v5@v5.13.0"
-
-
-def block(page: Path, containing: str) -> str:
-    """Return the page's only code block with this text."""
-    blocks = re.findall(r"^```\w+\n(.*?)^```$", page.read_text(), re.DOTALL | re.MULTILINE)
-    (found,) = [each for each in blocks if containing in each]
-    return found
+COMMIT = "git add .; git -c user.name=test -c user.email=test@test commit -m test"
 
 
 class Project(NamedTuple):
@@ -57,7 +51,7 @@ class Project(NamedTuple):
 
     def write(self, name: str, source: str) -> None:
         path = self.directory / name
-        path.parent.mkdir(exist_ok=True)
+        path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(source)
         assert self.run(f"gofmt -d {name}") == ""
 
@@ -69,16 +63,46 @@ class Project(NamedTuple):
 
 
 @pytest.fixture(scope="module")
-def project(tmp_path_factory: pytest.TempPathFactory) -> Project:
-    """A project that has the README's example, and has installed the SDK as the README describes."""
-    origin, made = (Project(tmp_path_factory.mktemp(name)) for name in ("origin", "project"))
-    # The checkout's own history would lack uncommitted changes.
-    shutil.copytree(go_toolchain.SDK, origin.directory / "sdk" / "go")
-    origin.run("git init; git add .; git -c user.name=test -c user.email=test@test commit -m SDK")
-    made.run("go mod init app")
-    made.write("main.go", block(README, "func main"))
-    made.run(block(README, "git clone"), GIT_URL=origin.directory.as_uri())
+def origin(tmp_path_factory: pytest.TempPathFactory) -> str:
+    """The URL of a repository with all our Go files, including changes that are not committed."""
+    made = Project(tmp_path_factory.mktemp("origin"))
+    patterns = "sdk/go '*.go' '*go.mod' '*go.sum'"
+    Project(ROOT).run(
+        f"git ls-files -co --exclude-standard {patterns} | tar -cT - | tar -xC {made.directory}"
+    )
+    made.run(f"git init; {COMMIT}")
+    return made.directory.as_uri()
+
+
+def existing_project(directory: Path) -> Project:
+    """Make a project with a program and a test, for an older Go than the SDK needs."""
+    directory.mkdir()
+    made = Project(directory)
+    made.write("main.go", "package main\n\nfunc main() {}\n")
+    made.write(
+        "main_test.go",
+        'package main\n\nimport "testing"\n\nfunc TestMainReturns(*testing.T) { main() }\n',
+    )
+    made.run(f"go mod init app; go mod edit -go=1.22; git init; {COMMIT}")
     return made
+
+
+def follow_readme(project: Project, origin: str) -> Project:
+    project.run(block(README, "git clone"), GIT_URL=origin)
+    project.write("cmd/lockdemo/main.go", block(README, "func main"))
+    return project
+
+
+def expect_only_sdk_was_added(project: Project) -> None:
+    # Without a proxy, a stray dependency fails instead of being downloaded.
+    project.run("go mod tidy; go vet ./...; go test ./...; go build ./...", GOPROXY="off")
+    assert project.run("go list -m -f '{{.Path}}' all").split() == ["app", "resplock"]
+    assert project.run("go list ./...").split() == ["app", "app/cmd/lockdemo"]
+
+
+@pytest.fixture(scope="module")
+def project(tmp_path_factory: pytest.TempPathFactory, origin: str) -> Project:
+    return follow_readme(existing_project(tmp_path_factory.mktemp("project") / "app"), origin)
 
 
 @pytest.fixture(scope="module")
@@ -116,15 +140,26 @@ def output(site: Site, command: str) -> str:
     return host.printed().strip()
 
 
-def test_readme_example_runs_without_dependencies(
-    project: Project, site: Site, cluster: Cluster
+def test_readme_works_in_existing_project_and_its_clones(
+    origin: str, cluster: Cluster, tmp_path: Path
 ) -> None:
-    project.run("go build -o readme .")
-    printed = output(site, str(project.directory / "readme"))
-    assert re.fullmatch(r"holding orders/42 with fencing token [1-9]\d*", printed)
-    assert cluster.leader().call("LOCK.GET", "orders/42") is None
-    modules = project.run("go list -deps -f '{{with .Module}}{{.Path}}{{end}}' .")
-    assert set(modules.split()) == {"app", "resplock"}
+    project = follow_readme(existing_project(tmp_path / "app"), origin)
+    leader = cluster.leader()
+    commands = block(README, "go run").replace("127.0.0.1:7379", f"{leader.host}:{leader.port}")
+    assert re.fullmatch(r"holding orders/42 with fencing token [1-9]\d*\n", project.run(commands))
+    assert leader.call("LOCK.GET", "orders/42") is None
+    expect_only_sdk_was_added(project)
+    project.run(f"{COMMIT}; git clone . ../clone; cd ../clone; go mod vendor; go build ./...")
+
+
+def test_whole_repository_inside_project_adds_only_sdk(origin: str, tmp_path: Path) -> None:
+    project = existing_project(tmp_path / "app")
+    project.run(f"git -c protocol.file.allow=always submodule add {origin} third_party/resplock")
+    project.run(
+        "go mod edit -replace=resplock=./third_party/resplock/sdk/go; go get resplock@v0.0.0"
+    )
+    project.write("cmd/lockdemo/main.go", block(README, "func main"))
+    expect_only_sdk_was_added(project)
 
 
 def test_documented_test_starts_its_own_server(project: Project) -> None:
