@@ -14,7 +14,7 @@ from tests.compat.fetching import CannotFetch
 
 ROOT = Path(__file__).parents[2]
 SDK = ROOT / "sdk" / "typescript"
-_QUIET = {f"npm_config_{name}": "false" for name in ("audit", "fund", "update_notifier")}
+QUIET = {f"npm_config_{name}": "false" for name in ("audit", "fund", "update_notifier")}
 
 
 @functools.cache
@@ -38,11 +38,16 @@ def pinned(package: str) -> str:
 
 def npm(directory: Path, *words: str) -> None:
     path = f"{node_directory()}{os.pathsep}{os.environ['PATH']}"
-    variables = {**os.environ, **_QUIET, "PATH": path}
+    variables = {**os.environ, **QUIET, "PATH": path}
     done = subprocess.run(
         ["npm", *words], cwd=directory, env=variables, capture_output=True, text=True
     )
     assert done.returncode == 0, f"npm {' '.join(words)} failed:\n{done.stdout}{done.stderr}"
+
+
+def copy_sdk(target: Path) -> None:
+    """Copy the SDK as a fresh checkout has it."""
+    shutil.copytree(SDK, target, ignore=shutil.ignore_patterns("node_modules", "dist", "build"))
 
 
 def create(directory: Path, *packages: str) -> None:
@@ -50,7 +55,7 @@ def create(directory: Path, *packages: str) -> None:
     with tempfile.TemporaryDirectory() as temporary:
         # Build in a copy, so that concurrent tests share nothing and the checkout stays clean.
         source = Path(temporary) / "source"
-        shutil.copytree(SDK, source, ignore=shutil.ignore_patterns("node_modules", "dist", "build"))
+        copy_sdk(source)
         npm(source, "ci", "--ignore-scripts", "--prefer-offline")
         npm(source, "pack", "--pack-destination", str(directory))
     (archive,) = directory.glob("resplock-*.tgz")

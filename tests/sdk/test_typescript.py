@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -21,7 +22,7 @@ from tests.framework.wire import by_field
 from tests.recipes import postgres
 from tests.recipes.hosts import Host, Site
 from tests.recipes.recipes import block
-from tests.sdk import npm_project
+from tests.sdk import npm_project, readme
 from tests.sdk.npm_project import ROOT, SDK, node
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
@@ -49,6 +50,27 @@ async function main(): Promise<void> {
 }
 void main();
 """
+EXISTING_PROJECT = {
+    "package.json": {
+        "private": True,
+        "scripts": {"build": "tsc"},
+        "devDependencies": {"typescript": "5.4.5", "@types/node": "20.19.43"},
+    },
+    # What `tsc --init` writes in TypeScript 5.4. With `commonjs`, it ignores the `exports` of a package.
+    "tsconfig.json": {
+        "compilerOptions": {
+            "strict": True,
+            "module": "commonjs",
+            "target": "es2016",
+            "outDir": "dist",
+        }
+    },
+    "src/index.ts": """
+        import { Client } from "resplock";
+        import { startServer } from "resplock/testing";
+        console.log(typeof Client, typeof startServer);
+    """,
+}
 STRICT = {
     "strict": True,
     "exactOptionalPropertyTypes": True,
@@ -95,10 +117,34 @@ def run(site: Site, program: Path) -> str:
 
 
 def readme_example() -> str:
-    (example,) = re.findall(
-        r"^```js\n(.*?)^```$", (SDK / "README.md").read_text(), re.MULTILINE | re.DOTALL
-    )
-    return example
+    return readme.block(SDK / "README.md", "withLock")
+
+
+def test_readme_works_in_existing_project_and_its_clones(site: Site, tmp_path: Path) -> None:
+    def shell(directory: Path, script: str) -> str:
+        variables = environment(site.variables)
+        done = subprocess.run(
+            ["sh", "-ec", script], cwd=directory, env=variables, capture_output=True, text=True
+        )
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    checkout, project, clone = (tmp_path / name for name in ("resplock", "app", "clone"))
+    npm_project.copy_sdk(checkout / "sdk" / "typescript")
+    (project / "src").mkdir(parents=True)
+    for name, content in EXISTING_PROJECT.items():
+        (project / name).write_text(content if isinstance(content, str) else json.dumps(content))
+    site.variables.update(npm_project.QUIET, npm_config_prefer_offline="true")
+    install = readme.block(SDK / "README.md", "npm pack")
+    assert install in (ROOT / "docs/typescript.md").read_text()
+    shell(project, install.replace("/path/to/resplock", str(checkout)))
+    (project / "example.mjs").write_text(readme_example())
+
+    # Another machine has only the project's own files.
+    shutil.rmtree(checkout)
+    shutil.copytree(project, clone, ignore=shutil.ignore_patterns("node_modules"))
+    printed = shell(clone, "npm ci; npm run build; node dist/index.js; node example.mjs")
+    assert re.search(r"function function\nworking with fencing token \d+\n$", printed)
 
 
 def test_package_has_no_dependencies_or_install_scripts(project: Path) -> None:
