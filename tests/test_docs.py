@@ -67,6 +67,15 @@ def test_every_link_resolves(page: Path) -> None:
     assert broken == []
 
 
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+def test_table_rows_have_as_many_cells_as_their_header(page: Path) -> None:
+    for table in re.findall(r"(?:^\|.*\n)+", without_code(page), re.MULTILINE):
+        # GitHub splits a row at every unescaped bar, even inside code.
+        bars = {row: len(re.findall(r"(?<!\\)\|", row)) for row in table.splitlines()}
+        header = next(iter(bars.values()))
+        assert [row for row, count in bars.items() if count != header] == []
+
+
 def test_pages_that_messages_and_alerts_name_exist() -> None:
     named = {"docs/memory.md"}  # by `resplock status` of 0.5.0 and 0.6.0
     for source in [*ROOT.glob("resplock/**/*.py"), *ROOT.glob("deploy/**/*.y*ml")]:
