@@ -87,11 +87,15 @@ class SnapshotManager:
     @property
     def can_start(self) -> bool:
         """Whether the state matches `applied_index` and is not tainted, so that a snapshot can start."""
+        # The core's applied index moves to a received snapshot a turn before the state does.
+        if self._installing:
+            return False
         return not self._applier.has_long_entry and self._recovery.may_take_snapshot
 
     def start(self) -> tuple[SnapshotMeta, TableSnapshot]:
         """Freeze the current state for a snapshot. Call `on_taken` once the snapshot is durable."""
-        assert self.can_start, "cannot take a snapshot in the middle of an entry"
+        assert self.can_start, "the state is unusable, or does not match the applied index"
+        assert self.core.applied_index >= self.newest.index, "the state is older than its snapshot"
         meta = SnapshotMeta(
             self.core.applied_index,
             self._applier.applied_term,
@@ -109,10 +113,13 @@ class SnapshotManager:
 
         Entries after the current snapshot are kept, so the state is recoverable if the new file is corrupt.
         """
-        return self._retention.compactable_index(self.newest.index, self.interval_bytes)
+        index = self._retention.compactable_index(self.newest.index, self.interval_bytes)
+        assert index <= self.newest.index, "a rebuild needs the entries after the current snapshot"
+        return index
 
     def on_taken(self, meta: SnapshotMeta, length: int) -> None:
         """Record that a snapshot of `length` bytes is durable, and report the compaction to the core."""
+        assert meta.index <= self.core.applied_index, "a snapshot covers only applied entries"
         # A peer's newer snapshot may have been installed while this one was being written.
         if meta.index > self.newest.index:
             self.newest = meta

@@ -46,6 +46,18 @@ def arrive(server: Server, leader: Server, meta: SnapshotMeta, chunks: list[byte
     leader.node.snapshots.on_sent(server.id, Index(meta.index), ok=True)
 
 
+def test_no_snapshot_starts_before_received_one_is_installed() -> None:
+    """It would have the old state under the received snapshot's index, and replace that file."""
+    trio, meta, chunks = begin_to_send()
+    follower = trio["n3"]
+    arrive(follower, trio["n1"], meta, chunks)
+    assert follower.node.core.applied_index == meta.index
+    assert follower.node.table.last_version < trio["n1"].node.table.last_version
+    assert not follower.node.snapshots.can_start
+    follower.turn()
+    assert follower.node.snapshots.can_start
+
+
 def test_log_after_snapshot_in_transfer_is_retained() -> None:
     """The follower needs no second snapshot, however many were taken meanwhile."""
     trio, meta, chunks = begin_to_send()
