@@ -25,7 +25,8 @@ def propose_floor(leader: Leader, stamp_ms: TimestampMs, unix_ms: int) -> None:
         core.propose_configuration(
             configurations.with_level(core.configuration, levels.RELEASE_0_6)
         )
-    elif not core.is_transferring:
+    # Like any batch, it must wait until the commands that were sent to a previous leader are resolved.
+    elif leader.backlog.can_dispatch():
         batch = Batch()
         # The floor is Unix time in microseconds. It is at least 1, because a last token of 0 means that this
         # step is still to be done.

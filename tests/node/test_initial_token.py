@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from resplock import levels
 from resplock.limits import CLOCK_TOKEN_MAX
-from resplock.operations import Granted, RaiseTokenFloor
+from resplock.node import NotReadyReason, NotReadySource
+from resplock.operations import Granted, InDoubt, RaiseTokenFloor
 from tests.node.servers import UNIX_MS, Caller, Server, Trio, acquire
 
 
@@ -26,6 +27,26 @@ def test_early_command_waits_for_floor_although_member_is_down() -> None:
     assert UNIX_MS * 1000 < token <= trio["n1"].unix_ms * 1000
     follower = trio["n2"].node.table
     assert (follower.last_version, follower.feature_level) == (token, levels.RELEASE_0_6)
+
+
+def test_floor_waits_for_commands_sent_to_previous_leader() -> None:
+    """The pipeline cannot match an entry to a batch that is behind one of another view."""
+    trio, caller = Trio(), Caller()
+    for server in trio.servers.values():
+        server.node.has_clock_tokens = True
+    trio["n1"].node.readiness.set(NotReadySource.FORMATION, NotReadyReason("forming", "", ""))
+    trio.elect("n1")
+    trio.pass_time(100)
+    trio.isolated = {"n1"}
+    trio["n2"].node.submit(caller, [acquire("a")])
+    trio.settle()
+    trio["n3"].node.link_down(trio["n1"].id)
+    trio["n3"].node.core.now += trio["n3"].config.election_ticks
+    trio.elect("n2")
+    trio.pass_time(200)
+    assert caller.take() == [InDoubt()]
+    assert trio["n2"].node.table.last_version > UNIX_MS
+    assert not trio["n2"].node.pipeline
 
 
 def test_new_cluster_reaches_newest_level_when_last_member_connects() -> None:
