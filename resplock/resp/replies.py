@@ -110,7 +110,9 @@ def _bulk_or_text(value: bytes | str) -> bytes:
 def _integer(value: int) -> bytes:
     if 0 <= value < PRECOMPUTED_INTEGERS:
         return _INTEGERS[value]
-    assert -(2**63) <= value < 2**63, "RESP integers have 64 bits"
+    # Not an assertion, which would stop each node that a client sends the same command to.
+    if not -(2**63) <= value < 2**63:
+        raise OverflowError(f"{value} does not fit into a RESP integer, which has 64 bits")
     return b":%d\r\n" % value
 
 

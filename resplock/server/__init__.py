@@ -29,5 +29,7 @@ with `disk`. The reply returns through `clients`.
     clocks           monotonic and wall-clock time
     heap             garbage collector and allocator settings; loading and freeing copies of the state
     memory_limit     the default for maxmemory, and warnings about the limit
+    tasks            reports failed tasks, and makes calls in threads safe to cancel
+    assertions       exits the process if an assertion fails
     watchdog         exits the process if the event loop hangs
 """

@@ -31,7 +31,7 @@ from resplock.raft.core import RaftCore
 from resplock.raft.log_reports import AckWatermark
 from resplock.server.disk.files import replace_file, storage_errors, sync_directory
 from resplock.server.peers import Peers, Unreachable
-from resplock.server.peers.tasks import in_thread, raise_task_error
+from resplock.server.tasks import in_thread, raise_task_error
 
 logger = structlog.get_logger()
 

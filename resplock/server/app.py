@@ -30,6 +30,7 @@ from resplock.raft.config import UNCOMMITTED_BYTES_MAX, RaftConfig
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Configuration, HardState, Member
 from resplock.server.ack_watermarks import AckWatermarkStore
+from resplock.server.assertions import exit_on_failed_assertion
 from resplock.server.client_ports import ClientPorts, bind_ports
 from resplock.server.clients import acl_changes
 from resplock.server.clients.access_control.access import DEFAULT_USER
@@ -61,9 +62,9 @@ from resplock.server.membership.membership_conflict import MembershipConflictDet
 from resplock.server.membership.provenance import ProvenanceStore
 from resplock.server.memory_limit import set_limit, settle_withheld_limit
 from resplock.server.peers import Identity, Peers
-from resplock.server.peers.tasks import raise_task_error
 from resplock.server.reload import Reloader
 from resplock.server.reporting import logs
+from resplock.server.tasks import raise_task_error
 from resplock.server.tls import TlsReloader
 from resplock.server.users_file import UsersFileWatcher
 from resplock.server.users_marker import UsersMarker
@@ -168,6 +169,7 @@ class Server:
         queues their commands, and eventually replies that there is no leader.
         """
         loop = asyncio.get_running_loop()
+        exit_on_failed_assertion(loop)
         self._stopping = asyncio.Event()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self._shut_down)

@@ -16,6 +16,7 @@ import structlog
 
 from resplock.node import NotReadyReason, NotReadySource
 from resplock.server.engine import Engine
+from resplock.server.tasks import raise_task_error
 
 logger = structlog.get_logger()
 
@@ -31,6 +32,7 @@ class DataDirectoryWatcher:
         """Start the withdrawal if the log's files are missing."""
         if self._task is None and self._engine.log.missing is not None:
             self._task = asyncio.get_running_loop().create_task(self._take_out_of_service())
+            self._task.add_done_callback(raise_task_error)
 
     async def _take_out_of_service(self) -> None:
         engine, id = self._engine, self._engine.node.core.id

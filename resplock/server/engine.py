@@ -381,6 +381,8 @@ class Engine(TurnIO):
             if client is not None:
                 try:
                     client.deliver(results)
+                except AssertionError:
+                    raise
                 except Exception:
                     logger.exception("failed to deliver a reply")
                     client.abort()
@@ -391,6 +393,8 @@ class Engine(TurnIO):
         if turn_ns > slow_ns or commit_ns > slow_ns:
             try:
                 self.observer.record_turn(turn_ns, commit_ns, replies)
+            except AssertionError:
+                raise
             except Exception:
                 logger.exception("failed to record a slow turn")
 
@@ -398,6 +402,8 @@ class Engine(TurnIO):
         """Publish events. On failure, disconnect the subscribers, so that they know they missed events."""
         try:
             self.on_events(events)
+        except AssertionError:
+            raise
         except Exception:
             logger.exception("failed to publish lock events")
             self.on_events_lost()

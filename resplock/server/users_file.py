@@ -26,6 +26,7 @@ from resplock.server.clients.access_control.auth import Authenticator
 from resplock.server.clients.access_control.startup_gate import UsersFileWait
 from resplock.server.clocks import now_ms
 from resplock.server.engine import Engine
+from resplock.server.tasks import raise_task_error
 from resplock.server.users_marker import UsersMarker
 from resplock.text_files import decode
 
@@ -126,6 +127,7 @@ class UsersFileWatcher:
     def start(self, stopping: asyncio.Event) -> None:
         """Poll the file for changes until `stopping` is set."""
         self._task = asyncio.get_running_loop().create_task(self._watch(stopping))
+        self._task.add_done_callback(raise_task_error)
 
     async def _watch(self, stopping: asyncio.Event) -> None:
         """Load changed contents once two reads agree, because a half-written file can be valid.

@@ -74,7 +74,7 @@ def test_value_encodes_to_resp2_and_resp3_bytes(value: object, two: bytes, three
 def test_unsupported_type_or_oversized_integer_cannot_be_encoded() -> None:
     with pytest.raises(KeyError):
         encode(object(), 3)
-    with pytest.raises(AssertionError):
+    with pytest.raises(OverflowError):
         encode(2**63, 3)
 
 

@@ -556,6 +556,8 @@ class Connection(asyncio.Protocol):
         try:
             self.output.flush()
             self._transport.write(data)
+        except AssertionError:
+            raise
         except Exception:
             logger.exception("failed to deliver a push message", **self.log_fields())
             self.abort()

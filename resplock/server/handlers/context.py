@@ -23,6 +23,7 @@ from resplock.server.health import DataPaths, Health, HealthTracker, assess
 from resplock.server.membership.auto_join import AutoJoin
 from resplock.server.memory_limit import set_limit
 from resplock.server.peers import Hello, Identity, LinkStatus
+from resplock.server.tasks import raise_task_error
 from resplock.server.tls import TlsReloader
 from resplock.server.topology import ClusterView, Topology
 from resplock.server.users_file import UsersFileWatcher
@@ -142,6 +143,7 @@ class ServerContext:
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)  # the event loop keeps only a weak reference
         task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(raise_task_error)
 
     def change_settings(self, values: Mapping[str, Any]) -> None:
         """Override settings by field name, for all later operations."""

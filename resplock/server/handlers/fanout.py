@@ -166,7 +166,8 @@ class Fanout:
             call = find(argv).bind(argv, 0)
         except CommandError:
             return None  # the sender may run a newer release
-        assert isinstance(call, LocalCall)
+        if not isinstance(call, LocalCall):
+            return None  # likewise: the command is not local in this release
         command = self._commands[call.command.name]
         if user is not None and command.run_as is not None:
             return command.run_as(self._context, call, user)

@@ -56,6 +56,8 @@ class HistoryQueries:
                 answers = await self._ask_all(query)
                 protocol = connection.output.protocol
                 value = await asyncio.to_thread(_encode_reply, query, answers, protocol)
+            except AssertionError:
+                raise
             except Exception:
                 logger.exception("query failed: internal error (this is a bug, please report it)")
                 value = ErrorValue("ERR", "the query failed: internal error")

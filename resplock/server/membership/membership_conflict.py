@@ -28,6 +28,7 @@ from resplock.node import Node, NotReadyReason, NotReadySource
 from resplock.server.disk.files import replace_file, storage_errors
 from resplock.server.membership.provenance import Origin
 from resplock.server.peers import Hello, Peers, Unreachable
+from resplock.server.tasks import raise_task_error
 from resplock.server.tls.certificates import Certificate
 
 logger = structlog.get_logger()
@@ -122,6 +123,7 @@ class MembershipConflictDetector:
             loop.call_later(_CHECK_INTERVAL_S, self._checking.pop, claim)
 
         task.add_done_callback(schedule_removal)
+        task.add_done_callback(raise_task_error)
 
     async def _check(self, claim: MembershipClaim, certificate: Certificate | None) -> None:
         """Probe the claimant, and accept or clear the claim according to the member list in its reply."""

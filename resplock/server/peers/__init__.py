@@ -13,7 +13,6 @@ I/O layer.
     handshake      the handshake, which identifies a peer and accepts or rejects it
     peer_warnings  rate-limited warnings about peers
     snapshots      sends and receives snapshot files
-    tasks          helpers for asyncio tasks and threads
 
 This package does not decide membership, or which of two servers with the same ID is the member. It only
 reports which server has connected. Without TLS, any process that can reach the peer port is trusted as a

@@ -17,7 +17,7 @@ from resplock.server.peers import handshake
 from resplock.server.peers.handshake import ConnectionKind, HandshakeRejected, Hello, Unreachable
 from resplock.server.peers.links import Link, Session
 from resplock.server.peers.stream import Stream
-from resplock.server.peers.tasks import raise_task_error
+from resplock.server.tasks import raise_task_error
 
 if TYPE_CHECKING:
     from resplock.server.peers.peers import Peers
@@ -85,6 +85,8 @@ class Dialer:
             for outcome in await asyncio.gather(*dialing, return_exceptions=True):
                 if isinstance(outcome, tuple):
                     outcome[0].abort("the other connection failed")
+                elif isinstance(outcome, AssertionError):
+                    raise outcome from None
             raise
 
     def _attach(self, link: Link, number: int, connections: list[tuple[Stream, Hello]]) -> Session:

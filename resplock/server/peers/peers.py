@@ -241,6 +241,8 @@ class Peers:
             return False
         try:
             payload = self._encode(message)
+        except AssertionError:
+            raise
         except Exception:
             logger.exception("link closed: a message could not be encoded", peer=peer_id)
             self._loop.call_soon(self.link(peer_id).end, "a message could not be encoded")
@@ -260,6 +262,8 @@ class Peers:
             for stream in self._queued:
                 try:
                     stream.flush()
+                except AssertionError:
+                    raise
                 except Exception:
                     logger.exception("failed to send messages to a peer", address=stream.address)
                     self._loop.call_soon(stream.fail, "failed to send to the peer")

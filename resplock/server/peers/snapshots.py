@@ -53,7 +53,7 @@ from resplock.server.peers.handshake import (
 )
 from resplock.server.peers.peers import Peers
 from resplock.server.peers.stream import Payload, Stream
-from resplock.server.peers.tasks import in_thread, raise_task_error
+from resplock.server.tasks import in_thread, raise_task_error
 from resplock.state.table import LockTable
 from resplock.types import NodeId
 

@@ -163,9 +163,13 @@ def _capture_python_output() -> None:
     logging.basicConfig(handlers=[_Forwarder()], level=logging.WARNING)
     logging.captureWarnings(True)
     sys.excepthook = _log_uncaught
-    threading.excepthook = lambda args: _log_uncaught(
-        args.exc_type, args.exc_value, args.exc_traceback
-    )
+    threading.excepthook = _handle_thread_error
+
+
+def _handle_thread_error(args: threading.ExceptHookArgs) -> None:
+    if isinstance(args.exc_value, AssertionError):  # see `server.assertions`
+        exit_with_error(args.exc_value)
+    _log_uncaught(args.exc_type, args.exc_value, args.exc_traceback)
 
 
 def _log_uncaught(

@@ -121,6 +121,8 @@ class HandshakeThrottle:
             self._waiting_bytes -= size
             try:
                 layer.advance_handshake()
+            except AssertionError:
+                raise
             except Exception:  # from the inner protocol's callbacks
                 logger.exception("closed a connection because of an error after its TLS handshake")
                 layer.abort()

@@ -16,6 +16,7 @@ import structlog
 from resplock.config import Settings
 from resplock.errors import ConfigError
 from resplock.server.clocks import unix_ms
+from resplock.server.tasks import raise_task_error
 from resplock.server.tls.contexts import TlsContexts, build_contexts
 from resplock.server.tls.pem_files import FileStats, stat_files
 
@@ -121,6 +122,7 @@ class TlsReloader:
 
     def _start_poll(self) -> None:
         self._poll_task = asyncio.get_running_loop().create_task(self._poll_files())
+        self._poll_task.add_done_callback(raise_task_error)
 
     async def _poll_files(self) -> None:
         """Reload the certificates if their files have changed.

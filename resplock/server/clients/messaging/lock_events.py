@@ -231,6 +231,8 @@ class LockEvents:
     def _publish_pending(self) -> None:
         try:
             self._publish_batch()
+        except AssertionError:
+            raise
         except Exception:
             logger.exception("failed to publish lock events")
             self.disconnect_subscribers("an event could not be published")

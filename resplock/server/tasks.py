@@ -12,7 +12,7 @@ _Result = TypeVar("_Result")
 
 
 def raise_task_error(task: asyncio.Task[None]) -> None:
-    """Re-raise a finished task's exception, so that the event loop logs it. Use as a done callback."""
+    """Re-raise a finished task's exception, so that the event loop handles it. Use as a done callback."""
     if not task.cancelled():
         task.result()
 
@@ -31,4 +31,6 @@ async def in_thread(
         while not call.done():
             with contextlib.suppress(asyncio.CancelledError):
                 await asyncio.wait([call])
+        if not call.cancelled() and isinstance(call.exception(), AssertionError):
+            call.result()  # the caller no longer needs the outcome, but this error must not be lost
         raise
