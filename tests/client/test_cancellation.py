@@ -66,6 +66,20 @@ async def test_canceled_observer_stops_waiting(
         await cancel_after(iterations, observe())
 
 
+async def test_cancelable_raises_cancellation_of_running_task() -> None:
+    async def ignore_cancellation() -> None:
+        with suppress(asyncio.CancelledError):
+            await asyncio.sleep(0)
+
+    async def cancel_self() -> None:  # as the SIGINT handler of `asyncio.run` does
+        task.cancel()
+        await cancelable(ignore_cancellation())
+
+    task = asyncio.create_task(cancel_self())
+    await asyncio.wait([task])
+    assert task.cancelled()
+
+
 @pytest.mark.parametrize("finish", [lambda: "reply", lambda: 1 // 0], ids=["returns", "raises"])
 async def test_cancelable_raises_ignored_cancellation(finish: Callable[[], object]) -> None:
     async def ignore_cancellation() -> object:

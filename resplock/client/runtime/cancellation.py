@@ -29,7 +29,8 @@ if sys.version_info >= (3, 11):
 
     async def cancelable(work: Coroutine[Any, Any, Result]) -> Result:
         """Await `work`. Raises CancelledError if the caller is canceled, even if `work` ignores that."""
-        before = cancellation_count()
+        if before := cancellation_count():
+            await _receive_pending_cancellation(work)
         try:
             result = await work
         except Exception:
@@ -37,6 +38,17 @@ if sys.version_info >= (3, 11):
             raise
         raise_if_canceled(before)
         return result
+
+    async def _receive_pending_cancellation(work: Coroutine[Any, Any, Any]) -> None:
+        """Raise a cancellation that was counted while the task was running, as after Ctrl-C.
+
+        It would otherwise arrive inside `work`, where the count no longer shows whether it was ignored.
+        """
+        try:
+            await asyncio.sleep(0)
+        except BaseException:
+            work.close()
+            raise
 
 else:
     _CANCEL_AGAIN_S = 0.05
