@@ -1,0 +1,150 @@
+"""The controls: bugs of released versions, and others like them, with the faults that expose each.
+
+A control patches a bug into the client, or runs the nodes at an old feature level. Its faults are one run of
+the sweep. If a change outdates them, list others with `--mutant NAME --sweep SCRIPT`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import Any
+
+import pytest
+
+from resplock import levels
+from resplock.client.lock_base import LockBase
+from resplock.client.protocol.acquisition import Acquisition
+from resplock.client.protocol.named_owners import NamedOwners
+from resplock.client.protocol.renewal import HoldRules
+from resplock.client.runtime import async_platform, async_runtime
+from resplock.client.runtime.link import Link
+from tests.framework.mutation import Registry
+from tests.sim.knobs import Knobs
+from tests.sim.mutants.mutation import Mutation, Patch, edit_source
+
+MUTANTS = Registry()
+_HOLD_EXISTS = "hold exists"
+
+
+def mutant(script: str, *faults: str, finds: str = _HOLD_EXISTS) -> Callable[[Mutation], Mutation]:
+    """Register a mutant, whose violation contains `finds`."""
+    return partial(MUTANTS.add, script=script, faults=faults, finds=finds)
+
+
+@contextmanager
+def mutant_applied(name: str | None) -> Iterator[None]:
+    """Apply a mutant, if any, for the duration of the context."""
+    with pytest.MonkeyPatch.context() as patch:
+        if name is not None:
+            MUTANTS[name].patch(patch)
+        yield
+
+
+def _run_0_6_0(patch: Patch) -> None:
+    patch.setattr(Knobs, "oldest_level", levels.RELEASE_0_6)
+
+
+# --- old feature levels ---------------------------------------------------------------------------
+
+
+@mutant("onclose", "late:LOCK.ACQUIRE:1")
+def level_16_ties_hold_to_closed_connection(patch: Patch) -> None:
+    """A late request ties an ONCLOSE hold to its closed connection, whose disconnect releases it."""
+    _run_0_6_0(patch)
+
+
+@mutant("transaction")
+def level_16_overwrites_grant_in_transaction(patch: Patch) -> None:
+    """A transaction with a LOCK command overwrites the grant that it has made to a waiter."""
+    _run_0_6_0(patch)
+
+
+@mutant("no-ttl", "cut-late:LOCK.ACQUIRE:3", "cancel:before Sleep:1", finds="no orphan")
+def level_15_grants_canceled_acquire(patch: Patch) -> None:
+    """An abandoned acquire arrives after its cleanup, and no client releases its grant."""
+    patch.setattr(Knobs, "oldest_level", levels.RELEASE_0_5)
+
+
+# --- late commands --------------------------------------------------------------------------------
+
+
+@mutant("multi", "slow:reply to LOCK.MACQUIRE:4", "cut-late:LOCK.RELEASE:3")
+def lost_grant_is_released_without_token(patch: Patch) -> None:
+    """The late release of a MultiLock's lost grant frees the next hold."""
+    old, new = "release(name, self._token, version)", "('LOCK.RELEASE', name, self._token)"
+    edit_source(patch, Acquisition._release, old, new)
+
+
+@mutant("named", "cut-late:LOCK.RELEASE:1")
+def token_with_unanswered_release_is_used(patch: Patch) -> None:
+    """A late release frees its owner's next hold, which has the same token."""
+    edit_source(patch, NamedOwners.retire, "each.is_retired = True", "pass")
+
+
+@mutant("lock", "cut-late:LOCK.RENEW:2")
+def unanswered_renewal_is_forgotten(patch: Patch) -> None:
+    """A late renewal shortens an extended hold."""
+    _run_0_6_0(patch)
+    edit_source(patch, HoldRules._try_to_set_ttl, "kind is not ErrorKind.IN_DOUBT and ", "")
+
+
+@mutant("lock", "cut-late:LOCK.RENEW:1")
+def unanswered_confirmation_is_forgotten(patch: Patch) -> None:
+    """A late renewal that was to confirm a grant shortens the extended hold."""
+    _run_0_6_0(patch)
+    edit_source(patch, LockBase._register_hold, "if grant.is_renewal_in_doubt:", "if False:")
+
+
+@mutant("two-objects", "pause:after LOCK.RENEW:4")
+def renewal_ignores_other_object(patch: Patch) -> None:
+    """A renewal through one lock object shortens the hold of another, which has the same owner."""
+    edit_source(patch, HoldRules._try_to_set_ttl, "if hold.has_named_owner:", "if False:")
+
+
+# --- deadlines ------------------------------------------------------------------------------------
+
+
+@mutant("lock", "slow:reply to LOCK.ACQUIRE:4", finds="tokens rise")
+def ttl_counts_from_grant_reply(patch: Patch) -> None:
+    """The deadline is measured from the arrival of the grant."""
+    edit_source(patch, Acquisition._run, "self._first_sent_at", "self._clock()")
+
+
+@mutant("lock", "pause:after LOCK.RENEW:2", finds="tokens rise")
+def ttl_counts_from_renewal_reply(patch: Patch) -> None:
+    """The deadline is measured from the arrival of a renewal's reply."""
+    edit_source(patch, HoldRules._try_to_set_ttl, "own.sent_at or sent_at", "self._clock()")
+
+
+# --- cancellation ---------------------------------------------------------------------------------
+
+
+@mutant("no-ttl", "cancel:after LOCK.ACQUIRE:2", finds="no orphan")
+def abandoned_acquire_is_not_canceled(patch: Patch) -> None:
+    """A task is canceled between its grant and the return of `acquire`, and the lock stays held."""
+    edit_source(patch, Acquisition.steps, "if self._in_doubt:", "if False:")
+
+
+@mutant("no-ttl", "cancel:after LOCK.ACQUIRE:2", "reset:LOCK.CANCEL:1", finds="no orphan")
+def cancellation_is_not_retried(patch: Patch) -> None:
+    """A lost LOCK.CANCEL leaves the lock held."""
+    patch.setattr(LockBase, "_retry_in_background", lambda self, cancellation: None)
+
+
+@mutant("lock", "cancel:before LOCK.ACQUIRE:2", finds="ignored its task's cancellation")
+def cancellation_during_write_is_lost(patch: Patch) -> None:
+    """A canceled task keeps waiting and gets the lock, because `asyncio.wait_for` hides the cancellation."""
+
+    def cancelable(work: Coroutine[Any, Any, Any]) -> Coroutine[Any, Any, Any]:
+        return work
+
+    patch.setattr(async_runtime, "cancelable", cancelable)
+    patch.setattr(async_platform, "raise_if_canceled", lambda count: None)
+
+
+@mutant("lock", "reset:reply to LOCK.RENEW:2", finds="has not returned a pooled connection")
+def connection_leaks_after_error(patch: Patch) -> None:
+    """A connection that has failed never returns to the application's pool."""
+    edit_source(patch, Link._end_after_error, "await lease.end(is_reusable=is_reply)", "pass")

@@ -1,0 +1,130 @@
+"""The simulator's runtime for the client's effects, and the replacements for its clock and randomness."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import logging
+import random
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any
+
+import pytest
+import redis.backoff
+from redis.asyncio import Connection
+
+from resplock.client import lock_base, locks
+from resplock.client.protocol import effects
+from resplock.client.protocol.effects import Dependencies, Effect, LockMutex, Send, Sleep, Steps
+from resplock.client.protocol.hold import Hold
+from resplock.client.runtime import naming, shared_waits
+from resplock.client.runtime.async_runtime import AsyncRuntime
+from resplock.server import clocks
+from resplock.server.clients import turn_budget
+from tests.sim.environment.world import S
+from tests.sim.python_client.plans import Fault
+from tests.sim.python_client.sockets import SLOW_US
+
+if TYPE_CHECKING:
+    from tests.sim.python_client.application import Application
+    from tests.sim.python_client.cluster import Cluster
+
+
+class SimRuntime(AsyncRuntime):
+    """Executes effects like the asyncio runtime, with a fault point before and after each."""
+
+    def __init__(self, client: Any, app: Application) -> None:
+        super().__init__(client)
+        self._app = app
+
+    async def run(self, steps: Steps[Any]) -> Any:
+        return await super().run(self._with_fault_points(steps, asyncio.current_task()))
+
+    def start(self, steps: Steps[Any], then: Callable[[], None]) -> Any:
+        """Run a rule in the background. Like a thread, it may continue after it is canceled."""
+        if self._app.cancels_jobs:
+            return super().start(steps, then)
+        pending = [then]
+        super().start(steps, lambda: pending and pending[0]())
+        return SimpleNamespace(cancel=pending.clear)
+
+    def _with_fault_points(self, steps: Steps[Any], task: Any) -> Steps[Any]:
+        try:
+            effect = next(steps)
+            while True:
+                try:
+                    outcome = yield from self._execute(effect, task)
+                except GeneratorExit:
+                    raise
+                except BaseException as error:  # noqa: BLE001 - the rule handles or re-raises it
+                    effect = steps.throw(error)
+                else:
+                    effect = steps.send(outcome)
+        except StopIteration as end:
+            return end.value
+
+    def _execute(self, effect: Effect, task: Any) -> Steps[Any]:
+        name = str(effect.args[0]) if isinstance(effect, Send) else type(effect).__name__
+        # A cancellation takes effect at the effect's first `await`, but a pause needs one of its own.
+        if self._inject(f"before {name}", task) is Fault.PAUSE:
+            yield Sleep(0)
+        outcome = yield effect
+        # No `await` separates the acquisition of a mutex from the rule that must release it.
+        if not isinstance(effect, LockMutex) and self._inject(f"after {name}", task):
+            yield Sleep(0)
+        return outcome
+
+    def _inject(self, label: str, task: Any) -> Fault | None:
+        app = self._app
+        # An application can cancel only its own calls.
+        choices = (Fault.PAUSE, Fault.CANCEL) if task in app.calling else (Fault.PAUSE,)
+        fault = app.fault_at(label, choices)
+        if fault is Fault.PAUSE:
+            app.loop.pause(SLOW_US)
+        elif fault is Fault.CANCEL:
+            task.cancel()
+        return fault
+
+
+@contextmanager
+def simulated_client(cluster: Cluster) -> Iterator[None]:
+    """Make the client, redis-py and the server's connections depend on nothing but the seed."""
+    world, ids = cluster.world, itertools.count(1)
+    rng = world.rng("client library")
+
+    def new_id() -> str:
+        return f"r{next(ids)}"
+
+    def new_runtime(client: Any) -> SimRuntime:
+        return SimRuntime(client, cluster.apps[asyncio.get_running_loop()])
+
+    def clock_gettime(_: int) -> float:
+        return asyncio.get_running_loop().time()
+
+    connections: list[Connection] = []
+    connect = Connection._connect
+
+    async def remember_and_connect(connection: Connection) -> None:
+        connections.append(connection)
+        await connect(connection)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Connection, "_connect", remember_and_connect)
+        patch.setattr(locks, "AsyncRuntime", new_runtime)
+        patch.setattr(effects, "time", SimpleNamespace(clock_gettime=clock_gettime))
+        patch.setattr(lock_base, "DEFAULT_DEPENDENCIES", Dependencies(effects.clock, rng, new_id))
+        patch.setattr(lock_base, "new_token", lambda: b"o%d" % next(ids))
+        patch.setattr(naming, "default_name", lambda: "app")
+        patch.setattr(shared_waits, "random", SimpleNamespace(Random=lambda: rng))
+        patch.setattr(redis.backoff, "random", random.Random(rng.random()))
+        patch.setattr(Hold, "__hash__", lambda hold: hold.version)  # the client iterates over sets
+        patch.setattr(logging.getLogger("resplock.client"), "disabled", True)
+        patch.setattr(clocks, "clock_gettime_ns", lambda _: S * 1000 + world.now * 1000)
+        patch.setattr(turn_budget, "monotonic", lambda: 1 + world.now / S)
+        try:
+            yield
+        finally:
+            for connection in connections:  # or its finalizer would warn, during some later test
+                connection._close()

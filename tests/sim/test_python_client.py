@@ -1,0 +1,60 @@
+"""The real Python client violates no belief oracle in the simulator, and each control does."""
+
+from __future__ import annotations
+
+import gc
+from collections import Counter
+
+import pytest
+
+from tests.sim.python_client.application import KEYS
+from tests.sim.python_client.mutants import MUTANTS, mutant_applied
+from tests.sim.python_client.plans import Fault, describe, parse_faults
+from tests.sim.python_client.seeds import simulate
+from tests.sim.python_client.sweep import SCRIPTS, Outcome, run, sweep
+
+pytestmark = pytest.mark.timeout(300)
+
+
+def assert_clean(outcomes: list[Outcome], at_least: int) -> None:
+    assert {describe(each.faults): each.violation for each in outcomes if each.violation} == {}
+    assert len(outcomes) >= at_least
+
+
+@pytest.mark.parametrize("name", SCRIPTS)
+def test_script_passes_without_faults(name: str) -> None:
+    assert run(SCRIPTS[name], {}).violation == ""
+
+
+@pytest.mark.parametrize("name", ["lock", "no-ttl", "named-multi", "slot", "election"])
+def test_cancellation_at_every_effect(name: str) -> None:
+    outcomes = sweep(SCRIPTS[name], kinds=[Fault.CANCEL], labels=lambda it: it != "iteration")
+    assert_clean(list(outcomes), at_least=10)
+
+
+@pytest.mark.parametrize("name", ["named", "multi", "onclose"])
+def test_late_arrival_of_every_command(name: str) -> None:
+    assert_clean(list(sweep(SCRIPTS[name], kinds=[Fault.CUT_LATE, Fault.LATER])), at_least=3)
+
+
+def test_seeds_pass_and_cover_all_locks_and_faults() -> None:
+    coverage = Counter[str]()
+    for seed in range(1, 11):
+        violation, cluster = simulate(seed)
+        assert violation == "", seed
+        coverage += cluster.coverage
+    assert {*KEYS, *(fault.value for fault in Fault)} <= coverage.keys()
+
+
+def test_run_is_deterministic() -> None:
+    assert len({simulate(1)[1].world.trace.digest() for _ in range(2)}) == 1
+
+
+@pytest.mark.parametrize("name", MUTANTS)
+def test_control_is_detected(name: str) -> None:
+    mutant = MUTANTS[name]
+    script, faults = SCRIPTS[mutant.script], parse_faults(mutant.faults)
+    assert run(script, faults).violation == ""
+    with mutant_applied(name):
+        assert mutant.finds in run(script, faults).violation, mutant.patch.__doc__
+    gc.collect()  # a finalizer's warning fails this test, instead of a later one
