@@ -416,6 +416,9 @@ def main(arguments: list[str]) -> int:
     """Run the command line (see the module docstring), and return the exit status."""
     check = "--check" in arguments
     paths = [Path(each) for each in arguments if each != "--check"]
+    if any(str(path).startswith("-") for path in paths):
+        print("usage: python -m resplock.resp.reference [--check] [PATH]", file=sys.stderr)
+        return 2
     if not check:
         if not paths:
             sys.stdout.write(render())
