@@ -149,7 +149,7 @@ test-update: $(DEV_READY) $(COMPILED)
 	$(BIN)/python -m pytest -n 0 tests/e2e/upgrades/update_from_030.py $(ARGS)
 
 test-history: $(DEV_READY) $(COMPILED)
-	$(BIN)/python -m pytest -n 0 -rP tests/history/full_campaign.py $(ARGS)
+	$(BIN)/python -m pytest -n 0 -rP tests/history/full_campaign.py tests/history/java_libraries.py $(ARGS)
 
 test-deployments: $(DEV_READY)
 	@command -v python3-config >/dev/null || scripts/apt-install gcc libc6-dev python3-dev || true

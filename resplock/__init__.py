@@ -17,8 +17,9 @@ gets its reply, and carries an increasing fencing token. The packages, from the 
     acl/          Redis ACL rules and permission checks                        pure
     operations/   the request and answer types that resp and state share       pure
 
-All packages share types.py, errors.py, levels.py, limits.py, glob.py and addresses.py. streams.py writes to
-stdout and stderr without blocking or raising. cluster_status.py aggregates the nodes' status replies.
+All packages share types.py, errors.py, levels.py, limits.py, glob.py, key_patterns.py and addresses.py.
+streams.py writes to stdout and stderr without blocking or raising. cluster_status.py aggregates the nodes'
+status replies.
 compiled.py selects the compiled (mypyc) or the pure-Python build, and build.py identifies the running build.
 installation.py suggests install commands, and text_files.py detects the encoding of a text file. Each
 package's `__init__.py` lists its modules.

@@ -67,6 +67,7 @@ versions of Python and the libraries, so they could fail an installation.
 GROUPS = {
     "consensus": ("raft/*.py", "node/**/*.py", "operations/encoding.py"),
     "locks": (
+        "key_patterns.py",
         "types.py",
         "state/*.py",
         "state/components/*.py",

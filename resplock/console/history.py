@@ -66,7 +66,7 @@ class Coverage(msgspec.Struct):
 
 
 class Incident(msgspec.Struct):
-    """A lost hold, and the hold that it overlapped with, if there is evidence of that."""
+    """A lost hold, and the holds that it overlapped with, if there is evidence of that."""
 
     id: str
     lost: dict[str, Any]
@@ -74,6 +74,10 @@ class Incident(msgspec.Struct):
     from_ms: int
     to_ms: int
     """With `from_ms`, a time range in which a timeline shows the incident clearly."""
+    holder: dict[str, Any] | None
+    conflicts: int
+    span: tuple[int, int] | None
+    """These three are as in `history.Overlap`."""
 
 
 class Timeline(msgspec.Struct):
@@ -90,6 +94,8 @@ class Incidents(msgspec.Struct):
 
     incidents: list[Incident]
     coverage: Coverage
+    patterns: list[dict[str, Any]] = []
+    """If the lost holds are a selection: their key patterns, rarest first, with their holds' tokens."""
 
 
 class Ranking(msgspec.Struct):
@@ -146,14 +152,15 @@ async def timeline(
     _note_limit(coverage, waits, "waits", lambda wait: wait.started_at)
 
     # A hold that ended before the period belongs to it if it was still used then.
-    involved = [hold for each in late.records for hold in each if hold and _touches(hold, period)]
+    parties = (hold for each in late.records for hold in (each.lost, each.successor, each.holder))
+    involved = [hold for hold in parties if hold and _touches(hold, period)]
     unique = {
         (each.version, each.owner): each for each in (*holds.records, *lost.records, *involved)
     }
     ordered = sorted(unique.values(), key=lambda hold: -hold.version)
     spans = [(each, each.span) for each in late.records if each.lost in involved]
     overlaps = [
-        _incident(*each) for each, span in spans if span and span[0] <= (period.to_ms or span[0])
+        _incident(each) for each, span in spans if span and span[0] <= (period.to_ms or span[0])
     ]
     return Timeline([*map(_as_text, ordered)], [*map(_as_text, waits.records)], coverage, overlaps)
 
@@ -214,7 +221,7 @@ async def incidents(
 
     They are separate searches, so that expiring cache keys cannot crowd out the overlaps.
     """
-    late, lost = history.overlaps(where, limit), history.holds(where, limit, only_lost=True)
+    late, lost = history.overlaps(where, limit), history.losses(where, limit)
     # The overlaps come last, so that they include every late attempt that the lost holds have.
     for search in (lost, late):
         if problem := await _run(client, search, clock):
@@ -222,14 +229,26 @@ async def incidents(
     coverage = _coverage(late, lost)
     _note_limit(coverage, late, "overlaps", lambda overlap: overlap.lost.ended_at)
     _note_limit(coverage, lost, "lost holds", lambda hold: hold.ended_at)
-    pairs = [*((hold, None) for hold in lost.records), *late.records]
-    unique = {(hold.key, hold.version, hold.owner): (hold, successor) for hold, successor in pairs}
-    found = [_incident(*pair) for pair in unique.values()]
+    groups = history.group_losses(lost.records, limit)
+    selected = [history.Overlap(hold) for group in groups for hold in group.holds]
+    unique = {
+        (each.lost.key, each.lost.version, each.lost.owner): each
+        for each in (*selected, *late.records)
+    }
+    found = [*map(_incident, unique.values())]
     found.sort(key=lambda each: (each.lost["ended_at"], each.lost["version"]), reverse=True)
-    return Incidents(found, coverage)
+    if len(selected) == len(lost.records):
+        return Incidents(found, coverage)
+    coverage.notes.append("Only the latest lost holds of each key pattern are listed.")
+    patterns = [
+        {"pattern": readable(pattern), "lost": total, "versions": [each.version for each in holds]}
+        for pattern, total, holds in groups
+    ]
+    return Incidents(found, coverage, patterns)
 
 
-def _incident(lost: history.Hold, successor: history.Hold | None) -> Incident:
+def _incident(overlap: history.Overlap) -> Incident:
+    lost, successor, holder, conflicts = overlap
     ended_at = lost.ended_at or lost.acquired_at
     start, end = lost.acquired_at, ended_at
     if successor is not None:
@@ -239,9 +258,16 @@ def _incident(lost: history.Hold, successor: history.Hold | None) -> Incident:
     # Include the rest of both holds, as far as that leaves the incident a good part of the range.
     reach_ms = 2 * max(end - start, _FIT_MIN_MS)
     first = max(lost.acquired_at, start - reach_ms)
-    last = min((successor and successor.ended_at) or end, end + reach_ms)
-    texts = _as_text(lost), _as_text(successor) if successor else None
-    return Incident(encode_key(lost.key), *texts, *_with_margins(first, start, end, last))
+    last = min((holder and holder.ended_at) or end, end + reach_ms)
+    return Incident(
+        encode_key(lost.key),
+        _as_text(lost),
+        _as_text(successor) if successor else None,
+        *_with_margins(first, start, end, last),
+        _as_text(holder) if holder else None,
+        conflicts,
+        overlap.span,
+    )
 
 
 async def past_locks(client: Client, name: str, clock: Callable[[], float]) -> Ranking:

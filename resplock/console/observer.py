@@ -35,6 +35,7 @@ _VERIFY_EVERY = 15
 _CONTENDED_EVERY_S = 2.0
 _PAGE_OPEN_S = 10.0
 """How long a page counts as open after its last request."""
+_OVERLAP_NOTICE_MS = 86_400_000
 _RECONNECT_S = 0.5
 _CANCEL_AGAIN_S = 1.0
 ERROR_RETRY_S = 5.0
@@ -63,6 +64,8 @@ class Overview(msgspec.Struct):
     stats: dict[str, int] = {}
     """The reply to LOCK.STATS; empty if there is none."""
     contended: list[Lock] = []
+    last_overlap_at: int = 0
+    """The latest overlap that any node has counted in the last day; 0 if there was none."""
     refusals: dict[str, str] = {}
     """The commands that the cluster denies this user, with their error messages."""
 
@@ -191,6 +194,8 @@ class Observer:
             view.nodes.append(NodeView(row, info.get("connected_clients"), _memory_text(info)))
             if "instantaneous_ops_per_sec" in info:
                 sample.commands[row.id] = info["instantaneous_ops_per_sec"]
+            if (overlap_at := info.get("last_overlap_at", 0)) > sample.at_ms - _OVERLAP_NOTICE_MS:
+                view.last_overlap_at = max(view.last_overlap_at, overlap_at)
             if row.lag is not None:
                 sample.lags[row.id] = row.lag
         return cluster.leader_id is not None

@@ -84,7 +84,11 @@ HOLDS = Reply(
                 "`open`, `released`, `expired`, `broken`, `deleted`, `disconnected`, or `unclaimed` "
                 "(the client disconnected or canceled before it learned of the grant).",
             ),
-            _text("reason", "The REASON of LOCK.BREAK, or `replaced`.", nullable=True),
+            _text(
+                "reason",
+                "The REASON of LOCK.BREAK, `replaced`, or `shortened` (the holder reduced its TTL).",
+                nullable=True,
+            ),
             _text("by_user", "The user that broke or deleted the lock.", nullable=True),
             _text("by_client_name", "That client's name.", nullable=True),
             _text("by_address", "That client's address.", nullable=True),

@@ -55,6 +55,9 @@ def evaluate(table: LockTable, query: ops.Query, now_ms: int) -> ops.Answer:
 
 def _evaluate_redis(table: LockTable, query: ops.RedisQuery, now_ms: int) -> ops.Answer:
     """Evaluate a standard Redis read command."""
+    if isinstance(query, ops.HasElements) and query.kind == "hash":
+        # HEXISTS is how Redisson checks that it still holds a lock. A script's HEXISTS does not come here.
+        table.record_use(query.name, query.elements[0], 0, "check", now_ms + table.unix_offset_ms)
     if isinstance(query, ops.CollectionQuery):
         return data_types.QUERY_HANDLERS[type(query)](table, query)
     match query:

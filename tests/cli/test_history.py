@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import re
@@ -156,7 +157,7 @@ def test_lost_option_shows_why_each_lock_was_lost(server: Server) -> None:
         "14:10:00  14:10:02  2 s         orders/42  importer  4800   broken",
         '    broken by console (user ops), reason "host is gone"',
     ]
-    assert server.commands == ["LOCK.HISTORY OWNER importer LOST COUNT 51"]
+    assert server.commands == ["LOCK.HISTORY OWNER importer LOST COUNT 1000"]
 
 
 def test_current_holds_are_merged_with_ended_ones(server: Server) -> None:
@@ -200,7 +201,7 @@ def test_empty_result_warns_of_missing_records(server: Server) -> None:
             "Note: From 14:00:00 to 14:05:00, normal releases and waits shorter than 64 ms were sampled, "
             "so some are missing (about"
         ),
-        "    12,000).",
+        "    12,000 across all locks).",
         "Note: At 14:06:00, too many locks like dedupe/* ended abnormally, so some are missing.",
         "Note: From 14:07:00 to 14:08:00, records may be missing (new-reason).",
         ONLY_READABLE,
@@ -211,7 +212,7 @@ def test_many_gaps_are_summarized_in_text_and_listed_in_json(server: Server) -> 
     gaps = [gap("dropped", at(f"0{n}:00:00"), at(f"0{n}:10:00"), count=5) for n in range(1, 6)]
     note = " ".join(map(str.strip, server.lines("a", page("holds", gaps=gaps))[1:-1]))
     assert note.startswith("Note: From 01:00:00 to 05:10:00, records were dropped")
-    assert "(about 25). This covers 5 gaps" in note
+    assert "(about 25 across all locks). This covers 5 gaps" in note
     report = json.loads(server.run("a --json", page("holds", gaps=gaps)).stdout)
     assert (report["gaps"], report["complete"], report["holds"]) == (gaps, False, [])
 
@@ -240,6 +241,52 @@ def test_overlap_needs_use_of_lost_hold_after_next_grant(server: Server) -> None
     ]
     assert f"FROM {at('14:04:00') - 86_400_000} " in server.commands[0]
     assert f"FROM {at('14:03:55')} TO {at('14:04:10')}" in server.commands[1]
+
+
+def test_overlap_names_holder_at_late_attempt_and_counts_others(server: Server) -> None:
+    probe = hold("probe", 4712, "14:03:55", "14:03:55", "released")
+    replies = page("holds", LATE), page("holds", NEXT, probe)
+    text = " ".join(server.run("orders/42 --overlaps", *replies).stdout.split())
+    assert (
+        "14 s after exporter (token 4720) acquired it; at least 1 other hold since the loss" in text
+    )
+    [overlap] = json.loads(server.run("--overlaps --json", *replies).stdout)["overlaps"]
+    assert (overlap["successor"]["owner"], overlap["holder"]["owner"]) == ("probe", "exporter")
+    short = hold("probe", 4712, "14:03:56", "14:03:58", "released")
+    text = server.run("--overlaps", page("holds", LATE), page("holds", short)).stdout
+    assert "after probe (token 4712) had held it for 2 s" in " ".join(text.split())
+
+
+@pytest.mark.parametrize(
+    "ids", [range(1500), map("".join, itertools.product("abcdefgh", repeat=4))]
+)
+def test_rare_losses_are_listed_beside_expiring_keys(server: Server, ids: Any) -> None:
+    keys = [f"dedupe/{each}" for each in itertools.islice(ids, 1500)]
+    rare = ["orders/42", "orders/43", "reports/daily", "nightly"]
+    lost = [IMPORTER | {"key": key, "version": 9000 - n} for n, key in enumerate(keys + rare)]
+    replies = page("holds", *lost[:1000], cursor=8001), page("holds", *lost[1000:])
+    lines = server.lines("--lost --since 1h", *replies)
+    listed = [cells(line)[3] for line in lines if "expired" in line]
+    assert (len(listed), set(listed[-4:])) == (50, set(rare))
+    assert ["dedupe/*", "1,500", "46"] in map(cells, lines)
+    report = json.loads(server.run("--lost --json", *replies).stdout)
+    assert [each["key"] for each in report["holds"][:4]] == rare[::-1]
+    assert {"pattern": "orders/*", "lost": 2} in report["patterns"]
+    assert not report["complete"]
+
+
+def test_shortened_ttl_is_not_reported_as_a_stall(server: Server) -> None:
+    shortened = IMPORTER | {"reason": "shortened", "connection": "open"}
+    lines = server.lines("orders/42", page("holds", shortened))
+    assert lines[-1].strip() == "the holder shortened its TTL at 14:03:25"
+
+
+def test_client_that_matches_no_whole_name_matches_a_part(server: Server) -> None:
+    result = server.run("--lost --client billing_worker", page("holds"), page("holds", IMPORTER))
+    assert "CLIENT *billing_worker* " in server.commands[1]
+    assert result.stdout.startswith("Lost holds, client *billing_worker* ")
+    server.run("--lost --client billing_worker", page("holds", IMPORTER))
+    server.run("--lost --client 'billing*'", page("holds"))
 
 
 def test_clock_step_is_not_an_overlap_and_does_not_hide_one(server: Server) -> None:
@@ -398,8 +445,8 @@ def test_client_option_filters_ended_and_current_holds(server: Server) -> None:
         (only,) = found["holds"]
         assert (only["key"], only["client"][:6]) == (key, pattern[:6])
         assert server.commands[1] == f"LOCK.HISTORY CLIENT {pattern} COUNT 51"
-    server.run("--waits --client w", page("waits"))
-    assert server.commands == ["LOCK.WAITS LIST CLIENT w COUNT 51"]
+    server.run("--waits --client 'w*'", page("waits"))
+    assert server.commands == ["LOCK.WAITS LIST CLIENT w* COUNT 51"]
 
 
 def test_control_characters_in_names_are_escaped(server: Server) -> None:

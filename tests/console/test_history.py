@@ -133,18 +133,16 @@ async def test_timeline_includes_hold_that_was_lost_before_range_and_used_in_it(
 
 
 async def test_expired_cache_keys_do_not_crowd_out_overlap(cluster: FakeCluster) -> None:
-    expired = [hold(900 - each, end=b"expired") for each in range(history.INCIDENTS_MAX)]
+    expired = [hold(900 - each, end=b"expired") for each in range(2 * history.INCIDENTS_MAX)]
     successor = hold(3, owner=b"b", user=b"shop", address=b"10.0.0.8:1")
     overlap = pages([late(2, client_name=b"job\n")], [successor])
-    cluster.replies["LOCK.HISTORY"] = iter([history_page(holds=expired, cursor=801), *overlap])
+    cluster.replies["LOCK.HISTORY"] = iter([history_page(holds=expired), *overlap])
     found = await history.incidents(cluster.client(None), Filter(), lambda: 0.0)
     oldest = found.incidents[-1]
     assert (oldest.lost["service"], oldest.successor["service"]) == ("job\\n", "shop@10.0.0.8")
-    (missing,) = found.coverage.gaps
-    assert (missing.text.partition(" are")[0], missing.spans) == (
-        "not all lost holds",
-        [(0, 801_100)],
-    )
+    assert len(found.incidents) == history.INCIDENTS_MAX + 1
+    assert [each["lost"] for each in found.patterns] == [len(expired)]
+    assert found.coverage.notes == ["Only the latest lost holds of each key pattern are listed."]
 
 
 async def test_incidents_report_overlap_search_that_timed_out(cluster: FakeCluster) -> None:

@@ -19,7 +19,7 @@ from redis.retry import Retry
 import resplock
 from tests.compat.fetching import build, fetch
 from tests.compat.redisson import REDISSON
-from tests.compat.suite import PROGRAMS, Npm
+from tests.compat.suite import PROGRAMS, Maven, Npm
 from tests.framework.process import environment
 from tests.framework.waiting import DEADLINE_S
 from tests.history.journal import Identity
@@ -228,18 +228,21 @@ class Redisson(_Adapter):
 
     def __init__(self, ports: Sequence[int], number: int) -> None:
         self.identity = Identity("Redisson", "default", f"redisson{number}", "hash", False)
-        jars = fetch(REDISSON.origin).packages
-        classes = jars.parent / "history-classes"
-        path = f"{classes}:{jars}/*"
-        sources = [PROGRAMS / "java" / "Locks.java", PROGRAMS / "java" / "Serving.java"]
-        build(
-            classes / "RedissonHistory.class",
-            [*sources, ADAPTERS / "RedissonHistory.java"],
-            ["javac", "-proc:none", "-nowarn", "-d", str(classes), "-cp", path],
-            jars,
-        )
-        java = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx128m", "-cp", path]
-        java.append("-Dslf4j.internal.verbosity=ERROR")
-        super().__init__(
-            [*java, "RedissonHistory", f"127.0.0.1:{ports[0]}", self.identity.name], {}
-        )
+        command = java_command(REDISSON.origin, "RedissonHistory")
+        super().__init__([*command, f"127.0.0.1:{ports[0]}", self.identity.name], {})
+
+
+def java_command(origin: Maven, program: str, *shared: str) -> list[str]:
+    """Compile a program in `adapters`, with classes of the compatibility suite, and return its command."""
+    jars = fetch(origin).packages
+    classes = jars.parent / "history-classes"
+    path = f"{classes}:{jars}/*"
+    sources = [PROGRAMS / "java" / f"{each}.java" for each in ("Locks", "Serving", *shared)]
+    build(
+        classes / f"{program}.class",
+        [*sources, ADAPTERS / f"{program}.java"],
+        ["javac", "-proc:none", "-nowarn", "-d", str(classes), "-cp", path],
+        jars,
+    )
+    options = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx128m"]
+    return ["java", *options, "-Dslf4j.internal.verbosity=ERROR", "-cp", path, program]

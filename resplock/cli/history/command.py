@@ -8,6 +8,7 @@ import shutil
 import sys
 import time
 from contextlib import closing
+from functools import partial
 from typing import Any
 
 import click
@@ -38,6 +39,7 @@ _RETRY_DELAY_S = 0.1
 _CLOCK_SKEW_MS = 60_000
 """How far in the future a time may be, because it can come from a server whose clock is ahead."""
 _WIDTH_MIN, _WIDTH_MAX = 80, 120
+_GLOB_CHARACTERS = frozenset(b"*?[\\")
 _TITLES = {
     None: "Holds",
     "--lost": "Lost holds",
@@ -105,7 +107,8 @@ class _Connection:
 @click.option(
     "--client",
     metavar="GLOB",
-    help="Like --owner, but matches the client's name, or USER@HOST if it has none.",
+    help="Like --owner, but matches the client's name, or USER@HOST if it has none. If no name "
+    "matches as a whole, a part of a name does.",
 )
 @click.option("--lost", is_flag=True, help="Show only holds that ended without a release.")
 @click.option("--overlaps", is_flag=True, help="Show evidence that two workers ran concurrently.")
@@ -155,16 +158,14 @@ def history(target: Target, limit: int, as_json: bool, **options: Any) -> None:
     where = _filter(options, now_ms)
     title = _TITLES[question] + (f" older than {options['open_for']}" if min_age_ms else "")
     with closing(_Connection(target)) as connection:
-        inquiry = Inquiry(connection.execute, where, limit)
+        acquired_by_ms = now_ms - min_age_ms if min_age_ms else None
+        ask = partial(_ask, connection, question, limit, acquired_by_ms)
         try:
-            if question == "--open":
-                inquiry.find_open(acquired_by_ms=now_ms - min_age_ms if min_age_ms else None)
-            elif question == "--waits":
-                inquiry.find_waits()
-            elif question == "--overlaps":
-                inquiry.find_overlaps()
-            else:
-                inquiry.find_holds(only_lost=question == "--lost")
+            report = ask(where)
+            # A name without wildcards is often only the program, which the console would match too.
+            if report.is_empty and where.client and _GLOB_CHARACTERS.isdisjoint(where.client):
+                if len(where.client) + 2 <= limits.PATTERN_BYTES_MAX:
+                    report = ask(where._replace(client=b"*" + where.client + b"*"))
         except QueryError as error:
             if as_json:
                 click.echo(
@@ -174,11 +175,32 @@ def history(target: Target, limit: int, as_json: bool, **options: Any) -> None:
                 )
             click.echo(f"resplock: {error}", err=True)
             sys.exit(1)
-    report = inquiry.report
     report.hints += _hints(report)
     output = Output(report, connection.target, now_ms, _width())
     click.echo(json.dumps(output.json(), indent=2) if as_json else "\n".join(output.lines(title)))
     sys.exit(1 if report.nodes and "ok" not in report.nodes.values() else 0)
+
+
+def _ask(
+    connection: _Connection,
+    question: str | None,
+    limit: int,
+    acquired_by_ms: int | None,
+    where: Filter,
+) -> Report:
+    """Answer a question. Raises QueryError."""
+    inquiry = Inquiry(connection.execute, where, limit)
+    if question == "--open":
+        inquiry.find_open(acquired_by_ms=acquired_by_ms)
+    elif question == "--waits":
+        inquiry.find_waits()
+    elif question == "--overlaps":
+        inquiry.find_overlaps()
+    elif question == "--lost":
+        inquiry.find_losses()
+    else:
+        inquiry.find_holds()
+    return inquiry.report
 
 
 def _width() -> int:
@@ -272,7 +294,7 @@ def _time(
 
 def _hints(report: Report) -> list[str]:
     """Return the likely reasons why an answer is empty, other than that nothing happened."""
-    if report.holds or report.overlaps or report.locks or report.waits or report.open:
+    if not report.is_empty:
         return []
     where = report.where
     hints = []
@@ -282,6 +304,4 @@ def _hints(report: Report) -> list[str]:
     hints.append("The answer covers only the keys that this user may read.")
     if where.owner is not None:
         hints.append("--owner matches the lock's owner; use --client for the name of a service.")
-    if where.client is not None and b"*" not in where.client:
-        hints.append("--client matches a whole name; for a program on any host, use 'PROGRAM@*'.")
     return hints

@@ -22,6 +22,7 @@ from resplock.client.protocol.history import (
     Filter,
     Gap,
     Hold,
+    LossGroup,
     Overlap,
     Wait,
     format_duration,
@@ -108,7 +109,8 @@ class Output:
         heading = f"{title}{self._scope(report.where)} (times in {zone_name(self._now_ms)}):"
         yield from wrap(heading, width)
         tables = [
-            [*map(self._hold, report.holds or ())],
+            [*map(self._hold, self._holds_by_pattern())],
+            [*map(_group, reversed(report.groups or ()))],
             [row for each in report.overlaps or () for row in self._overlap(each)],
             [row for each in report.locks or () for row in self._contention(each)],
             [*map(self._wait, report.waits or ())],
@@ -124,6 +126,12 @@ class Output:
         if notes := self._notes():
             yield from [] if report.overlaps else [""]
             yield from (line for note in notes for line in wrap(f"Note: {note}", width))
+
+    def _holds_by_pattern(self) -> list[Hold]:
+        """Return the holds, with the rarest key pattern last, so that it stays on the screen."""
+        if self._report.groups is None:
+            return self._report.holds or []
+        return [hold for group in self._report.groups for hold in group.holds][::-1]
 
     def json(self, error: str | None = None) -> dict[str, Any]:
         """Return the output of --json. Every field is always present."""
@@ -143,6 +151,8 @@ class Output:
             "from": report.where.from_ms,
             "to": report.where.to_ms,
             "holds": _to_json(report.holds),
+            "patterns": report.groups
+            and [_to_json({"pattern": each.pattern, "lost": each.total}) for each in report.groups],
             "overlaps": _to_json(report.overlaps),
             "locks": _to_json(report.locks),
             "waits": _to_json(report.waits),
@@ -221,12 +231,16 @@ class Output:
     def _facts(self, hold: Hold) -> Iterator[str]:
         """Yield what a row lacks about the end of a hold, and about its holder at the time."""
         by = _client(hold.by_client_name, hold.by_user, hold.by_address)
-        cause = [by and f"{hold.end} by {by}", f"reason {show(hold.reason)}" if hold.reason else ""]
+        is_shortened = hold.end == "expired" and hold.reason == b"shortened"
+        reason = f"reason {show(hold.reason)}" if hold.reason and not is_shortened else ""
+        cause = [by and f"{hold.end} by {by}", reason]
         yield ", ".join(filter(None, cause))
         if hold.end == "unclaimed":
             yield "the client disconnected or canceled before it learned of the grant"
         renewal = self._time(hold.renewed_at)
-        if hold.end == "expired" and hold.connection == "open":
+        if is_shortened:
+            yield f"the holder shortened its TTL at {self._time(hold.renewed_at or hold.acquired_at)}"
+        elif hold.end == "expired" and hold.connection == "open":
             lapse = f"not renewed since {renewal}" if hold.renewed_at else "never renewed"
             yield f"{lapse}, although its connection was open"
         elif hold.end == "expired" or (hold.renewed_at and hold.end != "released"):
@@ -247,18 +261,26 @@ class Output:
         return text
 
     def _overlap(self, overlap: Overlap) -> list[Row]:
-        """Return the rows of a lost hold and of its successor, followed by an empty line."""
-        lost, successor = overlap
-        if successor is None:
+        """Return the rows of a lost hold and of the holder at its late attempt, and an empty line."""
+        lost, holder, span = overlap.lost, overlap.holder, overlap.span
+        if holder is None or span is None:
             verdict = "no conflicting grant was recorded by then"
             return [self._hold(lost, [*self._details(*self._facts(lost), verdict), ""])]
-        delay = format_duration(max((lost.late_last_at or 0) - successor.acquired_at, 0))
-        former, later = _name(lost, successor), _name(successor, lost)
-        verdict = f"overlap: {former} {self._late(lost)}, {delay} after {later} acquired it"
-        is_several = lost.mode == successor.mode and lost.mode in ("semaphore", "set", "zset")
-        details = self._details(verdict, "this lock can allow several holders" * is_several)
+        duration = format_duration(span[1] - span[0])
+        former, later = _name(lost, holder), _name(holder, lost)
+        when = f"{duration} after {later} acquired it"
+        if span[1] < (lost.late_last_at or 0):
+            when = f"after {later} had held it for {duration}"
+        others = overlap.conflicts - 1
+        is_several = lost.mode == holder.mode and lost.mode in ("semaphore", "set", "zset")
+        details = self._details(
+            f"overlap: {former} {self._late(lost)}, {when}",
+            f"at least {others:,} other {'hold' if others == 1 else 'holds'} since the loss"
+            * (others > 0),
+            "this lock can allow several holders" * is_several,
+        )
         causes = self._details(*self._facts(lost._replace(late_count=0)))
-        return [self._hold(lost, causes), self._hold(successor, [*details, ""])]
+        return [self._hold(lost, causes), self._hold(holder, [*details, ""])]
 
     def _contention(self, lock: Contention) -> list[Row]:
         """Return a row for each holder that caused waiting. Only the first has the lock's totals."""
@@ -314,6 +336,11 @@ class Output:
                 summary = history.describe_gap(_merge(gaps), self._time, show)
                 notes.append(f"{summary} This covers {len(gaps):,} gaps, which --json lists.")
         return notes + report.hints
+
+
+def _group(group: LossGroup) -> Row:
+    counts = {"LOST": f"{group.total:,}", "LISTED": f"{len(group.holds):,}"}
+    return Row({"PATTERN": show(group.pattern)} | counts)
 
 
 def _merge(gaps: list[Gap]) -> Gap:

@@ -22,6 +22,7 @@ from resplock.client.protocol.history import (
     Filter,
     Gap,
     Hold,
+    LossGroup,
     Overlap,
     Record,
     Search,
@@ -50,6 +51,8 @@ class Report:
 
     where: Filter
     holds: list[Hold] | None = None
+    groups: list[LossGroup] | None = None
+    """The same holds by key pattern, if they are a selection of the lost holds of several locks."""
     overlaps: list[Overlap] | None = None
     locks: list[Contention] | None = None
     waits: list[Wait] | None = None
@@ -60,6 +63,11 @@ class Report:
     """Sentences on what is missing for other reasons than gaps and nodes."""
     hints: list[str] = field(default_factory=list)
     """Sentences that help to interpret the answer."""
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether no record was found."""
+        return not (self.holds or self.overlaps or self.locks or self.waits or self.open)
 
     @property
     def is_complete(self) -> bool:
@@ -76,13 +84,30 @@ class Inquiry:
         self._where = where
         self._limit = limit
 
-    def find_holds(self, *, only_lost: bool) -> None:
+    def find_losses(self) -> None:
+        """Find the latest lost holds of each key pattern, and list them in grant order."""
+        search = history.losses(self._where, self._limit + 1)
+        lost = self._run(search)
+        groups = history.group_losses(lost, self._limit)
+        selected = [hold for group in groups for hold in group.holds]
+        self.report.holds = sorted(selected, key=lambda hold: (hold.version, hold.key))
+        if len(lost) > self._limit and self._where.key is None:
+            self.report.groups = groups
+            self._note_limit("latest holds of each key pattern", self._limit)
+            if search.cursor:
+                self.report.omissions.append(
+                    f"Only the latest {len(lost):,} lost holds were examined."
+                )
+        elif len(lost) > self._limit:
+            self._note_limit("latest holds", self._limit)
+
+    def find_holds(self) -> None:
         """Find the holds with the highest tokens, and list them in grant order."""
         where, current = self._where, []
-        if where.key is None and not only_lost:
+        if where.key is None:
             # LOCK.HISTORY includes open holds only for a key. Reading them first misses none that ends.
             current = self._newest_open_holds()
-        ended = self._run(history.holds(where, self._limit + 1, only_lost=only_lost))
+        ended = self._run(history.holds(where, self._limit + 1))
         merged = {(hold.version, hold.key): hold for hold in [*current, *ended]}
         newest = [merged[each] for each in sorted(merged, reverse=True)]
         self.report.holds = self._truncate(newest, "latest holds")[::-1]
@@ -174,10 +199,13 @@ class Inquiry:
     def _truncate(self, entries: list[Any], what: str, limit: int | None = None) -> list[Any]:
         limit = limit or self._limit
         if len(entries) > limit:
-            self.report.omissions.append(
-                f"The list is limited to the {what} ({limit:,}); raise --limit or narrow the search."
-            )
+            self._note_limit(what, limit)
         return entries[:limit]
+
+    def _note_limit(self, what: str, limit: int) -> None:
+        self.report.omissions.append(
+            f"The list is limited to the {what} ({limit:,}); raise --limit or narrow the search."
+        )
 
 
 def _open_hold(lock: Fields, holder: Fields) -> OpenHold:

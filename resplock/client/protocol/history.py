@@ -16,11 +16,13 @@ A hold is *lost* if it ended without a release. A *late attempt* is a later comm
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import takewhile
 from typing import Any, Generic, NamedTuple, TypeVar, cast
 
 from resplock import glob
 from resplock.client.protocol.commands import fields, text
 from resplock.client.protocol.effects import Args
+from resplock.key_patterns import groups_of, pattern_of
 
 PAGE_SIZE_MAX = 1000
 """The largest COUNT that the commands accept."""
@@ -28,6 +30,8 @@ _LOOKBACK_MS = 86_400_000
 """How long before a time range a hold may have ended, for its late attempts in the range to be found."""
 _EXAMINED_MAX = 20_000
 """The number of holds that each step of a search for overlaps reads."""
+_LOSSES_MAX = 50_000
+"""The number of lost holds that are read and grouped. A node keeps up to 16,000 per key pattern and hour."""
 _CLOCK_SLACK_MS = 1_000
 
 
@@ -95,18 +99,33 @@ class Hold(NamedTuple):
 
 
 class Overlap(NamedTuple):
-    """A hold that was used after it was lost, and the next conflicting grant by the time of that use."""
+    """A hold that was used after it was lost, and the conflicting holds by the time of its last use."""
 
     lost: Hold
-    successor: Hold | None
+    successor: Hold | None = None
+    """The first conflicting hold."""
+    holder: Hold | None = None
+    """The conflicting hold at the last late attempt, or the latest one if all had ended."""
+    conflicts: int = 0
+    """The number of conflicting holds that were recorded."""
 
     @property
     def span(self) -> tuple[int, int] | None:
-        """The successor's grant and the last late attempt, in order; None without a successor."""
-        if self.successor is None or self.lost.late_last_at is None:
+        """The part of the `holder`'s hold before the last late attempt; None without a holder."""
+        if self.holder is None or self.lost.late_last_at is None:
             return None
-        times = self.successor.acquired_at, self.lost.late_last_at
-        return min(times), max(times)
+        start, end = self.holder.acquired_at, self.lost.late_last_at
+        if self.holder.ended_at is not None:
+            end = min(end, self.holder.ended_at)
+        return start, max(start, end)  # the clock may have stepped back
+
+
+class LossGroup(NamedTuple):
+    """The number of lost holds with one key pattern, and those that were selected, latest first."""
+
+    pattern: bytes
+    total: int
+    holds: list[Hold]
 
 
 class Wait(NamedTuple):
@@ -305,7 +324,10 @@ class OverlapSearch(Search[Overlap]):
     def _add_overlap(self, lost: Hold, later: Search[Hold]) -> None:
         rivals = [each for each in later.records if _conflicts(lost, each)]
         successor = min(rivals, key=lambda hold: hold.version, default=None)
-        self.records.append(Overlap(lost, successor))
+        holder = max(
+            rivals, key=lambda hold: _precedence(hold, lost.late_last_at or 0), default=None
+        )
+        self.records.append(Overlap(lost, successor, holder, len(rivals)))
         # Once there is a successor, missing releases cannot hide this overlap.
         harmless = () if successor is None else ("sampled", "retention")
         self._add_coverage([gap for gap in later.gaps if gap.reason not in harmless], later.nodes)
@@ -321,6 +343,12 @@ def _conflicts(lost: Hold, other: Hold) -> bool:
     return any(getattr(lost, name) != getattr(other, name) for name in identity)
 
 
+def _precedence(hold: Hold, late_at: int) -> tuple[bool, bool, int]:
+    """Rank a conflicting hold as the holder at a late attempt. A grant in that millisecond may be later."""
+    is_earlier = hold.acquired_at < late_at
+    return is_earlier, hold.ended_at is None or hold.ended_at >= late_at, hold.version
+
+
 def overlaps(where: Filter, limit: int) -> OverlapSearch:
     """Search for holds that were used after they were lost, by descending token.
 
@@ -333,6 +361,40 @@ def holds(where: Filter, limit: int, *, only_lost: bool = False) -> Search[Hold]
     """Search for holds, by descending token. Open holds are included only with a key."""
     command = ("LOCK.HISTORY", *where.args(), *(("LOST",) if only_lost else ()))
     return Search(command, "holds", Hold, limit)
+
+
+def losses(where: Filter, limit: int) -> Search[Hold]:
+    """Search for lost holds, from which `group_losses` can select `limit`.
+
+    Without a key, this reads many more, because expiring cache keys can outnumber the locks by far.
+    """
+    return holds(where, limit if where.key else max(limit, _LOSSES_MAX), only_lost=True)
+
+
+def group_losses(lost: list[Hold], limit: int) -> list[LossGroup]:
+    """Group lost holds by key pattern, rarest first, and select `limit` of them from each group in turn."""
+    by_group: dict[int, list[Hold]] = {}
+    for hold, group in zip(lost, groups_of([hold.key for hold in lost])):
+        by_group.setdefault(group, []).append(hold)
+    groups = sorted(by_group.values(), key=len)
+    selected = []
+    for number, members in enumerate(groups):
+        share = -(
+            -limit // (len(groups) - number)
+        )  # rounded up; what a group leaves goes to the next
+        if share:
+            selected.append(LossGroup(_common_pattern(members), len(members), members[:share]))
+            limit -= len(selected[-1].holds)
+    return selected
+
+
+def _common_pattern(members: list[Hold]) -> bytes:
+    patterns = list({pattern_of(hold.key) for hold in members})
+    if len(patterns) == 1:
+        return patterns[0]
+    first, last = min(patterns), max(patterns)  # what these two share, all share
+    prefix = bytes(byte for byte, _ in takewhile(lambda pair: pair[0] == pair[1], zip(first, last)))
+    return prefix.rstrip(b"*") + b"*"
 
 
 def waits(where: Filter, limit: int) -> Search[Wait]:
@@ -416,7 +478,9 @@ def explain_gap(gap: Gap, escape: Callable[[bytes], str]) -> str:
             else "",
             like=f" like {escape(gap.pattern)}" if gap.pattern else "",
         )
-    return what + (f" (about {gap.records:,})." if gap.records else ".")
+    # The count ignores the query's filters.
+    scope = "all such locks" if gap.pattern else "all locks"
+    return what + (f" (about {gap.records:,} across {scope})." if gap.records else ".")
 
 
 def describe_nodes(nodes: dict[str, str]) -> list[str]:

@@ -1,6 +1,6 @@
-// The incidents view: the lost holds and the overlaps of all locks, latest first.
+// The incidents view: the lost holds and the overlaps of all locks, latest first, or else by key pattern.
 
-import { el, formatElapsed, formatMoment, pluralize, setText, truncated } from "./dom.js";
+import { el, formatCount, formatElapsed, formatMoment, pluralize, setText, truncated } from "./dom.js";
 import { historySearch, NAME_FIELD, TIME_ZONE } from "./history.js";
 import { clientCell, recordTable, statusTag } from "./record_table.js";
 import { holdItem, overlapItem, tokenOf } from "./records.js";
@@ -13,8 +13,13 @@ const LOSS_COLUMNS = {
 };
 const OVERLAP_COLUMNS = {
   ...LOSS_COLUMNS,
-  "Next holder": ({ successor }) => holderCell(successor),
+  "Then held by": ({ holder }) => holderCell(holder),
   Overlap: ({ overlap }) => [formatElapsed(overlap.to - overlap.from), el("small", {}, overlap.notes)],
+};
+const PATTERN_COLUMNS = {
+  Pattern: ({ pattern }) => truncated("span", pattern),
+  Lost: ({ lost }) => formatCount(lost),
+  Listed: ({ versions }) => formatCount(versions.length),
 };
 const CAVEAT = "A holder that keeps working without contacting the server leaves no evidence of an overlap.";
 
@@ -27,12 +32,17 @@ export function showIncidents(main, context) {
     JSON.stringify,
     el("p", { class: "hint" }, CAVEAT),
   );
+  const groups = recordTable("Lost holds by key pattern", PATTERN_COLUMNS, JSON.stringify);
   const summary = el("p", { role: "status" }, "Loading…");
-  const show = ({ incidents = [], coverage }) => {
+  const show = ({ incidents = [], patterns = [], coverage }) => {
+    groups.element.hidden = patterns.length === 0;
+    groups.show(patterns);
     summary.hidden = overlaps.element.hidden = others.element.hidden = Boolean(coverage.unavailable);
     const rows = incidents.map((each) => ({ ...each, hold: holdItem(each.lost) }));
     const overlapping = rows.filter((row) => row.successor).map((row) => ({ ...row, overlap: overlapItem(row) }));
-    const rest = rows.filter((row) => !row.successor);
+    const ranks = new Map(patterns.flatMap(({ versions }, rank) => versions.map((version) => [version, rank])));
+    const rankOf = (row) => ranks.get(row.lost.version) ?? 0;
+    const rest = rows.filter((row) => !row.successor).sort((a, b) => rankOf(a) - rankOf(b));
     const caveat = coverage.gaps.length || coverage.notes.length ? ", but some may be missing" : "";
     overlaps.show(overlapping, `No evidence of an overlap was found${caveat}.`);
     others.show(rest, `None found${caveat}.`);
@@ -44,6 +54,7 @@ export function showIncidents(main, context) {
     el("h1", {}, "Incidents"),
     el("section", { class: "card history", "aria-label": "Search" }, ...search, summary),
     overlaps.element,
+    groups.element,
     others.element,
   );
 }

@@ -7,6 +7,7 @@ import {
   deadlineOf,
   el,
   formatCount,
+  formatMoment,
   formatTime,
   labeled,
   pluralize,
@@ -76,10 +77,20 @@ export function showLocks(main, { query, signal }) {
   const queues = el("ol", { class: "queues" });
   const noQueues = el("p", { class: "hint" }, "No waiters.");
   const tiles = el("dl", { class: "tiles" });
+  const overlapTime = el("span");
+  const overlapNotice = el(
+    "p",
+    { class: "notice", role: "alert", hidden: true },
+    "Two workers overlapped: a client used a lost lock after it was granted to another, most recently at ",
+    overlapTime,
+    ". ",
+    el("a", { href: "#/incidents" }, "Show the overlaps"),
+  );
   saveToUrl();
 
   main.replaceChildren(
     el("h1", { class: "visually-hidden" }, "Locks"),
+    overlapNotice,
     tiles,
     el(
       "form",
@@ -146,7 +157,9 @@ export function showLocks(main, { query, signal }) {
     }
   }, signal);
 
-  const showOverview = ({ contended, stats }) => {
+  const showOverview = ({ contended, stats, last_overlap_at }) => {
+    overlapNotice.hidden = !last_overlap_at;
+    setText(overlapTime, formatMoment(last_overlap_at));
     renderList(queues, contended, (lock) => lock.id, queueRow);
     noQueues.hidden = contended.length > 0;
     const numbers = [

@@ -51,24 +51,27 @@ export function holdItem(hold) {
   };
 }
 
-/** Convert a lost hold that was used after `successor` was granted. It lasts until that use. */
-export function overlapItem({ lost, successor }) {
-  const from = successor.acquired_at;
-  const to = Math.max(lost.late_last_at, from);
-  const [former, later] = [lost, successor].map((hold) => `${nameOf(hold)} (token ${hold.version})`);
-  const isSeveral = lost.mode === successor.mode && ["semaphore", "set", "zset"].includes(lost.mode);
-  const caveat = isSeveral && "This lock can allow several holders.";
+/** Convert a lost hold that was used after `holder` was granted. It lasts until that use, or the holder's end. */
+export function overlapItem({ lost, holder, conflicts, span: [from, to] }) {
+  const [former, later] = [lost, holder].map((hold) => `${nameOf(hold)} (token ${hold.version})`);
+  const isSeveral = lost.mode === holder.mode && ["semaphore", "set", "zset"].includes(lost.mode);
+  const caveat = sentences(
+    conflicts > 1 && `At least ${pluralize(conflicts - 1, "other hold")} since the loss.`,
+    isSeveral && "This lock can allow several holders.",
+  );
+  const duration = formatElapsed(to - from);
+  const when = to < lost.late_last_at ? `after that hold had lasted ${duration}` : `${duration} later`;
   return {
     key: `overlap ${lost.version} ${lost.owner}`,
     kind: "overlap",
-    name: `${nameOf(lost)} and ${nameOf(successor)}`,
+    name: `${nameOf(lost)} and ${nameOf(holder)}`,
     status: "overlap",
     record: lost,
-    notes: caveat || "",
+    notes: caveat,
     details: sentences(
       `The hold of ${former} ${describeLoss(lost)} at ${formatMoment(lost.ended_at)},`,
       `and ${later} acquired the lock at ${formatMoment(from)}.`,
-      `The former holder ${describeLateAttempts(lost)}, ${formatElapsed(to - from)} later.`,
+      `The former holder ${describeLateAttempts(lost)}, ${when}.`,
       caveat,
     ),
     from,
@@ -163,6 +166,8 @@ function sentences(...parts) {
 }
 
 function describeEnd(hold) {
+  if (hold.end === "expired" && hold.reason === "shortened")
+    return `The holder shortened its TTL at ${formatMoment(hold.renewed_at ?? hold.acquired_at)}.`;
   const by = describeClient(hold.by_client_name, hold.by_user, hold.by_address);
   return sentences(
     ENDS[hold.end],

@@ -365,11 +365,15 @@ def _raft(context: ServerContext) -> Fields:
 
 def _locks(context: ServerContext) -> Fields:
     table = context.engine.node.table
-    return {
+    fields: Fields = {
         "active_locks": sum(table.locks_by_db),
         **table.totals.counters(),
         "last_version": table.last_version,
     }
+    if context.history is not None:
+        journal = context.history.journal
+        fields |= {"overlaps": journal.overlaps, "last_overlap_at": journal.last_overlap_at}
+    return fields
 
 
 def _keyspace(context: ServerContext) -> Fields:

@@ -74,6 +74,7 @@ def _holds(answers: Sequence[Answer]) -> Iterable[HoldRow]:
         for row in answer.holds:
             known = holds.setdefault(row.identity, row)
             _unmask(known, row)
+            known.reason = known.reason or row.reason  # a restart forgets that a TTL was shortened
             if known.connection is None:
                 known.connection, known.closed_at = row.connection, row.closed_at
             elif row.connection not in (None, known.connection):

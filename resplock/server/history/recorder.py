@@ -152,6 +152,8 @@ class Recorder:
         self.journal = self._new_journal()
         self.journal.is_leader = before.is_leader
         self.journal.hold_times, self.journal.waits.times = before.hold_times, before.waits.times
+        self.journal.overlaps = before.overlaps
+        self.journal.last_overlap_at = before.last_overlap_at
         self.journal.waits.serial = before.waits.serial
 
     def _progress(self) -> Progress:

@@ -11,6 +11,7 @@ import sqlite3
 from time import monotonic
 from typing import Any, Final
 
+from resplock.key_patterns import pattern_of
 from resplock.server.history.filters import Filter
 from resplock.server.history.rows import (
     FOREVER,
@@ -22,7 +23,6 @@ from resplock.server.history.rows import (
     to_text,
 )
 from resplock.server.history.store import ZONE_MS, Store, Table
-from resplock.state.journal.budgets import pattern_of
 from resplock.state.journal.losses import WATCHED_MS
 from resplock.state.journal.records import EndedHold
 from resplock.types import lock_name

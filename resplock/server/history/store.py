@@ -20,6 +20,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
+from resplock.key_patterns import in_fair_order
 from resplock.server.history.files import FILE_NAME
 from resplock.server.history.rows import (
     ContentionRow,
@@ -31,7 +32,6 @@ from resplock.server.history.rows import (
     from_text,
     gap_row,
 )
-from resplock.state.journal.budgets import in_fair_order
 from resplock.state.journal.records import (
     EVERYTHING,
     LOST,

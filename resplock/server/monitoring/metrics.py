@@ -294,6 +294,11 @@ def _history(context: ServerContext) -> Iterator[Metric]:
         "Time from the grant of a lock to its end, in seconds.",
         history.journal.hold_times,
     )
+    yield _counter(
+        "overlaps",
+        "Total number of attempts to use a lost lock after it was granted to another client.",
+        history.journal.overlaps,
+    )
     yield _labeled(
         "reason",
         "history_lost_records",

@@ -9,6 +9,7 @@ Terms:
 - A *hold* is one owner's claim on a lock. It is *lost* if it ends in any way other than a release.
 - A *late attempt* is a command that refers to a lost hold, which suggests that its client was still working.
 - A lost hold's *successor* is the next hold of its lock that conflicts with it.
+- An *overlap* is a late attempt after the successor's grant: two workers have run concurrently.
 - A *poller* is a client that waits by retrying instead of queueing. Its *token* is the owner that it sends.
 - To *charge* waiting time is to add it to the totals of a lock and of its holders.
 - An *opaque* owner may be a secret, so the history masks it.

@@ -22,8 +22,9 @@ from typing import TYPE_CHECKING, Final, final
 
 from resplock import limits
 from resplock import operations as ops
+from resplock.key_patterns import pattern_hash
 from resplock.state.components.records import FREE_LOCK, Element, Hold, Lock, Mode, QueueEntry
-from resplock.state.journal.budgets import PatternDrops, PatternLimiter, pattern_hash
+from resplock.state.journal.budgets import PatternDrops, PatternLimiter
 from resplock.state.journal.clients import may_share_pool
 from resplock.state.journal.losses import Losses
 from resplock.state.journal.owners import KnownOwners
@@ -47,8 +48,8 @@ RECORDS_MAX: Final = 30_000
 """The number of ended holds that can wait for the recorder."""
 RECORDS_BYTES_MAX: Final = 20 << 20
 """The memory that they can keep alive, by `record_bytes`. So that other traffic cannot crowd out an
-incident, quiet key patterns can exceed both limits by 10%, and successors, at most one per lost hold, are
-exempt."""
+incident, quiet key patterns can exceed both limits by 10%, and successors, at most a few per lost hold,
+are exempt."""
 ELEMENTS_MAX: Final = 64
 """The number of elements that get a record when a whole collection ends, and for one SPOP."""
 _OWNER_BYTES_MAX: Final = 4096
@@ -57,6 +58,10 @@ _MODE_FIELD: Final = b"mode"
 """Redisson's read-write lock keeps its mode among the holders."""
 _QUIET_LOSSES_MAX: Final = 100
 """A key pattern that has used no more of its budget than this is quiet."""
+_HOLDERS_KEPT_MAX: Final = 4
+"""The hold that is current at a late attempt is kept like a successor, for this many attempts per lost hold.
+Without a bound, a client that keeps retrying would turn off the sampling of a busy lock."""
+_SHORTENED_MAX: Final = 10_000
 # The Redis commands by which `script_had_no_effect` recognizes a lock library's script.
 _PROBES: Final = (b"EXISTS", b"HGET")
 _REJECTIONS: Final = (b"EXISTS", b"PTTL")
@@ -84,6 +89,8 @@ class Journal:
         self.waits = WaitTracker(self.owners, self.gaps, stored_clock_ms, sample_rate)
         self.hold_times = Histogram()
         self.losses = Losses()
+        self.overlaps = self.last_overlap_at = 0
+        """The number of late attempts after a conflicting grant, and the time of the last one."""
         self.is_leader = False
         self.error: Exception | None = None
         """The last exception in a hook. The recorder then declares a gap, and replaces the journal."""
@@ -91,6 +98,8 @@ class Journal:
         self._stored_index = stored_index
         self._ended: list[EndedHold] = []
         self._ended_bytes = 0
+        self._shortened: dict[int, int] = {}
+        """The deadlines of the holds whose holders have shortened their TTL, by fencing token."""
         self._sampler = DurationSampler(RELEASED, sample_rate)
         self._limiter = PatternLimiter()
         self._overflow = Drops("dropped", RELEASED | LOST)
@@ -127,8 +136,9 @@ class Journal:
             for record in lost:
                 losses.add(record)
             for name in losses.by_lock:
-                for hold in self.open_holds(name, store.locks.get(name) or FREE_LOCK):
-                    losses.note_grant(name, hold.owner, hold.sender, hold.version)
+                lock = store.locks.get(name) or FREE_LOCK
+                for hold in self.open_holds(name, lock):
+                    losses.note_grant(name, hold.owner, hold.sender, hold.version, lock.mode)
         except Exception as error:
             self.error = error
 
@@ -180,20 +190,35 @@ class Journal:
             lost, pollers = self.losses.by_lock, self.waits.pollers
             if (lost and name in lost) or (pollers and name in pollers):
                 store = self._store
+                sender, version = store.sender, store.last_version
+                mode = (store.locks.get(name) or FREE_LOCK).mode
                 if store.undo is None:
-                    self._granted(name, owner, store.sender, store.last_version)
+                    self._granted(name, owner, sender, version, mode)
                 else:
-                    record = partial(self._granted, name, owner, store.sender, store.last_version)
+                    record = partial(self._granted, name, owner, sender, version, mode)
                     store.undo.journal_records.append(record)
         except Exception as error:
             self.error = error
 
-    def _granted(self, name: LockName, owner: bytes, sender: bytes, version: int) -> None:
+    def _granted(
+        self, name: LockName, owner: bytes, sender: bytes, version: int, mode: Mode
+    ) -> None:
         """Report a grant that can no longer be rolled back."""
-        if self.losses.by_lock and owner != _MODE_FIELD:
-            self.losses.note_grant(name, owner, sender, version)
+        if name in self.losses.by_lock and owner != _MODE_FIELD:
+            self.losses.note_grant(name, owner, sender, version, mode)
         if self.waits.pollers:
             self.waits.grant(self._store, name, owner, sender)
+
+    def ttl_shortened(self, hold: Hold) -> None:
+        """Note a hold whose deadline has just moved closer, which is how ShedLock ends a short job."""
+        try:
+            store = self._store
+            if hold.owner in store.script_arguments or may_share_pool(store.sender, hold.sender):
+                if len(self._shortened) >= _SHORTENED_MAX:  # most of them have been released
+                    self._shortened = dict(list(self._shortened.items())[_SHORTENED_MAX // 2 :])
+                self._shortened[hold.version] = hold.deadline_ms
+        except Exception as error:
+            self.error = error
 
     def holds_ending(
         self, name: LockName, lock: Lock, holds: Sequence[Hold], end: str, reason: bytes
@@ -278,6 +303,9 @@ class Journal:
                     return
                 if end == "deleted" and self._is_deleted_by_holder(name, hold, mode, reason):
                     end, is_lost = "released", False
+                # A different deadline means that the hold was renewed again, or the change rolled back.
+                elif end == "expired" and self._shortened.get(hold.version) == hold.deadline_ms:
+                    reason = b"shortened"
             if store.undo is None:
                 self._record(name, hold, mode, end, is_lost, reason, store.last_version)
             else:
@@ -298,7 +326,7 @@ class Journal:
         # A former holder is deleting its successor's key.
         if (lost := self.losses.take_by_sender(name, sender)) is not None:
             if reason != b"replaced":  # an overwrite is a new grant
-                self.losses.note_late(lost, "release", store.now.unix_ms)
+                self._note_late(lost, "release", store.now.unix_ms)
             return False
         # A pool can delete through any connection, but LOCK commands' clients send LOCK.RELEASE.
         return may_share_pool(sender, hold.sender) and self.owners.is_opaque_hold(hold, mode)
@@ -456,15 +484,28 @@ class Journal:
             # two clients have not overlapped.
             if 0 < self._store.open_entry <= record.index and self.losses.has_successor(name):
                 return
-            self.losses.note_late(record, action, unix_ms)
+            self._note_late(record, action, unix_ms)
         except Exception as error:
             self.error = error
+
+    def _note_late(self, record: EndedHold, action: str, unix_ms: int) -> None:
+        """Add a late attempt to a record. After a conflicting grant, also count it as an overlap."""
+        losses, earlier_count = self.losses, record.late_count
+        losses.note_late(record, action, unix_ms)
+        if record.late_count == earlier_count or not losses.was_overtaken(record):
+            return
+        if not self._is_replaying():  # or a restart would raise the alert again
+            self.overlaps += 1
+            self.last_overlap_at = unix_ms
+        holds = self.open_holds(record.name, self._store.locks.get(record.name) or FREE_LOCK)
+        if holds and holds[-1].version > record.end_version and earlier_count < _HOLDERS_KEPT_MAX:
+            losses.keep(holds[-1].version, record)
 
     def deletion_missed(self, store: Store, name: LockName) -> None:
         """Note a deletion of a key that does not exist, which is late if its connection has lost the key."""
         try:
             if (record := self.losses.take_by_sender(name, store.sender)) is not None:
-                self.losses.note_late(record, "release", store.now.unix_ms)
+                self._note_late(record, "release", store.now.unix_ms)
         except Exception as error:
             self.error = error
 

@@ -9,14 +9,36 @@ from __future__ import annotations
 
 from typing import Final, final
 
+from resplock.key_patterns import in_fair_order, pattern_hash
 from resplock.state.components.records import Hold, Mode
-from resplock.state.journal.budgets import PatternDrops, in_fair_order, pattern_hash
+from resplock.state.journal.budgets import PatternDrops
 from resplock.state.journal.owners import mask
 from resplock.state.journal.records import LOST, MINUTE_MS, EndedHold, record_bytes
 from resplock.types import LockName
 
 WATCHED_MS: Final = 60 * MINUTE_MS
 _BYTES_MAX: Final = 8 << 20
+
+
+@final
+class _Grants:
+    """Enough about a lock's grants to tell whether a given worker's lost hold was followed by another's."""
+
+    def __init__(self) -> None:
+        self.owner = self.sender = b""
+        self.version = 0
+        """The latest grant."""
+        self.other_version = 0
+        """The latest grant to a different worker than that one."""
+
+    def add(self, owner: bytes, sender: bytes, version: int) -> None:
+        if owner != self.owner or sender != self.sender:
+            self.owner, self.sender, self.other_version = owner, sender, self.version
+        self.version = version
+
+    def has_followed(self, lost: EndedHold) -> bool:
+        is_same_worker = lost.hold.owner == self.owner and lost.hold.sender == self.sender
+        return (self.other_version if is_same_worker else self.version) > lost.end_version
 
 
 @final
@@ -36,6 +58,10 @@ class Losses:
         self.forgotten = PatternDrops("forgotten", LOST)
         self._without_successor: dict[LockName, EndedHold] = {}
         """Each lock's latest lost hold, until a grant follows it."""
+        self._grants: dict[LockName, _Grants] = {}
+        """The grants of the locks in `by_lock`."""
+        self._writer_grants: dict[LockName, _Grants] = {}
+        """The same without shared grants, which do not conflict with a lost shared hold."""
         self._has_masked_owners: set[LockName] = set()
         """The locks with a record from the history file, which has only the masked form of its owner."""
         self._records: list[EndedHold] = []
@@ -107,6 +133,8 @@ class Losses:
             self.by_lock.pop(name, None)
             self.successors.pop(name, None)
             self._without_successor.pop(name, None)
+            self._grants.pop(name, None)
+            self._writer_grants.pop(name, None)
             self._has_masked_owners.discard(name)
 
     # --- late attempts ---------------------------------------------------------------------------
@@ -149,6 +177,12 @@ class Losses:
         record.late_last_at, record.late_action = unix_ms, action
         self._note_change(record)
 
+    def was_overtaken(self, record: EndedHold) -> bool:
+        """Return whether a conflicting grant has followed a lost hold."""
+        by_lock = self._writer_grants if record.mode is Mode.SHARED else self._grants
+        grants = by_lock.get(record.name)
+        return grants is not None and grants.has_followed(record)
+
     def supersede(self, name: LockName, owner: bytes, sender: bytes) -> None:
         """Stop counting a client's commands as late attempts, because it is acquiring the lock again."""
         self.take_by_sender(name, sender)
@@ -163,14 +197,23 @@ class Losses:
 
     # --- successors ------------------------------------------------------------------------------
 
-    def note_grant(self, name: LockName, owner: bytes, sender: bytes, version: int) -> None:
+    def note_grant(
+        self, name: LockName, owner: bytes, sender: bytes, version: int, mode: Mode
+    ) -> None:
         """Note a grant of a lock in `by_lock`. The first one after a loss is that hold's successor."""
         self.supersede(name, owner, sender)
+        self._grants.setdefault(name, _Grants()).add(owner, sender, version)
+        if mode is not Mode.SHARED:
+            self._writer_grants.setdefault(name, _Grants()).add(owner, sender, version)
         lost = self._without_successor.get(name)
         # A lower token belongs to a hold that existed beside the lost one, such as another reader's.
         if lost is not None and version > lost.end_version:
             del self._without_successor[name]
-            self.successors.setdefault(name, {})[version] = lost
+            self.keep(version, lost)
+
+    def keep(self, version: int, lost: EndedHold) -> None:
+        """Exempt the current hold with this fencing token from sampling, because it explains a loss."""
+        self.successors.setdefault(lost.name, {})[version] = lost
 
     def has_successor(self, name: LockName) -> bool:
         """Return whether a lock in `by_lock` has been granted since its last loss."""

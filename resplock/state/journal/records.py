@@ -110,7 +110,7 @@ class Gap(msgspec.Struct, gc=False, array_like=True):
     - `count`: the number of missing records; 0 if it is unknown.
     - `since_ms`: none of them started earlier than this.
     - `threshold_ms`: all of them are shorter than this; 0 if their length does not matter.
-    - `pattern`: all of their lock names have this `budgets.pattern_of`; empty if they can have any.
+    - `pattern`: all of their lock names have this `pattern_of`; empty if they can have any.
     """
 
     reason: str

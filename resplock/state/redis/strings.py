@@ -162,6 +162,8 @@ def set_string(store: Store, operation: ops.SetString, index: int) -> ops.Answer
     if operation.is_retry_safe and lock is not None and isinstance(hold, Hold):
         if hold.owner == operation.value:
             return _retry_set_nx(store, operation, lock, hold)
+    if operation.condition == "XX":  # how ShedLock renews, even if another client holds the key
+        store.record_use(name, operation.value, 0, "renew", store.now.unix_ms)
     if not _condition_is_met(store, operation, exists=hold is not None):
         store.totals.refusals += 1
         if operation.condition == "NX":
@@ -289,6 +291,8 @@ def set_deadline(store: Store, name: LockName, lock: Lock, hold: Hold, deadline_
     ttl_ms, terms = _ttl_until(store, deadline_ms), hold.terms and confirmed(hold.terms)
     changed = renewed(hold, store.now, deadline_ms, ttl_ms, hold.metadata, terms)
     store.put_hold(name, lock, hold, changed)
+    if store.journal is not None and 0 < deadline_ms < hold.deadline_ms:
+        store.journal.ttl_shortened(changed)
     store.totals.renewals += 1
     store.add_event("renewed", name, hold.owner, hold.version)
 

@@ -226,7 +226,7 @@ def test_restricted_user_sees_only_own_incidents_and_no_hosts(
 
         def overlaps(client: redis.Redis, pattern: bytes | None = None) -> list[tuple[bytes, ...]]:
             found = run_search(client, client_history.overlaps(Filter(client=pattern), 10))
-            return [(lost.key, lost.client, successor.client) for lost, successor in found]
+            return [(lost.key, lost.client, successor.client) for lost, successor, *_ in found]
 
         def blamed(client: redis.Redis) -> list[bytes]:
             [lock] = run_search(client, client_history.contended(Filter(key=b"mine/2"), 10))

@@ -399,7 +399,7 @@ def _assert_overlap_is_drawn(page: Page) -> None:
     assert right - left > (end - start) / 8, "the overlap is a sliver"
     former, later = _extent(holds.first), _extent(holds.last)
     assert former[2] < later[2], "the holds share a lane"
-    assert (left, right) == pytest.approx((later[0], former[1]), abs=1)
+    assert (left, right) == pytest.approx((later[0], min(former[1], later[1])), abs=1)
     names = page.get_by_role("table", name="Holds").locator(".service")
     expect(names).to_have_text([LATER, FORMER])
     left, right, _ = _extent(names.first)
@@ -420,6 +420,8 @@ def test_incidents_page_and_search_lead_to_overlap(
     page.set_viewport_size({"width": 800, "height": 640})
     with console(f"redis://127.0.0.1:{server.port}", tmp_path) as address:
         page.goto(address)
+        if not release:
+            expect(page.get_by_role("alert").filter(has_text="Two workers")).to_be_visible()
         page.get_by_label("Name").fill("src=x")
         page.get_by_role("region", name="In the history").get_by_role(
             "link", name=SHOWN_KEY
@@ -441,6 +443,40 @@ def test_incidents_page_and_search_lead_to_overlap(
         expect(page.get_by_text("1 overlap and 0 other lost holds found.")).to_be_visible()
         table.get_by_role("link").click()
         _assert_overlap_is_drawn(page)
+
+
+@pytest.mark.timeout(180)
+def test_incidents_page_lists_rare_loss_before_expiring_keys(
+    make_server: MakeServer, tmp_path: Path, page: Page
+) -> None:
+    server = make_server().start()
+    with redis.Redis("127.0.0.1", server.port) as client:
+        client.set("reports/daily", "job", px=600_000)
+        client.set("reports/daily", "job", px=1, xx=True)
+        eventually(lambda: not client.dbsize(), "the lock has expired")
+        pipeline = client.pipeline(transaction=False)
+        for number in range(300):
+            pipeline.set(f"dedupe/{number}", "1", px=1)
+        pipeline.execute()
+        eventually(lambda: not client.dbsize(), "all keys have expired")
+    with console(f"redis://127.0.0.1:{server.port}", tmp_path) as address:
+        page.goto(address)
+        expect(page.locator(".tiles dd").first).to_be_visible()
+        expect(page.get_by_text("Two workers")).to_be_hidden()
+        page.get_by_role("link", name="Incidents", exact=True).click()
+        patterns = page.get_by_role("table", name="Lost holds by key pattern").locator("td")
+        expect(patterns).to_have_text(["reports/daily", "1", "1", "dedupe/*", "300", "99"])
+        first = page.get_by_role("table", name="Other").locator("tbody tr").first
+        expect(first).to_contain_text("The holder shortened its TTL")
+        first.get_by_role("link").click()
+        token = page.get_by_role("table", name="Holds").locator('td[data-label="Token"] div')
+        lines = """cell => {
+            cell.textContent = "1798443969534395";
+            const range = document.createRange();
+            range.selectNodeContents(cell);
+            return range.getClientRects().length;
+        }"""
+        assert token.evaluate(lines) == 1
 
 
 @pytest.mark.timeout(180)

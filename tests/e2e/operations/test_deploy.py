@@ -52,6 +52,7 @@ FIRING = {
         'resplock_commit_seconds_bucket{le="1.048576"}': "0+9x60",
         'resplock_commit_seconds_bucket{le="+Inf"}': "0+9x60",
     },
+    "ResplockOverlap": {"resplock_overlaps_total": "0x45 1x15"},
     "ResplockHoldsExpire": {
         "resplock_expired_total": "0+1x60",
         "resplock_acquisitions_total": "0+9x60",
@@ -136,6 +137,19 @@ def test_disk_alert_fires_on_low_space_or_canceled_snapshot(
         "resplock_snapshot_lacks_space": f"{lacks_space}x60",
     }
     assert fires("ResplockDiskSpaceLow", series, "1m", "50m", tmp_path) == is_firing
+
+
+@pytest.mark.parametrize(
+    ("values", "is_firing"),
+    [("0x60", False), ("0x20 1x40", False), ("3x45 0x15", False), ("3x45 0 1x14", True)],
+    ids=["none", "long ago", "restart", "after a restart"],
+)
+def test_overlap_alert_needs_recent_overlap_on_any_node(
+    values: str, is_firing: bool, tmp_path: Path
+) -> None:
+    series = {'resplock_overlaps_total{instance="n1"}': values}
+    series['resplock_overlaps_total{instance="n2"}'] = "0x60"
+    assert fires("ResplockOverlap", series, "1m", "50m", tmp_path) == is_firing
 
 
 def fires(name: str, series: dict[str, str], interval: str, end: str, tmp_path: Path) -> bool:
@@ -330,7 +344,7 @@ def test_every_query_has_data_and_no_alert_fires(
     panels = json.loads(DASHBOARD.read_text())["panels"]
     wanted = [target["expr"] for panel in panels for target in panel["targets"]]
     wanted += re.findall(r"\| `(.*resplock_.*)` \|$", PAGE, re.MULTILINE)
-    wanted = [each.replace("$__rate_interval", "1m").replace("$job", "resplock") for each in wanted]
+    wanted = [re.sub(r"\$__\w+", "1m", each).replace("$job", "resplock") for each in wanted]
     for expression in re.findall(r"expr: (.+)", ALERTS.read_text()):
         wanted += OPERATOR.split(expression)
     with prometheus(tmp_path, ports, targets) as running:

@@ -25,8 +25,8 @@ WEB_1, WEB_2, WEB_3 = (f"shop  10.0.0.7:{port}" for port in (5001, 5002, 5003))
 """Three unnamed connections from one host."""
 
 
-async def overlaps(replica: Replica, *fields: str, limit: int = 100) -> list[tuple[Any, ...]]:
-    """Run the client's search, and return some fields of each lost hold and of its successor."""
+async def search_overlaps(replica: Replica, limit: int = 100) -> list[history.Overlap]:
+    """Run the client's search."""
     search = history.overlaps(history.Filter(), limit)
     while command := search.next_command():
         argv = [each if isinstance(each, bytes) else str(each).encode() for each in command]
@@ -41,9 +41,14 @@ async def overlaps(replica: Replica, *fields: str, limit: int = 100) -> list[tup
             is_late=values["late"],
         )
         search.add(reply)
+    return search.records
+
+
+async def overlaps(replica: Replica, *fields: str, limit: int = 100) -> list[tuple[Any, ...]]:
+    """Return some fields of each lost hold with a late attempt, and of its successor."""
     return [
-        tuple(hold and getattr(hold, name) for hold in overlap for name in fields or ("owner",))
-        for overlap in search.records
+        tuple(hold and getattr(hold, name) for hold in overlap[:2] for name in fields or ("owner",))
+        for overlap in await search_overlaps(replica, limit)
     ]
 
 

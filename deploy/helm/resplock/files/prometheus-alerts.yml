@@ -96,6 +96,13 @@ groups:
           summary: "The p99 commit latency on {{ $labels.instance }} is {{ $value }} s."
           runbook: docs/runbooks.md#resplockslowcommands
 
+      - alert: ResplockOverlap
+        expr: max by (job) (increase(resplock_overlaps_total[15m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: A client used a lost lock after it was granted to another client, so two workers ran concurrently.
+          runbook: docs/runbooks.md#resplockoverlap
+
       - alert: ResplockHoldsExpire
         expr: max by (job) (rate(resplock_expired_total[15m])) / max by (job) (rate(resplock_acquisitions_total[15m])) > 0.05
         for: 15m
