@@ -207,6 +207,10 @@ class TestQueue:
         runtime = failed_attempt(DeadlockError, error_reply("DEADLOCK 'a' waits for 'b'"))
         assert len(runtime.sent) == 1
 
+    def test_deadlock_cancels_earlier_send_that_may_still_arrive(self) -> None:
+        runtime = failed_attempt(DeadlockError, DISCONNECTED, error_reply("DEADLOCK a cycle"))
+        assert runtime.sent[2:] == [f"{CANCEL} r1"]
+
     @pytest.mark.parametrize("interruption", [KeyboardInterrupt, SystemExit])
     def test_interrupted_wait_is_canceled(self, interruption: type[BaseException]) -> None:
         runtime = failed_attempt(interruption, After(3.0, interruption()))

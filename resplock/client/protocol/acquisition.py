@@ -410,8 +410,9 @@ class Acquisition:
             if not self._may_have_executed:
                 self._new_request()
         elif kind not in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT):
-            # A rejected command changes nothing, so it leaves the effects of earlier sends in place.
-            self._in_doubt = kind is ErrorKind.FINAL and self._may_have_executed
+            # The server does not remember a rejection, so an earlier send may still take effect.
+            is_rejected = kind in (ErrorKind.FINAL, ErrorKind.DEADLOCK)
+            self._in_doubt = is_rejected and self._may_have_executed
             if kind is ErrorKind.DEADLOCK:
                 raise DeadlockError(str(cause), lock_name=self._target.title) from cause
             if kind is ErrorKind.UNBLOCKED:
