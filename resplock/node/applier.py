@@ -40,6 +40,7 @@ from resplock.state.table import LockTable
 class _LongEntry(NamedTuple):
     """An expensive entry that is applied incrementally, possibly over several turns."""
 
+    first: int
     batch: Batch | None
     operations: Sequence[Operation]
     skipped: Sequence[int]
@@ -105,6 +106,11 @@ class Applier:
 
         Return False if the entry is not fully applied. The next call must then pass the same entry.
         """
+        health = self._recovery.health
+        assert health.is_intact, "the state is partially modified, and must be rebuilt first"
+        assert health.failure is None, "a stuck node applies no entries"
+        if self._long_entry is not None:
+            assert self._long_entry.first == entry.first, "another entry is partially applied"
         # `batch` is set if this node proposed the entry. A partially applied entry has already taken its own.
         batch = self._pipeline.take(entry) if self._pipeline and self._long_entry is None else None
         try:
@@ -115,8 +121,8 @@ class Applier:
         if applied is None:
             return False
         # Nonzero after an apply error: it records an entry as never applied, which may now be untrue.
-        if self._recovery.health.unapplied_from:
-            self._recovery.health.on_applied(entry)
+        if health.unapplied_from:
+            health.on_applied(entry)
         if entry.kind is not _BATCH:
             self._after_internal_entry(entry)
         elif self._pipeline:
@@ -166,7 +172,7 @@ class Applier:
             pieces = self.table.apply_incrementally(
                 entry.first, entry.stamp_ms, operations, senders
             )
-            self._long_entry = _LongEntry(batch, operations, skipped, pieces)
+            self._long_entry = _LongEntry(entry.first, batch, operations, skipped, pieces)
             return self._apply_pieces(self._long_entry, is_late)
         outcomes: Sequence[Result] = self.table.apply(
             entry.first, entry.stamp_ms, operations, senders

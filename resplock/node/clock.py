@@ -27,6 +27,7 @@ class ReplicatedClock:
 
     def start(self, term: int, stamp_ms: int, now_ms: int) -> None:
         """Start the clock at `stamp_ms`, for the leader of `term`."""
+        assert not self.term, "the clock of an earlier term is still running"
         self.term, self._base_ms, self._since_ms = term, stamp_ms, now_ms
 
     def stop(self) -> None:

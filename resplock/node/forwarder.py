@@ -135,6 +135,7 @@ class Forwarder:
 
     def flush(self) -> None:
         """Forward the requests submitted since the last turn, or redirect their clients to the leader."""
+        assert not self.core.is_leader, "a leader proposes its own requests"
         view = self.core.leader_id, self.core.term
         if view != self._view:
             self.requeue_idempotent()

@@ -149,6 +149,8 @@ class Leader:
         Commands that a member could not apply (`admission`) and acquires that find their lock held
         (`contended_fast_path`) are rejected and left out.
         """
+        assert self.clock.term == self.core.term, "only the leader of the current term proposes"
+        assert not self.core.is_degraded, "an unusable state must not decide results"
         unsupported = self._admission.check_proposal(batch.operations)
         if unsupported:
             batch.rejections = unsupported
@@ -329,6 +331,7 @@ class Leader:
 
     def on_elected(self, now_ms: int) -> None:
         """Take over as the leader after an election, and start the replicated clock."""
+        assert self.core.is_leader, "only the leader advances the replicated clock"
         self.clock.start(self.core.term, self.core.clock_ms, now_ms)
         # The previous leader may have committed user changes that this node does not know to be committed.
         self.backlog.acl_barrier = (

@@ -103,6 +103,8 @@ class Node:
 
         incarnation: a nonzero number that is unique among all past and future processes of this node.
         """
+        assert incarnation, "0 means no incarnation in the log"
+        assert core.applied_index == snapshot.index, "the core does not start at the snapshot"
         self.core = core
         self.table = table
         self.settings = settings
@@ -431,6 +433,8 @@ class Node:
             self._resync(*replacement)
         if self.core.is_degraded:
             self.recovery.try_resume()
+        else:
+            assert self.recovery.health.has_valid_state, "an unusable state must degrade the node"
         leader = self._leader
         if not self.core.is_leader:
             self._forwarder.flush()
@@ -619,6 +623,7 @@ class Node:
 
     def _load_peer_state(self, meta: SnapshotMeta, table: LockTable) -> None:
         """Switch to a peer's state machine, which is as of `meta`."""
+        assert meta.index >= self.snapshots.newest.index, "the state must never move back"
         self.applier.resume_after(meta)
         self.snapshots.on_loaded(meta)
         self.recovery.on_peer_state_loaded(meta, table)

@@ -142,6 +142,7 @@ class TurnDriver:
 
     def complete(self) -> bool:
         """Process the pending work, and reply. Return False if the turn is waiting for `on_synced`."""
+        assert self._syncing is None, "no reply may precede the sync that the turn is waiting for"
         if not self._drain():
             return False
         if self._announce_losses() and not self._drain():
@@ -189,6 +190,8 @@ class TurnDriver:
 
     def _persist(self, ready: Ready) -> bool:
         """Write the snapshot, hard state and entries. Return False if they are still syncing."""
+        assert ready.sync or ready.hard_state is None, "a changed term or vote must be synced"
+        assert ready.sync or not ready.send_after_persist, "an acknowledgment needs a sync"
         if ready.installed is not None:
             self._io.install_snapshot(ready.installed)
         if not (ready.entries or ready.sync):  # a changed hard state always needs a sync

@@ -89,7 +89,7 @@ class Disconnects:
 
     def take(self) -> list[ops.Operation]:
         """Return the operations to submit now. Nothing more is due until `deliver` has their results."""
-        assert not self.submitted
+        assert not self.submitted, "the previous operations have no results yet"
         self.is_due = False
         count = min(len(self._unlogged), limits.DISCONNECTS_PER_COMMAND)
         if count:

@@ -108,6 +108,7 @@ class PoisonEntrySkipper:
     def tick(self, now_ms: int) -> None:
         """Propose a SKIP entry if no member can apply the command, and the skip is safe or was requested."""
         failure, core = self._state_health.failure, self._core
+        assert core.is_leader, "only the leader decides to skip a command"
         if self._requests:
             self._reply_to_requests()
         if failure is None or failure.skipped is None:
@@ -199,7 +200,7 @@ class PoisonEntrySkipper:
     def _unnecessary_reason(self) -> str:
         """Return a message listing the connected members that may still apply the entry; empty if none."""
         own, known = self._state_health.failure, self._failures()
-        assert own is not None
+        assert own is not None, "the leader is not stuck"
         # A member that failed earlier, or with fewer commands skipped, may still get past this failure.
         stuck = {
             id
@@ -214,7 +215,7 @@ class PoisonEntrySkipper:
     def _unsafe_reason(self) -> str:
         """Return why a client may have seen the command's outcome; empty if that is ruled out."""
         own, known = self._state_health.failure, self._failures()
-        assert own is not None
+        assert own is not None, "the leader is not stuck"
         missing = [id for id in self._upgrade.peers() if id not in known]
         if missing:
             return (

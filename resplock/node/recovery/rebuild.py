@@ -20,6 +20,7 @@ class StateRebuild:
 
     def __init__(self, core: RaftCore, table: LockTable, index: int) -> None:
         """table: loaded from the node's newest snapshot, which is at `index`."""
+        assert index <= core.applied_index, "the snapshot is ahead of the state to rebuild"
         self.table = table
         self.is_obsolete = False
         """Whether the rebuild is obsolete, because the node's state or snapshot has changed meanwhile."""

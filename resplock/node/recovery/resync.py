@@ -158,6 +158,8 @@ class ResyncScheduler:
 
     def _send_verdict(self, id: NodeId, result: CheckResult, clock_ms: int) -> None:
         """Send a member its verdict. If it has diverged and may resync now, schedule the snapshot."""
+        assert result.is_conclusive, "no state is known to be correct"
+        assert self._core.id not in result.diverged, "a diverged leader must not resync others"
         link = self._peers.links.get(id)
         if link is None or not link.release:
             return  # disconnected, or 0.3.0 or older

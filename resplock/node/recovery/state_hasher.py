@@ -76,6 +76,7 @@ class StateHasher:
         """Freeze the state at `index` and start hashing it. An `index` of 0 means the entry was missed."""
         assert self._request is not None, "no digest was requested"
         if index:
+            assert self._state_health.is_intact, "a partially modified state must not be hashed"
             self._index, self._digest = index, TableDigest(self.table, self._request.buckets)
         else:
             self.abort()

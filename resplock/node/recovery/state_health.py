@@ -157,6 +157,8 @@ class StateHealth:
     def _update_core_flags(self) -> None:
         """Update the core's `is_degraded` and `is_suspended` flags."""
         has_failed = self.failure is not None
+        assert has_failed or self.is_intact, "a partially modified state must not be used again"
+        assert has_failed or not self.taint_reason, "a tainted state must not be used again"
         self._core.is_degraded = has_failed or bool(self.divergence_reason)
         self._core.is_suspended = has_failed or self._awaits_snapshot
 
@@ -210,6 +212,7 @@ class StateHealth:
 
     def _suspend(self, _: int) -> None:
         """Stop applying entries. Runs at the barrier, which is where the leader takes its snapshot."""
+        assert self.divergence_reason, "only a diverged node waits for a snapshot at a barrier"
         self._awaits_snapshot = True
         self._suspended_ms = self._now_ms
         self._update_core_flags()
@@ -230,6 +233,7 @@ class StateHealth:
         skipped: the commands whose removal may let the entry apply; None if no command caused the error.
         skipped_count: the number of the entry's commands that were already skipped.
         """
+        assert self.failure is None, "a stuck node applies no entries"
         never_applied = entry.first > self._applied_before
         cause = f"{type(error).__name__}: {error}"[: limits.APPLY_ERROR_CHARACTERS_MAX]
         self.failure = ApplyFailure(
@@ -266,6 +270,8 @@ class StateHealth:
 
     def on_rebuilt(self) -> None:
         """Record that the state was rebuilt up to `applied_index`."""
+        assert self.failure is not None, "the node has applied entries during the rebuild"
+        assert not self.taint_reason, "the state was rebuilt from a tainted snapshot"
         self.is_intact = True
 
     def resume_if_skipped(self) -> None:

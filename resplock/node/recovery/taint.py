@@ -79,6 +79,7 @@ class SnapshotTaint:
 
     def on_snapshot_taken(self, index: int) -> None:
         """Record that the snapshot in progress is durable, and is now the newest one."""
+        assert index >= self.index, "an older snapshot must not replace the newest one"
         self.index, self._skipped = index, self._in_progress
 
     def find(self, end: int) -> SkippedRange | None:

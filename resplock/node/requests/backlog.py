@@ -115,6 +115,7 @@ class Backlog:
 
     def take_batch(self) -> Batch:
         """Remove and return the commands to propose or forward now."""
+        assert self.can_dispatch(), "these commands could overtake earlier ones, or a user change"
         batch, self.batch = self.batch, Batch()
         batch.acl_index = self.acl_index
         if self._retry_safe_prefix:

@@ -141,6 +141,9 @@ class Pipeline:
         self.flush_resolved()
 
     def _add(self, batch: Batch) -> None:
+        if self.batches:
+            oldest = self.batches[0]
+            assert batch.term == oldest.term, "all batches must belong to one view"
         self.batches.append(batch)
         self.commands += len(batch.operations)
         self.counters.added += len(batch.operations)
@@ -364,6 +367,8 @@ class Pipeline:
 
         is_applied: whether the results come from the entry that this node is applying right now.
         """
+        assert len(results) == len(batch.operations), "each command must get exactly one result"
+        assert not batch.is_returned, "a command that is resubmitted must get no result yet"
         if batch.may_block:
             self._replies.extend(self._waiters.route_results(batch, results, is_applied=is_applied))
         else:
@@ -376,3 +381,4 @@ class Pipeline:
 
     def pop(self) -> None:
         self.commands -= len(self.batches.pop(0).operations)
+        assert self.batches or not self.commands, "a batch has changed while it was in the pipeline"

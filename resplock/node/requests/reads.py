@@ -69,6 +69,7 @@ class Reads:
 
     def start(self, core: RaftCore) -> None:
         """Start one ReadIndex round for all queued queries."""
+        assert not core.is_degraded, "an unusable state must not serve queries"
         # A new or overloaded leader declines. The queries then stay queued for a later turn.
         if core.read_index(self._serial + 1):
             self._serial += 1
@@ -117,7 +118,11 @@ class Reads:
                 del self._deferred[client]
 
     def evaluate(self, table: LockTable, query: Query, stamp_ms: TimestampMs) -> Result:
-        """Evaluate a query. An internal error fails only this query, because a query modifies nothing."""
+        """Evaluate a query. An internal error fails only this query, because a query modifies nothing.
+
+        That includes a failed assertion. Followers retry a query on each new leader, so an exit would stop
+        every node in turn.
+        """
         try:
             return evaluate(table, query, stamp_ms)
         except Exception as error:  # noqa: BLE001 - the runtime logs it
