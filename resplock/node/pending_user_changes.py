@@ -66,7 +66,7 @@ class LoggedUsers:
         self._core = core
         self._changes: dict[int, _Change] = {}
         """By log index."""
-        self._scanned_index = 0
+        self.scanned_index = 0
         self._scanned_term = 0
         """The last index and the term of the last entry that `scan` read. The term reveals a truncation."""
         self.version = 0
@@ -81,17 +81,17 @@ class LoggedUsers:
         """Read the next part of the log, up to the index `end`. Return whether all of it has been read."""
         core = self._core
         self._drop_obsolete(end)
-        if not self._is_unapplied(self._scanned_index, self._scanned_term):
-            self._scanned_index = core.applied_index  # overtaken by `apply`, or truncated
-        if self._scanned_index < end:
-            for entry in core.log.entries_from(Index(self._scanned_index + 1), _PAGE_BYTES) or ():
+        if not self._is_unapplied(self.scanned_index, self._scanned_term):
+            self.scanned_index = core.applied_index  # overtaken by `apply`, or truncated
+        if self.scanned_index < end:
+            for entry in core.log.entries_from(Index(self.scanned_index + 1), _PAGE_BYTES) or ():
                 if entry.last > end:
                     break
                 for index, operation in _changes_in(entry, core.skips.offsets_in(entry, end)):
                     self._changes[index] = _Change(entry.term, operation)
                     self.version += 1
-                self._scanned_index, self._scanned_term = entry.last, entry.term
-        return self._scanned_index >= end
+                self.scanned_index, self._scanned_term = entry.last, entry.term
+        return self.scanned_index >= end
 
     def applied_to(self, applied: Users) -> Users:
         """Return a copy of the state machine's users, with the collected changes applied."""
@@ -113,8 +113,8 @@ class LoggedUsers:
                 del self._changes[index]
                 self.version += 1
         # `end` has moved back. Start again at the applied index, to find the dropped changes.
-        if self._scanned_index > end:
-            self._scanned_index = 0
+        if self.scanned_index > end:
+            self.scanned_index = 0
 
     def _is_unapplied(self, index: int, term: int) -> bool:
         """Return whether the entry of `term` at `index` is still in the log, and not yet applied."""

@@ -25,7 +25,7 @@ with `disk`. The reply returns through `clients`.
     datadir_watcher  takes a node out of service after its data directory was deleted
     reload           reloads settings on SIGHUP
     users_file       reads and watches the users file
-    users_marker     what a starting node must know about its ACL users
+    users_marker     the file with what a starting node must know about its ACL users
     clocks           monotonic and wall-clock time
     heap             garbage collector and allocator settings; loading and freeing copies of the state
     memory_limit     the default for maxmemory, and warnings about the limit

@@ -33,7 +33,8 @@ from resplock.server.ack_watermarks import AckWatermarkStore
 from resplock.server.assertions import exit_on_failed_assertion
 from resplock.server.client_ports import ClientPorts, bind_ports
 from resplock.server.clients import acl_changes
-from resplock.server.clients.access_control.access import DEFAULT_USER
+from resplock.server.clients.access_control.enforcement import Enforcement
+from resplock.server.clients.access_control.users_marker import UsersMarker
 from resplock.server.clients.messaging.leader_events import LeaderEvents
 from resplock.server.clients.registry import Clients
 from resplock.server.datadir_watcher import DataDirectoryWatcher
@@ -67,7 +68,7 @@ from resplock.server.reporting import logs
 from resplock.server.tasks import raise_task_error
 from resplock.server.tls import TlsReloader
 from resplock.server.users_file import UsersFileWatcher
-from resplock.server.users_marker import UsersMarker
+from resplock.server.users_marker import open_users_marker
 from resplock.server.watchdog import Watchdog
 from resplock.state.snapshots import restore
 from resplock.state.table import LockTable
@@ -259,7 +260,7 @@ class Server:
         _freeze_long_lived_objects()
 
         clients = Clients(self._settings, engine)
-        marker = UsersMarker(self._directory.path)
+        marker = open_users_marker(self._directory.path)
         users_file = self._open_users_file(engine, clients, marker)
         context = ServerContext(
             settings=self._settings,
@@ -281,15 +282,13 @@ class Server:
         clients.dispatcher.handle_local = handlers.handle
         clients.dispatcher.handle_in_transaction = handlers.handle_in_transaction
         engine.on_fanout = handlers.fanout.receive
-        engine.on_users_changed = partial(self._on_users_changed, clients, node, marker)
+        update_clients = partial(acl_changes.apply_acl_changes, clients, node)
+        enforcement = Enforcement(
+            node, clients.auth, clients.startup_gate, marker, update_clients, self._fail
+        )
+        engine.on_users_changed = enforcement.on_users_changed
         history.attach(engine, clients)
-        # Users may have changed while this node was down, through a peer or the users file.
-        has_users = users_file is not None or marker.has_users
-        if has_users or not node.core.is_sole_voter:
-            clients.startup_gate.start(has_users=has_users, had_default=marker.has_default)
-        # The recovered state already has users, which were applied before the callback was set.
-        if node.table.users.changed_at:
-            engine.on_users_changed()
+        enforcement.start()
         self._reloader.context = context
         clients.tls_address = context.tls_address
         self._tls.watch()
@@ -312,7 +311,9 @@ class Server:
             watermark_store.store_staleness()
             for each in leader_events:
                 each.publish_changes()
-            self._refresh_permissions(clients, engine, users_file)
+            if users_file is not None:
+                users_file.poll()
+            enforcement.poll()
             context.condition.poll()
             history.poll()
             settle_withheld_limit(node, self._budget)
@@ -506,32 +507,6 @@ class Server:
         assert self._promise is not None
         try:
             self._promise.expire_previous()
-        except StorageError as error:
-            self._fail(error)
-
-    def _refresh_permissions(
-        self, clients: Clients, engine: Engine, users_file: UsersFileWatcher | None
-    ) -> None:
-        """Update client permissions once the ACL users are known, and when the feature level changes."""
-        if users_file is not None:
-            users_file.poll()
-        if clients.startup_gate.poll():
-            engine.on_users_changed()
-        if clients.auth.level != engine.node.table.feature_level:
-            acl_changes.apply_acl_changes(clients, engine.node)
-
-    def _on_users_changed(self, clients: Clients, node: Node, marker: UsersMarker) -> None:
-        """Enforce the current ACL rules, and persist that the cluster has users.
-
-        After its next start, the node then restricts clients until it knows the current users.
-        """
-        acl_changes.apply_acl_changes(clients, node)
-        try:
-            marker.record(
-                has_default=node.table.users.get(DEFAULT_USER) is not None,
-                # A backup's users stop being suspect once the gate opens and they serve clients.
-                is_restored=marker.is_restored(node.table) and bool(clients.startup_gate),
-            )
         except StorageError as error:
             self._fail(error)
 

@@ -1,41 +1,42 @@
 """Applies ACL and feature level changes to open connections.
 
 I/O layer. `apply_acl_changes` runs before the node replies to any command that was applied after the change.
-From then on, no command that only the old rules allowed leaves this node, and the leader rejects forwarded
-commands that were checked against the old rules (see `resplock.node.messages.AclOutdated`).
+From then on, no command that only the old rules allowed leaves this node, even if its connection has closed
+or was reset, and the leader rejects forwarded commands that were checked against the old rules (see
+`resplock.node.messages.AclOutdated`).
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
+from typing import Final
 
 from resplock.acl.permissions import ChannelAccess, KeyAccess
 from resplock.errors import CommandError
 from resplock.limits import PIPELINE_DEPTH_MAX
 from resplock.node import Client, Node
-from resplock.operations import Acquire, Operation, User
+from resplock.operations import Acquire, AcquireAll, Operation
 from resplock.resp.access import COMMAND_CATALOG
 from resplock.resp.commands import find
 from resplock.resp.parser import Parser
-from resplock.server.clients.access_control.access import DEFAULT_USER, Access
+from resplock.server.clients.access_control.access import Access
+from resplock.server.clients.access_control.auth import Authenticator
+from resplock.server.clients.access_control.login_review import LoginReview
+from resplock.server.clients.async_waits import Wait
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.registry import Clients
+from resplock.state.locks.grants import names_of
 from resplock.types import LockName, key_of
+
+_MOVE_COMMANDS: Final = ("blmove", "brpoplpush")
+"""The blocking commands that only write their last key."""
 
 
 def apply_acl_changes(clients: Clients, node: Node) -> None:
     """Apply each user's current rules to the user's connections."""
     auth = clients.auth
-    auth.level = node.table.feature_level
-    removed = auth.take_removed()
-    # Clients logged in with `requirepass` while this node was catching up. If the log has redefined
-    # `default`, close them as if it had been deleted and recreated.
-    if clients.startup_gate.is_unverified:
-        removed.add(DEFAULT_USER)
-    # A login that preceded the current users may have relied on a revoked password or a disabled user.
-    is_provisional = auth.has_provisional_logins
-    auth.has_provisional_logins = bool(clients.startup_gate)
-    auth.refresh()
+    review = LoginReview(auth, clients.startup_gate, node.table.feature_level)
     clients.lock_events.filters_by_key = not all(
         auth.access(user).has_full_access for user in auth.all()
     )
@@ -44,19 +45,10 @@ def apply_acl_changes(clients: Clients, node: Node) -> None:
         if connection.access in unchanged:
             continue
         previous, acl_index = connection.access, connection.acl_index
-        name = previous.user.name
-        user = auth.get(name)
-        if (
-            user is None
-            or (name in removed and user.changed_at != previous.user.changed_at)
-            or (is_provisional and connection.was_authenticated and user != previous.user)
-        ):
-            # A new `User` has no permissions, so commands that have not started are denied.
-            connection.set_access(Access(User(name, changed_at=node.table.users.changed_at)))
-            clients.warn("client closed: ACL user was deleted or replaced", connection)
-            connection.close_when_drained()
+        access = review.next_access(previous, has_credentials=connection.was_authenticated)
+        if access is None:
+            _end_login(clients, connection)
             continue
-        access = auth.access(user)
         if access is previous:
             unchanged.add(access)
             continue
@@ -71,18 +63,38 @@ def apply_acl_changes(clients: Clients, node: Node) -> None:
             transaction.access = access
             if not _allows_all(access, previous, transaction.commands):
                 transaction.fail()
-        if (connection.blocked and not _may_wait(connection)) or not _allows_async_waits(
-            connection
-        ):
+        if not _may_keep_waiting(connection):
             clients.close(connection, "ACL user lost permission for the blocked command")
         if connection.subscriptions and not _may_stay_subscribed(clients, connection):
             clients.close(connection, "ACL user lost permission for a subscribed channel")
-    node.on_acl_change(_acl_index_of, _with_current_user)
+    node.on_acl_change(partial(_acl_index_of, auth), _with_current_user)
 
 
-def _acl_index_of(client: Client) -> int:
+def _end_login(clients: Clients, connection: Connection) -> None:
+    """Deny the commands of a connection that have not started, and close it after the others' replies."""
+    connection.set_access(clients.auth.without_permissions(connection.access))
+    clients.warn("client closed: ACL user was deleted or replaced", connection)
+    connection.close_when_drained()
+    # A client can delay the close by not reading its replies, and must get no grant or message meanwhile.
+    if not connection.is_closed and (connection.async_waits or connection.subscriptions):
+        connection.abort()
+
+
+def _acl_index_of(auth: Authenticator, client: Client) -> int:
+    """Return the log index of the last permission change that invalidates a client's queued commands."""
+    if isinstance(client, Wait):
+        # After RESET, the connection has another user than its wait.
+        access = auth.current(client.access)
+        return 0 if _allows_acquire(access, client.operation) else access.acl_index
     connection = _connection_of(client)
-    return 0 if connection is None else connection.acl_index
+    if connection is None:
+        return 0
+    if connection.is_closed:
+        # Its commands stay queued, but `apply_acl_changes` no longer visits it.
+        current = connection.current_access
+        if current.acl_index != connection.access.acl_index:
+            return current.acl_index
+    return connection.acl_index
 
 
 def _with_current_user(client: Client, operation: Operation) -> Operation:
@@ -99,8 +111,6 @@ def _connection_of(client: Client) -> Connection | None:
 
 def _allows_outstanding(connection: Connection, previous: Access) -> bool:
     """Return whether the user's new permissions allow all of a connection's outstanding commands."""
-    if not _allows_async_waits(connection):
-        return False
     commands = connection.outstanding_commands
     if isinstance(commands, bytes):
         parser = Parser(authenticated=True)
@@ -121,28 +131,29 @@ def _allows_all(access: Access, previous: Access, commands: Sequence[list[bytes]
     return True
 
 
-def _may_wait(connection: Connection) -> bool:
-    """Return whether the user still has permission for a blocked command and its keys."""
-    last = connection.last
-    assert last is not None, "blocked without a command"
-    command = find([last]) if isinstance(last, bytes) else last
-    return _may_write(connection, command.full_name, connection.attachment.blocked_keys)
+def _may_keep_waiting(connection: Connection) -> bool:
+    """Return whether the user may still run a connection's blocked command and its ASYNCWAIT waits."""
+    access = connection.access
+    if connection.blocked:
+        last = connection.last
+        assert last is not None, "blocked without a command"
+        command = find([last]) if isinstance(last, bytes) else last
+        if not _allows_wait(access, command.full_name, connection.attachment.blocked_keys):
+            return False
+    return all(_allows_acquire(access, operation) for operation in connection.async_waits or ())
 
 
-def _allows_async_waits(connection: Connection) -> bool:
-    """Return whether the user still has permission for each of the connection's ASYNCWAIT waits."""
-    return all(
-        _may_write(connection, "lock.acquire", (operation.name,))
-        if isinstance(operation, Acquire)
-        else _may_write(connection, "lock.macquire", operation.names)
-        for operation in connection.async_waits or ()
-    )
+def _allows_acquire(access: Access, operation: Acquire | AcquireAll) -> bool:
+    full_name = "lock.acquire" if isinstance(operation, Acquire) else "lock.macquire"
+    return _allows_wait(access, full_name, names_of(operation))
 
 
-def _may_write(connection: Connection, full_name: str, names: Sequence[LockName]) -> bool:
-    # Write access, without read access.
-    keys = [KeyAccess(key_of(name), False, True) for name in names]
-    return connection.access.permissions.denial(COMMAND_CATALOG[full_name], (), keys, ()) is None
+def _allows_wait(access: Access, full_name: str, names: Sequence[LockName]) -> bool:
+    """Return whether a user may run a blocking command, which reads and writes its keys."""
+    keys = [KeyAccess(key_of(name), reads=True, writes=True) for name in names]
+    if full_name in _MOVE_COMMANDS:
+        keys[-1] = keys[-1]._replace(reads=False)
+    return access.permissions.denial(COMMAND_CATALOG[full_name], (), keys, ()) is None
 
 
 def _may_stay_subscribed(clients: Clients, connection: Connection) -> bool:

@@ -18,6 +18,7 @@ from resplock.limits import ASYNC_WAITS_PER_CLIENT
 from resplock.operations import Acquire, AcquireAll, Granted, Result
 from resplock.resp.replies import encode
 from resplock.resp.values import Encoded, Push, SimpleString
+from resplock.server.clients.access_control.access import Access
 from resplock.server.clients.output import Output
 from resplock.server.engine import Engine
 from resplock.state.locks.grants import names_of
@@ -32,6 +33,9 @@ class WaitingConnection(Protocol):
 
     @property
     def sender(self) -> bytes: ...
+
+    @property
+    def access(self) -> Access: ...
 
     @property
     def output(self) -> Output: ...
@@ -51,7 +55,7 @@ class AsyncWaits:
         self.connection = connection
         self.memory_bytes = 0
         self._engine = engine
-        self._pending: set[_Wait] = set()
+        self._pending: set[Wait] = set()
 
     def __len__(self) -> int:
         return len(self._pending)
@@ -67,13 +71,13 @@ class AsyncWaits:
                 "not executed",
                 "BUSY",
             )
-        wait = _Wait(self, operation)
+        wait = Wait(self, operation)
         self._pending.add(wait)
         self.memory_bytes += _size_of(operation)
         self.connection.output.reply(_WAITING)
         self._engine.submit_waiting(wait, operation)
 
-    def finish(self, wait: _Wait, result: Result) -> None:
+    def finish(self, wait: Wait, result: Result) -> None:
         """Push a wait's result, or hand its grant back if the client cannot receive it."""
         operation, connection = wait.operation, self.connection
         if connection.is_closed or wait not in self._pending:
@@ -90,15 +94,15 @@ class AsyncWaits:
         self._pending.clear()
 
 
-class _Wait:
+class Wait:
     """The engine client of one wait. A `Client` may have only one blocking command at a time."""
 
-    __slots__ = ("_waits", "connection", "operation", "sender")
+    __slots__ = ("_waits", "access", "operation", "sender")
 
     def __init__(self, waits: AsyncWaits, operation: Acquire | AcquireAll) -> None:
         self._waits = waits
         self.operation = operation
-        self.connection = waits.connection
+        self.access = waits.connection.access
         """Lets `acl_changes` reject the command if its user changes before it is proposed."""
         self.sender = waits.connection.sender
 
@@ -106,7 +110,7 @@ class _Wait:
         self._waits.finish(self, results[0])
 
     def abort(self) -> None:
-        self.connection.abort()
+        self._waits.connection.abort()
 
 
 def _size_of(operation: Acquire | AcquireAll) -> int:

@@ -169,6 +169,8 @@ class Connection(asyncio.Protocol):
         self._yield_at = PIPELINE_DEPTH_MAX  # yield when `commands_run` reaches this
         self.was_authenticated = False
         """Whether the client has ever presented credentials. RESET does not clear this."""
+        self.certificate_name = b""
+        """The user that the client's certificate names, with `--tls-auth-clients-user`; otherwise empty."""
         self.limit_message = ""
         """The error text if only `max-connections` kept the client from being authenticated as `default`."""
         self.access = registry.auth.default
@@ -485,7 +487,9 @@ class Connection(asyncio.Protocol):
         if self._is_normal_mode or not command.matches_arity(argv):
             return False
         registry = self._registry
-        if registry.startup_gate and registry.startup_gate.delays(command, argv):
+        gate = registry.startup_gate
+        # A certificate's login waits for the users, as AUTH does, and so does everything behind it.
+        if gate.is_waiting and (self.certificate_name or gate.delays(command, argv)):
             return True
         may_run = self.authenticated or Flag.NO_AUTH in command.flags
         return may_run and registry.pause.delays(command)
@@ -569,6 +573,11 @@ class Connection(asyncio.Protocol):
     def user_name(self) -> bytes:
         """The name of the client's ACL user."""
         return self.access.user.name
+
+    @property
+    def current_access(self) -> Access:
+        """The user's permissions. Unlike `access`, they follow changes after the connection has closed."""
+        return self._registry.auth.current(self.access) if self.is_closed else self.access
 
     def may_see(self, key: bytes) -> bool:
         """Return whether the client may see a key and its events."""

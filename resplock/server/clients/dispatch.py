@@ -209,7 +209,7 @@ def _is_timed(command: Command) -> bool:
 
 def _is_allowed(connection: Connection, command: Command, argv: list[bytes]) -> bool:
     """Return whether a client is still permitted to run a command that it started earlier."""
-    return connection.access.denial(command, argv) is None
+    return connection.current_access.denial(command, argv) is None
 
 
 def _subscriber_mode_error(command: Command, argv: list[bytes]) -> CommandError:

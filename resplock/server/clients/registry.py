@@ -116,6 +116,7 @@ class Clients:
         self.auth = Authenticator(
             lambda: engine.node.table.users,
             settings.requirepass,
+            logger.warning,
             has_users_file=settings.users_file is not None,
         )
         self.startup_gate = StartupGate(engine.node, self.auth, self._on_users_known)
@@ -164,7 +165,7 @@ class Clients:
         return iter(list(self._connections.values()))
 
     def _on_users_known(self) -> None:
-        """Resume delayed commands. Clients that have not authenticated may now need a password."""
+        """Resume delayed commands, and repeat the anonymous and certificate logins."""
         for connection in self:
             if connection.was_authenticated:
                 continue
@@ -172,8 +173,11 @@ class Clients:
             # The client was admitted while `default` was disabled or had a password.
             if self._is_protected_from(peer[0], local[0]):
                 self.close(connection, "protected mode allows only local connections")
-            else:
-                self.authenticate_anonymously(connection)
+                continue
+            self.authenticate_anonymously(connection)
+            if (rejection := self._authenticate_by_certificate(connection)) is not None:
+                connection.output.reply_unmuted(rejection)
+                connection.close()
         self._node_mode_changed()
 
     def _is_protected_from(self, peer_host: str, local_host: str) -> bool:
@@ -248,12 +252,10 @@ class Clients:
         connection.created_ms = now_ms()
         self.authenticate_anonymously(connection)
         if self.settings.tls_auth_clients_user == "cn":
-            try:
-                self._authenticate_by_certificate(connection, transport)
-            except CommandError as error:
-                self.connections_rejected += 1
-                self.warn("client rejected: its user has reached max-connections", connection)
-                return ErrorValue(error.code, error.text)
+            name = common_name(transport.get_extra_info("peercert") or {})
+            connection.certificate_name = name.encode()
+            if (rejection := self._authenticate_by_certificate(connection)) is not None:
+                return rejection
         self._connections[connection.id] = connection
         self._activity[connection.id] = _Activity(connection.created_ms)
         self.user_changed(connection)
@@ -349,18 +351,28 @@ class Clients:
         connection.authenticated = connection.parser.authenticated = is_allowed
         self.user_changed(connection)
 
-    def _authenticate_by_certificate(
-        self, connection: Connection, transport: asyncio.Transport
-    ) -> None:
+    def _authenticate_by_certificate(self, connection: Connection) -> ErrorValue | None:
         """Authenticate a client as the user in its certificate's CN, if that user exists and is enabled.
 
-        Raises BUSY if the user has too many connections.
+        Return the error that rejects the client if the user has too many connections.
         """
-        name = common_name(transport.get_extra_info("peercert") or {})
-        user = self.auth.get(name.encode())
-        if user is not None and user.is_enabled:
+        if not connection.certificate_name:
+            return None  # no certificate, which must not match a user with the empty name
+        if self.startup_gate.is_waiting:
+            # `_on_users_known` tries again. The parser may meanwhile read a command of any size.
+            connection.parser.authenticated = True
+            return None
+        user = self.auth.get(connection.certificate_name)
+        if user is None or not user.is_enabled:
+            return None
+        try:
             self._check_connection_limit(connection, user)
-            connection.authenticate(self.auth.access(user))
+        except CommandError as error:
+            self.connections_rejected += 1
+            self.warn("client rejected: its user has reached max-connections", connection)
+            return ErrorValue(error.code, error.text)
+        connection.authenticate(self.auth.access(user))
+        return None
 
     def record_denial(
         self, connection: Connection, reason: str, subject: bytes, user: bytes

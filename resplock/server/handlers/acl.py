@@ -174,7 +174,7 @@ def acl_deluser(context: ServerContext, connection: Connection, call: LocalCall)
 
 def _check_is_allowed(connection: Connection, call: LocalCall) -> None:
     """Raise NOPERM if the client has lost permission to modify users. Checked on every attempt."""
-    if denial := connection.access.denial(call.command, call.argv):
+    if denial := connection.current_access.denial(call.command, call.argv):
         raise denial.error(connection.access.user)
 
 

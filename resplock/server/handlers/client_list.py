@@ -17,6 +17,7 @@ from resplock.server.clients.listing import client_line
 from resplock.server.handlers.context import OK, Handler, ServerContext
 from resplock.server.handlers.fanout import FanoutCommand
 from resplock.state.locks.authorization import awaited_keys
+from resplock.state.locks.grants import names_of
 from resplock.types import NodeId, key_of
 
 
@@ -92,6 +93,10 @@ def _may_close(context: ServerContext, permissions: Permissions, victim: Connect
     if client is None:
         return True  # it has never waited, or requested an ONCLOSE hold
     names = awaited_keys(table, client)
+    # This node may not have applied the connection's latest waits yet.
+    if victim.blocked:
+        names += victim.attachment.blocked_keys
+    names += [name for wait in victim.async_waits or () for name in names_of(wait)]
     names += [name for name, _ in table.on_close_holds.unordered_members(client)]
     return all(permissions.may_write(key_of(name)) for name in names)
 

@@ -378,7 +378,7 @@ def _write(path: Path, node_id: NodeId, table: LockTable, meta: SnapshotMeta) ->
         write_cluster(path, new_cluster((me,), me))
         write_provenance(path, Provenance(directory.uuid, Origin.RESTORED))
         if len(table.users):
-            users_marker.UsersMarker(path).record(
+            users_marker.open_users_marker(path).record(
                 has_default=table.users.get(b"default") is not None, is_restored=True
             )
         writer = SnapshotWriter(

@@ -6,10 +6,12 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 from structlog.testing import capture_logs
 
 from resplock import levels
 from resplock.operations import User
+from resplock.server.clients import registry
 from tests.server.fakes import FakeServer, array, call
 
 
@@ -168,3 +170,29 @@ def test_client_of_caught_up_node_stays_when_first_user_is_created(server: FakeS
     server.engine.table.users.put(user_of("default off"), 5)
     server.engine.on_users_changed()
     assert call(server, client, "ACL WHOAMI") == b"default"
+
+
+@pytest.mark.parametrize("is_enabled", [False, True])
+def test_certificate_login_waits_for_current_users(
+    monkeypatch: pytest.MonkeyPatch, is_enabled: bool
+) -> None:
+    monkeypatch.setattr(registry, "common_name", lambda certificate: "u")
+    server = FakeServer(requirepass="secret", tls_auth_clients_user="cn")
+    before, after = ("u off", "u on +@all ~*") if is_enabled else ("u on +@all ~*", "u off")
+    server.engine.table.users.put(user_of(before), 3)
+    server.engine.node.is_caught_up = False
+    server.clients.startup_gate.start()
+    client = server.connect()
+    client.send(array(b"PING", b"x" * 50_000 if is_enabled else b"x"))
+    assert client.take() == []
+    server.engine.table.users.put(user_of(after), 5)
+    server.engine.node.is_caught_up = True
+    poll_gate(server)
+    [reply] = client.take()
+    assert reply == b"x" * 50_000 if is_enabled else str(reply).startswith("NOAUTH")
+
+
+def test_client_without_certificate_is_not_user_with_empty_name() -> None:
+    server = FakeServer(requirepass="secret", tls_auth_clients_user="cn")
+    server.engine.table.users.put(replace(user_with("pw"), name=b""), 3)
+    assert str(call(server, server.connect(), "ACL WHOAMI")).startswith("NOAUTH")

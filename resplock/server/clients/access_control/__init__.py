@@ -1,9 +1,15 @@
 """Who a connection is logged in as, and what that user may do. `resplock.acl` evaluates the rules.
 
-startup_gate  restricts clients until a restarted node has the current ACL users
-latest_users  the newest known users, applied or not
-auth          ACL users and authentication
-access        per-user permission and limit checks
-user_quotas   per-user quotas on locks and waiters
-rate_limit    per-second rate limiter
+No module here does I/O, so the simulator runs them too.
+
+enforcement       when a node enforces which users
+login_review      which logins a change to the users ends
+startup_gate      restricts clients until a restarted node has the current ACL users
+users_file_state  how this node's users file compares with the committed one
+users_marker      what a starting node must know about its earlier users
+latest_users      the newest known users, applied or not
+auth              ACL users and authentication
+access            per-user permission and limit checks
+user_quotas       per-user quotas on locks and waiters
+rate_limit        per-second rate limiter
 """

@@ -8,8 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-import structlog
-
 from resplock import levels
 from resplock.errors import CommandError
 from resplock.operations import User
@@ -22,17 +20,21 @@ from resplock.server.clients.access_control.access import (
 from resplock.server.reporting.acl_log import AclLog
 from resplock.state.users import Users
 
-logger = structlog.get_logger()
-
 
 class Authenticator:
     """This node's view of the ACL users, with a cached `Access` for each."""
 
     def __init__(
-        self, users: Callable[[], Users], password: str, *, has_users_file: bool = False
+        self,
+        users: Callable[[], Users],
+        password: str,
+        warn: Callable[[str], object],
+        *,
+        has_users_file: bool = False,
     ) -> None:
         """users: returns the users in the state machine.
         password: the `requirepass` setting.
+        warn: logs a warning.
         has_users_file: whether `users_file` is set. Without a password, `default` then starts disabled.
         """
         self._has_users_file = has_users_file
@@ -42,6 +44,7 @@ class Authenticator:
         self.has_provisional_logins = False
         """Whether clients may have logged in before this node knew the current users."""
         self._password = password
+        self._warn = warn
         self._accesses: dict[bytes, Access] = {}
         self.acl_log = AclLog()
         self.level = levels.FIRST
@@ -89,6 +92,15 @@ class Authenticator:
             cached = self._accesses[user.name] = Access(user, cached, self.level)
         return cached
 
+    def current(self, access: Access) -> Access:
+        """Return the permissions that the user of an earlier `Access` has now. A deleted user has none."""
+        user = self.get(access.user.name)
+        return self.without_permissions(access) if user is None else self.access(user)
+
+    def without_permissions(self, access: Access) -> Access:
+        """Return an `Access` of the same user that denies everything, as of the last change to any user."""
+        return Access(User(access.user.name, changed_at=self.latest_users().changed_at))
+
     def authenticate(self, name: bytes, password: bytes) -> Access:
         """Verify a password and return the user's `Access`. Raises WRONGPASS."""
         user = self.get(name)
@@ -121,7 +133,7 @@ class Authenticator:
         if users.get(DEFAULT_USER) is not None:
             source = "the users file" if users.is_from_file(DEFAULT_USER) else "ACL SETUSER"
             if warning := requirepass_warning(user, self._password, source):
-                logger.warning(warning)
+                self._warn(warning)
 
 
 def requirepass_warning(default: User, requirepass: str, source: str) -> str:

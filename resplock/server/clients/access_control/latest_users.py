@@ -32,6 +32,11 @@ class LatestUsers:
         """Whether there are unapplied changes."""
         return self._logged.has_changes or self.file is not None
 
+    @property
+    def index(self) -> int:
+        """The log index up to which the users include all changes."""
+        return max(self._node.core.applied_index, self._logged.scanned_index)
+
     def update(self, end: int, file: LoadUsersFile | None = None) -> bool:
         """Include more of the log up to the index `end`, and `file`. Return whether the users may differ."""
         version = self._logged.version

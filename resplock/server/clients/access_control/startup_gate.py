@@ -9,8 +9,8 @@ A node with a users file also waits until the cluster has committed that file's 
 
 Invariant: a login is never checked against users that are older than those which this node has ever applied.
 The last known users are therefore those at the end of the log, with a newer users file on top. A node that
-has lost its log accepts no login. After the startup phase, a node that cannot apply its log uses the
-committed changes in it.
+has lost its log, or a user change with the end of it, accepts no login. After the startup phase, a node
+that cannot apply its log uses the committed changes in it.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class LocalUsersFile(Protocol):
 class _Stage(enum.Enum):
     UNVERIFIED = enum.auto()
     """This node knows of no users, but the cluster may have some by now. Clients authenticate with
-    `requirepass`, and must authenticate again if `default` has changed.
+    `requirepass`, and must authenticate again if `default` has changed. Its first users end this stage.
     """
     WAITING = enum.auto()
     """Commands wait until the node has the current users."""
@@ -83,6 +83,7 @@ class StartupGate:
         self._latest = LatestUsers(node)
         auth.latest_users = self._latest.get
         self._had_default = False
+        self._known_index = 0
         self._started_empty = False
         """Whether the log was empty at startup, because it is new or was lost."""
         self._started_without_default = False
@@ -92,6 +93,11 @@ class StartupGate:
 
     def __bool__(self) -> bool:
         return self._stage in (_Stage.WAITING, _Stage.STATUS_ONLY)
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether there are no users to check a login against yet, so that logins wait."""
+        return self._stage is _Stage.WAITING
 
     @property
     def is_unverified(self) -> bool:
@@ -107,17 +113,29 @@ class StartupGate:
             "this node does not know the current users yet"
         )
 
-    def start(self, *, has_users: bool = True, had_default: bool = False) -> None:
+    def start(
+        self, *, has_users: bool = True, had_default: bool = False, known_index: int = 0
+    ) -> None:
         """Enter the startup phase, because users may have changed while this node was down.
 
         has_users: whether this node knows that the cluster has users.
         had_default: whether this node has ever applied a change to `default`.
+        known_index: the log index of the latest user change that this node has ever applied.
         """
         self._stage = _Stage.WAITING if has_users else _Stage.UNVERIFIED
         self._auth.has_provisional_logins = has_users
-        self._had_default = had_default
+        self._had_default, self._known_index = had_default, known_index
         self._started_empty = self._node.core.last_index == 0
         self._started_without_default = self._auth.is_default_undefined
+
+    def on_users_applied(self) -> None:
+        """Start to restrict clients if a new node meets its first users while it replays the log.
+
+        Their passwords may have been revoked long ago, further on in that log.
+        """
+        if self._stage is _Stage.UNVERIFIED and not self._node.is_caught_up:
+            self._auth.has_provisional_logins = True
+            self._enter(_Stage.WAITING)
 
     def poll(self) -> bool:
         """Poll the node's progress, once per tick. Return True if the users must be enforced again."""
@@ -185,8 +203,18 @@ class StartupGate:
                 "CLUSTERDOWN",
             )
 
+    @property
+    def _has_outdated_users(self) -> bool:
+        """Whether the last known users are from before a change that this node had applied."""
+        # A log that has caught up may be shorter, if the node has since joined a restored cluster.
+        if self._node.is_log_caught_up and self._latest.is_complete:
+            return False
+        return self._latest.index < self._known_index and len(self._latest.get()) > 0
+
     def _no_login_reason(self) -> str:
         """Return why this node has no users to check a login against; empty if it has."""
+        if self._has_outdated_users:
+            return "this node has lost a change to its ACL users with the end of its log"
         wait = self.users_file_wait
         if wait is None and not self._had_default:
             return ""  # no change that this node has applied revokes `requirepass`
