@@ -26,6 +26,7 @@ from tests.sim import knobs as knobs_module
 from tests.sim.checkers.elements import CollectionLockChecker
 from tests.sim.checkers.history import Call, History
 from tests.sim.checkers.linearizable import NEVER
+from tests.sim.checkers.logins import LoginChecker
 from tests.sim.checkers.safety import SafetyChecker
 from tests.sim.environment import canary
 from tests.sim.environment.faults import FaultInjector, Operator
@@ -104,7 +105,8 @@ class Simulation:
         self.connections: dict[ClientId, Connection] = {}
         """Every client connection that ever existed, by ID."""
         self.items = queue_workers.ItemChecker(self)
-        self.rules = users.PermissionChecker()
+        self.logins = LoginChecker(self)
+        self.rules = users.PermissionChecker(self.logins)
         self.users_files = [UsersFileScenario(self)] if self.knobs.has_users_files else []
         self.libraries = libraries.LibraryCalls(
             CollectionLockChecker(ends_are_prompt=self.knobs.ends_per_entry > 1)

@@ -9,6 +9,7 @@ attribution      the client that each hold is attributed to (I22)
 pending_replies  exactly one reply to each submission (H11)
 reply_checks     replies about expiry and release (I23, I24)
 skips            skipped commands, and snapshots around them (I26)
+logins           the passwords that nodes accept (I60, I61)
 history          the clients' requests and replies (H1 to H7)
 linearizable     the linearizability checker for one lock
 """

@@ -3,6 +3,7 @@
 world            virtual time, random streams and the trace
 host             a machine, and the process that runs the server's `TurnDriver` on it
 disk             a disk, and what survives a crash
+access_control   the server's own permission and login checks, around a process
 network          peer links with loss, delay, reordering and partitions
 transfer         snapshot transfers
 faults           fault injection, and the operator who repairs the cluster

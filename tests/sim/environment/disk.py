@@ -87,6 +87,10 @@ class Disk(MemoryLog):
         """The log positions that this server remembers its peers acknowledging."""
         self.is_stale = False
         """The server's own record that its log is stale: the file `stale`."""
+        self.users_marker: bytes | None = None
+        """The file `users`."""
+        self.applied_users_index = 0
+        """The checker's own record of the latest user change that the server has enforced."""
         self.awaits_catch_up = False
         """The checker's own record that the log is stale. The server never reads it."""
         self._written: tuple[HardState | None, Sequence[Entry]] | None = None

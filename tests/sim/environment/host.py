@@ -32,10 +32,10 @@ from tests.sim.checkers.linearizable import NEVER
 from tests.sim.checkers.observer import Observer
 from tests.sim.checkers.pending_replies import PendingReplies
 from tests.sim.environment import canary
+from tests.sim.environment.access_control import AccessControl
 from tests.sim.environment.disk import CorruptDisk, Disk, DiskFull, SnapshotFile
 from tests.sim.environment.transfer import Incoming
 from tests.sim.environment.world import MS, S, Violation
-from tests.sim.workloads.acl_users import PermissionGate
 from tests.sim.workloads.acquire_options import waits
 
 if TYPE_CHECKING:
@@ -122,6 +122,10 @@ class Host:
         except CorruptDisk as damage:
             self.world.note(self.id, f"refuses to start: {damage} is corrupt")
             self.simulation.operator.replace(self)
+            # The server sets only its log and its snapshots aside.
+            empty = self.simulation.network.hosts[self.id].disk
+            empty.users_marker = self.disk.users_marker
+            empty.applied_users_index = self.disk.applied_users_index
             return False
         self.incarnation = self.simulation.next_incarnation()
         lost = f", has lost entries before {ack_watermark}" if ack_watermark[1] else ""
@@ -243,7 +247,8 @@ class Process(TurnIO):
         self.node = Node(core, table, settings, meta, self.incarnation)
         self.node.recovery.health.is_unverified_copy = disk.has_unverified_state
         self.node.recovery.health.load_unapplied_from(disk.unapplied_from)
-        self.gate = PermissionGate(self)
+        self.gate = AccessControl(self)
+        self.gate.start()
         self._driver = TurnDriver(self.node, self)
 
     def mono_ms(self) -> int:
@@ -315,7 +320,9 @@ class Process(TurnIO):
         if self.node.is_partitioned:
             self._close_onclose_connections()
         self._close_former_connections()
+        # A real node syncs on its event loop, so no tick falls between applying and enforcing a change.
         if not self.is_syncing:
+            self.gate.poll()
             self._driver.sync_deferred()
 
     def _store_staleness(self) -> None:
@@ -613,6 +620,7 @@ class Process(TurnIO):
     def deliver(self, replies: Replies) -> None:
         if replies and self.gate.acl_index != self.node.table.users.changed_at:
             raise Violation(f"I15: {self.id} replies before it enforces the current permissions")
+        self.simulation.logins.check_node(self)
         for client, results in replies:
             if client is not None:
                 self.pending_replies.check_reply(client, results)

@@ -1,7 +1,7 @@
 """Clients that run commands as ACL users, while other clients change those users' permissions.
 
-`PermissionGate` is a small model of the permission checks in `resplock.server.clients`. `PermissionChecker`
-sees every change and when it was acknowledged, and checks I15, I16 and I25.
+Their commands pass the server's own checks (`environment.access_control`). `PermissionChecker` sees every
+change and when it was acknowledged, and checks I15, I16 and I25.
 
 Each command adds a unique number to a set, which identifies the command in the log. Half of the scripts come
 from a client on database 1 and select database 0, which has the sets.
@@ -16,7 +16,6 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
-from resplock.acl.permissions import Permissions
 from resplock.acl.rules import ALL_COMMANDS
 from resplock.errors import CommandError
 from resplock.operations import (
@@ -42,9 +41,10 @@ from resplock.operations import (
 )
 from resplock.state.table import LockTable
 from resplock.types import LockName, key_of, lock_name
-from tests.node.servers import rules_changed_at
 from tests.sim.checkers.entry import AppliedEntry
 from tests.sim.checkers.linearizable import NEVER
+from tests.sim.checkers.logins import LoginChecker
+from tests.sim.environment.access_control import Login
 from tests.sim.environment.world import MS, Violation, exponential_delay
 
 if TYPE_CHECKING:
@@ -57,30 +57,6 @@ _SCRIPT = b"return redis.call('sadd', ARGV[2], ARGV[1])"
 _SELECTING_SCRIPT = b"redis.pcall('select', 0) " + _SCRIPT
 """Below level 15, SELECT fails, but a script without keys starts in database 0."""
 _ADDED = b":1\r\n"
-
-
-class PermissionGate:
-    """Models how the server around a node enforces user permissions."""
-
-    def __init__(self, process: Process) -> None:
-        self._process = process
-        self.acl_index = 0
-        """The log index of the latest user change that this node enforces."""
-        self.refresh()
-
-    def refresh(self) -> None:
-        """Make the node enforce the current permissions. Call this before sending any reply."""
-        node = self._process.node
-        if node.table.users.changed_at != self.acl_index:
-            self.acl_index = node.table.users.changed_at
-            node.on_acl_change(partial(rules_changed_at, node))
-
-    def allows(self, user: bytes, command: Operation) -> bool:
-        """Return whether this node lets the user run the command. Scripts are checked when they run."""
-        found = self._process.node.table.users.get(user)
-        if found is None or not isinstance(command, SAdd):
-            return found is not None
-        return Permissions(found).may_write(key_of(command.name))
 
 
 @dataclass(eq=False)
@@ -103,7 +79,8 @@ class Call:
 class PermissionChecker:
     """Checks each logged command against the history of its user's permissions."""
 
-    def __init__(self) -> None:
+    def __init__(self, logins: LoginChecker) -> None:
+        self._logins = logins
         self.calls: list[Call] = []
         self.answered: dict[int, int] = {}
         """When each user change was acknowledged, by log index."""
@@ -121,8 +98,9 @@ class PermissionChecker:
         commands = zip(entry.operations, entry.outcomes, strict=True)
         for index, (operation, outcome) in enumerate(commands, entry.first):
             match operation:
-                case LoadUsersFile(users=users) if outcome == Done():
+                case LoadUsersFile(revision, _, users) if outcome == Done():
                     self._load_file(users, index)
+                    self._logins.file_committed(revision, index)
                 case AclSetUser(user) if user.name in self._from_file:
                     _check_is_rejected(operation, outcome)
                 case AclDelUser(names) if self._from_file.keys() & names:
@@ -132,11 +110,11 @@ class PermissionChecker:
                     self._check_change(user.name, before, is_done=outcome.values[0] > 0)
                     if outcome.values[0] > 0:
                         self._last_change[user.name] = index
-                        self._changes[user.name].append((index, _sets_of(user)))
+                        self._changed(user.name, user, index)
                 case AclDelUser(names):
                     for name in names:
                         if self._last_change.pop(name, 0):
-                            self._changes[name].append((index, frozenset()))
+                            self._changed(name, None, index)
                 case SAdd(name, (number,)) if name in SETS:
                     call = self._logged(int(number), outcome)
                     self._check_permission(call, index, appended)
@@ -153,9 +131,13 @@ class PermissionChecker:
         previous, self._from_file = self._from_file, {user.name: user for user in users}
         for name in previous.keys() - self._from_file.keys():
             self._last_change.pop(name, 0)
-            self._changes[name].append((index, frozenset()))
+            self._changed(name, None, index)
         for user in users:
-            self._changes[user.name].append((index, _sets_of(user)))
+            self._changed(user.name, user, index)
+
+    def _changed(self, name: bytes, user: User | None, index: int) -> None:
+        self._changes[name].append((index, frozenset() if user is None else _sets_of(user)))
+        self._logins.changed(name, user, index)
 
     def _check_change(self, name: bytes, before: int, *, is_done: bool) -> None:
         present = self._last_change.get(name, 0)
@@ -231,23 +213,36 @@ class Connection:
         self.user = user
         self._rules = rules
         self._calls: deque[Call] = deque()
+        self.login: Login | None = None
 
     def __repr__(self) -> str:
         return f"{self.user.decode()} on {self.process.id}"
 
     def arrive(self, name: LockName, *, is_script: bool) -> None:
         """Submit a new command, if the user's permissions allow it."""
-        number = len(self._rules.calls)
+        process, number = self.process, len(self._rules.calls)
         member = b"%d" % number
-        command: Operation = SAdd(name, (member,))
+        argv, db = [b"SADD", key_of(name), member], 0
         if is_script:
             script, db = (_SELECTING_SCRIPT, 1) if number % 2 else (_SCRIPT, 0)
-            command = Eval(script, (), (member, key_of(name)), user=self.user, db=db)
-        if self.process.gate.allows(self.user, command):
+            argv = [b"EVAL", script, b"0", member, key_of(name)]
+        login = self._log_in()
+        if login is not None and (command := process.gate.admit(login, argv, db)) is not None:
+            process.simulation.logins.check_write(process, login)
             call = Call(number, self, name)
             self._rules.calls.append(call)
             self._calls.append(call)
-            self.process.node.submit(self, [command])
+            process.node.submit(self, [command])
+
+    def _log_in(self) -> Login | None:
+        """Return the current login. If the node has ended it, log in again."""
+        if self.login is None or self.login.has_ended:
+            password = self.process.simulation.logins.password_at(self.process, self.user)
+            if (login := self.process.gate.log_in(self.user, password)) is None:
+                return None
+            self.login = login
+            self.process.gate.keep(login)
+        return self.login
 
     def deliver(self, results: Sequence[Result]) -> None:
         """Record the replies to the oldest calls."""
@@ -274,7 +269,8 @@ class UserChange:
             node.submit(self, [AclDelUser((name,))])
             return
         known = node.table.users.get(name)
-        node.submit(self, [AclSetUser(user_with(name, allowed), known.changed_at if known else 0)])
+        user = self._process.simulation.logins.with_password(user_with(name, allowed))
+        node.submit(self, [AclSetUser(user, known.changed_at if known else 0)])
 
     def deliver(self, results: Sequence[Result]) -> None:
         """Handle the result of the change."""
@@ -329,7 +325,10 @@ class UserClient:
         rng = self._rng
         allowed = None if rng.random() < 0.15 else rng.sample(SETS, rng.choice((0, 1, 2, 3)))
         change = UserChange(process, self._simulation.rules)
-        process.call(change.arrive, rng.choice(NAMES), allowed)
+        name = rng.choice(NAMES)
+        if self._simulation.knobs.has_logins and rng.random() < 0.02:
+            name, allowed = b"default", ()  # revokes `requirepass`
+        process.call(change.arrive, name, allowed)
 
     def _send(self, processes: Sequence[Process]) -> None:
         rng = self._rng

@@ -1,6 +1,6 @@
 """Users files that reach the servers at different times, or never, or go back to an old revision.
 
-Each process runs the production `UsersFileProposer`. `UsersFileScenario` checks I48 and I49, and reports the
+Each process runs the production `UsersFileState`. `UsersFileScenario` checks I48 and I49, and reports the
 committed permissions to `acl_users.PermissionChecker`, so that I15 covers them too.
 """
 
@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from resplock.node.users_file import UsersFileProposer
 from resplock.operations import Done, LoadUsersFile, User
 from resplock.state.table import LockTable
 from tests.sim.checkers.entry import AppliedEntry
@@ -36,7 +35,7 @@ class UsersFileScenario:
         self._published: list[LoadUsersFile] = []
         self._mounted: dict[str, LoadUsersFile] = {}
         """Each server's file, by ID. It survives the loss of the data directory."""
-        self._proposers: dict[Process, UsersFileProposer] = {}
+        self._loaded: dict[Process, LoadUsersFile] = {}
         self._committed = LoadUsersFile(0, "", ())
         self._committed_at: list[int] = []
         """The log indexes of the committed files that no node has enforced yet."""
@@ -60,24 +59,36 @@ class UsersFileScenario:
             names = sorted(rng.sample(_FILE_NAMES, rng.randint(1, len(_FILE_NAMES))))
             users = [user_with(name, rng.sample(SETS, rng.randint(0, 3))) for name in names]
             revision = max(latest + rng.choice((0, 1, 1, 3)), 1)
+            logins = self._simulation.logins
+            users = [logins.with_password(user, revision) for user in users]
             published.append(LoadUsersFile(revision, "/users", tuple(users)))
         file = published[-1] if rng.random() < 0.7 else rng.choice(published)
         self._mounted[rng.choice(self._simulation.hosts()).id] = file
         self._world.after(exponential_delay(rng, 200 * MS), self._change)
 
+    def load_at_start(self, process: Process) -> None:
+        """Give a starting process its file."""
+        if self._load(process):
+            self._simulation.logins.revision_at_start[process] = self._loaded[process].revision
+
+    def _load(self, process: Process) -> bool:
+        """Load a server's file if it has changed, and return whether it has."""
+        file = self._mounted.get(process.id)
+        if file is None or file is self._loaded.get(process):
+            return False
+        self._loaded[process] = file
+        self._simulation.logins.revision_at_start.pop(process, None)
+        process.gate.users_file.set_file(file)
+        return True
+
     def _poll(self) -> None:
-        self._proposers = {
-            process: self._proposers.get(process) or UsersFileProposer(process.node)
-            for process in self._simulation.processes()
-        }
-        for process, proposer in self._proposers.items():
-            process.call(self._poll_process, process, proposer)
+        for process in self._simulation.processes():
+            process.call(self._poll_process, process)
         self._world.after(_POLL_INTERVAL, self._poll)
 
-    def _poll_process(self, process: Process, proposer: UsersFileProposer) -> None:
-        if (file := self._mounted.get(process.id)) is not proposer.file:
-            proposer.set_file(file)
-        proposer.poll(process.mono_ms())
+    def _poll_process(self, process: Process) -> None:
+        self._load(process)
+        process.gate.users_file.submit_if_due(process.mono_ms())
         # A node that shows a revision as committed has acknowledged it.
         while self._committed_at and self._committed_at[0] <= process.gate.acl_index:
             self._simulation.rules.answered[self._committed_at.pop(0)] = self._world.now
