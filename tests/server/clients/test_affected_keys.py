@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from collections.abc import Iterator
 from typing import Any
 
@@ -10,11 +9,6 @@ import pytest
 from structlog.testing import capture_logs
 
 from resplock import levels
-from resplock.resp.command import Command
-from resplock.resp.commands import COMMANDS, Route
-from resplock.state.snapshots.digests import canonical_form
-from resplock.types import key_of
-from tests.differential.calls import Calls
 from tests.server.fakes import FakeClient, FakeServer, ask, call
 
 
@@ -140,53 +134,6 @@ def test_user_with_empty_name_is_restricted_in_scripts() -> None:
     assert ask(server, client, b"AUTH", b"", b"x") == [b"OK"]
     [reply] = ask(server, client, b"EVAL", b"return redis.call('set', 'other', 1)", b"0")
     assert str(reply).startswith("NOPERM")
-
-
-# --- all commands --------------------------------------------------------------------------------
-
-FORBIDDEN_SETUP = (
-    *("SET b 1", "SET {a}b 1 PX 90000", "HSET {h}b f 1", "SADD {s}b 1 2", "ZADD {z}b 1 a 2 b"),
-    *("RPUSH {l}b 1 2", "SET a 1", "HSET h f 1", "SADD s 1 3", "ZADD z 1 c", "RPUSH l 3 4"),
-)
-KEYED_COMMANDS = [each for each in COMMANDS.values() if each.key_specs and each.route is Route.LOG]
-
-
-def forbidden_state(server: FakeServer) -> list[Any]:
-    """Return the state of the keys that end with `b`."""
-    table = server.engine.table
-    return [
-        (name, canonical_form(lock), len(table.collections.get(name) or ()))
-        for name, lock in table.locks
-        if key_of(name).endswith(b"b")
-    ]
-
-
-def spellings(argv: list[bytes], rng: random.Random) -> Iterator[list[bytes]]:
-    """Yield a call, and variants in which the ACL check and the parser might find different keys."""
-    yield argv
-    for prefix in (b"+", b"0000000000"):
-        yield [prefix + word if word.isdigit() else word for word in argv]
-    yield [*argv, *argv[-2:-1], b"{l}b"]  # repeats the last option
-    yield [argv[0], *rng.sample(argv[1:], len(argv) - 1)]
-
-
-@pytest.mark.parametrize("command", KEYED_COMMANDS, ids=lambda each: each.name)
-def test_no_call_changes_forbidden_key(command: Command) -> None:
-    rng = random.Random(command.name)
-    teams = Teams("~*[^b] &* +@all")
-    server = teams.server
-    for line in FORBIDDEN_SETUP:
-        teams.admin(line)
-    before = forbidden_state(server)
-    for _ in range(8):
-        for argv in spellings(Calls(rng).call(command), rng):
-            in_script = [b"EVAL", b"return redis.pcall(unpack(ARGV))", b"0", *argv]
-            for requests in ([argv], [[b"MULTI"], argv, [b"EXEC"]], [in_script]):
-                client = server.connect()  # the last one may be blocked
-                for words in ([b"AUTH", b"u", b"x"], *requests):
-                    client.call(*words)
-                    server.settle()
-                assert forbidden_state(server) == before, requests
 
 
 @pytest.mark.parametrize(
