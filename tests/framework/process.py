@@ -137,8 +137,9 @@ class ServerProcess(Process):
         self.host = host
         self.port = port
         self.start_line = ""
+        self.user = "default"
         self.password = ""
-        """The password of the `default` user, with which `wire` and `call` log in."""
+        """The password of `user`, with which `wire` and `call` log in."""
 
     # --- starting ---
 
@@ -198,7 +199,8 @@ class ServerProcess(Process):
 
     def wire(self, **options: Any) -> Wire:
         """Open a raw RESP connection. See `Wire` for the options."""
-        return Wire(self.port, host=self.host, **{"password": self.password, **options})
+        login = {"user": self.user, "password": self.password}
+        return Wire(self.port, host=self.host, **{**login, **options})
 
     def call(self, *words: object) -> Any:
         """Send one command on a new RESP3 connection, and return the reply."""

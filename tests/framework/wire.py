@@ -5,6 +5,7 @@ reports when the server closes the connection.
 from __future__ import annotations
 
 import socket
+import ssl
 from typing import Any, BinaryIO
 
 from tests.framework.waiting import DEADLINE_S
@@ -73,15 +74,20 @@ class Wire:
         host: str = "127.0.0.1",
         protocol: int = 2,
         password: str = "",
+        user: str = "default",
+        tls: ssl.SSLContext | None = None,
         patience_s: float = DEADLINE_S,
     ) -> None:
         self._socket = socket.create_connection((host, port), patience_s)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls is not None:
+            self._socket = tls.wrap_socket(self._socket, server_hostname=host)
         self._file: BinaryIO = self._socket.makefile("rb")
         self.protocol = protocol
         hello = ["HELLO", 3] if protocol == 3 else []
         if password:
-            hello = [*hello, "AUTH", "default", password] if hello else ["AUTH", password]
+            is_short = user == "default" and not hello
+            hello = ["AUTH", password] if is_short else [*hello, "AUTH", user, password]
         try:
             answer = self.call(*hello) if hello else None
             assert not isinstance(answer, ErrorReply), answer
