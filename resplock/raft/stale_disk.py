@@ -28,7 +28,7 @@ reported a term, this server casts no new vote in it, and does not become its le
 Limits: a loss goes undetected if the server votes before it has heard from a peer that remembers the lost
 entries or the term of the lost vote. Waiting for all peers would stop elections while one is down. Detection
 also assumes that no leader from before the restore is still active, because a restore takes longer than an
-election timeout.
+election timeout. `spec/stale_disk.pml` models these rules and assumptions.
 """
 
 from __future__ import annotations

@@ -79,7 +79,8 @@ class Model:
         return replace(self, switches=tuple(sorted(merged.items())))
 
     def __str__(self) -> str:
-        return " ".join([self.path.name, *(f"{name}={value}" for name, value in self.switches)])
+        switches = (f"{name}={value}" for name, value in self.switches if value)
+        return " ".join([self.path.name, *switches])
 
     @property
     def witnesses(self) -> frozenset[str]:
