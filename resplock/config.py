@@ -40,6 +40,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     """The file from which `cluster` was read. With `auto_join`, it is reread while the node runs."""
     auto_join: bool = False
     """Whether the nodes in `cluster` join an existing cluster without an operator."""
+    ignore_cluster: str = ""
+    """The ID of a cluster that the operator has given up, so that no starting node waits for it."""
     initial_token: InitialToken = "one"
     """Where the fencing tokens of a new cluster start."""
     alone: bool = False
@@ -161,6 +163,10 @@ def resolve_settings(
         )
     if settings.auto_join and not settings.cluster:
         raise ConfigError("--auto-join needs a list of nodes: specify --cluster or --cluster-file")
+    if settings.ignore_cluster and not settings.auto_join:
+        raise ConfigError(
+            "--ignore-cluster overrides a check of --auto-join: specify both, or neither"
+        )
     if settings.auto_join and settings.own_address is None:
         return _resolve_unlisted(settings, explicit, stored)
     if settings.cluster:

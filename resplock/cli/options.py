@@ -235,6 +235,13 @@ PER_NODE = (
         "never removed automatically. Set it on all nodes.",
     ),
     setting(
+        "ignore_cluster",
+        REPLICATION,
+        metavar="ID",
+        help="With --auto-join, start even though listed nodes serve the cluster with this ID. Nodes of that "
+        "cluster stop serving, so set it on all nodes. RAFT.HEALTH on a waiting node shows the ID.",
+    ),
+    setting(
         "join",
         COMMON,
         metavar="HOST:PORT",

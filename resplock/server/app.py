@@ -61,6 +61,7 @@ from resplock.server.membership.formation import (
 from resplock.server.membership.join_rounds import ListSource, run_rounds
 from resplock.server.membership.membership_conflict import MembershipConflictDetector
 from resplock.server.membership.provenance import ProvenanceStore
+from resplock.server.membership.rivals import RivalCheck
 from resplock.server.memory_limit import set_limit, settle_withheld_limit
 from resplock.server.peers import Identity, Peers
 from resplock.server.reload import Reloader
@@ -242,21 +243,22 @@ class Server:
             self._identity.member,
             self._settings.cluster,
             self._provenance.set_verified,
+            RivalCheck(node, self._provenance.set_rivalry, self._settings.ignore_cluster),
             is_enabled=self._settings.auto_join,
             clock_tokens=self._settings.initial_token == "clock",
         )
         peers.on_probe = auto_join.answer_probe
         if cluster is not None:
             self._check_settings(cluster, node.core.configuration)
-            self._enter_cluster(node, cluster)
+            self._enter_cluster(node, cluster, is_restart=True)
             if self._is_new(cluster):
                 node.upgrade.skip_delay()
-            peers.open(self._identity, engine)
+            self._open_links(peers, engine)
         history = self._open_history(node)
         if node.core.is_sole_voter:
             node.member_seen(self._identity.member)
             await engine.elect_self()
-            await self._check_membership_conflict(node, peers)
+            await self._check_membership_conflict(node, peers, auto_join.rivals)
         _freeze_long_lived_objects()
 
         clients = Clients(self._settings, engine)
@@ -308,6 +310,7 @@ class Server:
 
         def poll() -> None:
             datadir_watcher.poll()
+            auto_join.rivals.poll()
             watermark_store.store_staleness()
             for each in leader_events:
                 each.publish_changes()
@@ -414,17 +417,28 @@ class Server:
             engine.node.bootstrap(Configuration(voters=cluster.initial))
         engine.node.readiness.set(NotReadySource.FORMATION, None)
         self._enter_cluster(engine.node, cluster)
-        peers.open(self._identity, engine)
+        self._open_links(peers, engine)
         engine.schedule()
 
-    def _enter_cluster(self, node: Node, cluster: ClusterFile) -> None:
+    def _open_links(self, peers: Peers, engine: Engine) -> None:
+        """Present this node's cluster to its peers. `run_rounds` allows the links that this withholds."""
+        assert self._auto_join is not None
+        if self._auto_join.rivals.is_waiting:
+            peers.withhold_links()
+        peers.open(self._identity, engine)
+
+    def _enter_cluster(self, node: Node, cluster: ClusterFile, *, is_restart: bool = False) -> None:
         """Apply the rules that depend on the cluster. Call this before any Raft message is processed."""
         assert self._auto_join is not None
         if has_clock_tokens(cluster.cluster_id):
             self._allow_level(levels.RELEASE_0_6)  # an earlier release would start the tokens at 1
         if cluster.cluster_id:  # otherwise the node waits for RAFT.ADD, and this runs again
             self._provenance.load(cluster, node.table.last_version, is_new=self._is_new(cluster))
-        self._auto_join.start(cluster.cluster_id, was_verified=self._provenance.current.is_verified)
+        stored = self._provenance.current
+        self._auto_join.rivals.load(cluster.cluster_id, stored.rivalry)
+        self._auto_join.start(
+            cluster.cluster_id, was_verified=stored.is_verified, is_restart=is_restart
+        )
 
     async def _join_automatically(self, auto_join: AutoJoin, engine: Engine) -> None:
         """Run the rounds of --auto-join, and restart the server if they call for it."""
@@ -450,7 +464,9 @@ class Server:
         self.must_restart = True
         self._stopping.set()
 
-    async def _check_membership_conflict(self, node: Node, peers: Peers) -> None:
+    async def _check_membership_conflict(
+        self, node: Node, peers: Peers, rivals: RivalCheck
+    ) -> None:
         """Check whether another cluster claims this standalone node, that is, lists it as a member.
 
         A new data directory may be the replacement for a lost one. In that case, if other machines can reach
@@ -458,7 +474,7 @@ class Server:
         """
         provenance = self._provenance.current
         conflicts = MembershipConflictDetector(
-            self._directory.path, node, peers, provenance.origin, self._fail
+            self._directory.path, node, peers, provenance.origin, rivals, self._fail
         )
         if self._settings.alone:
             conflicts.clear()

@@ -19,6 +19,7 @@ from resplock.server.disk.datadir import DataDirectory
 from resplock.server.membership.auto_join import AutoJoin
 from resplock.server.membership.cluster_list import read_list
 from resplock.server.membership.formation import ClusterFile, Formation, listed_member
+from resplock.server.membership.rivals import RivalCheck, Rivalry
 from resplock.server.peers import Hello, Identity, handshake
 from resplock.server.peers.handshake import ConnectionKind, JoinReport
 from resplock.server.topology import Topology
@@ -38,7 +39,9 @@ def reply(member: Member, cluster_id: str = "", **report: Any) -> Hello:
 
 def start(server: Server, stored: list[bool], *, is_enabled: bool = True) -> AutoJoin:
     """stored: the persisted states of the verification, newest last."""
-    auto_join = AutoJoin(server.node, N1, LISTED, stored.append, is_enabled=is_enabled)
+    rivals = RivalCheck(server.node, lambda _: None)
+    rivals.load("c", Rivalry())
+    auto_join = AutoJoin(server.node, N1, LISTED, stored.append, rivals, is_enabled=is_enabled)
     auto_join.start("c", was_verified=stored[-1])
     return auto_join
 
@@ -109,6 +112,50 @@ class TestVerification:
         server, stored = Server().lead(), [False]
         start(server, stored, is_enabled=False)
         assert (server.node.not_ready_reason, stored[-1]) == (None, True)
+
+
+class TestRivals:
+    """spec/formation.pml covers the rules between current nodes that reply, or stay silent."""
+
+    def restart(self, ignored_id: str = "", stored: Rivalry | None = None) -> RivalCheck:
+        rivals = RivalCheck(Server(("n1", "n2", "n3")).node, lambda _: None, ignored_id)
+        rivals.load("c", stored or Rivalry())
+        rivals.begin()
+        return rivals
+
+    def waits(self, rivals: RivalCheck, *replies: Hello) -> bool:
+        rivals.finish_round(LISTED[1:], {each.server.id: each for each in replies})
+        return rivals.is_waiting
+
+    @pytest.mark.parametrize("n3", [(), (replace(reply(N3), empty=False),)])
+    def test_silent_or_loading_node_is_probed_three_times(self, n3: tuple[Hello, ...]) -> None:
+        rivals = self.restart()
+        assert [self.waits(rivals, reply(N2), *n3) for _ in range(3)] == [True, True, False]
+
+    @pytest.mark.parametrize(
+        ("members", "is_verifying", "is_rival"),
+        [((N3,), False, True), ((N3,), True, False), ((N1, N2, N3), False, False)],
+    )
+    def test_0_6_0_node_is_rival_only_as_verified_quorum(
+        self, members: tuple[Member, ...], is_verifying: bool, is_rival: bool
+    ) -> None:
+        wire = tuple(map(handshake.to_wire_member, members))
+        n3 = replace(reply(N3, "other", is_verifying=is_verifying), members=wire)
+        assert self.waits(self.restart(), reply(N2), n3) == is_rival
+
+    def test_0_6_0_peer_vouches_for_its_cluster(self) -> None:
+        assert not self.waits(self.restart(stored=Rivalry("other")), reply(N2, "c"))
+
+    @pytest.mark.parametrize(
+        ("ignored_id", "waits"), [("other", False), ("third", True), ("c", True)]
+    )
+    def test_ignore_cluster_overrides_only_that_rival(self, ignored_id: str, waits: bool) -> None:
+        n3 = reply(N3, "other", service=handshake.ServiceReport(True, True, False, 1))
+        assert self.waits(self.restart(ignored_id, Rivalry("other")), reply(N2), n3) == waits
+
+    def test_ignore_cluster_needs_auto_join(self) -> None:
+        with pytest.raises(ConfigError, match="--auto-join"):
+            resolve_settings(Settings(ignore_cluster="c"), frozenset())
 
 
 class TestAddition:

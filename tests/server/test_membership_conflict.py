@@ -40,7 +40,13 @@ class Standalone:
         self.probed: list[tuple[Any, ...]] = []
         self._answer = probe_reply
         peers: Any = SimpleNamespace(identity=Identity(ME, 1, "mine"), probe=self._probe)
-        self.claims = MembershipConflictDetector(directory, self.node, peers, origin, pytest.fail)
+        self.confirmations: list[Hello] = []
+        self.rivals: Any = SimpleNamespace(
+            ignored_id="", is_waiting=False, on_claim=self.confirmations.append
+        )
+        self.claims = MembershipConflictDetector(
+            directory, self.node, peers, origin, self.rivals, pytest.fail
+        )
 
     async def _probe(self, host: str, port: int, id: str, certificate: Any) -> Hello:
         self.probed.append((host, port, id, certificate))
@@ -66,11 +72,13 @@ def probe_reply(cluster: str = "theirs", **more: Any) -> Hello:
 async def test_claim_confirmed_by_probe_stops_serving(tmp_path: Path) -> None:
     for said in (
         {"members": (CALLER, LOST)},
-        {"initial": (CALLER, LOST)},
-    ):  # as release 0.1 sends it
+        {"members": (CALLER, to_wire_member(ME))},  # formed with this directory while it was empty
+        {"initial": (CALLER, LOST)},  # as release 0.1 sends it
+    ):
         lone = Standalone(tmp_path, probe_reply(**said))
         assert await lone.hear() == "claimed"
         assert lone.probed == [("10.0.0.1", 17379, "n1", CERTIFICATE)]
+        assert lone.confirmations == [probe_reply(**said)]
         assert "start it with --join 10.0.0.1:7379" in lone.node.readiness.reason.advice
 
 
@@ -81,7 +89,6 @@ async def test_claim_confirmed_by_probe_stops_serving(tmp_path: Path) -> None:
         probe_reply(),
         probe_reply("a third", members=(CALLER, LOST)),
         probe_reply(members=(CALLER,)),
-        probe_reply(members=(CALLER, to_wire_member(ME))),
     ],
 )
 async def test_unconfirmed_claim_is_ignored(tmp_path: Path, said: Hello | None) -> None:
@@ -96,6 +103,16 @@ async def test_restored_or_multi_node_cluster_ignores_claim(tmp_path: Path) -> N
     lone.node.core.is_sole_voter = False
     assert await lone.hear() == ""
     assert lone.probed == []
+
+
+async def test_claim_by_ignored_cluster_is_dropped(tmp_path: Path) -> None:
+    claimant = probe_reply(members=(CALLER, LOST))
+    assert await Standalone(tmp_path, claimant).hear() == "claimed"
+    lone = Standalone(tmp_path, claimant)
+    lone.rivals.ignored_id = "theirs"
+    lone.claims.load()
+    assert await lone.hear() == ""
+    assert os.listdir(tmp_path) == []
 
 
 async def test_probes_of_callers_are_rate_limited(tmp_path: Path) -> None:

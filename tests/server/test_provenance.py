@@ -10,6 +10,7 @@ from resplock.server.disk.datadir import DataDirectory
 from resplock.server.membership import restore
 from resplock.server.membership.formation import ClusterFile, new_cluster
 from resplock.server.membership.provenance import Origin, ProvenanceStore
+from resplock.server.membership.rivals import Rivalry
 from tests.node.servers import member_of
 
 N1, N2 = member_of("n1"), member_of("n2")
@@ -86,7 +87,8 @@ def test_corrupt_file_repeats_the_checks(tmp_path: Path) -> None:
 def test_format_1_is_read(tmp_path: Path) -> None:
     (tmp_path / "provenance").write_bytes(
         b'{"uuid":"u","origin":"restored","is_verified":false,"awaits_claims":false,'
-        b'"format":1,"crc32":2817412228}\n'
+        b'"rivalry":{"rival_id":"c","has_yielded":true},"format":1,"crc32":2023999480}\n'
     )
     found = load(tmp_path).current
     assert (found.origin, found.is_verified) == (Origin.RESTORED, False)
+    assert found.rivalry == Rivalry("c", has_yielded=True)

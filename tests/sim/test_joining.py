@@ -21,7 +21,10 @@ def test_recorded_seeds_pass_without_mutants() -> None:
         coverage += deployment.coverage
     events = {
         "discard",
+        "earlier volume waits",
         "early add",
+        "stray",
+        "volume during replacement",
         "remove",
         "volume",
         "majority lost",

@@ -27,6 +27,8 @@ class NotReadySource(enum.Enum):
     """Another cluster lists this node as a member. That cluster may be one that no verification finds."""
     FORMATION = enum.auto()
     """The cluster has not formed yet."""
+    RIVAL = enum.auto()
+    """A listed node may serve another cluster, and none serves this node's."""
     VERIFICATION = enum.auto()
     """A listed node may belong to another cluster."""
 

@@ -1,11 +1,12 @@
 """The rules of --auto-join, by which the nodes in the --cluster list join a cluster without an operator.
 
-Pure. The runtime (`cluster_list` or the simulator) works in rounds: it probes the nodes that `start_round`
+Pure. The runtime (`join_rounds` or the simulator) works in rounds: it probes the nodes that `start_round`
 returns, and passes their replies to `finish_round`. Nodes learn about each other only from the replies to
 their own probes. What a node does with them depends on its situation:
 
 - The only member of a cluster that has never grown, such as a restored node, verifies that no listed node
   belongs to another cluster.
+- Any other member checks at startup that no listed node serves another cluster; see `rivals`.
 - The leader adds the nodes in its own list that ask to join, and records that a removed ID is no longer
   listed.
 - A node without a leader finds out why it is not a member, and whether it may start over.
@@ -46,6 +47,7 @@ from resplock.server.membership.formation import (
     listed_member,
     probe_problem,
 )
+from resplock.server.membership.rivals import RivalCheck
 from resplock.server.peers.handshake import (
     REPORTED_TOMBSTONES_MAX,
     Hello,
@@ -70,6 +72,7 @@ class AutoJoin:
         me: Member,
         listed: tuple[ClusterNode, ...],
         persist_verified: Callable[[bool], None],
+        rivals: RivalCheck,
         *,
         is_enabled: bool,
         clock_tokens: bool = False,
@@ -78,6 +81,7 @@ class AutoJoin:
         clock_tokens: whether this node was started with `--initial-token clock`.
         """
         self._persist_verified = persist_verified
+        self.rivals = rivals
         self._node = node
         self._me = me
         self._is_enabled = is_enabled
@@ -95,13 +99,14 @@ class AutoJoin:
         """The configuration at the start of the current round."""
         self._members: list[Hello] = []
         """The last round's replies from this node's cluster, if it had no leader."""
-        self._strangers: list[str] = []
-        """The listed nodes that replied from another cluster in the last round."""
+        self._strangers: dict[str, str] = {}
+        """The listed nodes that replied from another cluster in the last round, with that cluster's ID."""
 
-    def start(self, cluster_id: str, *, was_verified: bool) -> None:
+    def start(self, cluster_id: str, *, was_verified: bool, is_restart: bool = False) -> None:
         """Start working in a cluster. Call this before the node serves clients or accepts links.
 
         was_verified: the last value that was passed to `persist_verified`; True if there is none.
+        is_restart: whether the cluster comes from the data directory, and not from the other nodes' replies.
         """
         self.cluster_id = cluster_id
         self._node.has_clock_tokens = has_clock_tokens(cluster_id)
@@ -111,6 +116,9 @@ class AutoJoin:
         elif self._is_alone or not was_verified:
             self._is_verified = False
             self._verify({node.id: "no reply yet" for node in self._others})
+        # The verification of a node that is alone is stricter than this check.
+        if self._is_enabled and is_restart and not self._is_alone:
+            self.rivals.begin()
 
     @property
     def is_listed(self) -> bool:
@@ -147,11 +155,12 @@ class AutoJoin:
         return JoinReport(
             listed=tuple(listed_member(node).id for node in self.listed),
             asks_to_join=self._is_enabled and self.is_listed,
-            is_verifying=not self._is_verified,
+            is_verifying=not self._is_verified or self.rivals.is_waiting,
             clock_tokens=self._clock_tokens,
             tombstones=configurations.tombstones_of(committed, prober.server.id)[
                 -REPORTED_TOMBSTONES_MAX:
             ],
+            service=self.rivals.report(),
         )
 
     # --- rounds ----------------------------------------------------------------------------------
@@ -163,7 +172,8 @@ class AutoJoin:
         if not (self._is_enabled and self.cluster_id):
             return []
         # This node must find out its own situation, so it asks every listed node.
-        if not self._is_verified or core.leader_id is None or core.is_removed:
+        is_unsure = not self._is_verified or self.rivals.is_waiting
+        if is_unsure or core.leader_id is None or core.is_removed:
             return [listed_member(node) for node in self._others]
         if not core.is_leader:
             return []
@@ -174,8 +184,12 @@ class AutoJoin:
             targets += [member for member in members if member.id != self._me.id]
         return targets
 
+    def ends_round(self, reply: Hello | str) -> bool:
+        """Return whether a reply makes the others unnecessary, so that a silent node delays no restart."""
+        return self.rivals.is_waiting and self.rivals.vouches(reply)
+
     def finish_round(self, replies: Replies) -> None:
-        """Act on the result of every probe that `start_round` asked for."""
+        """Act on the results of the probes that `start_round` asked for, up to one that `ends_round`."""
         if not (self._is_enabled and self.cluster_id):
             return
         hellos = {
@@ -186,10 +200,12 @@ class AutoJoin:
         in_cluster = {id: each for id, each in hellos.items() if each.cluster_id == self.cluster_id}
         self._strangers = self._foreign(replies)
         # Even after a verification, a node that is still alone stops serving if there is new doubt.
-        if self._is_alone and (not self.is_listed or self._strangers):
+        is_in_doubt = not all(self._waits_for_me(replies[id]) for id in self._strangers)
+        if self._is_alone and (not self.is_listed or is_in_doubt):
             self._is_verified = False
         if not self._is_verified:
             self._verify(replies)
+        self.rivals.finish_round(self._others, replies)
         change = None
         if self._node.core.is_leader and self._node.not_ready_reason is None:
             change = self._addition(in_cluster) or self._unlisting(in_cluster)
@@ -246,14 +262,19 @@ class AutoJoin:
 
     # --- on a node that is alone -----------------------------------------------------------------
 
-    def _foreign(self, replies: Replies) -> list[str]:
-        """Return the listed nodes that belong to another cluster."""
-        return [
-            node.id
+    def _foreign(self, replies: Replies) -> dict[str, str]:
+        """Return the listed nodes that belong to another cluster, each with that cluster's ID."""
+        return {
+            node.id: reply.cluster_id
             for node in self._others
             if isinstance(reply := replies.get(node.id), Hello)
             and reply.cluster_id not in ("", self.cluster_id)
-        ]
+        }
+
+    def _waits_for_me(self, reply: Hello | str) -> bool:
+        """Return whether a node of another cluster does not serve, and will probe this one before it does."""
+        report = reply.join if isinstance(reply, Hello) else None
+        return report is not None and report.is_verifying and self._me.id in report.listed
 
     def _verify(self, replies: Replies) -> None:
         """Serve once two successive rounds find the same servers, all empty or in this cluster.
@@ -301,11 +322,12 @@ class AutoJoin:
             )
         return None
 
-    def _conflict(self, foreign: list[str]) -> NotReadyReason:
+    def _conflict(self, foreign: dict[str, str]) -> NotReadyReason:
         me, names = self._me.id, " and ".join(foreign)
+        ids = " and ".join(sorted(set(foreign.values())))
         return NotReadyReason(
             "conflict",
-            f"{me} is not in the cluster that includes {names}",
+            f"{me} is in cluster {self.cluster_id}, not in the cluster that includes {names} ({ids})",
             f"keep only one cluster: to keep the data of {me}, stop {names}, and start again with "
             f"empty data directories; otherwise, do that with {me}, and do not restore it again",
         )

@@ -27,8 +27,12 @@ logger = structlog.get_logger()
 ROUND_INTERVAL_S = limits.AUTO_JOIN_INTERVAL_MS / 1000
 
 
-async def probe_all(peers: Peers, members: Iterable[Member]) -> Replies:
-    """Probe the members concurrently."""
+async def probe_all(
+    peers: Peers,
+    members: Iterable[Member],
+    is_enough: Callable[[Hello | str], bool] = lambda _: False,
+) -> Replies:
+    """Probe the members concurrently. Abandon the remaining probes after a result that `is_enough`."""
 
     async def probe(member: Member) -> tuple[str, Hello | str]:
         try:
@@ -36,7 +40,16 @@ async def probe_all(peers: Peers, members: Iterable[Member]) -> Replies:
         except Unreachable as error:
             return member.id, str(error)
 
-    return dict(await asyncio.gather(*map(probe, members)))
+    probes = [asyncio.create_task(probe(member)) for member in members]
+    try:
+        for finished in asyncio.as_completed(probes):
+            if is_enough((await finished)[1]):
+                break
+        # In the order of the list, because the verification compares successive rounds.
+        return dict(each.result() for each in probes if each.done())
+    finally:
+        for each in probes:
+            each.cancel()
 
 
 class ListSource:
@@ -74,7 +87,10 @@ async def run_rounds(
     logged: NotReadyReason | None = None
     while not (auto_join.must_discard_data or must_restart()):
         auto_join.listed = await source.read()
-        auto_join.finish_round(await probe_all(engine.peers, auto_join.start_round()))
+        replies = await probe_all(engine.peers, auto_join.start_round(), auto_join.ends_round)
+        auto_join.finish_round(replies)
+        if not auto_join.rivals.is_waiting:
+            engine.peers.allow_links()
         engine.schedule()
         reason = engine.node.not_ready_reason or auto_join.waiting_reason()
         if reason is not None and reason != logged:

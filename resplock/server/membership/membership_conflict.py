@@ -10,7 +10,7 @@ With TLS, the probed server must present the same certificate as the sender. A c
 not valid for servers, therefore cannot halt a node, even by pointing it to another cluster.
 
 Two kinds of node are exempt: a restored node, whose old cluster may still exist, and a node that was started
-with --alone.
+with --alone. A claim by the cluster that --ignore-cluster names is dropped.
 """
 
 from __future__ import annotations
@@ -25,8 +25,10 @@ import structlog
 from resplock.addresses import split_host
 from resplock.errors import StorageError
 from resplock.node import Node, NotReadyReason, NotReadySource
+from resplock.raft.entries import Member
 from resplock.server.disk.files import replace_file, storage_errors
 from resplock.server.membership.provenance import Origin
+from resplock.server.membership.rivals import RivalCheck
 from resplock.server.peers import Hello, Peers, Unreachable
 from resplock.server.tasks import raise_task_error
 from resplock.server.tls.certificates import Certificate
@@ -47,6 +49,15 @@ class MembershipClaim(msgspec.Struct, frozen=True):
     peer_address: str
 
 
+def confirms_claim(reply: Hello, me: Member) -> bool:
+    """Return whether the reply to a probe from another cluster lists this node's ID as a member."""
+    # A claimant that does not report its current members can confirm a claim, but not clear one.
+    members = reply.members or reply.initial
+    # Usually with the UUID of a lost disk. But the others may also have formed their cluster with this very
+    # directory, just before this node got a shorter list.
+    return any(member.id == me.id for member in members)
+
+
 class MembershipConflictDetector:
     """Verifies and persists claims by other clusters."""
 
@@ -56,11 +67,13 @@ class MembershipConflictDetector:
         node: Node,
         peers: Peers,
         origin: Origin,
+        rivals: RivalCheck,
         fatal: Callable[[Exception], None],
     ) -> None:
         self._path = directory / _FILE
         self._node = node
         self._peers = peers
+        self._rivals = rivals
         self._fatal = fatal
         self._checking: dict[MembershipClaim, asyncio.Task[None]] = {}
         """The claims that are being checked, or were checked within `_CHECK_INTERVAL_S`."""
@@ -74,7 +87,8 @@ class MembershipConflictDetector:
     def _is_exempt(self) -> bool:
         core = self._node.core
         is_standalone = core.is_sole_voter and not core.configuration.learners
-        return not is_standalone or self._origin is Origin.RESTORED
+        # A single node waits only if the operator has given up its cluster, so the conflict is decided.
+        return not is_standalone or self._origin is Origin.RESTORED or self._rivals.is_waiting
 
     def load(self) -> None:
         """Load the claim from the previous run. It stays valid until its cluster removes this node."""
@@ -89,6 +103,9 @@ class MembershipConflictDetector:
                 f"{self._path}: is corrupt: {error}. Another cluster lists this node as a member. If "
                 "this node has the correct data, start it with --alone"
             ) from error
+        if claim.cluster_id == self._rivals.ignored_id:
+            self.clear()
+            return
         self._accept(claim)
         self._schedule_check(claim)
 
@@ -102,7 +119,7 @@ class MembershipConflictDetector:
         certificate: the sender's certificate, or None without TLS.
         """
         server = handshake.server
-        if not self._is_exempt and handshake.cluster_id:
+        if not self._is_exempt and handshake.cluster_id not in ("", self._rivals.ignored_id):
             self._schedule_check(
                 MembershipClaim(
                     handshake.cluster_id, server.id, server.client_address, server.peer_address
@@ -134,12 +151,9 @@ class MembershipConflictDetector:
             return  # no evidence either way; the claimant's next handshake starts another check
         if reply.cluster_id != claim.cluster_id:
             return
-        me = self._peers.identity.member
-        # A claimant that does not report its current members can confirm a claim, but not clear one.
-        members = reply.members or reply.initial
-        # This node's ID with another UUID: the cluster knows a data directory that this node has lost.
-        if any(member.id == me.id and member.uuid != me.uuid for member in members):
+        if confirms_claim(reply, self._peers.identity.member):
             self._accept(claim)
+            self._rivals.on_claim(reply)
         elif reply.members and self._claim and self._claim.cluster_id == claim.cluster_id:
             logger.info(
                 "the other cluster no longer lists this node as a member", cluster=claim.cluster_id
@@ -158,7 +172,8 @@ class MembershipConflictDetector:
             f"{claim.node} at {claim.client_address} lists {me.id} as a member of its cluster, whose "
             f"locks are not on this node: {me.id} may have lost its disk",
             f"stop {me.id}, empty its data directory, and start it with --join {claim.client_address}; "
-            "or, if this node has the correct data, start it with --alone",
+            "or, if this node has the correct data, start it with --alone (with Helm, set "
+            f"settings.ignore-cluster to {claim.cluster_id})",
         )
         self._node.readiness.set(NotReadySource.CLAIM, reason)
         self.confirmed.set()

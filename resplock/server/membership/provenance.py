@@ -22,6 +22,7 @@ from msgspec.structs import replace
 from resplock.errors import StorageError
 from resplock.server.disk.files import replace_file, storage_errors
 from resplock.server.membership.formation import ClusterFile, has_clock_tokens
+from resplock.server.membership.rivals import Rivalry
 
 logger = structlog.get_logger()
 
@@ -55,6 +56,7 @@ class Provenance(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """False from when `auto_join` starts to rule out another cluster until it has succeeded."""
     awaits_claims: bool = False
     """Whether a new single-node cluster has yet to wait for claims; see `membership_conflict`."""
+    rivalry: Rivalry = Rivalry()
     format: int = FORMAT
     crc32: int = 0
 
@@ -97,6 +99,10 @@ class ProvenanceStore:
         """Persist the state of the verification, if it has changed."""
         if is_verified != self.current.is_verified:
             self._store(replace(self.current, is_verified=is_verified))
+
+    def set_rivalry(self, rivalry: Rivalry) -> None:
+        """Persist what the node knows about other clusters."""
+        self._store(replace(self.current, rivalry=rivalry))
 
     def mark_claims_awaited(self) -> None:
         """Persist that other clusters have had the time to claim this node."""

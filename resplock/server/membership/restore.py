@@ -65,6 +65,7 @@ from resplock.server.membership.provenance import (
     Provenance,
     write_provenance,
 )
+from resplock.server.membership.rivals import RESTORED
 from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.table import LockTable
 from resplock.state.users import Users
@@ -376,7 +377,7 @@ def _write(path: Path, node_id: NodeId, table: LockTable, meta: SnapshotMeta) ->
         directory.allow_level(table.feature_level)
         me = Member(node_id, directory.uuid)
         write_cluster(path, new_cluster((me,), me))
-        write_provenance(path, Provenance(directory.uuid, Origin.RESTORED))
+        write_provenance(path, Provenance(directory.uuid, Origin.RESTORED, rivalry=RESTORED))
         if len(table.users):
             users_marker.open_users_marker(path).record(
                 has_default=table.users.get(b"default") is not None, is_restored=True

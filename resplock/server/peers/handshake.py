@@ -71,6 +71,19 @@ class WireMember(msgspec.Struct, frozen=True, array_like=True):
     peer_address: Address
 
 
+class ServiceReport(msgspec.Struct, frozen=True, array_like=True):
+    """Whether the sender's cluster is in service, for the rules in `rivals`."""
+
+    is_serving: bool = False
+    """Whether the sender is ready, and knows a leader."""
+    has_served: bool = False
+    """Whether that was ever so since the sender's process started."""
+    has_yielded: bool = False
+    """Whether the sender has seen another cluster serve, or was restored, and has not served since."""
+    quorum: Natural = 0
+    """The size of a quorum in the sender's cluster, or 0 if the sender is not a voter."""
+
+
 class JoinReport(msgspec.Struct, frozen=True, array_like=True):
     """What a node tells a prober, for the rules in `formation` and `auto_join`."""
 
@@ -79,11 +92,13 @@ class JoinReport(msgspec.Struct, frozen=True, array_like=True):
     asks_to_join: bool = False
     """Whether the sender has --auto-join, and is in its own list."""
     is_verifying: bool = False
-    """Whether the sender is alone in its cluster, and has yet to rule out that another cluster exists."""
+    """Whether the sender has yet to rule out that another cluster exists, or serves."""
     clock_tokens: bool = False
     """Whether the sender was started with `--initial-token clock`."""
     tombstones: Annotated[tuple[Text, ...], Meta(max_length=REPORTED_TOMBSTONES_MAX)] = ()
     """The newest committed tombstones with the prober's ID, oldest first."""
+    service: ServiceReport | None = None
+    """None from 0.6.0."""
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True, tag=1):

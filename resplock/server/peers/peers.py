@@ -137,6 +137,7 @@ class Peers:
         self.rng = rng
         self.warnings = PeerWarnings()
         self.is_open = False
+        self._withholds_links = False
         self.is_local_only = False
         """Whether this node is standalone, and accepts links only from its own machine until it has members
         to dial. Other machines can probe it, but their links are rejected.
@@ -186,6 +187,18 @@ class Peers:
         self.identity = identity
         self.events = events
         self.is_open = True
+
+    def withhold_links(self) -> None:
+        """Neither dial nor accept links until `allow_links`. Call this before there are members."""
+        assert not self._dialers, "a dialer may already have opened a link"
+        self._withholds_links = True
+
+    def allow_links(self) -> None:
+        """Undo `withhold_links`, if it was called."""
+        if self._withholds_links:
+            self._withholds_links = False
+            for id, member in sorted(self._members.items()):
+                self._ensure_dialer(id, member)
 
     def set_members(
         self,
@@ -408,6 +421,11 @@ class Peers:
                 # Another cluster takes this node for its member, so this node may have lost its disk.
                 self.on_foreign_cluster(peer_hello, stream.certificate)
             return rejection
+        if self._withholds_links:
+            return Rejection(
+                RejectionCode.NOT_READY,
+                f"{self.identity.member.id} is checking whether a listed node serves another cluster",
+            )
         if self.is_local_only and not self._members and not is_loopback(stream.host):
             return Rejection(
                 RejectionCode.NOT_READY,
@@ -491,7 +509,7 @@ class Peers:
 
     def _ensure_dialer(self, id: NodeId, member: Member) -> None:
         """Start or keep dialing a member."""
-        if self._retired:
+        if self._retired or self._withholds_links:
             return
         timer = self._removal_timers.pop(id, None)
         if timer is not None:

@@ -2,6 +2,6 @@
 
 scenario  the operator, the faults and the command line
 pods      its machines and network
-checks    its invariants (J1 to J6)
+checks    its invariants (J1 to J10)
 mutants   its mutants
 """

@@ -1,10 +1,12 @@
-"""The invariants of the joining simulator, J1 to J6 and J8 in tests/README.md. See `scenario`."""
+"""The invariants of the joining simulator, J1 to J6 and J8 to J10 in tests/README.md. See `scenario`."""
 
 from __future__ import annotations
 
 from resplock.raft.configurations import member_ids, tombstone, with_replacement
 from resplock.raft.entries import Configuration
 from resplock.raft.proposals import check_change
+from resplock.server.membership.formation import Replies
+from resplock.server.peers import Hello
 from resplock.types import LockName, NodeId
 from tests.sim.environment.world import S, Violation, World
 from tests.sim.joining.pods import Pod
@@ -36,6 +38,8 @@ class JoiningChecker:
         self._listed_at: dict[tuple[str, str], int] = {}
         self._tombstones: set[str] = set()
         self._grown_by_old_release: set[str] = set()
+        self.rival_seen_by: set[str] = set()
+        """The UUIDs of the volumes in other clusters that have seen a cluster serve while they did not."""
         self._replacement_steps: dict[NodeId, int] = {}
         """By leader: for how many successive steps it could have replaced a wiped member."""
 
@@ -63,6 +67,33 @@ class JoiningChecker:
         for id, listers in self._removed.items():
             if id not in listed:
                 listers.discard(pod.id)
+
+    def is_retired(self, pod: Pod) -> bool:
+        """Return whether a pod's volume is from a cluster that another one has replaced."""
+        return pod.cluster.cluster_id in self._retired
+
+    def on_round(self, pod: Pod, replies: Replies, was_waiting: bool) -> None:
+        """Check what a member has concluded from a round of probes."""
+        serving = {
+            reply.cluster_id
+            for reply in replies.values()
+            if isinstance(reply, Hello) and reply.join and reply.join.service
+            if reply.join.service.is_serving
+        }
+        is_foreign = pod.cluster.cluster_id != self.cluster_id
+        is_out_of_service = was_waiting or pod.server.node.not_ready_reason is not None
+        if is_foreign and is_out_of_service and self.cluster_id in serving:
+            self.rival_seen_by.add(pod.me.uuid)
+        has_passed = was_waiting and pod.allows_links
+        if has_passed and self.is_retired(pod) and pod.me.uuid in self.rival_seen_by:
+            raise Violation(
+                f"J9: {pod.id} resumes an earlier cluster, after it has seen a later one"
+            )
+
+    def check_restart_beside_stray(self, pod: Pod) -> None:
+        """Check a member while only one listed node is in another cluster, and has stepped aside."""
+        if pod.rivalry.rival_id:
+            raise Violation(f"J10: {pod.id} waits because of one stray node")
 
     def on_discard(self, pod: Pod) -> None:
         self._world.note(pod.id, "discards its data")

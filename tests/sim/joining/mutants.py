@@ -20,6 +20,7 @@ from resplock.raft import configurations
 from resplock.raft.entries import Configuration
 from resplock.server.membership import formation, restore
 from resplock.server.membership.auto_join import AutoJoin
+from resplock.server.membership.rivals import RivalCheck
 from resplock.server.peers import Hello
 from resplock.state.locks import acquire
 from tests.framework.mutation import Registry
@@ -73,7 +74,7 @@ def restored_node_ignores_unreachable_nodes(patch: Patch) -> None:
 @mutant("J1", seed=4)
 def restored_node_ignores_other_clusters(patch: Patch) -> None:
     """Any reply satisfies a restored node."""
-    patch.setattr(AutoJoin, "_foreign", lambda *_: [])
+    patch.setattr(AutoJoin, "_foreign", lambda *_: {})
 
 
 @mutant("J1", seed=10)
@@ -183,6 +184,30 @@ def replacement_waits_for_operator_requests(patch: Patch) -> None:
     edit_source(
         patch, MembershipManager.work, "is_ready and ", "is_ready and not self._requests and "
     )
+
+
+@mutant("J9", seed=1)
+def earlier_volume_ignores_serving_cluster(patch: Patch) -> None:
+    """As in 0.6.0, volumes that were kept after a reinstall revive their cluster beside its successor."""
+    patch.setattr(RivalCheck, "_other_clusters", lambda *_: {})
+
+
+@mutant("J9", seed=1)
+def wait_ends_when_rival_is_silent(patch: Patch) -> None:
+    """An earlier volume resumes its cluster while the successor is down or partitioned."""
+    edit_source(patch, RivalCheck.finish_round, 'not in ("", self.ignored_id)', "is None")
+
+
+@mutant("J9", seed=1)
+def waiting_peer_vouches_for_its_cluster(patch: Patch) -> None:
+    """Two earlier volumes take each other for evidence that their cluster is in service."""
+    edit_source(patch, RivalCheck.vouches, "_service_of(reply).has_served", "True")
+
+
+@mutant("J10", seed=1)
+def stray_node_never_yields(patch: Patch) -> None:
+    """A single node that has seen the real cluster serve still keeps it from restarting."""
+    edit_source(patch, RivalCheck.finish_round, "has_yielded=True", "has_yielded=False")
 
 
 if __name__ == "__main__":

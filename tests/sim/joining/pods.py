@@ -1,8 +1,8 @@
 """The machines of the joining simulator (see `scenario`), and the network between them.
 
 A pod takes the place of `resplock.server.app`: it starts with or without a cluster file, and runs the
-server's own `Formation`, `AutoJoin`, handshake checks, node and turn. Raft messages move in lockstep, because
-the main simulator covers their timing. Probes do not: each is answered at its own random time.
+server's own `Formation`, `AutoJoin`, `RivalCheck`, handshake checks, node and turn. Raft messages move in
+lockstep, because the main simulator covers their timing. Probes do not: each has its own random delay.
 """
 
 from __future__ import annotations
@@ -15,7 +15,9 @@ from msgspec.structs import replace
 
 from resplock import levels
 from resplock.addresses import Address, ClusterNode
+from resplock.node import NotReadyReason, NotReadySource
 from resplock.raft.entries import Configuration, HardState, Member, SnapshotMeta
+from resplock.server.membership import membership_conflict
 from resplock.server.membership import restore as restore_module
 from resplock.server.membership.auto_join import AutoJoin
 from resplock.server.membership.formation import (
@@ -25,6 +27,7 @@ from resplock.server.membership.formation import (
     listed_member,
     new_cluster,
 )
+from resplock.server.membership.rivals import RESTORED, RivalCheck, Rivalry
 from resplock.server.peers.handshake import (
     ConnectionKind,
     Hello,
@@ -58,6 +61,8 @@ class Pod:
         self.rng: random.Random = self.world.rng(f"pod/{self.id}")
         self.listed: Listing = ()
         """The list that the process reads at the start of each round."""
+        self.ignored_id = ""
+        """The value of --ignore-cluster for the next start."""
         self.is_running = False
         self.is_paused = False
         self.incarnation = 0
@@ -74,7 +79,11 @@ class Pod:
         self._volumes += 1
         self.me = replace(listed_member(self._entry), uuid=f"{self.id}-{self._volumes}")
         self.cluster = ClusterFile("")
-        self._is_verified = True
+        self.is_verified = True
+        self.rivalry = Rivalry()
+        self.claimed_by = ""
+        """The ID of the cluster that has claimed this node, if any."""
+        self._is_restored = False
         self.server = Server(
             (), self.id, uuid=self.me.uuid, snapshot_entries=40, takes_snapshots=True
         )
@@ -89,14 +98,19 @@ class Pod:
         table.raise_level(levels.NEWEST)
         me = Member(self.id, self.me.uuid)
         self.cluster = new_cluster((me,), me)
+        self.rivalry, self._is_restored = RESTORED, True
         self.server.chunks = image(table)
         self.server.log.hard_state = HardState(meta.term)
         self.server.log.snapshot = replace(
             meta, configuration=Configuration(voters=(me,), level=table.feature_level)
         )
+        self.server.start()  # only to load the volume, which the operator inspects
 
     def _persist_verified(self, is_verified: bool) -> None:
-        self._is_verified = is_verified
+        self.is_verified = is_verified
+
+    def _persist_rivalry(self, rivalry: Rivalry) -> None:
+        self.rivalry = rivalry
 
     @property
     def _unix_ms(self) -> int:
@@ -120,13 +134,14 @@ class Pod:
             self.me,
             self.listed,
             self._persist_verified,
+            RivalCheck(server.node, self._persist_rivalry, self.ignored_id),
             is_enabled=True,
             clock_tokens=True,
         )
         self._formation = Formation(self.me, clock_tokens=True)
         self._advertised: tuple[Member, ...] = ()
         if self.cluster.cluster_id:
-            self._enter_cluster()
+            self._enter_cluster(is_restart=True)
         self._start_round()
 
     def stop(self) -> None:
@@ -147,12 +162,36 @@ class Pod:
         server.driver.sync_deferred()
         server.node.tick(server.now_ms)
         server.turn()
+        self.auto_join.rivals.poll()
 
-    def _enter_cluster(self) -> None:
+    @property
+    def allows_links(self) -> bool:
+        return bool(self.cluster.cluster_id) and not self.auto_join.rivals.is_waiting
+
+    def _enter_cluster(self, *, is_restart: bool = False) -> None:
         self._advertised = self.cluster.initial
-        self.auto_join.start(self.cluster.cluster_id, was_verified=self._is_verified)
+        self.auto_join.rivals.load(self.cluster.cluster_id, self.rivalry)
+        self.auto_join.start(
+            self.cluster.cluster_id, was_verified=self.is_verified, is_restart=is_restart
+        )
         if self.server.node.core.is_sole_voter:
             self.server.node.member_seen(self.me)
+        self._set_claim(self.claimed_by)
+
+    def on_dialed_by(self, other: Pod) -> None:
+        """Check a member of another cluster, in place of the I/O in `MembershipConflictDetector`."""
+        if self._is_restored or len(self.members) != 1 or not self.server.node.core.is_sole_voter:
+            return
+        reply = other.answer_probe(hello(self.identity, ConnectionKind.PROBE))
+        is_ignored = reply.cluster_id == self.auto_join.rivals.ignored_id
+        if not is_ignored and membership_conflict.confirms_claim(reply, self.me):
+            self._set_claim(self.claimed_by or reply.cluster_id)
+            self.auto_join.rivals.on_claim(reply)
+
+    def _set_claim(self, cluster_id: str) -> None:
+        self.claimed_by = "" if cluster_id == self.auto_join.rivals.ignored_id else cluster_id
+        reason = NotReadyReason("claimed", f"by {cluster_id}", "") if self.claimed_by else None
+        self.server.node.readiness.set(NotReadySource.CLAIM, reason)
 
     def _later(self, delay_us: int, action: Callable[[], None]) -> None:
         """Schedule work of the current process, which waits while the process is paused."""
@@ -187,32 +226,47 @@ class Pod:
         assert isinstance(report, JoinReport)
         return replace(hello(self.identity, ConnectionKind.PROBE), join=report)
 
-    def _start_round(self) -> None:
+    def prepare_round(self) -> list[NodeId]:
+        """Read the list, and return the nodes to probe."""
         listed = self.auto_join.listed = self.listed
         self.network.on_list_read(self)
         if self.cluster.cluster_id:
-            targets = [member.id for member in self.auto_join.start_round()]
-        else:
-            self._advertised = tuple(map(listed_member, listed))
-            targets = [NodeId(node.id) for node in listed if node.id != self.id]
+            return [member.id for member in self.auto_join.start_round()]
+        self._advertised = tuple(map(listed_member, listed))
+        return [NodeId(node.id) for node in listed if node.id != self.id]
+
+    def _start_round(self) -> None:
+        listed, targets = self.listed, self.prepare_round()
         replies: dict[str, Hello | str] = dict.fromkeys(targets, "timed out")
         own_hello = hello(self.identity, ConnectionKind.PROBE)
 
+        is_finished = False
+
+        def finish() -> None:
+            nonlocal is_finished
+            if not is_finished:
+                is_finished = True
+                self.finish_round(listed, dict(replies))
+
         def probe(target: Pod) -> None:
-            if self.network.can_reach(self, target):
-                replies[target.id] = target.answer_probe(own_hello)
+            if self.incarnation == own_hello.incarnation and self.network.can_reach(self, target):
+                reply = replies[target.id] = target.answer_probe(own_hello)
+                if self.auto_join.ends_round(reply):
+                    self._later(1, finish)
 
         delays = [self._probe_delay() for _ in targets]
         for id, delay in zip(targets, delays, strict=True):
             self.world.after(delay, probe, self.network.pods[id])
-        self._later(max(delays, default=0) + 1, lambda: self._finish_round(listed, replies))
+        self._later(max(delays, default=0) + 1, finish)
 
     def _probe_delay(self) -> int:
         is_slow = self.rng.random() < self.network.slow_probes
         return self.rng.randrange(3 * S if is_slow else 5 * MS)
 
-    def _finish_round(self, listed: Listing, replies: Replies) -> None:
+    def finish_round(self, listed: Listing, replies: Replies) -> None:
+        """Act on the replies, and schedule the next round."""
         if self.cluster.cluster_id:
+            was_waiting = not self.allows_links
             self.auto_join.finish_round(replies)
             if self.auto_join.must_discard_data:
                 self.network.on_discard(self)
@@ -220,6 +274,7 @@ class Pod:
                 self.start()
             else:
                 self._later(250 * MS, self._start_round)
+                self.network.on_round(self, replies, was_waiting)
             return
         found = self._formation.on_round(listed, replies)
         if isinstance(found, ClusterFile):
@@ -240,10 +295,13 @@ class PodNetwork:
         world: World,
         size: int,
         on_list_read: Callable[[Pod], None],
+        on_round: Callable[[Pod, Replies, bool], None],
         on_discard: Callable[[Pod], None],
     ) -> None:
         self.world = world
         self.on_list_read = on_list_read
+        self.on_round = on_round
+        """Called with a member's replies, and whether it was waiting for them to allow its links."""
         self.on_discard = on_discard
         self.slow_probes = 0.0
         self.cut_off: set[NodeId] = set()
@@ -285,6 +343,12 @@ class PodNetwork:
 
     def _link(self, one: Pod, other: Pod) -> None:
         ends = ((one, other), (other, one))
+        if one.cluster.cluster_id != other.cluster.cluster_id:
+            for pod, peer in ends:
+                if peer.allows_links and any(member.id == pod.id for member in peer.members):
+                    pod.on_dialed_by(peer)
+        if not (one.allows_links and other.allows_links):
+            return
         if not any(member.id == peer.id for pod, peer in ends for member in pod.members):
             return  # neither dials the other
         for pod, peer in ends:

@@ -5,9 +5,11 @@
 
 All nodes run with --auto-join and --initial-token clock. The main simulator starts from a formed cluster and
 assumes that there is only one, so this is a separate, lighter scenario. The operator is careless but follows
-the documented steps: lists reach the pods at different times, old pods survive a restore, and a second node
-may be restored by mistake, or be sent RAFT.ADD too early. Meanwhile pods crash, pause, lose their volumes and
-are partitioned.
+the documented steps: lists reach the pods at different times, old pods survive a restore, volumes survive
+a reinstall, and a second node may be restored by mistake, or be sent RAFT.ADD too early. Meanwhile pods
+crash, pause, lose their volumes and are partitioned.
+
+Only the cases that docs/cluster.md lists as undetectable are left out: see `_on_round` and `_lose_volume`.
 """
 
 from __future__ import annotations
@@ -24,6 +26,8 @@ from resplock.node.admin_requests import AddServer, AdminRequest, RemoveServer
 from resplock.operations import Done, Granted, Result
 from resplock.raft.configurations import blocked_ids, member_ids, with_learner
 from resplock.raft.entries import Configuration, SnapshotMeta
+from resplock.server.membership.formation import Replies
+from resplock.server.membership.rivals import Rivalry
 from resplock.types import LockName
 from tests.node.servers import Caller, acquire, image
 from tests.sim.environment.world import MS, S, Violation, World, exponential_delay
@@ -35,6 +39,7 @@ _TASKS = 4
 _FAULTY_WAIT_MAX = 8 * S
 """How long the operator waits for a step while faults continue. Then they stop until the step is done."""
 _HEALED_WAIT_MAX = 20 * S
+_REPAIR_INTERVAL = 4 * S
 
 Script = Iterator[int]
 """A part of the operator's work, which yields the times to wait."""
@@ -64,7 +69,9 @@ class Deployment:
         self.world = World(seed, log)
         self.rng = self.world.rng("operator")
         self.checker = checker = JoiningChecker(self.world)
-        self.network = PodNetwork(self.world, _PODS_MAX, checker.on_list_read, self._on_discard)
+        self.network = PodNetwork(
+            self.world, _PODS_MAX, checker.on_list_read, self._on_round, self._on_discard
+        )
         self.pods = list(self.network.pods.values())
         self.coverage: Counter[str] = Counter()
         self._size = self.rng.choice((1, 3, 3, 5))
@@ -72,10 +79,19 @@ class Deployment:
         self._shrinks_to = _PODS_MAX
         self._fault_rng = self.world.rng("faults")
         self._haste_rng = self.world.rng("haste")
+        self._repair_rng = self.world.rng("repair")
         self._fault_interval = self.rng.choice((500 * MS, 1500 * MS, 4 * S))
         self._slow_probes = self.rng.choice((0.0, 0.02, 0.1))
         self._is_healed = False
-        self._may_lose_volumes = False
+        self._replaced_id: str | None = None
+        """The cluster that the last restore or reinstall was meant to replace."""
+        self._restored: Pod | None = None
+        """The pod that the operator has restored then, or None after a reinstall."""
+        self._stray: Pod | None = None
+        """The pod in another cluster that the operator leaves as it is for now."""
+        self._restarted_beside_stray: list[Pod] = []
+        self._resumed: set[str] = set()
+        """The UUIDs of the volumes from an earlier cluster that did not notice the current one."""
         self._serial = 0
         self._backup: tuple[SnapshotMeta, list[bytes], dict[LockName, int]] | None = None
 
@@ -83,6 +99,7 @@ class Deployment:
         """Run the seed, and return the violation, or an empty string if there is none."""
         self.world.after(STEP, self._step)
         self.world.after(self._fault_interval, self._inject_fault)
+        self.world.after(_REPAIR_INTERVAL, self._repair)
         try:
             for delay in self._operate():
                 self.world.run(self.world.now + delay)
@@ -99,6 +116,27 @@ class Deployment:
         self.coverage["discard"] += 1
         self.checker.on_discard(pod)
 
+    def _on_round(self, pod: Pod, replies: Replies, was_waiting: bool) -> None:
+        """Check a round. Keep the volumes of an earlier cluster that missed its successor below a quorum."""
+        self.checker.on_round(pod, replies, was_waiting)
+        if not (was_waiting and self.checker.is_retired(pod)):
+            return
+        if not pod.allows_links:
+            self.coverage["earlier volume waits"] += 1
+            return
+        self._resumed.add(pod.me.uuid)
+        resumed = [
+            each
+            for each in self.pods
+            if each.me.uuid in self._resumed and each.cluster.cluster_id == pod.cluster.cluster_id
+        ]
+        # Any of them may be elected, and the configurations in their logs may differ.
+        voters = min(len(each.server.node.core.configuration.voters) for each in resumed)
+        if 2 * len(resumed) > voters:
+            self._note("earlier volume missed its successor", pod.id)
+            pod.wipe()
+            self._restart(pod, 200 * MS)
+
     def _step(self) -> None:
         self.world.after(STEP, self._step)
         self.network.slow_probes = 0.0 if self._is_healed else self._slow_probes
@@ -113,6 +151,8 @@ class Deployment:
         for pod in self.network.active():
             self.checker.check_membership(pod)
             self.checker.check_replacement(pod)
+            if pod in self._restarted_beside_stray:
+                self.checker.check_restart_beside_stray(pod)
 
     # --- the state of the deployment --------------------------------------------------------------
 
@@ -152,13 +192,29 @@ class Deployment:
             for pod in self._wanted
         )
 
-    def _has_lost_majority(self) -> bool:
+    @property
+    def _is_replacing(self) -> bool:
+        """Whether the operator has asked for a new cluster, which has not granted a lock yet."""
+        return self.checker.cluster_id == self._replaced_id
+
+    @property
+    def _wanted_id(self) -> str:
+        """The cluster that the operator wants, or an empty string if a reinstall has yet to decide it."""
+        if not self._is_replacing:
+            return self.checker.cluster_id
+        return "" if self._restored is None else self._restored.cluster.cluster_id
+
+    def _pods_of(self, cluster_id: str) -> list[Pod]:
+        return [pod for pod in self.pods if cluster_id and pod.cluster.cluster_id == cluster_id]
+
+    def _has_lost_majority(self, cluster_id: str) -> bool:
         """Return whether a configuration that the newest log may still need has no quorum of volumes."""
-        cores = [pod.server.node.core for pod in self.pods if self._is_current(pod)]
-        if not cores:
+        pods = self._pods_of(cluster_id)
+        if not pods:
             return False
+        cores = [pod.server.node.core for pod in pods]
         newest = max(cores, key=lambda core: (core.last_term, core.last_index))
-        intact = {pod.me.uuid for pod in self.pods if self._is_current(pod)}
+        intact = {pod.me.uuid for pod in pods}
         voters = newest.configuration.voters
         return 2 * sum(member.uuid in intact for member in voters) <= len(voters)
 
@@ -169,7 +225,7 @@ class Deployment:
         self.world.after(exponential_delay(rng, self._fault_interval), self._inject_fault)
         kind = rng.choice(("kill", "kill", "pause", "partition", "volume", "volume", "outage"))
         duration = rng.randrange(100 * MS, 3 * S)
-        if self._is_healed or not (active := network.active()):
+        if self._is_healed or not (active := [pod for pod in self.pods if pod.is_running]):
             return
         pod = rng.choice(active)
         if kind == "partition":
@@ -183,18 +239,18 @@ class Deployment:
         elif kind == "volume":
             self._lose_volume(pod, duration // 4)
         else:
-            for each in (
-                [pod] if kind == "kill" else [each for each in active if each.cluster.cluster_id]
-            ):
+            for each in [pod] if kind == "kill" else active:
                 self._restart(each, rng.randrange(duration))
             self._note(kind)
 
     def _lose_volume(self, pod: Pod, downtime: int) -> None:
         """Wipe a volume, unless the pod could then list no other node with data: that is a reinstall."""
         staying = self.pods[: min(self._size, len(pod.listed), self._shrinks_to)]
-        others = [each for each in staying if each is not pod and self._is_current(each)]
-        if self._may_lose_volumes and any(each.server.log.last_index for each in others):
-            self._note("volume", pod.id)
+        others = [each for each in self._pods_of(self._wanted_id) if each is not pod]
+        has_copy = any(each in staying and each.server.log.last_index for each in others)
+        is_backup = pod is self._restored and self._is_replacing  # it identifies the wanted cluster
+        if not self._wanted_id or (has_copy and not is_backup):
+            self._note("volume during replacement" if self._is_replacing else "volume", pod.id)
             pod.wipe()
             self._restart(pod, downtime)
 
@@ -215,9 +271,27 @@ class Deployment:
 
     # --- the operator -----------------------------------------------------------------------------
 
+    def _repair(self) -> None:
+        """Resolve conflicts in favor of the wanted cluster, as the runbook says."""
+        self.world.after(self._repair_rng.randrange(_REPAIR_INTERVAL), self._repair)
+        for pod in self._wanted:
+            cluster_id, rival_id = pod.cluster.cluster_id, pod.rivalry.rival_id or pod.claimed_by
+            if not cluster_id or pod is self._stray:
+                continue
+            if cluster_id != self._wanted_id:
+                # During a reinstall, any cluster will do that can still elect a leader.
+                if self._wanted_id or self._has_lost_majority(cluster_id):
+                    self._note("wipe", pod.id)
+                    pod.wipe()
+                    self._restart(pod, 200 * MS)
+            elif rival_id not in ("", pod.ignored_id):
+                self._note("ignore cluster", pod.id)
+                pod.ignored_id = rival_id
+                self._restart(pod, 200 * MS)
+
     def _operate(self) -> Script:
         tasks = [self._scale_up, self._scale_down, self._cycle] * 2
-        tasks += [self._restore, self._restore, self._reinstall]
+        tasks += [self._restore, self._restore, self._reinstall, self._downsize, self._add_stray]
         script = [self._reinstall, *(self.rng.choice(tasks) for _ in range(_TASKS)), self._finish]
         while script:
             try:
@@ -225,18 +299,17 @@ class Deployment:
             except _MajorityLost:
                 self._note("majority lost")
                 yield self.rng.randrange(4 * S)
-                yield from self._restore()
+                script = [self._restore, *(script[1:] or [self._finish])]
             else:
                 self._take_backup()
                 yield self.rng.randrange(2 * S)
-            if script[0] != self._finish or self._is_healed:
                 del script[0]
 
     def _wait(self, is_done: Callable[[], object], what: str) -> Script:
         """Wait for a condition, which must become true once the faults stop (J7)."""
         healed_at = self.world.now + _FAULTY_WAIT_MAX
         while not is_done():
-            if self._may_lose_volumes and self._has_lost_majority():
+            if self._has_lost_majority(self._wanted_id):
                 self._is_healed = False
                 raise _MajorityLost
             if self.world.now >= healed_at + _HEALED_WAIT_MAX:
@@ -367,27 +440,60 @@ class Deployment:
             grants = {name: lock.holds[0].version for name, lock in node.table.locks}
             self._backup = meta, image(node.table), grants
 
-    def _prepare_new_cluster(self, grants: dict[LockName, int]) -> None:
-        self._may_lose_volumes = False
+    def _prepare_new_cluster(self, grants: dict[LockName, int], restored: Pod | None) -> None:
+        self._replaced_id, self._restored = self.checker.cluster_id, restored
         self.checker.expect_new_cluster(grants)
         for pod in self.pods[self._size :]:
-            self._delete_pod(pod, keeps_volume=False)
+            self._delete_pod(pod, keeps_volume=self.rng.random() < 0.8)
         for pod in self._wanted:
             pod.listed = listing(self._size)
 
-    def _await_new_cluster(self, what: str, repair: Callable[[], None] = lambda: None) -> Script:
-        old = self.checker.cluster_id
+    def _await_new_cluster(self, what: str) -> Script:
+        yield from self._wait(lambda: not self._is_replacing and self._is_complete(), what)
 
-        def is_done() -> bool:
-            repair()
-            return self.checker.cluster_id != old and self._is_complete()
+    def _downsize(self) -> Script:
+        """Replace the cluster with a smaller one, and scale that up again, onto the earlier volumes."""
+        if self._size < 3:
+            yield from self._scale_up(by=2)
+        size, self._size = self._size, self.rng.choice((1, self._size // 2))
+        yield from self.rng.choice((self._reinstall, self._restore))()
+        yield from self._scale_up(by=size - self._size)
 
-        yield from self._wait(is_done, what)
-        self._may_lose_volumes = True
+    def _add_stray(self) -> Script:
+        """Put a single-node cluster on one member's volume, and restart the others beside it."""
+        if self._size < 3:
+            yield from self._scale_up(by=2)
+        yield from self._wait(self._is_complete, "completes")
+        if self._backup is None:
+            return
+        stray = self._stray = self.rng.choice(self._wanted)
+        self._note("stray", stray.id)
+        stray.restore(*self._backup[:2])
+        self._restart(stray, 200 * MS)
+        try:
+            if self.rng.random() < 0.5:  # its cluster has served, so it must see the real one first
+                stray.rivalry, uuid = Rivalry(), stray.me.uuid
+                yield from self._wait(
+                    lambda: uuid in self.checker.rival_seen_by or stray.me.uuid != uuid,
+                    "shows the cluster to the stray node",
+                )
+            pause = self.rng.choice((0, 2 * S))  # a full or a rolling restart
+            for pod in self._wanted:
+                self._restart(pod, self.rng.randrange(100 * MS))
+                if self._is_current(pod) and not pod.rivalry.rival_id:
+                    self._restarted_beside_stray.append(pod)
+                yield pause
+            token = self.checker.last_token
+            yield from self._wait(
+                lambda: self.checker.last_token > token, "serves beside a stray node"
+            )
+        finally:
+            self._stray, self._restarted_beside_stray = None, []
+        yield from self._wait(self._is_complete, "replaces the stray node")
 
     def _reinstall(self) -> Script:
         self._note("reinstall")
-        self._prepare_new_cluster({})
+        self._prepare_new_cluster({}, None)
         for pod in self._wanted:
             pod.wipe()
             self._restart(pod, self.rng.randrange(100 * MS, 2 * S))
@@ -399,8 +505,8 @@ class Deployment:
             return
         self._note("restore")
         meta, chunks, grants = self._backup
-        self._prepare_new_cluster(grants)
         first, *others = self._wanted
+        self._prepare_new_cluster(grants, first)
         first.restore(meta, chunks)
         self._restart(first, self.rng.randrange(100 * MS, S))
         for pod in others:
@@ -411,16 +517,7 @@ class Deployment:
                 self._restart(pod, self.rng.randrange(100 * MS, 2 * S))
         if others and self._haste_rng.random() < 0.5:
             self._add_too_early(first, others[0], deadline=self.world.now + 3 * S)
-        notices_at = self.world.now + self.rng.randrange(S, 6 * S)
-
-        def wipe_other_clusters() -> None:
-            for pod in others:
-                is_foreign = pod.cluster.cluster_id not in ("", first.cluster.cluster_id)
-                if is_foreign and self.world.now >= notices_at:
-                    pod.wipe()
-                    self._restart(pod, 200 * MS)
-
-        yield from self._await_new_cluster("restores the cluster", wipe_other_clusters)
+        yield from self._await_new_cluster("restores the cluster")
 
     def _add_too_early(self, restored: Pod, other: Pod, deadline: int) -> None:
         """Send RAFT.ADD to a restored node that is not serving yet, and then restart it."""
@@ -446,7 +543,7 @@ class Deployment:
         yield S
         last_token = self.checker.last_token
         yield 3 * S
-        if self._has_lost_majority():
+        if self._has_lost_majority(self._wanted_id):
             self._is_healed = False
             raise _MajorityLost
         if self.checker.last_token == last_token:

@@ -1,0 +1,220 @@
+"""Keep volumes that are left from an earlier cluster from reviving it beside its successor.
+
+Pure. With --auto-join, a member probes the listed nodes at each start, before it accepts or opens a link. It
+waits if it finds a *rival*: another cluster that serves, or of which a quorum has replied, so that it may be
+about to serve. `auto_join` runs the rounds, and spec/formation.pml models the rules.
+
+One stray node must not stop the real cluster, which three exceptions ensure:
+
+- The check ends once it has passed, so a member that is running never stops.
+- A node does not wait if a peer has served its own cluster since that peer's start, as in a rolling restart.
+- A node that has *yielded* does not count toward a rival's quorum. It has seen another cluster serve, or it
+  was restored, and it has not served since.
+
+Invariants:
+
+- A node that waits has no links, so it neither votes nor claims another node.
+- Once a node has found a rival, only such a peer or --ignore-cluster ends its wait, even after a restart. A
+  rival that is down or has lost its disks may still have issued higher fencing tokens.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+import msgspec
+
+from resplock.addresses import ClusterNode
+from resplock.node import Node, NotReadyReason, NotReadySource
+from resplock.server.membership.formation import Replies
+from resplock.server.peers.handshake import Hello, ServiceReport
+
+ROUNDS_WITHOUT_REPLY = 3
+"""How many rounds a node tries to hear from every listed node. It cannot wait for all of them, because the
+cluster must restart while a minority is down. But one lost probe must not revive an earlier cluster.
+"""
+_CHECKING = NotReadyReason(
+    "verifying", "checking that no listed node serves another cluster", advice=""
+)
+
+
+class Rivalry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """What a node remembers about other clusters across restarts."""
+
+    rival_id: str = ""
+    """The cluster that this node is waiting for, or an empty string."""
+    has_yielded: bool = False
+
+
+RESTORED = Rivalry(has_yielded=True)
+"""The state of a restored node. Until it serves, it may be a mistake beside a cluster that is intact."""
+
+
+class RivalCheck:
+    """One node's startup check, and its report for the checks of other nodes."""
+
+    def __init__(
+        self, node: Node, persist: Callable[[Rivalry], None], ignored_id: str = ""
+    ) -> None:
+        """persist: durably stores the value for the next `load`.
+        ignored_id: the value of --ignore-cluster.
+        """
+        self._node = node
+        self._persist = persist
+        self.ignored_id = ignored_id
+        self._cluster_id = ""
+        self._stored = Rivalry()
+        self._is_serving = False
+        self._has_served = False
+        self._rounds = 0
+        self.is_waiting = False
+        """Whether the node has yet to pass the check. Until then, it must have no links."""
+
+    def load(self, cluster_id: str, stored: Rivalry) -> None:
+        """Enter a cluster. stored: the last value that was passed to `persist`."""
+        self._cluster_id, self._stored = cluster_id, stored
+        if self._is_abandoned:
+            self._wait(
+                NotReadyReason(
+                    "conflict",
+                    f"this node belongs to cluster {cluster_id}, which --ignore-cluster names",
+                    "start it with an empty data directory, so that it joins the other cluster",
+                )
+            )
+
+    def begin(self) -> None:
+        """Wait until `finish_round` has found no rival."""
+        if not self._is_abandoned:
+            self._wait(_CHECKING)
+
+    def poll(self) -> None:
+        """Record whether the node serves. Call this on every tick."""
+        core = self._node.core
+        self._is_serving = (
+            self._node.not_ready_reason is None
+            and core.leader_id is not None
+            and not core.is_removed
+        )
+        if self._is_serving:
+            self._has_served = True
+            self._store(Rivalry())
+
+    def report(self) -> ServiceReport:
+        """Return this node's part of the reply to a probe."""
+        core = self._node.core
+        quorum = len(core.configuration.voters) // 2 + 1 if core.is_voter else 0
+        return ServiceReport(self._is_serving, self._has_served, self._stored.has_yielded, quorum)
+
+    def vouches(self, reply: Hello | str) -> bool:
+        """Return whether a reply shows that this node's cluster is in service, which ends the wait."""
+        if not isinstance(reply, Hello) or reply.cluster_id != self._cluster_id:
+            return False
+        # Not `is_serving`: this node's own restart may have cost the cluster its quorum.
+        return _service_of(reply).has_served
+
+    def finish_round(self, others: Sequence[ClusterNode], replies: Replies) -> None:
+        """Act on a round of probes. others: the listed nodes, except this one."""
+        if self._is_abandoned:
+            return
+        clusters = self._other_clusters(others, replies)
+        serving = [id for id, hellos in clusters.items() if _serves(hellos)]
+        if serving and self._node.not_ready_reason is not None:
+            self._store(Rivalry(self._stored.rival_id, has_yielded=True))
+        if not self.is_waiting:
+            return
+        self._rounds += 1
+        is_complete = all(_is_conclusive(replies.get(node.id)) for node in others)
+        rivals = serving or [id for id, hellos in clusters.items() if _has_quorum(hellos)]
+        if any(map(self.vouches, replies.values())):
+            self._pass()
+        elif rivals:
+            self._store(Rivalry(rivals[0], self._stored.has_yielded))
+            names = " and ".join(each.server.id for each in clusters[rivals[0]])
+            self._wait(self._conflict(f"includes {names}"))
+        elif self._stored.rival_id not in ("", self.ignored_id):
+            self._wait(self._conflict("was found earlier"))
+        elif is_complete or self._rounds >= ROUNDS_WITHOUT_REPLY:
+            self._pass()
+
+    def on_claim(self, reply: Hello) -> None:
+        """Handle the reply of a node whose cluster has claimed this one; see `membership_conflict`."""
+        # A claimant without a leader may itself be left from an earlier cluster.
+        if _service_of(reply).is_serving:
+            self._store(Rivalry(self._stored.rival_id, has_yielded=True))
+
+    @property
+    def _is_abandoned(self) -> bool:
+        return bool(self.ignored_id) and self.ignored_id == self._cluster_id
+
+    def _other_clusters(
+        self, others: Sequence[ClusterNode], replies: Replies
+    ) -> dict[str, list[Hello]]:
+        """Return the replies from other clusters by cluster ID, except from nodes that have yielded."""
+        clusters: dict[str, list[Hello]] = {}
+        for node in others:
+            reply = replies.get(node.id)
+            if (
+                isinstance(reply, Hello)
+                and reply.cluster_id not in ("", self._cluster_id, self.ignored_id)
+                and not _service_of(reply).has_yielded
+            ):
+                clusters.setdefault(reply.cluster_id, []).append(reply)
+        return clusters
+
+    def _conflict(self, evidence: str) -> NotReadyReason:
+        own, rival = self._cluster_id, self._stored.rival_id
+        return NotReadyReason(
+            "conflict",
+            f"no listed node serves this node's cluster, {own}, and another cluster, {rival}, "
+            f"{evidence}: one of them may be left from an earlier installation",
+            f"keep only one cluster. To keep {rival}, restart the nodes of {own} with empty data "
+            f"directories. To keep {own}, restart all nodes with --ignore-cluster {rival} (with Helm, "
+            f"set settings.ignore-cluster), and then empty the data directories of {rival}",
+        )
+
+    def _wait(self, reason: NotReadyReason) -> None:
+        self.is_waiting = True
+        self._node.readiness.set(NotReadySource.RIVAL, reason)
+
+    def _pass(self) -> None:
+        self._store(Rivalry())
+        self.is_waiting = False
+        self._node.readiness.set(NotReadySource.RIVAL, None)
+
+    def _store(self, rivalry: Rivalry) -> None:
+        if rivalry != self._stored:
+            self._persist(rivalry)
+            self._stored = rivalry
+
+
+def _is_conclusive(reply: Hello | str | None) -> bool:
+    """Return whether a reply shows the sender's cluster, or that it has none, and is not loading."""
+    return isinstance(reply, Hello) and bool(reply.cluster_id or reply.empty)
+
+
+def _service_of(reply: Hello) -> ServiceReport:
+    """Return a reply's report, or the closest equivalent if it comes from 0.6.0 or earlier.
+
+    Such a node makes no check and does not tell whether it has a leader, so it is taken to serve unless it is
+    verifying. Its members include the learners.
+    """
+    report = reply.join
+    if report is not None and report.service is not None:
+        return report.service
+    is_active = report is None or not report.is_verifying
+    is_member = any(member.uuid == reply.server.uuid for member in reply.members)
+    quorum = len(reply.members) // 2 + 1 if is_member else 0
+    return ServiceReport(is_active, is_active, not is_active, quorum)
+
+
+def _serves(hellos: Sequence[Hello]) -> bool:
+    """Return whether the replies from one cluster show that it serves."""
+    known = [each.join.service for each in hellos if each.join and each.join.service]
+    # One old node may be a stray without a leader, so old nodes count only together.
+    return any(each.is_serving for each in known) if known else _has_quorum(hellos)
+
+
+def _has_quorum(hellos: Sequence[Hello]) -> bool:
+    """Return whether the replies from one cluster come from a quorum of its voters."""
+    quorums = [quorum for each in hellos if (quorum := _service_of(each).quorum)]
+    return bool(quorums) and len(quorums) >= min(quorums)
