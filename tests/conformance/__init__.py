@@ -1,6 +1,7 @@
 """The conformance suite: the same scenarios for every lock client that resplock ships. See README.md.
 
 scenarios/              the scenarios, which docs/other-languages.md lists
+faults/                 the fault matrix: drops, delays and duplicates each message of short scenarios
 harness.py              runs one scenario against several clients concurrently
 servers.py              starts the cluster that a scenario asks for
 driver.py               the suite's side of the driver protocol
@@ -9,6 +10,8 @@ drivers/                one directory per client, with its side of the driver pr
 mutants.py              deliberately broken clients, each of which must fail a scenario
 benchmark.py            10,000 waiters in each driver: `make bench-tasks`
 conformance_clients.py  every scenario against every client: `make conformance`
+conformance_faults.py   the fault matrix for every client, and its controls: `make conformance`
+test_faults.py          a short slice of the fault matrix: `make test-all`
 test_benchmark.py       the benchmark, with a few waiters
 test_python_clients.py  a short slice that needs only Python: `make test-all`
 """

@@ -43,13 +43,20 @@ class Feature(Enum):
     """The `close` request, and `unscoped` jobs."""
     UNCANCELABLE_RELEASE = auto()
     """A cancellation does not abort the release. Without this feature, the lock may expire instead."""
+    MULTI_LOCK = auto()
+    """Several keys in one atomic acquire. Only the fault matrix uses it."""
+    STOP_AT_RELEASE = auto()
+    """The release asks work that is still running to stop. Only the fault matrix uses it."""
 
 
 class Client(NamedTuple):
     name: str
     command: Sequence[str]
     """The command that starts the driver, without the driver's argument."""
-    lacks: frozenset[Feature] = frozenset()
+    lacks: frozenset[Feature] = frozenset({Feature.MULTI_LOCK, Feature.STOP_AT_RELEASE})
+    """By default, the features that are optional even for a complete client."""
+    delay_ms: int = 0
+    """How long the client promises to keep other owners out after a loss, without being asked."""
 
 
 def build(name: str, directory: Path) -> Client:

@@ -18,12 +18,12 @@ from tests.conformance.scenarios import SCENARIOS
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(1800)]  # the first test fetches libraries
 
-_REQUESTED = [
+REQUESTED = [
     {"node": "typescript"}.get(name.strip(), name.strip())  # "node" is its name in 0.5.0
     for name in os.environ.get("CONFORMANCE_CLIENTS", "").split(",")
     if name.strip()
 ]
-SELECTED = _REQUESTED or NAMES
+SELECTED = REQUESTED or NAMES
 VARIANTS = {f"{name}-plain": each for name, each in SCENARIOS.items() if not each.setup.tls} | {
     f"{name}-secure": each.secured() for name, each in SCENARIOS.items()
 }
@@ -60,7 +60,7 @@ def test_all_clients_pass_scenario(name: str, clients: dict[str, Client | Cannot
     harness.run(VARIANTS[name], [each for each in clients.values() if isinstance(each, Client)])
 
 
-if not _REQUESTED:
+if not REQUESTED:
 
     @pytest.mark.parametrize("name", mutants.MUTANTS)
     def test_mutant_fails_its_scenario(name: str) -> None:

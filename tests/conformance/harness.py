@@ -180,7 +180,7 @@ def run(scenario: Scenario, clients: Sequence[Client]) -> None:
             for driver in trial.drivers:
                 driver.expect_clean_exit()
         except Exception as error:  # noqa: BLE001 - reported below, after the other clients have finished
-            failures[trial.client.name] = _describe(error, trial)
+            failures[trial.client.name] = describe(error, trial)
             for driver in trial.drivers:
                 driver.close()
 
@@ -196,7 +196,7 @@ def run(scenario: Scenario, clients: Sequence[Client]) -> None:
         pytest.fail("\n\n".join([summary, *failures.values()]), pytrace=False)
 
 
-def _describe(error: Exception, trial: Trial) -> str:
+def describe(error: Exception, trial: Trial) -> str:
     frames = traceback.extract_tb(error.__traceback__)[1:]
     lines = [f"{trial.client.name}: {type(error).__name__}: {error}"]
     lines += [f"  in {frame.name}, line {frame.lineno}: {frame.line}" for frame in frames[:3]]

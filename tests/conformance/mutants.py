@@ -14,6 +14,7 @@ import redis.asyncio
 
 import resplock
 from resplock.client.protocol import abandoned, hold, loss_listener, retries
+from tests.conformance.clients import Client
 from tests.conformance.drivers.asyncio import driver
 from tests.conformance.drivers.python.client import LACKS
 from tests.framework.mutation import Registry
@@ -26,20 +27,22 @@ def mutant(scenario: str, failure: str) -> Callable[..., Any]:
     return partial(MUTANTS.add, scenario=scenario, failure=failure)
 
 
+def client(name: str) -> Client:
+    return Client(name, [sys.executable, "-m", __name__, name], LACKS)
+
+
 def expect_failure(name: str) -> None:
     """Check that the mutant fails its scenario for the expected reason."""
     # The driver process imports this module too, and does not need the suite.
     import pytest
 
     from tests.conformance import harness
-    from tests.conformance.clients import Client
     from tests.conformance.scenarios import SCENARIOS
 
-    client = Client(name, [sys.executable, "-m", __name__, name], LACKS)
     with pytest.raises(
         pytest.fail.Exception, match=f"{name}: AssertionError: .*{MUTANTS[name].failure}"
     ):
-        harness.run(SCENARIOS[MUTANTS[name].scenario], [client])
+        harness.run(SCENARIOS[MUTANTS[name].scenario], [client(name)])
 
 
 def _wrap(owner: object, name: str, wrapper: Callable[..., Any]) -> None:

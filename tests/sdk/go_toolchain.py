@@ -22,8 +22,8 @@ def variables() -> dict[str, str]:
     return {"PATH": f"{done.stdout.strip()}:{os.environ['PATH']}", "GOTOOLCHAIN": "local"}
 
 
-def build(source: Path, program: Path) -> Path:
+def build(source: Path, program: Path, sdk: Path = SDK) -> Path:
     """Compile a program that imports only the SDK and the standard library."""
     command = ["go", "build", "-o", program, source]
-    subprocess.run(command, cwd=SDK, env=os.environ | variables(), check=True)
+    subprocess.run(command, cwd=sdk, env=os.environ | variables(), check=True)
     return program

@@ -45,17 +45,17 @@ def npm(directory: Path, *words: str) -> None:
     assert done.returncode == 0, f"npm {' '.join(words)} failed:\n{done.stdout}{done.stderr}"
 
 
-def copy_sdk(target: Path) -> None:
+def copy_sdk(target: Path, sdk: Path = SDK) -> None:
     """Copy the SDK as a fresh checkout has it."""
-    shutil.copytree(SDK, target, ignore=shutil.ignore_patterns("node_modules", "dist", "build"))
+    shutil.copytree(sdk, target, ignore=shutil.ignore_patterns("node_modules", "dist", "build"))
 
 
-def create(directory: Path, *packages: str) -> None:
+def create(directory: Path, *packages: str, sdk: Path = SDK) -> None:
     """Make a project in `directory` that has the SDK and these packages. Raises CannotFetch."""
     with tempfile.TemporaryDirectory() as temporary:
         # Build in a copy, so that concurrent tests share nothing and the checkout stays clean.
         source = Path(temporary) / "source"
-        copy_sdk(source)
+        copy_sdk(source, sdk)
         npm(source, "ci", "--ignore-scripts", "--prefer-offline")
         npm(source, "pack", "--pack-destination", str(directory))
     (archive,) = directory.glob("resplock-*.tgz")

@@ -6,6 +6,7 @@ import pytest
 
 from tests.conformance import harness
 from tests.conformance.clients import Client, build
+from tests.conformance.faults import matrix
 from tests.conformance.scenarios import SCENARIOS
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
@@ -22,3 +23,10 @@ def client(tmp_path_factory: pytest.TempPathFactory) -> Client:
 @pytest.mark.parametrize("name", SLICE)
 def test_go_client_passes_scenario(name: str, client: Client) -> None:
     harness.run(SCENARIOS[name], [client])
+
+
+@pytest.mark.parametrize("scenario", ["wait", "cancel_acquire"])
+def test_late_and_duplicate_messages_do_not_mislead_client(scenario: str, client: Client) -> None:
+    matrix.expect_no_failure(
+        client, scenario, "(delay_command|duplicate) of LOCK.(ACQUIRE|CANCEL|RELEASE)"
+    )

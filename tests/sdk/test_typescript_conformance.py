@@ -6,6 +6,7 @@ import pytest
 
 from tests.conformance import harness
 from tests.conformance.clients import Client, build
+from tests.conformance.faults import matrix
 from tests.conformance.scenarios import SCENARIOS
 from tests.conformance.scenarios.steps import finish, hold
 from tests.conformance.servers import Setup
@@ -47,3 +48,10 @@ def test_new_connection_resumes_tls_session(client: Client) -> None:
 
     scenario = harness.Scenario("reconnect", reconnect, Setup().secured(), frozenset(), False)
     harness.run(scenario, [client])
+
+
+@pytest.mark.parametrize("scenario", ["wait", "cancel_acquire"])
+def test_late_and_duplicate_messages_do_not_mislead_client(scenario: str, client: Client) -> None:
+    matrix.expect_no_failure(
+        client, scenario, "(delay_command|duplicate) of LOCK.(ACQUIRE|CANCEL|RELEASE)"
+    )

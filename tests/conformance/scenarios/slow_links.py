@@ -12,6 +12,7 @@ from tests.conformance.harness import Trial, wait_until
 from tests.conformance.scenarios.steps import (
     LONG_TTL_S,
     SHORT_TTL_S,
+    TRY,
     expect_failure,
     expect_held,
     finish,
@@ -24,7 +25,6 @@ RETRY_TIMEOUT_S = 10.0
 """The default of all clients. It limits a try-lock, which has no wait limit."""
 OVERRUN_S = 5.0
 """How late a call may return. It must cancel its request, and the machine may be loaded."""
-TRY = {"try": True}
 
 
 @scenario(Feature.LATE_REPLIES)

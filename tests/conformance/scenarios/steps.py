@@ -23,6 +23,7 @@ PROMPTLY_S = 7.0
 GRACE_S = 10.0
 """How long the server keeps the queue position of a client that has disconnected."""
 SHARED_CONNECTIONS_MAX = 10
+TRY = {"try": True}
 PASSWORD = "p@ss:w/rd%41 +#?é"
 """It has each kind of character that a URL must encode."""
 

@@ -2,10 +2,10 @@
 
 from pathlib import Path
 
-from tests.conformance.clients import Client
+from tests.conformance.clients import Client, Feature
 from tests.sdk import go_toolchain
 
 
-def build(directory: Path) -> Client:
-    driver = go_toolchain.build(Path(__file__).with_name("driver.go"), directory / "driver")
-    return Client("go", [str(driver)])
+def build(directory: Path, sdk: Path = go_toolchain.SDK) -> Client:
+    driver = go_toolchain.build(Path(__file__).with_name("driver.go"), directory / "driver", sdk)
+    return Client("go", [str(driver)], frozenset({Feature.MULTI_LOCK}))

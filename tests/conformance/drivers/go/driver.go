@@ -23,7 +23,7 @@ type request struct {
 	Op, Name           string
 	ID                 int
 	Try, Shared, Slot  bool
-	Unscoped           bool
+	Unscoped, Leftover bool
 	Limit, Priority    int
 	Metadata           map[string]string
 	Count, Tasks, Keys int
@@ -137,7 +137,16 @@ func handle(r request) {
 }
 
 func (j *job) run(r request) error {
+	leftover := context.Background()
+	defer func() {
+		if leftover.Err() != nil {
+			emit("stopping", r.ID, event{})
+		}
+	}()
 	work := func(ctx context.Context, lock *resplock.Lock) error {
+		if r.Leftover {
+			leftover = ctx
+		}
 		j.lock <- lock
 		started := event{"token": strconv.FormatInt(lock.Token(), 10)}
 		if r.Slot {

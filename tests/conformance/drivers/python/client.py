@@ -6,7 +6,13 @@ from pathlib import Path
 from tests.conformance.clients import Client, Feature
 
 LACKS = frozenset(
-    {Feature.SHARED_CONNECTION, Feature.CLIENT_NAME, Feature.CLOSE, Feature.UNCANCELABLE_RELEASE}
+    {
+        Feature.SHARED_CONNECTION,
+        Feature.CLIENT_NAME,
+        Feature.CLOSE,
+        Feature.UNCANCELABLE_RELEASE,
+        Feature.STOP_AT_RELEASE,
+    }
 )
 """The application creates, names and closes the redis-py client, which has a pool of connections."""
 

@@ -44,6 +44,9 @@ def new_lock(clients: list[Any], request: Request, prefix: str = "") -> Any:
     }
     if request.get("try"):
         options["blocking"] = False
+    if "also" in request:
+        names = [request["name"], *request["also"]]
+        return getattr(resplock, f"{prefix}MultiLock")(arguments[0], names, **options)
     if request.get("shared"):
         return getattr(resplock, f"{prefix}RWLock")(*arguments, **options).reader()
     kind = "Semaphore" if "limit" in request else "Lock"

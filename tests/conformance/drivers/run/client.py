@@ -1,6 +1,7 @@
 """`resplock run`, with one process per job."""
 
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 
 from tests.conformance.clients import Client, Feature
@@ -16,6 +17,13 @@ HAS = {
 }
 
 
-def build(directory: Path) -> Client:
+GRACE_MS = 5000
+"""The default of --grace."""
+
+
+def build(directory: Path, through: Sequence[str] = ()) -> Client:
+    """`through` is a prefix for the command line of each job."""
     driver = Path(__file__).with_name("driver.py")
-    return Client("run", [sys.executable, "-S", str(driver)], frozenset(Feature) - HAS)
+    return Client(
+        "run", [sys.executable, "-S", str(driver), *through], frozenset(Feature) - HAS, GRACE_MS
+    )

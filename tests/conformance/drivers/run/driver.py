@@ -44,7 +44,7 @@ def command(settings: dict, request: dict) -> list[str]:
     if "limit" in request:
         flags.append(f"--slots={request['limit']}")
     work = [sys.executable, "-S", "-c", WORK, str(request["id"])]
-    return [sys.executable, "-m", "resplock", "run", *flags, "--", *work]
+    return [*sys.argv[1:-1], sys.executable, "-m", "resplock", "run", *flags, "--", *work]
 
 
 def report_exit(id: int, process: subprocess.Popen) -> None:
@@ -69,4 +69,4 @@ def main(settings: dict) -> None:
 
 
 if __name__ == "__main__":
-    main(json.loads(sys.argv[1]))
+    main(json.loads(sys.argv[-1]))

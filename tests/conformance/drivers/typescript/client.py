@@ -5,11 +5,15 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from tests.conformance.clients import Client
+from tests.conformance.clients import Client, Feature
 from tests.sdk import npm_project
 
 
-def build(directory: Path) -> Client:
-    npm_project.create(directory)
+def build(directory: Path, sdk: Path = npm_project.SDK) -> Client:
+    npm_project.create(directory, sdk=sdk)
     driver = shutil.copy(Path(__file__).with_name("driver.mjs"), directory)
-    return Client("typescript", [npm_project.node(), "--expose-gc", str(driver)])
+    return Client(
+        "typescript",
+        [npm_project.node(), "--expose-gc", str(driver)],
+        frozenset({Feature.MULTI_LOCK}),
+    )

@@ -51,6 +51,7 @@ async function runJob(request) {
     if (lock.signal.aborted) emit("stopping", id);
     const onAbort = () => emit("stopping", id);
     lock.signal.addEventListener("abort", onAbort);
+    if (request.leftover) return finished;
     return finished.then(() => lock.signal.removeEventListener("abort", onAbort));
   };
   if (request.unscoped) return emit("started", id, { token: String((await client.acquire(name, options)).token) });
