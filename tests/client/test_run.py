@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import math
 import os
 import signal
@@ -21,7 +22,7 @@ from tests.framework.fixtures import MakeCluster, MakeServer
 from tests.framework.ports import Ports
 from tests.framework.process import COMMAND, ServerProcess, environment
 from tests.framework.process import run as run_to_its_end
-from tests.framework.proxy import hide_other_nodes, proxy
+from tests.framework.proxy import Fault, Proxy, hide_other_nodes, proxy
 from tests.framework.waiting import DEADLINE_S, eventually, now_ms
 from tests.framework.wire import by_field
 
@@ -395,6 +396,34 @@ class TestOnce:
 
 
 class TestLock:
+    @pytest.mark.parametrize("rejections", [2, math.inf], ids=["briefly", "permanently"])
+    def test_signal_cancels_unknown_grant_or_warns_during_outage(
+        self, server: ServerProcess, name: str, start: Start, rejections: float
+    ) -> None:
+        attempts = itertools.count()
+
+        def intercept(request: bytes) -> bytes | None:
+            return (
+                CLUSTERDOWN if b"LOCK.CANCEL" in request and next(attempts) < rejections else None
+            )
+
+        # A slow machine must not use up the time for retries.
+        wait_s = 0.1 if rejections == math.inf else 60
+        patch = f"import resplock.cli.run.runner as it; it._CANCELLATION_WAIT_S = {wait_s}"
+        with Proxy([server.port], intercept=intercept) as relay:
+            relay.inject("LOCK.ACQUIRE", Fault.DROP_REPLY)
+            run = ("--url", url(relay.port), "--lock", name, "--ttl", "600", "true")
+            running = start(*PYTHON, PATCHED, patch, *run)
+            eventually(lambda: holder(server, name))
+            running.signal(signal.SIGTERM)
+            status, _, errors = running.end()
+        is_left = rejections == math.inf
+        assert status == 128 + signal.SIGTERM
+        assert (holder(server, name) is not None, "could not cancel" in errors) == (
+            is_left,
+            is_left,
+        )
+
     def test_at_least_keeps_lock_after_exit(self, server: ServerProcess, name: str) -> None:
         job = words(server, name, "--wait", "0", "--at-least", "600", "true")
         assert [run_to_its_end(*job).status for _ in range(2)] == [0, 124]

@@ -211,7 +211,9 @@ def run(
     from resplock.cli.run.once_marker import OnceMarker
     from resplock.cli.run.runner import Runner, RunOptions
     from resplock.client import Lock, Semaphore
+    from resplock.client.protocol.abandoned import PendingCancellations
     from resplock.client.runtime import naming
+    from resplock.client.runtime.sync_runtime import SyncRuntime
 
     # Name the connections after the command, so that operators can see which job holds the lock.
     naming.name_after(command[0])
@@ -243,4 +245,5 @@ def run(
         grace_s, close, signal_all, conflict_status, _WAIT_WARNING if may_run_twice else ""
     )
     once_marker = OnceMarker(clients, name, once, once_for_s, _RETRY_TIMEOUT_S) if once else None
-    sys.exit(Runner(lock, command, options, signals, once_marker).run())
+    cancellations = SyncRuntime(clients).shared(PendingCancellations)
+    sys.exit(Runner(lock, command, options, signals, cancellations, once_marker).run())

@@ -21,6 +21,7 @@ longer renewed, and Linux sends SIGTERM to the command but not to its descendant
 
 from __future__ import annotations
 
+import contextlib
 import math
 import os
 import signal
@@ -40,6 +41,7 @@ from resplock.cli.run.process_tree import ProcessTree
 from resplock.cli.run.signal_forwarder import SignalForwarder
 from resplock.cli.run.signals import BlockedSignals, Interrupted, take_default_action
 from resplock.client import Lock, Lost, Semaphore
+from resplock.client.protocol.abandoned import PendingCancellations
 from resplock.client.protocol.effects import clock
 from resplock.client.protocol.retries import is_node_error
 
@@ -53,6 +55,8 @@ _NOTICE_DELAY_S = 1.0
 """How long background processes may keep the lock before a message reports it."""
 _LOSS_HANDLER_WAIT_S = 1.0
 """How long the main thread waits for the client's thread to signal the command and report a loss."""
+_CANCELLATION_WAIT_S = 3.0
+"""How long a signal's exit is delayed by a cancellation that no server has replied to."""
 
 
 class ExitStatus(IntEnum):
@@ -89,9 +93,15 @@ class Runner:
         command: Sequence[str],
         options: RunOptions,
         signals: BlockedSignals,
+        cancellations: PendingCancellations,
         once_marker: OnceMarker | None = None,
     ) -> None:
-        """once_marker: with --once, the marker that keeps a command from running again after a success."""
+        """Prepare to run the command.
+
+        cancellations: those that the lock's client retries in the background.
+        once_marker: with --once, the marker that keeps a command from running again after a success.
+        """
+        self._cancellations = cancellations
         self._lock = lock
         self._command = command
         self._options = options
@@ -137,6 +147,8 @@ class Runner:
             # The command will not run, but the lock may have been granted already.
             if self._lock.version is not None:
                 self._release(reports_loss=False)
+            # After an error, the servers have had their time, and --wait promises a limit.
+            self._finish_cancellation(_CANCELLATION_WAIT_S if status < 0 else 0)
             return status
         status = ExitStatus.LOST
         if not self._lock.lost:  # this process may have been suspended since the grant
@@ -173,6 +185,23 @@ class Runner:
                 return True
             _report(self._options.wait_warning)
         return self._lock.acquire()
+
+    def _finish_cancellation(self, timeout_s: float) -> None:
+        """Wait until an abandoned request is canceled, because its retries end with this process.
+
+        Otherwise, its grant would block the lock for a whole TTL. Another signal ends the wait.
+        """
+        if self._cancellations.is_empty():
+            return
+        deadline = clock() + timeout_s
+        with contextlib.suppress(Interrupted), self._signals.interruptible():
+            while not self._cancellations.is_empty() and clock() < deadline:
+                time.sleep(_POLL_INTERVAL_S)
+        if not self._cancellations.is_empty():
+            _report(
+                f"could not cancel the request for the lock {self._name}; "
+                "if it is granted, it will expire after --ttl plus --grace"
+            )
 
     def _report_conflict(self) -> int:
         """Report that the lock was not acquired in time, and return the exit status."""

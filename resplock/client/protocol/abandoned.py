@@ -119,6 +119,9 @@ class PendingCancellations:
         self._is_retrying = False
         self._mutex = threading.Lock()
 
+    def is_empty(self) -> bool:
+        return not self._pending
+
     def add(self, cancellation: Cancellation, now: float) -> bool:
         """Queue a cancellation. Return whether the caller must start `retry`."""
         with self._mutex:
