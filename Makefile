@@ -222,7 +222,7 @@ recipes: $(DEV_READY) $(COMPILED)
 	$(BIN)/python -m pytest -n 0 -o python_files='recipe_*.py' tests/recipes $(ARGS)
 
 conformance: $(DEV_READY) $(COMPILED)
-	$(BIN)/python -m pytest -n 0 tests/conformance/conformance_clients.py $(ARGS)
+	$(BIN)/python -m pytest -n 0 tests/conformance/conformance_clients.py tests/conformance/conformance_faults.py $(ARGS)
 
 redis-suites: $(DEV_READY)
 	$(BIN)/python -m tests.compat.redis_suites $(ARGS)
