@@ -5,7 +5,7 @@ Pure. See the package docstring for the encoding rules.
 
 from __future__ import annotations
 
-from typing import TypeAlias
+from typing import Annotated, TypeAlias
 
 import msgspec
 
@@ -206,12 +206,13 @@ class Release(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=2):
     """LOCK.RELEASE: release a hold, or one acquisition of a reentrant hold.
 
     Answers: Released, NotHeld, NotOwner or Stale. From feature level RELEASE_0_4 on, releasing a lost hold
-    with its fencing token is still rejected, but ends its lock-delay.
+    with its fencing token is still rejected, but ends its lock-delay. With `request`, also Rejected.
     """
 
     name: LockName
     owner: bytes
     version: Natural = 0
+    request: Annotated[bytes, Since(levels.RELEASE_0_7, "LOCK.RELEASE with REQUEST")] = b""
 
 
 class Released(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4):

@@ -36,6 +36,7 @@ from resplock.operations import (
 )
 from resplock.state import oom, users
 from resplock.state.components.collections import MODES
+from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.state.components.records import (
     CachedReply,
     Hold,
@@ -349,7 +350,7 @@ class LockTable(Store):
         self.applying_index = index
         if self.feature_level >= levels.RELEASE_0_6:
             self._start_operation(operation, index)
-        # A release adds no data, defers no handoff and creates no key, so it skips the steps below.
+        # A release checks the memory itself, defers no handoff and creates no key, so it skips these steps.
         if type(operation) is _RELEASE:
             outcome = self.release(operation, index)
             if outcome is not _RELEASED:
@@ -484,6 +485,8 @@ class LockTable(Store):
             return outcome  # LOCK.CANCEL names only one of the locks of a LOCK.MACQUIRE
         if cached.names != names_of(operation):
             return cancellation.REQUEST_REUSED
+        if isinstance(outcome, _RELEASE_ANSWERS):
+            return _REQUEST_OF_OTHER_COMMAND
         if not isinstance(outcome, Granted):
             return outcome
         options = operation.options or NO_OPTIONS
@@ -549,6 +552,8 @@ class LockTable(Store):
     def release(self, operation: Release, index: int) -> ops.Answer:
         """Apply LOCK.RELEASE, with a fast path for a plain lock."""
         name, owner = operation.name, operation.owner
+        if operation.request:
+            return self._release_idempotently(operation, index)
         self.released_owner = owner
         slot = self.locks.writable(name)
         lock = slot.get(name)
@@ -570,6 +575,35 @@ class LockTable(Store):
         if self.collects_events or self.watched:
             self.add_event("released", name, hold.owner, hold.version)
         return _RELEASED
+
+    def _release_idempotently(self, operation: Release, index: int) -> ops.Answer:
+        """Apply LOCK.RELEASE with REQUEST, whose copies get the same reply and take effect only once."""
+        name, owner, request = operation.name, operation.owner, operation.request
+        cached = self.reply_cache.get(owner, request)
+        if cached is not None:
+            is_copy = cached.name == name and isinstance(cached.outcome, _RELEASE_ANSWERS)
+            return cached.outcome if is_copy else _REQUEST_OF_OTHER_COMMAND
+        has_room = cancellation.has_room_for_reply(self, name, owner, request)
+        if not has_room:
+            # A full cluster must be able to free its locks, and VERSION makes a last release safe to repeat.
+            releases.expire_overdue(self, name, index)
+            lock = self.locks.get(name)
+            hold = lock.hold_of(owner) if lock is not None else None
+            if hold is not None and hold.reentry_count > 1:
+                return OUT_OF_MEMORY
+        outcome = self.release(replace(operation, request=b""), index)
+        if has_room and isinstance(outcome, _RELEASE_ANSWERS):
+            self.reply_cache.add(
+                owner,
+                request,
+                (name,),
+                # By the time of a copy, the promoted owner may have lost the lock.
+                ops.Released(outcome.holds) if isinstance(outcome, ops.Released) else outcome,
+                index=index,
+                timestamp_ms=self.clock_ms,
+                connection=self.connection_of(self.sender),
+            )
+        return outcome
 
     def _release_slow_path(self, operation: Release, index: int) -> ops.Answer:
         """Release a hold of a lock that is not plain."""
@@ -935,6 +969,11 @@ _REPLY_BUDGET_EXHAUSTED = ops.Busy(
     f"more than {limits.ANSWER_BYTES_PER_ENTRY} bytes of values are asked for at once"
 )
 _HOLD_NOT_FOUND: Final = (ops.NotHeld, ops.NotOwner, ops.Stale)
+_RELEASE_ANSWERS: Final = (ops.Released, *_HOLD_NOT_FOUND)
+"""The answers that are cached for a release. No acquire gets one of them."""
+_REQUEST_OF_OTHER_COMMAND: Final = ops.Rejected(
+    "the owner has used this REQUEST for another command: each acquire and release needs its own ID"
+)
 _RELEASED: Final = ops.Released()
 _DONE = ops.Done()
 NOT_FINAL = (ops.Blocked, ops.Queued, ops.Busy, ops.QueueFull)

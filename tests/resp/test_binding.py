@@ -599,7 +599,7 @@ ERRORS: list[tuple[str | list[bytes], str]] = [
         "LOCK.ACQUIRE k o FOO",
         f"LOCK.ACQUIRE: unknown argument 'FOO', allowed: {ACQUIRE_OPTIONS} or META",
     ),
-    ("LOCK.RELEASE k o TTL 5", "LOCK.RELEASE: unknown argument 'TTL', allowed: VERSION"),
+    ("LOCK.RELEASE k o TTL 5", "LOCK.RELEASE: unknown argument 'TTL', allowed: VERSION or REQUEST"),
     ("LOCK.GET k \x01", r"LOCK.GET: unknown argument '\x01', allowed: WAITERS"),
     ("LOCK.ACQUIRE k o ONCLOSE x", "LOCK.ACQUIRE: ONCLOSE must be RELEASE or KEEP, got 'x'"),
     ("LOCK.MACQUIRE 1 k o META 0", f"LOCK.MACQUIRE: unknown argument 'META', {MACQUIRE_ALLOWED}"),
@@ -608,7 +608,7 @@ ERRORS: list[tuple[str | list[bytes], str]] = [
     ("LOCK.LIST EXPIRES 5", "LOCK.LIST: EXPIRES must be BEFORE or AFTER, got '5'"),
     # repeated options
     ("LOCK.ACQUIRE k o TTL 1 ttl 1", f"LOCK.ACQUIRE: TTL is given twice; {ACQUIRE_ONCE}"),
-    ("LOCK.RELEASE k o VERSION 1 VERSION 1", "LOCK.RELEASE: VERSION is given twice"),
+    ("LOCK.CANCEL k o REQUEST 1 REQUEST 1", "LOCK.CANCEL: REQUEST is given twice"),
     ("LOCK.GET k WAITERS WAITERS", "LOCK.GET: WAITERS is given twice"),
     (
         "LOCK.LIST EXPIRES BEFORE 1 EXPIRES BEFORE 2",

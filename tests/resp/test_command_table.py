@@ -147,7 +147,7 @@ def test_documented_behaviors_cover_every_command_once() -> None:
 @pytest.mark.parametrize(
     ("name", "expected"),
     [
-        ("LOCK.RELEASE", "LOCK.RELEASE key owner [VERSION version]"),
+        ("LOCK.RELEASE", "LOCK.RELEASE key owner [VERSION version] [REQUEST id]"),
         ("LOCK.MACQUIRE", "LOCK.MACQUIRE n key [key ...] owner [TTL ms] [WAIT ms] [PRIORITY n] "),
         ("LOCK.KEEPALIVE", "LOCK.KEEPALIVE owner [TTL ms] [VERSIONS n key version [key version"),
         ("AUTH", "AUTH [username] password"),

@@ -206,6 +206,8 @@ class Knobs:
     """The share of acquires with a REQUEST that their client cancels on another connection."""
     late_copies: float = 0.0
     """The share of acquires with a REQUEST that also arrive later, on a connection that then closes."""
+    release_copies: float = 0.0
+    """The share of releases that have a REQUEST, and also arrive later. Needs RELEASE_0_7 from the start."""
     has_lock_steps: bool = False
     """Whether transactions contain LOCK commands."""
 

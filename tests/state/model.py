@@ -80,6 +80,7 @@ from tests.state import string_model
 Compound = Eval | Exec | DelMany | MSet | Rename | Copy
 """The commands that serve no waiter until they end."""
 
+ReleaseAnswer = Released | NotHeld | NotOwner | Stale
 NO_ADVICE = BackoffAdvice(0)
 """The advice in every answer of the model, which computes none."""
 SOME = Rejected("")
@@ -143,6 +144,12 @@ class ModelHold:
     """The open connections that a new acquire has taken the tie from."""
     history: list[Use] = field(default_factory=list)
     """The acquires and releases that determine `count`, without the canceled ones."""
+    connection: bytes = b""
+    """The address of the last command that acquired or renewed it; empty if unknown."""
+    tied_by: bytes | None = None
+    """The address of the acquire that last tied it, if that had a REQUEST ID."""
+    is_kept: bool = False
+    """Whether another connection relies on it without a tie."""
 
     def clients(self) -> list[ClientId]:
         return [*self.former, *filter(None, [self.client]), *self.copies]
@@ -396,7 +403,9 @@ class Model:
             case Acquire() | AcquireAll():
                 return self.ask_once(operation) if operation.request else self.ask(operation)
             case Release():
-                return self.release(operation)
+                return (
+                    self.release_once(operation) if operation.request else self.release(operation)
+                )
             case Renew():
                 hold = self.hold_for(operation)
                 if not isinstance(hold, ModelHold):
@@ -557,7 +566,7 @@ class Model:
             return outcome
         if answer.outcome == Unblocked("cancelled") and self.level >= levels.RELEASE_0_6:
             return answer.outcome
-        if answer.names != names_of(operation):
+        if answer.names != names_of(operation) or isinstance(answer.outcome, ReleaseAnswer):
             return SOME
         if not isinstance(answer.outcome, Granted):
             return answer.outcome
@@ -572,13 +581,51 @@ class Model:
             if self.level < levels.RELEASE_0_7:
                 self.heard(hold, options)
                 continue
-            if options.on_close and (hold.clients() or hold.claim):
+            if not options.on_close:
+                self.keep_if_tied_elsewhere(hold)
+            elif not hold.is_kept and (hold.clients() or hold.claim):
+                hold.tied_by = self.connection()
                 hold.former = [each for each in hold.former if each != options.client]
                 hold.client = hold.client or options.client
                 if options.client not in hold.clients():
                     hold.copies.append(options.client)
             self.heard(hold, AcquireOptions())
+            hold.connection = self.connection() or hold.connection
         return answer.outcome
+
+    def connection(self) -> bytes:
+        """Return the address of the current command's client; empty if it is unknown."""
+        return self.connections.get(self.index, b"")
+
+    def keep_if_tied_elsewhere(self, hold: ModelHold) -> None:
+        """I65: the current command relies on a hold that another connection's request has tied."""
+        if hold.tied_by is not None and not b"" != hold.tied_by == self.connection():
+            hold.client, hold.copies, hold.former = None, [], []
+            hold.tied_by, hold.is_kept = None, True
+
+    def harmless_options(self, hold: ModelHold, operation: Acquire | AcquireAll) -> AcquireOptions:
+        """I65: return the options of a holder's acquire, without those that would weaken its other grants."""
+        options = operation.options or AcquireOptions()
+        if not options.on_close:
+            self.keep_if_tied_elsewhere(hold)
+        elif operation.request and not hold.clients() and not hold.claim:
+            hold.is_kept |= not b"" != hold.connection == self.connection()
+        if options.on_close and not hold.is_kept:
+            hold.tied_by = self.connection() if operation.request else None
+        delay = options.delay_ms
+        if operation.request and hold.number is None:
+            delay = max(delay, hold.delay)
+        elif operation.request:
+            before, asked = (ttl or limits.TTL_MS_DEFAULT for ttl in (hold.ttl, operation.ttl_ms))
+            longest = max(hold.delay or before, delay or asked)
+            default = asked if self.is_extended_by(hold, operation.ttl_ms) else before
+            delay = longest if hold.delay or delay or longest != default else 0
+        return structs.replace(
+            options, on_close=options.on_close and not hold.is_kept, delay_ms=delay
+        )
+
+    def is_extended_by(self, hold: ModelHold, ttl: int) -> bool:
+        return bool(hold.deadline) and (not ttl or self.now + ttl >= hold.deadline)
 
     def remember(
         self,
@@ -593,7 +640,7 @@ class Model:
         adds = adds and isinstance(outcome, Granted) and self.level >= levels.RELEASE_0_6
         is_current = self.level >= levels.RELEASE_0_7
         if connection is None:
-            connection = self.connections.get(self.index, b"")
+            connection = self.connection()
         reply = Remembered(self.now, names, outcome, adds, connection if is_current else b"")
         self.remembered[owner, request] = reply
         for name in names if isinstance(outcome, Granted) and (adds or is_current) else ():
@@ -705,6 +752,8 @@ class Model:
                 return True
             if options.limit and hold.permits != options.permits:
                 return True
+            if self.level >= levels.RELEASE_0_7 and (hold.number or 0) >= options.limit > 0:
+                return True  # I67
         return bool(mine) and (len(mine) < len(names) or len({h.version for h in mine}) > 1)
 
     def place_of(self, names: tuple[LockName, ...], owner: bytes) -> ModelPlace | None:
@@ -731,7 +780,7 @@ class Model:
             options,
             options.client,
             (operation,),
-            connection=self.connections.get(self.index, b""),
+            connection=self.connection(),
         )
 
     def answer(self, place: ModelPlace) -> Answer:
@@ -848,6 +897,10 @@ class Model:
         options = asked.options or AcquireOptions()
         ttl = asked.ttl if isinstance(asked, ModelPlace) else asked.ttl_ms
         client = asked.client if isinstance(asked, ModelPlace) else options.client
+        connection = asked.connection if isinstance(asked, ModelPlace) else self.connection()
+        is_tied_by_request = (
+            options.on_close and client and asked.request and self.level >= levels.RELEASE_0_7
+        )
         number = None
         if options.wants_slot:
             number = self.next_number(names[0], options.limit)
@@ -879,6 +932,8 @@ class Model:
                     asked=asked.commands[-1] if isinstance(asked, ModelPlace) else asked,
                     copies=list(asked.copies) if isinstance(asked, ModelPlace) else [],
                     history=[Use("create")],
+                    connection=connection,
+                    tied_by=connection if is_tied_by_request else None,
                 )
             )
             self.tell("acquired", name, asked.owner, self.last_version)
@@ -906,7 +961,9 @@ class Model:
 
     def extend(self, hold: ModelHold, operation: Acquire | AcquireAll) -> None:
         options, ttl = operation.options or AcquireOptions(), operation.ttl_ms
-        self.heard(hold, options)
+        is_current = self.level >= levels.RELEASE_0_7
+        self.heard(hold, self.harmless_options(hold, operation) if is_current else options)
+        hold.connection = self.connection() or hold.connection
         hold.count += options.reentrant
         hold.history.append(Use("reenter" if options.reentrant else "rely"))
         if self.level >= levels.RELEASE_0_7:
@@ -918,7 +975,7 @@ class Model:
                 added.pop(0).adds = False
             for use in hold.history:
                 use.request = use.request if use.request and use.request.adds else None
-        if hold.deadline and (not ttl or self.now + ttl >= hold.deadline):
+        if self.is_extended_by(hold, ttl):
             self.set_ttl(hold, ttl)
         hold.metadata = operation.metadata or hold.metadata
         self.tell("renewed", hold.name, hold.owner, hold.version)
@@ -937,6 +994,7 @@ class Model:
 
     def renew(self, hold: ModelHold, ttl: int) -> int:
         self.heard(hold, AcquireOptions())
+        hold.connection = self.connection() or hold.connection
         self.tell("renewed", hold.name, hold.owner, hold.version)
         return self.set_ttl(hold, ttl)
 
@@ -966,6 +1024,19 @@ class Model:
         if operation.version and operation.version != hold.version:
             return Stale(operation.name, operation.version, hold.version)
         return hold
+
+    def release_once(self, operation: Release) -> Answer:
+        """I66: the copies of a release with REQUEST take effect once."""
+        before = self.remembered.get((operation.owner, operation.request))
+        if before is not None:
+            is_copy = before.names == (operation.name,) and isinstance(
+                before.outcome, ReleaseAnswer
+            )
+            return before.outcome if is_copy else SOME
+        outcome = self.release(operation)
+        cached = Released(outcome.holds) if isinstance(outcome, Released) else outcome
+        self.remember(operation.owner, operation.request, (operation.name,), cached)
+        return outcome
 
     def release(self, operation: Release) -> Answer:
         hold = self.hold_for(operation)

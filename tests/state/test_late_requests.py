@@ -1,4 +1,4 @@
-"""A request that arrives late or twice never takes an ONCLOSE RELEASE hold from a live connection."""
+"""A request that arrives late or twice never ends or weakens a hold that its owner relies on."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import pytest
 from resplock import levels, limits
 from resplock import operations as ops
 from resplock.state import snapshots
+from resplock.state.components.memory import OUT_OF_MEMORY
 from tests.state.test_waiting import A, B, State, client
 from tests.state.twin import image
 
@@ -137,3 +138,119 @@ def test_lost_macquire_keeps_remaining_locks_until_it_is_canceled(state):
     assert state.owner(A) == b"me"
     assert state.run(ops.Cancel(B, b"me", b"r")) == [ops.Cancelled(1)]
     assert state.owner(A) is None
+
+
+def send(state: State, connection: ops.ClientId, operation: ops.Operation) -> ops.Answer:
+    """Apply a command with its connection's address, as a node logs it."""
+    sender = ops.pack_sender(b"default", b"", f"192.0.2.1:{connection.serial}")
+    [outcome] = state.table.apply(state.index, state.now, [operation], ops.Senders((sender,)))
+    state.index += 1
+    state.table.check()
+    return outcome
+
+
+UNTIED = ops.Acquire(A, b"me", 5000)
+
+
+@pytest.mark.parametrize("is_late", [True, False])
+@pytest.mark.parametrize(
+    ("level", "owner"), [(levels.RELEASE_0_6, None), (levels.RELEASE_0_7, b"me")]
+)
+def test_abandoned_onclose_request_does_not_end_untied_hold(level, owner, is_late):
+    state = State()
+    state.table.raise_level(level)
+    commands = [(LIVE, UNTIED), (DEAD, tied(DEAD))]
+    for connection, operation in commands if is_late else reversed(commands):
+        assert isinstance(send(state, connection, operation), ops.Granted)
+        state.table = snapshots.restore(iter(image(state.table)))
+    send(state, DEAD, tied(DEAD, b"another"))
+    state.run(close(DEAD))
+    assert state.owner() == owner
+
+
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize(("other", "request_id"), [(LIVE, b"r1"), (DEAD, b"")])
+def test_tie_applies_on_same_connection_or_without_request(state, other, request_id, order):
+    for connection, operation in [(other, UNTIED), (LIVE, tied(LIVE, request_id))][::order]:
+        send(state, connection, operation)
+    state.run(close(LIVE))
+    assert state.owner() is None
+
+
+@pytest.mark.parametrize(
+    ("first", "late", "delay_ms"),
+    [
+        ({"delay_ms": 900}, {"delay_ms": 100}, 900),
+        ({"delay_ms": 100}, {"delay_ms": 900}, 900),
+        ({"limit": 1, "wants_slot": True}, {"limit": 1, "wants_slot": True, "delay_ms": 100}, 500),
+        ({"limit": 1, "wants_slot": True, "delay_ms": 100}, {"limit": 1, "wants_slot": True}, 500),
+    ],
+)
+def test_request_never_shortens_lock_delay(state, first, late, delay_ms):
+    for request, options in ((b"r1", first), (b"r2", late)):
+        state.run(ops.AcquireExtended(A, b"me", 500, request, (), ops.ExtendedOptions(**options)))
+    state.run(after=500)
+    assert state.run(ops.Acquire(A, b"you"))[0].ttl_ms == delay_ms
+
+
+@pytest.mark.parametrize(
+    ("level", "answer"), [(levels.RELEASE_0_6, ops.Granted), (levels.RELEASE_0_7, ops.Rejected)]
+)
+def test_holder_is_not_granted_slot_beyond_its_limit(level, answer):
+    def slot(owner: bytes, limit: int) -> ops.Acquire:
+        return ops.AcquireExtended(
+            A, owner, options=ops.ExtendedOptions(limit=limit, wants_slot=True)
+        )
+
+    state = State()
+    state.table.raise_level(level)
+    *_, lowest, beyond = state.run(slot(b"you", 3), slot(b"me", 3), slot(b"me", 2), slot(b"me", 1))
+    assert lowest.semaphore_slot == 1
+    assert isinstance(beyond, answer)
+
+
+REENTER = ops.Acquire(A, b"me", 0, options=ops.AcquireOptions(reentrant=True))
+
+
+def release(request: bytes, name=A) -> ops.Release:
+    return ops.Release(name, b"me", request=request)
+
+
+def test_repeated_release_counts_once(state):
+    state.run(REENTER, REENTER, release(b"r1"))
+    state.table = snapshots.restore(iter(image(state.table)))
+    assert state.run(release(b"r1"), release(b"r2")) == [ops.Released(holds=1), ops.Released()]
+    assert state.run(REENTER, release(b"r1"), release(b"r2"))[1:] == [
+        ops.Released(holds=1),
+        ops.Released(),
+    ]
+    assert state.owner() == b"me"
+
+
+def test_copy_of_rejected_release_leaves_next_hold(state):
+    first, _, copy = state.run(release(b"r1"), REENTER, release(b"r1"))
+    assert first == copy == ops.NotHeld(A)
+
+
+def test_request_id_of_another_command_is_rejected(state):
+    acquire = ops.Acquire(A, b"me", 0, b"r1")
+    state.run(acquire, REENTER, release(b"r2"))
+    for outcome in state.run(release(b"r1"), release(b"r2", B), ops.Acquire(A, b"me", 0, b"r2")):
+        assert isinstance(outcome, ops.Rejected)
+        assert "REQUEST" in outcome.text
+    assert state.owner() == b"me"
+
+
+def test_full_cluster_frees_lock_but_rejects_release_that_it_cannot_remember(state):
+    state.run(REENTER, REENTER, ops.SetMemoryLimits((ops.NodeMemoryLimit("n1", 1),)))
+    for owner in (
+        b"o" * 4096,
+        b"o",
+    ):  # large replies fill most of the reserve, and small ones the rest
+        cancellations = [ops.Cancel(B, owner + b"%d" % number, b"r") for number in range(500)]
+        assert state.run(*cancellations)[-1] == OUT_OF_MEMORY
+    assert state.run(release(b"r1" * 9), release(b""), release(b"r2" * 9)) == [
+        OUT_OF_MEMORY,
+        ops.Released(holds=1),
+        ops.Released(),
+    ]

@@ -84,7 +84,7 @@ operations = st.one_of(
         metadata,
         st.builds(AcquireOptions, **waiting),
     ),
-    st.builds(Release, names, owners, versions),
+    st.builds(Release, names, owners, versions, requests),
     st.builds(Renew, names, owners, versions, renewals),
     st.builds(
         KeepAlive,

@@ -46,8 +46,8 @@ def senders_of(batch: Batch) -> Senders | None:
 
 
 def _sender_of(client: Client | None, operation: Operation) -> bytes:
-    """Return the sender of one command; empty for a release, which creates no hold."""
-    if client is None or type(operation) is Release:
+    """Return the sender of one command; empty for a release that leaves no hold and no cached reply."""
+    if client is None or (type(operation) is Release and not operation.request):
         return b""
     if type(client) is RemoteBatch:
         return b"" if client.senders is None else client.senders.clients[0]

@@ -57,7 +57,7 @@ _GLOSSARY = Glossary(
     * ONCLOSE (default KEEP): Whether to release the lock when the connection closes. If a holder acquires the
       lock again with RELEASE, the lock is tied to the connection of that request; a repeated REQUEST
       [adds its connection](waiting.md#release-on-disconnect) instead. KEEP is the same as omitting the
-      option, and does not undo an earlier RELEASE.
+      option, and does not undo an earlier RELEASE of the same connection.
     * DELAY (default 0): The lock-delay: how long the lock stays unavailable after it expires, is broken or is
       released by a closed connection. It does not apply after LOCK.RELEASE. In a semaphore, only this
       holder's permits and slot stay unavailable. With SLOT, the default is the TTL.
@@ -165,6 +165,9 @@ COMMANDS = (
         for as long as the lock is held. After `resplock restore`, the first acquire of a restored lock
         without REENTRANT gets a new token.
 
+        An acquire with REQUEST may arrive after its client has given up on it, so it never
+        [weakens another grant](locking.md#late-and-repeated-commands) of the same hold.
+
         With WAIT, the command blocks until the lock is granted or the wait times out. Set your [client's read
         timeout](waiting.md#read-timeouts) higher than WAIT. The queue is fair: a new attempt never overtakes
         a waiter of equal or higher priority, even if the lock is free at that moment.
@@ -213,7 +216,7 @@ COMMANDS = (
         O(N) where N is the number of keys
     """),
     _command(ops.Release, WRITE_FAST, shapes=(reply_schemas.RELEASED,), errors=_HOLD_ERRORS)("""
-        LOCK.RELEASE key owner [VERSION version]
+        LOCK.RELEASE key owner [VERSION version] [REQUEST id]
         Releases a lock.
 
         Releasing a lost lock returns an error. If VERSION is given, it also ends the lost lock's DELAY, so
@@ -221,6 +224,9 @@ COMMANDS = (
 
         Until the minimum hold time (ATLEAST) has passed, a repeated release succeeds, unless the owner has
         acquired the lock again in the meantime.
+        * REQUEST: An idempotency key that the owner has not used yet. A release that is repeated with it
+          takes effect once. Without it, each copy lowers the count of a reentrant lock. Needs feature level
+          17.
         O(sqrt(N)) where N is the number of holders, for the release and for each waiter that is granted the
             lock
     """),

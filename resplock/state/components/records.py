@@ -98,6 +98,9 @@ class HoldTerms(msgspec.Struct, frozen=True, gc=False, array_like=True):
     - `copy_clients`, `former_clients`: further connections that the hold is tied to; see `locks.ties`.
     - `reacquisitions`: the acquires that rely on the hold without adding to `reentry_count`, in log order.
     - `has_finished_work`: the hold has a minimum hold time, and its owner has released one acquisition.
+    - `request_connection`: the `ties.connection` of the acquire with REQUEST that tied the hold last; 0 if
+      the hold is not tied, or that acquire had no REQUEST.
+    - `is_kept`: a connection relies on the hold without a tie, so no later acquire may tie it.
     """
 
     permits: Natural = 1
@@ -113,6 +116,8 @@ class HoldTerms(msgspec.Struct, frozen=True, gc=False, array_like=True):
     former_clients: tuple[ClientId, ...] = ()
     reacquisitions: tuple[Reacquisition, ...] = ()
     has_finished_work: bool = False
+    request_connection: Natural = 0
+    is_kept: bool = False
 
     @property
     def clients(self) -> tuple[ClientId, ...]:
@@ -142,7 +147,7 @@ class Hold(msgspec.Struct, frozen=True, gc=False, array_like=True):
     `deadline_ms` (0 for no expiry) and `acquired_ms` are on the replicated clock. `acquired_at` and
     `modified_at` are Unix milliseconds, computed with the offset at that time. `sender` is the client that
     acquired the hold or last renewed it as its owner (see `operations.senders`). These last three fields are
-    for display only.
+    for display only, except that `locks.ties` compares the sender's connection.
     """
 
     owner: bytes

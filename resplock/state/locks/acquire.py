@@ -34,6 +34,7 @@ from resplock.state.locks.grants import (
     names_of,
     needs_new_token,
     reissue,
+    slot_beyond_limit_error,
 )
 from resplock.state.locks.handoffs import (
     cache_reply,
@@ -137,6 +138,9 @@ def _extend_all(
     for _, lock, hold in held:
         if hold.terms is not None and ties.exceeds_limit(hold.terms.clients, lock.mode, options):
             return ties.TOO_MANY_TIES
+    if store.feature_level >= levels.RELEASE_0_7:
+        if (rejection := slot_beyond_limit_error(held[0][2], options)) is not None:
+            return rejection
     if needs_new_token(store, held[0][2], options):
         version = store.next_version(index)
         outcomes = [reissue(store, *each, operation, version) for each in held]

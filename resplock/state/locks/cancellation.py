@@ -78,14 +78,11 @@ def _reject_in_advance(
 ) -> ops.Cancelled | ops.Rejected:
     """Cache the rejection of a request that has not arrived.
 
-    This is the only case that adds data. It may exceed the memory limit, but not use the release reserve.
+    This is the only case that adds data.
     """
     name, owner, request = operation.name, operation.owner, operation.request
-    memory = store.memory
-    size = reply_bytes(CachedReply(owner, request, index, 0, name, CANCELLED))
-    if memory.is_full:
-        if memory.used_bytes + size > memory.settle_ceiling() - memory.release_reserve_bytes:
-            return OUT_OF_MEMORY
+    if not has_room_for_reply(store, name, owner, request):
+        return OUT_OF_MEMORY
     store.reply_cache.add(
         owner,
         request,
@@ -96,6 +93,18 @@ def _reject_in_advance(
         connection=store.connection_of(store.sender),
     )
     return ops.Cancelled(0)
+
+
+def has_room_for_reply(store: Store, name: LockName, owner: bytes, request: bytes) -> bool:
+    """Return whether a cancellation or a release may cache its reply.
+
+    The reply may exceed the memory limit, but not use the release reserve.
+    """
+    memory = store.memory
+    if not memory.is_full:
+        return True
+    size = reply_bytes(CachedReply(owner, request, 0, 0, name, CANCELLED))
+    return memory.used_bytes + size <= memory.settle_ceiling() - memory.release_reserve_bytes
 
 
 def _undo_grant(

@@ -191,6 +191,16 @@ def conflicting_options_error(
     return None
 
 
+def slot_beyond_limit_error(hold: Hold, options: AcquireOptions) -> Rejected | None:
+    """Return an error if the owner's slot, which never changes, is not below the LIMIT of its new acquire."""
+    slot = hold.semaphore_slot
+    if slot is None or slot < options.limit:
+        return None
+    return Rejected(
+        f"the owner holds slot {slot}, so LIMIT must be at least {slot + 1}, not {options.limit}"
+    )
+
+
 def _mode_label(mode: Mode) -> str:
     return {
         Mode.EXCLUSIVE: "exclusive",
@@ -282,6 +292,9 @@ def grant(
         terms = replace(terms, copy_clients=operation.copy_clients)
     deadline_ms = store.deadline_after(ttl_ms)
     sender = operation.sender if isinstance(operation, QueueEntry) else store.sender
+    if terms is not None and terms.client is not None and operation.request:
+        if store.feature_level >= levels.RELEASE_0_7:
+            terms = replace(terms, request_connection=ties.connection(sender))
     hold = new_hold(
         store.now, operation.owner, version, deadline_ms, ttl_ms, operation.metadata, terms, sender
     )
@@ -347,11 +360,36 @@ def _extended(store: Store, hold: Hold, operation: Acquisition) -> Hold:
         ttl_ms, deadline_ms = hold.ttl_ms, hold.deadline_ms
     metadata = operation.metadata or hold.metadata
     terms = hold.terms
-    if terms is not None and options.on_close and options.client is not None:
-        if store.feature_level >= levels.RELEASE_0_7:
-            terms = ties.moved(terms, options.client)
+    if store.feature_level >= levels.RELEASE_0_7 and (terms is not None or options.on_close):
+        terms = ties.after_acquire(hold, options, operation.request, store.sender)
+        options = replace(options, on_close=False)
+        if operation.request:
+            options = replace(options, delay_ms=_longest_delay_ms(hold, operation, ttl_ms))
     terms = renewed_terms(terms, options, counts_reentry=True)
     return renewed(hold, store.now, deadline_ms, ttl_ms, metadata, terms, store.sender)
+
+
+def _longest_delay_ms(hold: Hold, operation: Acquisition, ttl_ms: int) -> int:
+    """Return the DELAY that honors both a hold and its owner's new acquire, which may have been abandoned.
+
+    ttl_ms: the hold's TTL after the acquire.
+    """
+    held_ms, asked_ms = (
+        (hold.terms or DEFAULT_TERMS).delay_ms,
+        (operation.options or NO_OPTIONS).delay_ms,
+    )
+    if hold.semaphore_slot is None:
+        return max(held_ms, asked_ms)
+    longest_ms = max(
+        held_ms or slot_delay_ms(hold.ttl_ms), asked_ms or slot_delay_ms(operation.ttl_ms)
+    )
+    # Without a DELAY, the lock-delay continues to follow the TTL.
+    return 0 if not held_ms and not asked_ms and longest_ms == slot_delay_ms(ttl_ms) else longest_ms
+
+
+def slot_delay_ms(ttl_ms: int) -> int:
+    """Return the lock-delay of a semaphore slot without DELAY: its TTL, or the default TTL if it has none."""
+    return ttl_ms or limits.TTL_MS_DEFAULT
 
 
 def needs_new_token(store: Store, hold: Hold, options: AcquireOptions) -> bool:
@@ -369,9 +407,11 @@ def reissue(
     """Extend a hold from a backup, as a new grant with the fencing token `version`."""
     extended = _extended(store, hold, operation)
     terms = replace(extended.terms or DEFAULT_TERMS, reacquisitions=(), has_finished_work=False)
-    if not (operation.options or NO_OPTIONS).on_close:
-        # The old cluster's connections are about to be reported closed, which would end the new grant.
-        terms = replace(terms, client=None, copy_clients=(), former_clients=())
+    # The old cluster's connections are about to be reported closed, which must not end the new grant.
+    terms, options = ties.untied(terms), operation.options or NO_OPTIONS
+    if options.on_close:
+        connection = ties.connection(store.sender) if operation.request else 0
+        terms = replace(terms, client=options.client, request_connection=connection)
     new = replace(
         extended,
         version=version,
@@ -429,9 +469,7 @@ def confirm_hold(store: Store, name: LockName, hold: Hold, options: AcquireOptio
     if store.feature_level < levels.RELEASE_0_7:
         terms = renewed_terms(terms, options, counts_reentry=False)
     elif terms is not None:
-        if options.on_close and options.client is not None:
-            terms = ties.with_copy(terms, options.client)
-        terms = confirmed(terms)
+        terms = confirmed(ties.after_repeat(terms, options, store.sender))
     if terms != hold.terms or sender != hold.sender:
         lock = store.locks.get(name)
         assert lock is not None, "hold belongs to a nonexistent lock"
@@ -455,5 +493,7 @@ def renewed_terms(
             former_clients=terms.former_clients,
             reacquisitions=terms.reacquisitions,
             has_finished_work=terms.has_finished_work,
+            request_connection=terms.request_connection,
+            is_kept=terms.is_kept,
         )
     )

@@ -37,6 +37,7 @@ from resplock.state.components.records import (
     without_cooldown_delay,
     without_due_cooldowns,
 )
+from resplock.state.locks.grants import slot_delay_ms
 from resplock.state.locks.handoffs import expire_waiter, promote
 from resplock.state.store import Slot, Store
 from resplock.types import LockName
@@ -198,7 +199,7 @@ def cooldowns_after_loss(store: Store, lock: Lock, lost: Sequence[Hold]) -> list
             continue
         delay_ms = terms.delay_ms
         if terms.semaphore_slot is not None and not delay_ms:
-            delay_ms = hold.ttl_ms or limits.TTL_MS_DEFAULT
+            delay_ms = slot_delay_ms(hold.ttl_ms)
         until_ms = store.clock_ms + delay_ms if delay_ms else 0
         if (cooldown := _cooldown_for(store, lock, hold, until_ms, is_released=False)) is not None:
             cooldowns.append(cooldown)

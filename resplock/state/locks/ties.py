@@ -6,6 +6,10 @@ machine cannot tell it from a live command, so no command may simply take the ti
 - A repeated REQUEST adds its connection (`HoldTerms.copy_clients`). Any of the copies may be the live one.
 - A new acquire moves the tie, and the previous connections become `HoldTerms.former_clients`. If the new
   connection closes first, their nodes close them too (`Store.must_disconnect`).
+- An acquire with REQUEST may have been abandoned, so its tie must not end a grant that another connection got
+  without ONCLOSE RELEASE. Closing that connection would tell its client nothing. Whichever of the two comes
+  first, the hold is left untied (`HoldTerms.is_kept`), and lasts for its TTL. The commands of one connection
+  arrive in order, so they can still mix both kinds.
 
 A waiter from LOCK.ENQUEUE collects connections in the same way (`QueueEntry.copy_clients`), and passes them
 on to its hold. A blocked waiter needs none, because a command that loses its waiter gets an error.
@@ -22,12 +26,68 @@ from msgspec.structs import replace
 
 from resplock import limits
 from resplock.operations import AcquireOptions, Busy, ClientId
-from resplock.state.components.records import HoldTerms, Mode, QueueEntry
+from resplock.state.components.records import DEFAULT_TERMS, Hold, HoldTerms, Mode, QueueEntry
+from resplock.state.components.reply_cache import connection_key
 
 TOO_MANY_TIES: Final = Busy(
     f"ONCLOSE RELEASE can tie a holder to {limits.ONCLOSE_CLIENTS_PER_HOLD} open connections, or to "
     f"{limits.ONCLOSE_CLIENTS_PER_SHARED_HOLD} with SHARED or LIMIT"
 )
+
+
+_UNKNOWN_CONNECTION: Final = 1
+"""Stands in for the key of an unknown sender, which is 0, because 0 means no tie in `request_connection`."""
+
+
+def connection(sender: bytes) -> int:
+    """Return a positive number for a sender's connection. Commands without a tie have no `ClientId`."""
+    return connection_key(sender) or _UNKNOWN_CONNECTION
+
+
+def _is_same(known: int, sender: bytes) -> bool:
+    """Return whether `sender` is certain to be on the connection `known`."""
+    return known != _UNKNOWN_CONNECTION and known == connection(sender)
+
+
+def after_acquire(hold: Hold, options: AcquireOptions, request: bytes, sender: bytes) -> HoldTerms:
+    """Return a hold's terms with the ties that it has after its owner's new acquire."""
+    terms = hold.terms or DEFAULT_TERMS
+    if not options.on_close or options.client is None:
+        return _after_untied_grant(terms, sender)
+    if terms.is_kept:
+        return terms
+    if (
+        not request
+    ):  # such a command cannot be retried or canceled safely, so it is taken at its word
+        return replace(moved(terms, options.client), request_connection=0)
+    # No client has been told of an unclaimed grant, so none relies on it.
+    is_untied = not terms.clients and not terms.claim_deadline_ms
+    if is_untied and not _is_same(connection(hold.sender), sender):
+        return replace(terms, is_kept=True)
+    return replace(moved(terms, options.client), request_connection=connection(sender))
+
+
+def after_repeat(terms: HoldTerms, options: AcquireOptions, sender: bytes) -> HoldTerms:
+    """Return the terms after the owner has repeated a request that was granted the hold."""
+    if not options.on_close or options.client is None:
+        return _after_untied_grant(terms, sender)
+    if terms.is_kept:
+        return terms
+    terms = with_copy(terms, options.client)
+    return replace(terms, request_connection=connection(sender)) if terms.clients else terms
+
+
+def _after_untied_grant(terms: HoldTerms, sender: bytes) -> HoldTerms:
+    if not terms.request_connection or _is_same(terms.request_connection, sender):
+        return terms
+    return replace(untied(terms), is_kept=True)
+
+
+def untied(terms: HoldTerms) -> HoldTerms:
+    """Return the terms without any tie."""
+    return replace(
+        terms, client=None, copy_clients=(), former_clients=(), request_connection=0, is_kept=False
+    )
 
 
 def exceeds_limit(clients: tuple[ClientId, ...], mode: Mode, options: AcquireOptions) -> bool:

@@ -435,6 +435,10 @@ def steps_of(call: Call, keys: list[LockName]) -> list[tuple[LockName, Step]]:
             return [(name, Step("acquire", **common)) for name in names_of(command)]
         case Renew() if not answered:
             return []  # no later reply reveals whether it took effect
+        case Release(request=request) if request:
+            # A copy gets the first reply without taking effect, so it is like a release without a reply.
+            common |= {"returned": NEVER, "owner": command.owner, "version": command.version}
+            return [(command.name, Step("release", reply=None, **common))]
         case Release() | Renew() | Break():
             reply = reply_of(result) if answered else None
             kind = type(command).__name__.lower()

@@ -64,6 +64,8 @@ class ModelChecker:
         self._cancellations = CancellationChecker()
         self._ties = TieChecker()
         self.model = Model()
+        self.compares_replies = False
+        """Whether to check which REQUEST IDs are cached. That is slow unless the cache is small."""
 
     def check_entry(self, entry: AppliedEntry, table: LockTable) -> None:
         """Apply the entry to the model, and raise Violation if any result differs."""
@@ -99,7 +101,7 @@ class ModelChecker:
             there = sorted(name for name in self._names if table.locks.get(name) is not None)
             compared.append((there, sorted(model.names())))
             compared += [(records(table, name), expected_records(model, name)) for name in there]
-        if model.connections:
+        if self.compares_replies and model.connections:
             cached = [(each.owner, each.request) for each in table.reply_cache.queue.values()]
             if differing := set(cached) ^ model.remembered.keys():
                 raise Violation(

@@ -185,6 +185,10 @@ class ReleaseReplyChecker:
             if not isinstance(outcome, Released) or outcome.holds:
                 continue
             assert isinstance(operation, Release)
+            if (
+                operation.request
+            ):  # a copy gets the original reply, which the reference model checks
+                continue
             holder = operation.name, operation.owner
             versions = self._released[holder] | {
                 each.version for each in released if (each.name, each.owner) == holder

@@ -511,7 +511,9 @@ class SafetyChecker:
         self._simulation.rules.check_entry(entry, appended, table)
         entry = self._without_elements(entry, table)
         self._attribution.check(entry, table)
-        if self._simulation.knobs.requests_max < Knobs.requests_max:  # evictions depend on senders
+        knobs = self._simulation.knobs
+        self.locks.compares_replies = knobs.requests_max < Knobs.requests_max
+        if self.locks.compares_replies or knobs.on_close:  # evictions and ties depend on senders
             self.locks.model.connections = _connections_in(process, first)
         self.locks.check_entry(entry, table)
         self._world.trace.update(_encoder.encode((first, stamp_ms, entry.outcomes)))

@@ -5,12 +5,15 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from resplock.state.components.reply_cache import ReplyCache
-from resplock.state.locks import ties
+from resplock.state.locks import acquire, grants, ties
 from resplock.state.store import Store
+from resplock.state.table import LockTable
 from tests.sim.environment.world import S
 from tests.sim.mutants.mutation import QUEUES, Patch, edit_source, mutant_with
+from tests.sim.workloads.acquire_options import options_of
 
 LATE_COPIES = QUEUES | {"late_copies": 0.5, "requests": 0.8, "on_close": 0.8}
+MIXED_OPTIONS = LATE_COPIES | {"on_close": 0.5, "keys": 1, "clients": 3, "kinds": ("shared",)}
 FULL_CACHE = QUEUES | {"requests": 0.9, "requests_max": 40, "requests_per_light_user": 3}
 
 
@@ -43,6 +46,43 @@ def repeated_enqueue_takes_onclose_tie(patch: Patch) -> None:
 def former_connection_stays_open(patch: Patch) -> None:
     """H9: an idle connection keeps a lock whose tie has moved to a connection that has closed."""
     patch.setattr(Store, "must_disconnect", lambda self, client: False)
+
+
+@mutant_with(**MIXED_OPTIONS)
+def abandoned_request_ties_untied_hold(patch: Patch) -> None:
+    """I65: the disconnect of a late request's connection ends a hold that never asked for ONCLOSE."""
+    real = ties.after_acquire
+
+    def after_acquire(hold, options, request, sender):
+        return real(replace(hold, sender=sender), options, request, sender)
+
+    patch.setattr(ties, "after_acquire", after_acquire)
+
+
+@mutant_with(**MIXED_OPTIONS)
+def untied_grant_inherits_abandoned_tie(patch: Patch) -> None:
+    """I65: an acquire without ONCLOSE gets a hold that ends with an abandoned request's connection."""
+    patch.setattr(ties, "_after_untied_grant", lambda terms, sender: terms)
+
+
+@mutant_with(**MIXED_OPTIONS | {"delays": 0.9})
+def abandoned_request_shortens_delay(patch: Patch) -> None:
+    """I65: a late request replaces a hold's DELAY with a shorter one."""
+    patch.setattr(
+        grants, "_longest_delay_ms", lambda hold, operation, ttl_ms: options_of(operation).delay_ms
+    )
+
+
+@mutant_with(**QUEUES | {"kinds": ("reentrant",), "release_copies": 0.8})
+def repeated_release_counts_twice(patch: Patch) -> None:
+    """I66: each copy of a release lowers the count of a reentrant lock."""
+    edit_source(patch, LockTable.release, "if operation.request:", "if False:")
+
+
+@mutant_with(**QUEUES | {"kinds": ("numbered",), "keys": 1})
+def holder_gets_slot_beyond_its_limit(patch: Patch) -> None:
+    """I67: a holder that acquires again with a lower LIMIT is granted a slot outside that range."""
+    patch.setattr(acquire, "slot_beyond_limit_error", lambda hold, options: None)
 
 
 @mutant_with(**FULL_CACHE)

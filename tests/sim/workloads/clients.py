@@ -409,7 +409,7 @@ class Client:
         version = self.holds[name]
         given = version if rng.random() < 0.7 else 0
         if roll < 0.45:
-            return Release(name, self.owner, given)
+            return self._with_late_copy(Release(name, self.owner, given))
         if roll < 0.58:
             return Renew(name, self.owner, given, rng.choice((KEEP_TTL, *_TTLS_MS)))
         if roll < 0.65:
@@ -420,6 +420,16 @@ class Client:
                 return plain
             return self._option_chooser.reacquire(plain, self._options.get(name, AcquireOptions()))
         return Break(name, given)
+
+    def _with_late_copy(self, release: Release) -> Release:
+        """Sometimes give a release a REQUEST ID, and send it a second time."""
+        share = self.simulation.knobs.release_copies
+        if not share or self._copy_rng.random() >= share:
+            return release
+        release = replace(release, request=self._next_request())
+        delay = exponential_delay(self._copy_rng, self._copy_rng.choice(_CANCEL_DELAYS))
+        self.world.after(delay, lambda: self.is_stopped or self._send_side_command(release))
+        return release
 
     def _query(self) -> Query:
         rng = self.rng
