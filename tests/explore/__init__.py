@@ -6,5 +6,6 @@ The report gives the depth that each search has exhausted. For a violation, it p
 counterexample, and the exit status is 1.
 
     search      breadth-first search of any state space
+    raft        three Raft cores with one fault per run; `raft_nodes` numbers their states
     campaign    the command line: runs all searches in parallel, and prints the report
 """

@@ -15,12 +15,13 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from resplock import compiled
+from tests.explore import raft
 from tests.explore.search import Search
 
 
 def all_searches() -> list[Search[Any, Any]]:
     """Return the searches of a full run, the longest first, so that all cores stay busy until the end."""
-    return []
+    return [*raft.searches()]
 
 
 class _Row(NamedTuple):
@@ -72,11 +73,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
     print(f"build: {'compiled' if compiled.is_in_use() else 'pure Python'}")
     print(f"{'search':<36} depth    states transitions   CPU s", flush=True)
     rows = []
-    # Forked workers inherit the choice of build. Each runs one search, and so returns its memory.
-    with multiprocessing.get_context("fork").Pool(options.jobs, maxtasksperchild=1) as pool:
-        for row in pool.imap(_run, searches):
-            print(row.text, flush=True)
-            rows.append(row)
+    # Forked workers inherit the choice of build. Spawned ones get pure Python, which the Raft searches need.
+    for method, is_raft in (("spawn", True), ("fork", False)):
+        group = [each for each in searches if each.name.startswith("raft/") == is_raft]
+        # Each worker runs one search, and so returns its memory.
+        with multiprocessing.get_context(method).Pool(options.jobs, maxtasksperchild=1) as pool:
+            for row in pool.imap(_run, group):
+                print(row.text, flush=True)
+                rows.append(row)
     counterexamples = [row.counterexample for row in rows if row.counterexample]
     for each in counterexamples:
         print(f"\n{each}")
