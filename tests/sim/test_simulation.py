@@ -209,6 +209,17 @@ def test_restart_from_stale_disk_images_is_safe(servers: int, seed: int, outcome
     assert report.coverage[outcome] > 0
 
 
+@pytest.mark.parametrize("servers", [3, 5])
+def test_restore_of_one_image_is_safe_if_one_peer_remembers(servers: int) -> None:
+    faults = {"old-copy": 100 * MS, "election": 700 * MS, "kill": 2 * S}
+    world = IMAGES | {"servers": servers, "healed": 8 * S, "faults": faults}
+    knobs = replace(draw(World(1).rng("knobs")), is_old=False, is_former=False, **world)
+    report = Simulation(1, knobs=knobs).run()
+    assert report.violation == ""
+    assert report.coverage["stale images"] > 0
+    assert report.coverage["images known to one peer"] > 0
+
+
 def _digest(hash_seed: str) -> str:
     command = [sys.executable, "-m", "tests.sim", "--seeds", "2", "--start", "40", "--jobs", "1"]
     environment = {**os.environ, "PYTHONHASHSEED": hash_seed}

@@ -25,7 +25,7 @@ from resplock.raft.entries import (
     SnapshotMeta,
     configuration_of,
 )
-from resplock.raft.log_reports import AckWatermark
+from resplock.raft.log_reports import AckWatermark, LogReport
 from resplock.types import Index, Term
 from tests.raft.memory import MemoryLog
 
@@ -85,6 +85,8 @@ class Disk(MemoryLog):
         """The first index of an entry that this server has never applied."""
         self.ack_watermarks: tuple[AckWatermark, ...] = ()
         """The log positions that this server remembers its peers acknowledging."""
+        self.first_report: tuple[str, LogReport] | None = None
+        """After a restore, the UUID and report of the peer that connects first; see `disk_images`."""
         self.is_stale = False
         """The server's own record that its log is stale: the file `stale`."""
         self.users_marker: bytes | None = None

@@ -1,8 +1,10 @@
-"""A fault in which several or all machines restart from disk images of different ages.
+"""Restores from disk images: what makes one detectable, and a fault that restores several machines.
 
-The images are taken one at a time, each after the other disks have recorded that the previous machine
-acknowledged more than its image contains. The fault is therefore detectable: whenever two servers connect,
-the one with the older image learns that it is stale.
+Detection is promised only if a peer that remembers the loss connects before the restored server votes
+(docs/cluster.md). So the faults need one such peer, and `Disk.first_report` makes it the first to connect.
+
+`DiskImageFault` takes images of different ages, each after the disk of a machine that has not been imaged yet
+has recorded that the previous machine acknowledged more than its image contains.
 
 If the intact servers form a quorum, they catch the others up. Otherwise no leader may be elected, because it
 would reissue fencing tokens. A real operator then runs `resplock restore`, or reattaches the original disks.
@@ -11,8 +13,11 @@ The simulated operator reattaches them, so that all checks still apply to the re
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
+from resplock.raft.log_reports import LogReport
 from tests.sim.environment.disk import Disk
 from tests.sim.environment.host import Host
 from tests.sim.environment.world import MS, S
@@ -23,11 +28,31 @@ if TYPE_CHECKING:
 _POLL = 100 * MS
 
 
-def has_newer_watermark(disk: Disk, uuid: str, image: Disk) -> bool:
-    """Return whether `disk` records that the server `uuid` acknowledged more than its `image` contains."""
+def stored_report(disk: Disk) -> LogReport:
+    """Return what a server would report after a restart from `disk`."""
+    return LogReport(disk.hard_state.term, *disk.end, tuple(disk.ack_watermarks))
+
+
+def has_newer_watermark(report: LogReport, uuid: str, image: Disk) -> bool:
+    """Return whether `report` shows that the server `uuid` acknowledged more than its `image` contains."""
     return any(
-        mark.uuid == uuid and (mark.term, mark.index) > image.end for mark in disk.ack_watermarks
+        mark.uuid == uuid and (mark.term, mark.index) > image.end for mark in report.watermarks
     )
+
+
+def arrange_detection(
+    image: Disk, peers: list[Host], reveals_loss: Callable[[LogReport], bool]
+) -> bool:
+    """Make a peer whose report reveals the loss connect first. Return False if there is no such peer."""
+    image.first_report = None
+    if all(reveals_loss(stored_report(peer.disk)) for peer in peers):
+        return True  # any order will do, whichever peers crash
+    for peer in peers:
+        report = peer.process.core.log_report() if peer.process else stored_report(peer.disk)
+        if reveals_loss(report):
+            image.first_report = peer.uuid, report
+            return True
+    return False
 
 
 class DiskImageFault:
@@ -51,7 +76,7 @@ class DiskImageFault:
     def _take(self, remaining: list[Host], images: list[tuple[Host, Disk]]) -> None:
         if self._world.now + self._outage >= self._simulation.knobs.faulty:
             return  # the outage would last into the phase without faults
-        if not images or self._is_detectable(*images[-1]):
+        if not images or self._is_last_detectable(images):
             if not remaining:
                 self._restart_from(images)
                 return
@@ -62,9 +87,13 @@ class DiskImageFault:
             self._world.note(host.id, f"is imaged: its log ends at {image.end}")
         self._world.after(_POLL, self._take, remaining, images)
 
-    def _is_detectable(self, host: Host, image: Disk) -> bool:
-        others = [each for each in self._simulation.hosts() if each is not host]
-        return all(has_newer_watermark(other.disk, host.uuid, image) for other in others)
+    def _is_last_detectable(self, images: list[tuple[Host, Disk]]) -> bool:
+        """If all machines are imaged, no disk remembers the last one's loss, but all others are stale."""
+        (host, image), imaged = images[-1], [each for each, _ in images]
+        others = [each for each in self._simulation.hosts() if each not in imaged]
+        return not others or any(
+            has_newer_watermark(stored_report(other.disk), host.uuid, image) for other in others
+        )
 
     def _restart_from(self, images: list[tuple[Host, Disk]]) -> None:
         hosts, safety = self._simulation.hosts(), self._simulation.safety
@@ -72,6 +101,9 @@ class DiskImageFault:
             host.kill()
         originals = [(host, host.disk) for host, _ in images]
         self._attach(images, "restarts from its image")
+        for host, image in images:
+            reveals_loss = partial(has_newer_watermark, uuid=host.uuid, image=image)
+            arrange_detection(image, [each for each in hosts if each is not host], reveals_loss)
         if len(hosts) - len(images) > len(hosts) // 2:
             safety.coverage["stale minority"] += 1
             for host, _ in images:

@@ -17,10 +17,11 @@ from resplock.node.admin_requests import AddServer, AdminRequest, RemoveServer, 
 from resplock.operations import Result
 from resplock.raft import configurations
 from resplock.raft.entries import Configuration
+from resplock.raft.log_reports import LogReport
 from resplock.types import NodeId
 from tests.sim.environment import canary
 from tests.sim.environment.disk import Disk
-from tests.sim.environment.disk_images import DiskImageFault, has_newer_watermark
+from tests.sim.environment.disk_images import DiskImageFault, arrange_detection, has_newer_watermark
 from tests.sim.environment.host import VERSIONS, Host, Process
 from tests.sim.environment.lost_votes import LostVoteFault
 from tests.sim.environment.world import MS, exponential_delay
@@ -30,8 +31,8 @@ if TYPE_CHECKING:
 
 SERVERS_MAX = 5
 _CRASH_COUNTDOWN_MAX = 40
-_WATERMARK_DELAY = 700 * MS
-"""The time after which peers may have learned of a server's newer acknowledgments."""
+_IMAGE_AGES = (20 * MS, 300 * MS, 2000 * MS)
+"""Mean ages of a restored image. A young one may lack only a vote, or entries that only the leader knows."""
 
 
 class FaultInjector:
@@ -292,29 +293,32 @@ class FaultInjector:
         if host is not None:
             image = host.disk.image()
             self._world.note(host.id, f"is imaged: its log ends at {image.end}")
-            self._world.after(self._duration(_WATERMARK_DELAY), self._restore_image, host, image)
+            age = self._duration(1, self.rng.choice(_IMAGE_AGES))
+            self._world.after(age, self._restore_image, host, image)
 
     def _restore_image(self, host: Host, image: Disk) -> None:
-        """Restore a stale disk image, but only if detection is guaranteed.
-
-        All peers must know that the server has acknowledged more than the image contains. No leader from
-        before the server's latest term may remain, because a real restore takes longer than an election
-        timeout.
-        """
-        term = host.disk.hard_state.term
-        others = [each for each in self._simulation.hosts() if each is not host]
-        if (
-            self.is_stopped
-            or host not in self._expendables()
-            or not all(has_newer_watermark(other.disk, host.uuid, image) for other in others)
-            or any(
-                each.core.is_leader and each.core.term < term
-                for each in self._simulation.processes()
-            )
-        ):
+        """Restore a disk image, unless no peer remembers the term and the entries that it has lost."""
+        simulation = self._simulation
+        if self.is_stopped or host not in self._expendables():
             return
         host.kill()
-        self._world.note(host.id, f"is restored from a stale image, whose log ends at {image.end}")
+        image.recover()
+        # Without a leader, no lost acknowledgment can still be counted toward a commit.
+        has_leader = any(each.core.is_leader for each in simulation.processes())
+        has_committed = image.covers(*simulation.safety.high_commit[:2])
+        has_entries = image.end == host.disk.end or (has_committed and not has_leader)
+
+        def reveals_loss(report: LogReport) -> bool:
+            knows_entries = has_entries or has_newer_watermark(report, host.uuid, image)
+            return knows_entries and report.term >= host.disk.hard_state.term
+
+        peers = [each for each in simulation.hosts() if each is not host]
+        if not arrange_detection(image, peers, reveals_loss):
+            return
+        self._world.note(host.id, f"is restored from an image, whose log ends at {image.end}")
+        simulation.safety.coverage["intact images" if has_entries else "stale images"] += 1
+        simulation.safety.coverage["images known to one peer"] += image.first_report is not None
+        image.is_full = host.disk.is_full  # that fault belongs to the machine
         host.disk = image
         host.has_lost_entries = True
 

@@ -11,6 +11,8 @@ import random
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
+import msgspec
+
 from resplock import __version__, levels
 from resplock.limits import HEARTBEATS_PER_ELECTION_TIMEOUT
 from resplock.node import Client, Node, NodeSettings
@@ -244,6 +246,7 @@ class Process(TurnIO):
             core.merge_watermarks(disk.ack_watermarks)
         if disk.is_stale:
             core.mark_stale()
+        self._receive_first_report()
         self.node = Node(core, table, settings, meta, self.incarnation)
         self.node.recovery.health.is_unverified_copy = disk.has_unverified_state
         self.node.recovery.health.load_unapplied_from(disk.unapplied_from)
@@ -324,6 +327,16 @@ class Process(TurnIO):
         if not self.is_syncing:
             self.gate.poll()
             self._driver.sync_deferred()
+
+    def _receive_first_report(self) -> None:
+        """Receive `Disk.first_report`. Each start repeats its term, which a crash may have lost again."""
+        disk = self.host.disk
+        if disk.first_report is not None:
+            uuid, report = disk.first_report
+            self.core.on_log_report(uuid, report)
+            self._store_staleness()
+            # A server must remember by itself that it is stale.
+            disk.first_report = uuid, msgspec.structs.replace(report, watermarks=())
 
     def _store_staleness(self) -> None:
         """Persist or clear the stale flag, like `AckWatermarkStore.store_staleness`."""
