@@ -165,13 +165,16 @@ class Lost(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=3):
 class Renew(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=3):
     """LOCK.RENEW: set the hold to expire exactly `ttl_ms` from now. Its fencing token is unchanged.
 
-    Answers: Renewed, NotHeld, NotOwner or Stale.
+    Once a renewal with `sequence` has been applied, only one with a higher number can shorten the hold.
+
+    Answers: Renewed, NotHeld, NotOwner or Stale. With `sequence`, also Rejected.
     """
 
     name: LockName
     owner: bytes
     version: Natural = 0
     ttl_ms: TtlOrKeep = KEEP_TTL
+    sequence: Annotated[Natural, Since(levels.RELEASE_0_7, "LOCK.RENEW with SEQUENCE")] = 0
 
 
 class Renewed(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=5):

@@ -36,8 +36,9 @@ from resplock.operations import (
 )
 from resplock.state import oom, users
 from resplock.state.components.collections import MODES
-from resplock.state.components.memory import OUT_OF_MEMORY
+from resplock.state.components.memory import OUT_OF_MEMORY, TERMS_OVERHEAD
 from resplock.state.components.records import (
+    DEFAULT_TERMS,
     CachedReply,
     Hold,
     Lock,
@@ -620,7 +621,7 @@ class LockTable(Store):
         name = operation.name
         slot = self.locks.writable(name)
         lock = slot.get(name)
-        if lock is not None and lock.extra is not None:
+        if lock is not None and (lock.extra is not None or operation.sequence):
             return self._renew_slow_path(operation, index)
         if lock is not None and 0 < lock.next_deadline_ms <= self.clock_ms:
             releases.expire_plain(self, slot, name, lock)
@@ -636,13 +637,26 @@ class LockTable(Store):
         return ops.Renewed(hold.version, ttl_ms)
 
     def _renew_slow_path(self, operation: ops.Renew, index: int) -> ops.Answer:
-        """Renew a hold of a lock that is not plain."""
+        """Renew a hold of a lock that is not plain, or that stops being plain because of SEQUENCE."""
         found = self._find_target_hold(operation, index)
         if not isinstance(found, tuple):
             return found
         lock, hold = found
-        ttl_ms = self.set_ttl(operation.name, lock, hold, operation.ttl_ms)
+        ttl_ms, sequence = operation.ttl_ms, operation.sequence
+        if hold.terms is None:
+            if sequence and not self.memory.has_room_to_continue(TERMS_OVERHEAD):
+                return OUT_OF_MEMORY
+        elif hold.terms.renewal_sequence >= max(sequence, 1):
+            # This may be a copy from before an extension that the owner relies on.
+            ttl_ms, sequence = self._ttl_without_shortening(hold, ttl_ms), 0
+        ttl_ms = self.set_ttl(operation.name, lock, hold, ttl_ms, sequence)
         return ops.Renewed(hold.version, ttl_ms)
+
+    def _ttl_without_shortening(self, hold: Hold, ttl_ms: int) -> int:
+        """Return `ttl_ms`, or the time that the hold has left if that is longer. 0 means no expiry."""
+        if ttl_ms == KEEP_TTL:
+            ttl_ms = hold.ttl_ms
+        return max(ttl_ms, hold.deadline_ms - self.clock_ms) if ttl_ms and hold.deadline_ms else 0
 
     def keep_alive(self, operation: KeepAlive, index: int) -> ops.KeepAliveResult | ops.Rejected:
         """Apply LOCK.KEEPALIVE without yielding."""
@@ -897,13 +911,20 @@ class LockTable(Store):
             return ops.Stale(name, operation.version, hold.version)
         return lock, hold
 
-    def set_ttl(self, name: LockName, lock: Lock, hold: Hold, ttl_ms: int) -> int:
-        """Set a hold to expire `ttl_ms` from now, and return the TTL. KEEP_TTL reuses the hold's TTL."""
+    def set_ttl(
+        self, name: LockName, lock: Lock, hold: Hold, ttl_ms: int, sequence: int = 0
+    ) -> int:
+        """Set a hold to expire `ttl_ms` from now, and return the TTL. KEEP_TTL reuses the hold's TTL.
+
+        sequence: the hold's new `renewal_sequence`, or 0 to keep the current one.
+        """
         if ttl_ms == KEEP_TTL:
             ttl_ms = hold.ttl_ms
         deadline_ms = self.deadline_after(ttl_ms)
         # A renewal shows that the owner knows of the grant, which clears any claim deadline.
         terms = hold.terms and confirmed(hold.terms)
+        if sequence:
+            terms = replace(terms or DEFAULT_TERMS, renewal_sequence=sequence)
         after = renewed(hold, self.now, deadline_ms, ttl_ms, hold.metadata, terms, self.sender)
         self.put_hold(name, lock, hold, after)
         self.totals.renewals += 1

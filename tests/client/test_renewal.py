@@ -36,6 +36,10 @@ def renew(ttl_ms: int = 30_000) -> str:
     return f"LOCK.RENEW lock me VERSION {VERSION} TTL {ttl_ms}"
 
 
+def extend(ttl_ms: int, at_s: int = 0) -> str:
+    return f"{renew(ttl_ms)} SEQUENCE {(1000 + at_s) * 1_000_000 + 1}"
+
+
 def holding(*answers: Any, otherwise: Any = None, **options: Any) -> FakeLock:
     """Return a lock that was just acquired."""
     runtime = FakeRuntime(granted(), *answers, otherwise=otherwise)
@@ -108,7 +112,7 @@ class TestRenewal:
         lock.extend(100.0, replace_ttl=True)
         lock.runtime.advance(1.0)
         *_, last = lock.runtime.sent
-        assert lock.runtime.sent[:2] == [renew(), renew(100_000)]
+        assert lock.runtime.sent[:2] == [renew(), extend(100_000, at_s=10)]
         assert int(last.split()[-1]) > 90_000
 
     @pytest.mark.parametrize(
@@ -311,19 +315,31 @@ class TestExtend:
         lock = holding(renewed(), auto_renew=False)
         lock.runtime.advance(10.0)
         assert lock.extend(5.0) is True
-        assert lock.runtime.sent == [renew(round((30 - 10 + 5 - margin_s(30)) * 1000))]
+        assert lock.runtime.sent == [extend(round((30 - 10 + 5 - margin_s(30)) * 1000), at_s=10)]
 
     def test_extend_can_replace_remaining_time(self) -> None:
         lock = holding(renewed(), auto_renew=False)
         assert lock.extend(5.0, replace_ttl=True) is True
-        assert lock.runtime.sent == [renew(5000)]
+        assert lock.runtime.sent == [extend(5000)]
         assert lock.remaining == pytest.approx(5.0 - margin_s(5.0))
 
     def test_reacquire_resets_full_ttl(self) -> None:
         lock = holding(renewed(), auto_renew=False)
         lock.runtime.advance(10.0)
         assert lock.reacquire() is True
-        assert lock.runtime.sent == [renew(30_000)]
+        assert lock.runtime.sent == [extend(30_000, at_s=10)]
+
+    def test_older_server_gets_extension_without_sequence(self) -> None:
+        lock = holding(error_reply("ERR syntax error"), renewed(), auto_renew=False)
+        assert lock.extend(100.0, replace_ttl=True) is True
+        assert lock.runtime.sent == [extend(100_000), renew(100_000)]
+        assert lock.remaining == pytest.approx(100.0 - margin_s(100.0))
+
+    def test_extension_at_memory_limit_is_not_sent_without_sequence(self) -> None:
+        lock = holding(exceptions.OutOfMemoryError("command not allowed"))
+        with pytest.raises(exceptions.OutOfMemoryError):
+            lock.extend(100.0, replace_ttl=True)
+        assert lock.runtime.sent == [extend(100_000)]
 
     @pytest.mark.parametrize("method", ["extend", "reacquire"])
     def test_rejected_extension_raises_and_marks_lock_lost(self, method: str) -> None:
@@ -339,7 +355,7 @@ class TestExtend:
                 lock.extend(1.0) if method == "extend" else lock.reacquire()
 
     def test_invalid_extension_raises_but_keeps_lock(self) -> None:
-        lock = holding(error_reply("ERR LOCK.RENEW: TTL must be at most 86400000"))
+        lock = holding(otherwise=error_reply("ERR LOCK.RENEW: TTL must be at most 86400000"))
         with pytest.raises(exceptions.ResponseError, match="TTL must be"):
             lock.extend(1000)
         assert not lock.lost

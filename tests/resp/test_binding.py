@@ -144,6 +144,7 @@ OPERATIONS: list[tuple[str, ops.Operation | ops.Query]] = [
     ("LOCK.RELEASE k o VERSION 7", ops.Release(name(b"k"), b"o", 7)),
     ("LOCK.RENEW k o", ops.Renew(name(b"k"), b"o", 0, ops.KEEP_TTL)),
     ("LOCK.RENEW k o TTL 9 VERSION 7", ops.Renew(name(b"k"), b"o", 7, 9)),
+    ("LOCK.RENEW k o SEQUENCE 3 TTL 9", ops.Renew(name(b"k"), b"o", 0, 9, 3)),
     ("LOCK.KEEPALIVE o", ops.KeepAlive(b"o", ops.KEEP_TTL)),
     ("LOCK.KEEPALIVE o TTL 0", ops.KeepAlive(b"o", 0)),
     (

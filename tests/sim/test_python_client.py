@@ -33,8 +33,9 @@ def test_cancellation_at_every_effect(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["named", "multi", "onclose"])
-def test_late_arrival_of_every_command(name: str) -> None:
-    assert_clean(list(sweep(SCRIPTS[name], kinds=[Fault.CUT_LATE, Fault.LATER])), at_least=3)
+def test_late_arrival_and_copy_of_every_command(name: str) -> None:
+    kinds = [Fault.LATER, Fault.CUT_LATE, Fault.COPY_LATE]
+    assert_clean(list(sweep(SCRIPTS[name], kinds=kinds)), at_least=4)
 
 
 def test_seeds_pass_and_cover_all_locks_and_faults() -> None:

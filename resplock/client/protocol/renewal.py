@@ -1,7 +1,8 @@
 """Renew, extend and release a hold, and schedule its renewals.
 
 Pure: see `effects`. Every command includes the hold's owner and fencing token, so a delayed or duplicated
-command never affects another hold. Holds that have the same token are covered by `named_owners`.
+command never affects another hold. Holds that have the same token are covered by `named_owners`. An
+extension also has a SEQUENCE, so that no duplicate of an earlier renewal can undo it.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any, Protocol
 
-from redis.exceptions import LockNotOwnedError
+from redis.exceptions import LockNotOwnedError, ResponseError
 
 from resplock.client.protocol.commands import AnyTarget, Name, release, renew
 from resplock.client.protocol.effects import (
@@ -79,9 +80,15 @@ class HoldRules:
 
         Raises LockNotOwnedError if the hold is lost, and redis-py's exception if the command is invalid.
         """
-        error = yield from self._set_ttl(
-            hold, lambda: seconds if replaces else hold.remaining_s + seconds, is_final=_is_final
-        )
+
+        def ttl() -> float:
+            return seconds if replaces else hold.remaining_s + seconds
+
+        # Unlike a counter, the clock also orders the extensions of other objects with the same owner.
+        sequence = ("SEQUENCE", math.floor(self._clock() * 1_000_000) + 1)
+        error = yield from self._set_ttl(hold, ttl, _is_final, sequence)
+        if type(error) is ResponseError:  # -ERR: below feature level 17, the option is unknown
+            error = yield from self._set_ttl(hold, ttl, _is_final)
         if error is not None:
             raise error
         if not hold.is_held:
@@ -93,6 +100,7 @@ class HoldRules:
         hold: Hold,
         ttl: Callable[[], float],
         is_final: Callable[[Exception], bool] = lambda _: False,
+        options: Args = (),
     ) -> Steps[Exception | None]:
         """Retry until the TTL is set, the hold is lost, or an error is final. Return the final error."""
         backoff = RetryBackoff(self._dependencies.rng, max_s=hold.ttl_s * _BACKOFF_FRACTION)
@@ -103,7 +111,7 @@ class HoldRules:
             try:
                 if hold.renewals_sent != renewals_sent:
                     attempts.clear()  # another call has set the TTL since, so a late reply proves nothing
-                error = yield from self._try_to_set_ttl(hold, ttl(), attempts)
+                error = yield from self._try_to_set_ttl(hold, ttl(), options, attempts)
                 renewals_sent = hold.renewals_sent
             finally:
                 hold.mutex.release()
@@ -117,7 +125,7 @@ class HoldRules:
         return None
 
     def _try_to_set_ttl(
-        self, hold: Hold, ttl_s: float, attempts: dict[Args, Attempts]
+        self, hold: Hold, ttl_s: float, options: Args, attempts: dict[Args, Attempts]
     ) -> Steps[Exception | None]:
         """Send LOCK.RENEW for each key. Return the error, or None if the hold was renewed or lost."""
         if not hold.is_held:
@@ -133,7 +141,7 @@ class HoldRules:
         first, *_ = self._target.names
         starts_at = math.inf
         for name in self._target.names:
-            args = renew(name, hold.token, hold.version, ttl_ms)
+            args = (*renew(name, hold.token, hold.version, ttl_ms), *options)
             own = attempts.setdefault(args, Attempts())
             try:
                 yield Send(

@@ -71,6 +71,7 @@ _GLOSSARY = Glossary(
         "owner": Text(minimum=1, maximum=limits.OWNER_BYTES_MAX),
         "version": _VERSION,
         "VERSION": _VERSION,
+        "SEQUENCE": Integer(minimum=1, maximum=limits.VERSION_MAX),
         "TTL": Integer(
             maximum=limits.TTL_MS_MAX, unit="milliseconds", note="0 = no expiry", cached=True
         ),
@@ -231,10 +232,13 @@ COMMANDS = (
             lock
     """),
     _command(ops.Renew, WRITE_FAST, shapes=(reply_schemas.RENEWED,), errors=_HOLD_ERRORS)("""
-        LOCK.RENEW key owner [VERSION version] [TTL ms]
+        LOCK.RENEW key owner [VERSION version] [TTL ms] [SEQUENCE number]
         Renews a lock, so that it expires exactly TTL milliseconds from now. The fencing token does not
         change.
         * TTL (default the lock's current TTL)
+        * SEQUENCE: Orders the renewals of a client that changes the TTL. After a renewal with SEQUENCE, only
+          one with a higher number can shorten the lock, so a late copy of an earlier renewal is harmless.
+          Needs feature level 17.
         O(sqrt(N)) where N is the number of holders
     """),
     _command(

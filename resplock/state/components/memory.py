@@ -212,6 +212,15 @@ class MemoryMeter:
             self.limits = MemoryLimits(current.voters, current.exempt, ceiling_bytes)
         return self.limits.ceiling_bytes
 
+    def has_room_to_continue(self, size: int) -> bool:
+        """Return whether a command that continues earlier work may add `size` bytes.
+
+        It may exceed the limit, but not use the release reserve.
+        """
+        if not self.is_full:
+            return True
+        return self.used_bytes + size <= self.settle_ceiling() - self.release_reserve_bytes
+
     @property
     def release_reserve_bytes(self) -> int:
         """The part of the reserve, just below the ceiling, that is only for commands that free a lock."""

@@ -101,6 +101,7 @@ class HoldTerms(msgspec.Struct, frozen=True, gc=False, array_like=True):
     - `request_connection`: the `ties.connection` of the acquire with REQUEST that tied the hold last; 0 if
       the hold is not tied, or that acquire had no REQUEST.
     - `is_kept`: a connection relies on the hold without a tie, so no later acquire may tie it.
+    - `renewal_sequence`: the highest SEQUENCE of the hold's renewals; 0 if none had one.
     """
 
     permits: Natural = 1
@@ -118,6 +119,7 @@ class HoldTerms(msgspec.Struct, frozen=True, gc=False, array_like=True):
     has_finished_work: bool = False
     request_connection: Natural = 0
     is_kept: bool = False
+    renewal_sequence: Natural = 0
 
     @property
     def clients(self) -> tuple[ClientId, ...]:

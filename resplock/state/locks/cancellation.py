@@ -100,11 +100,8 @@ def has_room_for_reply(store: Store, name: LockName, owner: bytes, request: byte
 
     The reply may exceed the memory limit, but not use the release reserve.
     """
-    memory = store.memory
-    if not memory.is_full:
-        return True
     size = reply_bytes(CachedReply(owner, request, 0, 0, name, CANCELLED))
-    return memory.used_bytes + size <= memory.settle_ceiling() - memory.release_reserve_bytes
+    return store.memory.has_room_to_continue(size)
 
 
 def _undo_grant(

@@ -495,5 +495,6 @@ def renewed_terms(
             has_finished_work=terms.has_finished_work,
             request_connection=terms.request_connection,
             is_kept=terms.is_kept,
+            renewal_sequence=terms.renewal_sequence,
         )
     )

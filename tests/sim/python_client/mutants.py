@@ -20,6 +20,7 @@ from resplock.client.protocol.named_owners import NamedOwners
 from resplock.client.protocol.renewal import HoldRules
 from resplock.client.runtime import async_platform, async_runtime
 from resplock.client.runtime.link import Link
+from resplock.state.table import LockTable
 from tests.framework.mutation import Registry
 from tests.sim.knobs import Knobs
 from tests.sim.mutants.mutation import Mutation, Patch, edit_source
@@ -61,6 +62,12 @@ def level_16_overwrites_grant_in_transaction(patch: Patch) -> None:
     _run_0_6_0(patch)
 
 
+@mutant("lock", "copy-late:LOCK.RENEW:2")
+def level_16_lets_copy_of_renewal_undo_extension(patch: Patch) -> None:
+    """A duplicate of a renewal that was answered shortens an extended hold."""
+    _run_0_6_0(patch)
+
+
 @mutant("no-ttl", "cut-late:LOCK.ACQUIRE:3", "cancel:before Sleep:1", finds="no orphan")
 def level_15_grants_canceled_acquire(patch: Patch) -> None:
     """An abandoned acquire arrives after its cleanup, and no client releases its grant."""
@@ -95,6 +102,12 @@ def unanswered_confirmation_is_forgotten(patch: Patch) -> None:
     """A late renewal that was to confirm a grant shortens the extended hold."""
     _run_0_6_0(patch)
     edit_source(patch, LockBase._register_hold, "if grant.is_renewal_in_doubt:", "if False:")
+
+
+@mutant("lock", "copy-late:LOCK.RENEW:2")
+def renewal_without_sequence_shortens_extended_hold(patch: Patch) -> None:
+    """The server orders only the renewals that have a SEQUENCE."""
+    edit_source(patch, LockTable._renew_slow_path, ">= max(sequence, 1)", ">= sequence > 0")
 
 
 @mutant("two-objects", "pause:after LOCK.RENEW:4")
