@@ -20,7 +20,8 @@
 #   make test-deployments  Run the Python client inside uWSGI, gunicorn, uvicorn, Celery and multiprocessing.
 #   make test-pythons      Run the Python client's tests on Python 3.9, 3.10 and 3.14.
 #   make test-kubernetes   Follow docs/kubernetes.md on a real, private Kubernetes, with clients. Needs root.
-#   make sim               Run 200 simulator seeds, starting at a random seed.
+#   make sim               Run 200 simulator seeds, starting at a random seed, and 100 with the real Python client.
+#   make sim-client        Run the Python client in the simulator, with each fault at each point of short scripts.
 #   make explore           Check every short sequence of commands and faults on the real state machine and Raft core.
 #   make spec              Check the models in spec/ with Spin at full bounds, and replay them on the real classes.
 #   make safety            Check real nodes under faults for ten minutes, with Redis as a control.
@@ -201,6 +202,10 @@ fuzz: $(DEV_READY)
 
 sim: $(DEV_READY) $(COMPILED)
 	$(BIN)/python -m tests.sim --seeds 200 $(ARGS)
+	$(if $(ARGS),,$(BIN)/python -m tests.sim.python_client --seeds 100)
+
+sim-client: $(DEV_READY)
+	$(BIN)/python -m tests.sim.python_client $(or $(ARGS),--sweep)
 
 explore: $(DEV_READY) $(COMPILED)
 	$(BIN)/python -m tests.explore $(ARGS)

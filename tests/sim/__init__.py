@@ -23,4 +23,5 @@ Packages:
     checkers         the invariants, the reference model and the linearizability checker
     mutants          bugs that the checkers must detect
     joining          a separate, lighter simulator for cluster formation, --auto-join and restores
+    python_client    the real Python client on these nodes, checked by what it tells its applications
 """
