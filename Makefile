@@ -16,6 +16,7 @@
 #   make test-rare         Run the tests that repeat others or seldom fail.
 #   make test-checkers     Test the checkers: every simulator mutant, and a cross-check with porcupine.
 #   make test-update       Upgrade compiled 0.3.0 nodes as docs/upgrading.md describes.
+#   make test-access       Revoke access on real nodes in every state, with every login method and source of users.
 #   make test-history      Compare the lock history with the journals of real clients, while nodes fail.
 #   make test-deployments  Run the Python client inside uWSGI, gunicorn, uvicorn, Celery and multiprocessing.
 #   make test-pythons      Run the Python client's tests on Python 3.9, 3.10 and 3.14.
@@ -148,6 +149,9 @@ test-update: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis
 	$(BIN)/python -m tests.releases.compiled_release 0.3.0
 	$(BIN)/python -m pytest -n 0 tests/e2e/upgrades/update_from_030.py $(ARGS)
+
+test-access: $(DEV_READY) $(COMPILED)
+	RESPLOCK_THOROUGH=1 $(PYTEST) tests/e2e/security/matrix $(ARGS)
 
 test-history: $(DEV_READY) $(COMPILED)
 	$(BIN)/python -m pytest -n 0 -rP tests/history/full_campaign.py tests/history/java_libraries.py $(ARGS)
