@@ -194,7 +194,7 @@ class Console:
             session.cookie,
             httponly=True,
             samesite="strict",
-            secure=request.url.scheme == "https",
+            secure=_is_https(request),
         )
         return response
 
@@ -289,6 +289,16 @@ class Console:
         form = await read_body(request, BreakForm)
         await locks.break_lock(client, decode_key(form.id), form.version, form.reason)
         return json_response({})
+
+
+def _is_https(request: Request) -> bool:
+    """Return whether the browser uses HTTPS, possibly to a proxy on another machine.
+
+    The headers need no trust here: forging one can only restrict the sender's own cookie.
+    """
+    forwarded = request.headers.get("X-Forwarded-Proto", "").partition(",")[0].strip()
+    origin = request.headers.get("Origin", "").partition(":")[0]
+    return "https" in (request.url.scheme, forwarded.lower(), origin)
 
 
 def _time_range(request: Request) -> history.TimeRange:

@@ -126,6 +126,23 @@ class TestLogin:
         assert "SameSite=strict" in cookie
         assert "secret" not in cookie + response.text
 
+    @pytest.mark.parametrize(
+        ("headers", "is_secure"),
+        [
+            ({}, False),
+            ({"X-Forwarded-Proto": "http"}, False),
+            ({"X-Forwarded-Proto": "https, http"}, True),
+            ({"Origin": "https://tools.example"}, True),
+        ],
+    )
+    async def test_session_cookie_is_secure_behind_https_proxy(
+        self, open_browser: Open, headers: dict[str, str], is_secure: bool
+    ) -> None:
+        browser = await open_browser()
+        browser.http.headers.update(headers)
+        response = await browser.log_in("ann", "secret")
+        assert ("Secure" in response.headers["set-cookie"]) == is_secure
+
     async def test_logout_invalidates_session_cookie(
         self, open_browser: Open, cluster: FakeCluster
     ) -> None:
