@@ -27,6 +27,38 @@ groups:
           summary: The cluster has no leader, so no locks can be acquired.
           runbook: docs/runbooks.md#resplocknoleader
 
+      - alert: ResplockMemberDown
+        expr: max by (job, peer) (resplock_peer_up) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader is not connected to {{ $labels.peer }}, which is still a member."
+          runbook: docs/runbooks.md#resplockmemberdown
+
+      - alert: ResplockMembersUnlisted
+        expr: max by (job) (resplock_unlisted_members) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster has members that are not in its member list.
+          runbook: docs/runbooks.md#resplockmembersunlisted
+
+      - alert: ResplockStopDelayed
+        expr: resplock_stop_delayed == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} delays its shutdown, because the quorum needs it."
+          runbook: docs/runbooks.md#resplockstopdelayed
+
+      - alert: ResplockTooFewNodes
+        expr: max by (job) (resplock_voters) < 3 and max by (job) (resplock_voters) > 0
+        for: 15m
+        labels: {severity: info}
+        annotations:
+          summary: The cluster has fewer than three voters, so every restart is an outage.
+          runbook: docs/runbooks.md#resplocktoofewnodes
+
       - alert: ResplockNotReady
         expr: resplock_serving == 0
         for: 2m

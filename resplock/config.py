@@ -42,6 +42,10 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the nodes in `cluster` join an existing cluster without an operator."""
     ignore_cluster: str = ""
     """The ID of a cluster that the operator has given up, so that no starting node waits for it."""
+    auto_remove: bool = False
+    """Whether the leader removes a member that has stopped, and that no running member has in `cluster`."""
+    stop_wait: int = 0
+    """How long the node keeps running after SIGTERM while the quorum needs it, in seconds."""
     initial_token: InitialToken = "one"
     """Where the fencing tokens of a new cluster start."""
     alone: bool = False
@@ -161,6 +165,8 @@ def resolve_settings(
             "--cluster bootstraps a new cluster, and --join adds a node to an existing one: "
             "specify only one of them"
         )
+    if settings.auto_remove and not settings.auto_join:
+        raise ConfigError("--auto-remove needs --auto-join")
     if settings.auto_join and not settings.cluster:
         raise ConfigError("--auto-join needs a list of nodes: specify --cluster or --cluster-file")
     if settings.ignore_cluster and not settings.auto_join:

@@ -231,8 +231,14 @@ PER_NODE = (
     setting(
         "auto_join",
         REPLICATION,
-        help="Let the nodes in --cluster join an existing or restored cluster without RAFT.ADD. A node is "
-        "never removed automatically. Set it on all nodes.",
+        help="Let the nodes in --cluster join an existing or restored cluster without RAFT.ADD. Set it "
+        "on all nodes.",
+    ),
+    setting(
+        "auto_remove",
+        REPLICATION,
+        help="With --auto-join, remove a member once it is stopping or down, and no running node lists it. "
+        "Set it on all nodes.",
     ),
     setting(
         "ignore_cluster",
@@ -476,6 +482,14 @@ SHARED = (
         type=Duration("milliseconds", 50, 60_000),
         metavar="MS",
         help="How long a follower waits without hearing from the leader before it starts an election.",
+    ),
+    setting(
+        "stop_wait",
+        REPLICATION,
+        type=Duration("seconds", 0),
+        metavar="SECONDS",
+        help="After SIGTERM, keep running for up to this long while the quorum needs this node. SIGINT and "
+        "SHUTDOWN never wait.",
     ),
     setting(
         "upgrade_after",

@@ -52,6 +52,7 @@ from resplock.server.history.lifecycle import History
 from resplock.server.lease_promise import LeasePromise
 from resplock.server.membership import bootstrap, peer_port
 from resplock.server.membership.auto_join import AutoJoin, unlisted_reason
+from resplock.server.membership.departures import Departures
 from resplock.server.membership.formation import (
     START_ADVICE,
     ClusterFile,
@@ -159,6 +160,10 @@ class Server:
         self._promise: LeasePromise | None = None
         """Persists how long this node ignores candidates after a heartbeat. Set by `_load_node`."""
         self._auto_join: AutoJoin | None = None
+        self._departures: Departures | None = None
+        """Set once the node serves clients."""
+        self._delayed_stop: asyncio.Task[None] | None = None
+        """Waits after SIGTERM until the quorum no longer needs this node."""
         self.must_restart = False
         """Whether the server stopped to start again, with an empty disk or at a newly listed address."""
 
@@ -173,8 +178,8 @@ class Server:
         loop = asyncio.get_running_loop()
         exit_on_failed_assertion(loop)
         self._stopping = asyncio.Event()
-        for number in (signal.SIGTERM, signal.SIGINT):
-            loop.add_signal_handler(number, self._shut_down)
+        loop.add_signal_handler(signal.SIGTERM, self._terminate)
+        loop.add_signal_handler(signal.SIGINT, self._shut_down)
         loop.add_signal_handler(signal.SIGHUP, self._reloader)
         ports = await bind_ports(self._settings, self._tls)
         peers = Peers(
@@ -196,6 +201,19 @@ class Server:
             if self._monitor is not None:
                 self._monitor.close()
         logger.info("stopped", applied=self._log.last_index)
+
+    def _terminate(self) -> None:
+        """Handle SIGTERM: shut down, with --stop-wait once the quorum no longer needs this node."""
+        assert self._stopping is not None
+        if self._departures is None or not self._settings.stop_wait or self._stopping.is_set():
+            self._shut_down()
+        elif self._delayed_stop is None:  # an orchestrator may repeat the signal
+            self._delayed_stop = asyncio.create_task(self._shut_down_later(self._departures))
+            self._delayed_stop.add_done_callback(raise_task_error)
+
+    async def _shut_down_later(self, departures: Departures) -> None:
+        await departures.wait_until_dispensable()
+        self._shut_down()
 
     def _shut_down(self) -> None:
         assert self._stopping is not None
@@ -247,7 +265,8 @@ class Server:
             is_enabled=self._settings.auto_join,
             clock_tokens=self._settings.initial_token == "clock",
         )
-        peers.on_probe = auto_join.answer_probe
+        departures = Departures(self._settings, engine, auto_join)
+        peers.on_probe = departures.answer_probe
         if cluster is not None:
             self._check_settings(cluster, node.core.configuration)
             self._enter_cluster(node, cluster, is_restart=True)
@@ -279,7 +298,9 @@ class Server:
             paths=DataPaths(self._directory.path, bootstrap.find_quarantine(self._directory.path)),
             disk_budget=self._budget,
             auto_join=auto_join,
+            departures=departures,
         )
+        departures.poll_health = context.condition.poll
         handlers = LocalHandlers(context)
         clients.dispatcher.handle_local = handlers.handle
         clients.dispatcher.handle_in_transaction = handlers.handle_in_transaction
@@ -335,6 +356,9 @@ class Server:
         ballast.start()
         rounds = asyncio.create_task(self._join_automatically(auto_join, engine))
         rounds.add_done_callback(raise_task_error)
+        removals = asyncio.create_task(departures.remove_unlisted())
+        removals.add_done_callback(raise_task_error)
+        self._departures = departures
         try:
             if cluster is None:
                 await self._unless_stopped(self._form_cluster(engine, peers))
@@ -342,6 +366,7 @@ class Server:
                 self._print_ready_message(context)
             await self._stopping.wait()
             logger.info("stopping")
+            departures.is_leaving = True
             if self._monitor is not None:
                 self._monitor.mark_stopping()
             await engine.transfer_leadership()
@@ -350,7 +375,8 @@ class Server:
             await clients.drain(2 * node.settings.election_timeout_ms / 1000)
             await engine.wait_for_disconnects()
         finally:
-            rounds.cancel()
+            for task in filter(None, (rounds, removals, self._delayed_stop)):
+                task.cancel()
             engine.stop()
             clients.stop()
             watchdog.stop()
@@ -461,7 +487,7 @@ class Server:
                 self._fail(error)
         else:
             logger.info("this node's entry in the --cluster list has changed: restarting")
-        self.must_restart = True
+        self.must_restart = self._delayed_stop is None  # after SIGTERM, exit instead
         self._stopping.set()
 
     async def _check_membership_conflict(

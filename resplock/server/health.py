@@ -49,6 +49,10 @@ class DataPaths(NamedTuple):
 
 
 _RUNBOOK = "docs/runbooks.md#a-majority-has-lost-data"
+_TLS_ADVICE = (
+    ". If you are enabling or disabling TLS, first run all nodes with --tls-cluster optional (with Helm, "
+    "tls.peers=optional and tls.allowPlaintext=true)"
+)
 
 
 class LinkLookup(Protocol):
@@ -228,9 +232,12 @@ def _unreachable(view: ClusterView, link: LinkLookup) -> Health | None:
             missing.append(f"{other.id} at {other.address} ({reason})")
     if not missing:
         return None
+    # A peer with the other TLS mode cannot explain that, and just closes the connection.
+    may_differ_in_tls = is_rejected or any("closed" in each or "reset" in each for each in missing)
     return Health(
         "leaderless",
         f"no leader is known, and there is no connection to {' and '.join(missing)}",
         ("restore connectivity between the nodes" if is_rejected else "start the missing nodes")
-        + f": {view.quorum} of {len(view.nodes)} nodes are needed to elect a leader",
+        + f": {view.quorum} of {len(view.nodes)} nodes are needed to elect a leader"
+        + (_TLS_ADVICE if may_differ_in_tls else ""),
     )

@@ -21,6 +21,7 @@ from resplock.server.disk.budget import DiskBudget, maxmemory_warnings
 from resplock.server.engine import Engine
 from resplock.server.health import DataPaths, Health, HealthTracker, assess
 from resplock.server.membership.auto_join import AutoJoin
+from resplock.server.membership.departures import Departures
 from resplock.server.memory_limit import set_limit
 from resplock.server.peers import Hello, Identity, LinkStatus
 from resplock.server.tasks import raise_task_error
@@ -114,6 +115,7 @@ class ServerContext:
     paths: DataPaths = field(default_factory=lambda: DataPaths(Path()))
     disk_budget: DiskBudget = field(default_factory=DiskBudget)
     auto_join: AutoJoin | None = None
+    departures: Departures | None = None
     rate: Rate = field(init=False)
     """The command rate of this node's clients."""
     topology: Topology = field(init=False)
@@ -136,6 +138,8 @@ class ServerContext:
         # Raft is ready, but clients are still rejected until the users file is committed.
         if health.is_serving and (wait := self.clients.startup_gate.users_file_wait) is not None:
             return Health("loading", wait.message, wait.advice)
+        if health.is_serving and self.departures is not None:
+            return self.departures.annotate(health)
         return health
 
     def run_in_background(self, work: Coroutine[Any, Any, None]) -> None:

@@ -74,6 +74,7 @@ class NodeMetrics:
         yield from _server(context)
         yield from _raft(context)
         yield from _peers(context)
+        yield from _membership(context)
         yield from _consistency(context)
         yield from _locks(context)
         yield from _memory(context)
@@ -219,6 +220,22 @@ def _peers(context: ServerContext) -> Iterator[Metric]:
         "peer_lag",
         "Number of commands by which the peer lags behind the leader.",
         [(peer.id, peer.replication_lag) for peer in peers],
+    )
+
+
+def _membership(context: ServerContext) -> Iterator[Metric]:
+    voters = context.engine.node.core.configuration.voters
+    yield _gauge("voters", "Number of voting members; 0 if the node has not joined.", len(voters))
+    departures = context.departures
+    yield _gauge(
+        "unlisted_members",
+        "With --auto-join, the number of members that are not in this node's --cluster list.",
+        0 if departures is None else len(departures.unlisted_ids),
+    )
+    yield _gauge(
+        "stop_delayed",
+        "Whether the node has received SIGTERM, and keeps running because of --stop-wait.",
+        departures is not None and departures.is_stop_delayed,
     )
 
 

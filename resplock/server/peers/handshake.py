@@ -62,6 +62,16 @@ class RejectionCode(enum.IntEnum):
     CERTIFICATE = 8
 
 
+class StopPhase(enum.IntEnum):
+    """How far a node's shutdown has progressed; see `stop_guard`."""
+
+    RUNNING = 0
+    WAITING = 1
+    """The node has received SIGTERM, and keeps running while the quorum needs it."""
+    LEAVING = 2
+    """The node may stop at any moment."""
+
+
 class WireMember(msgspec.Struct, frozen=True, array_like=True):
     """A `Member` with length-limited fields, for the wire."""
 
@@ -99,6 +109,10 @@ class JoinReport(msgspec.Struct, frozen=True, array_like=True):
     """The newest committed tombstones with the prober's ID, oldest first."""
     service: ServiceReport | None = None
     """None from 0.6.0."""
+    stop_phase: Natural = 0
+    """The sender's `StopPhase`. Not sent by 0.6.0."""
+    is_unready: bool = False
+    """Whether the sender cannot serve clients. Not sent by 0.6.0."""
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True, tag=1):

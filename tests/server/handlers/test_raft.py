@@ -406,6 +406,18 @@ class TestHealth:
         assert error in condition.message
         assert condition.advice.startswith(advice)
 
+    @pytest.mark.parametrize(
+        ("error", "mentions_tls"),
+        [("the peer closed the connection", True), ("connection refused", False)],
+    )
+    def test_advice_names_tls_migration_if_peers_hang_up(
+        self, error: str, mentions_tls: bool
+    ) -> None:
+        server = self.follower(None)
+        server.context.peers = FakePeers(None, error=error)
+        advice = server.context.condition.poll()[0].advice
+        assert ("--tls-cluster optional" in advice) == mentions_tls
+
     def test_node_with_stale_disk_is_not_serving_and_gives_advice(self) -> None:
         server = self.follower(None)
         server.engine.node.core.stale_voters = lambda: ["n2"]
