@@ -19,7 +19,7 @@ spec:
   podSelector: { matchLabels: { app: "resplock" } }
   policyTypes: [Ingress]
   ingress:
-    - ports: [{ port: 7379 }, { port: 7380 }]
+    - ports: [{ port: 7379 }, { port: 7380 }] # both, because nodes keep their old ports until they restart
     - ports: [{ port: 9379 }]
     - from: [{ podSelector: { matchLabels: { app: "resplock" } } }]
       ports: [{ port: 17379 }]
@@ -68,7 +68,8 @@ spec:
   ipFamilyPolicy: PreferDualStack
   selector: { app: "resplock" }
   ports: # appProtocol keeps service meshes from parsing the traffic as Redis's
-    - { name: redis, port: 7379, appProtocol: tcp }
+    # A named target reaches only the pods that have this port, so closing it does not cut off pods that still serve it.
+    - { name: redis, port: 7379, targetPort: redis, appProtocol: tcp }
     - { name: redis-tls, port: 7380, appProtocol: tcp }
 ---
 # A headless service that gives each node a DNS name. Nodes must be able to resolve each other before they are ready.
@@ -105,14 +106,15 @@ spec:
   serviceName: resplock-nodes
   replicas: 3 # must match both member lists and the disruption budget; see docs/kubernetes.md#scaling
   podManagementPolicy: Parallel # a new cluster bootstraps only when all nodes are reachable
+  updateStrategy: { type: RollingUpdate, rollingUpdate: {"partition":0} }
   selector: { matchLabels: { app: "resplock" } }
   template:
     metadata:
       labels:
-        app: "resplock"
-        app.kubernetes.io/name: resplock
-        app.kubernetes.io/instance: "resplock"
+        app: resplock
         app.kubernetes.io/component: server
+        app.kubernetes.io/instance: resplock
+        app.kubernetes.io/name: resplock
     spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -122,14 +124,16 @@ spec:
         fsGroup: 7379
         runAsGroup: 7379
         runAsUser: 7379
-      terminationGracePeriodSeconds: 40
+      terminationGracePeriodSeconds: 86440 # a node keeps running while the quorum needs it
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector: { matchLabels: { app: "resplock" } }
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app: resplock
+              topologyKey: kubernetes.io/hostname
+            weight: 100
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
@@ -157,12 +161,14 @@ spec:
             # 0.4.0 or earlier, set this value to resplock-nodes.
             - name: NODES_DOMAIN
               value: resplock-nodes.$(POD_NAMESPACE).svc
-            # The file takes precedence. The variable allows a rollback to the 0.5.0 image, which ignores the file.
+            # The file takes precedence. The variable is for the 0.5.0 image, which ignores the file.
             - name: RESPLOCK_CLUSTER
               value: >-
                 resplock-0=resplock-0.$(NODES_DOMAIN):7379,resplock-1=resplock-1.$(NODES_DOMAIN):7379,resplock-2=resplock-2.$(NODES_DOMAIN):7379
             - { name: RESPLOCK_CLUSTER_FILE, value: /etc/resplock/cluster/members }
             - { name: RESPLOCK_AUTO_JOIN, value: "true" }
+            - { name: RESPLOCK_AUTO_REMOVE, value: "true" }
+            - { name: RESPLOCK_STOP_WAIT, value: "86400" }
             - { name: RESPLOCK_INITIAL_TOKEN, value: clock } # fencing tokens keep increasing after a reinstall
             - { name: RESPLOCK_METRICS_PORT, value: "9379" }
             # The default maxmemory follows this size and the memory limit; see docs/kubernetes.md#sizing.
@@ -185,9 +191,11 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 300
+            terminationGracePeriodSeconds: 40
           livenessProbe:
             httpGet: { path: /livez, port: metrics }
             timeoutSeconds: 5
+            terminationGracePeriodSeconds: 40 # a node that hangs must not get the pod's long grace period
           readinessProbe:
             httpGet: { path: /readyz, port: metrics }
             periodSeconds: 1 # a removed node must leave the service well within its clients' TTLs

@@ -8,7 +8,5 @@ cluster.sh         runs a one-node Kubernetes in private namespaces
 site.py            a Kubernetes namespace, in which the drill runs the commands of docs/kubernetes.md
 programs.py        the clients and the fenced store, which run in pods
 checker.py         checks the store's record; test_checker.py tests it
-drill_chart.py     operations on a release with default values
-drill_secure.py    a release with TLS, client certificates, a users file and the console
-drill_manifest.py  the manifest, applied over an installation of 0.5.0
+drill_*.py         the drills, each in a namespace of its own; the docstring of each says what it covers
 """

@@ -14,8 +14,8 @@ from tests.kubernetes.images import Builder
 
 HERE = Path(__file__).parent
 _PYTEST = (
-    *(sys.executable, "-m", "pytest", "-x", "-v", "-s", "--timeout=2400"),
-    *("-n", "6", "--dist=loadfile"),  # the modules mostly wait, each in its own namespace
+    *(sys.executable, "-m", "pytest", "-x", "-v", "-s", "--timeout=3600"),
+    *("-n", "4", "--dist=loadfile"),  # the modules mostly wait, each in its own namespace
     *("-o", "python_files=drill_*.py", "-o", f"testpaths={HERE}"),
 )
 

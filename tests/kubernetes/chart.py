@@ -7,13 +7,17 @@ import re
 import subprocess
 from pathlib import Path
 
+from resplock.cli.serve import serve
+
 ROOT = Path(__file__).parents[2]
 CHART = ROOT / "deploy" / "helm" / "resplock"
 MANIFEST = ROOT / "deploy" / "kubernetes.yaml"
 MANIFEST_VALUES = CHART.parent / "manifest-values.yaml"
+PRODUCTION_VALUES = CHART / "values-production.yaml"
 ALERTS = ROOT / "deploy" / "prometheus-alerts.yml"
 ALERTS_COPY = CHART / "files" / ALERTS.name
 """A chart can read only its own files, and Helm warns about symbolic links."""
+SETTINGS = CHART / "files" / "settings.txt"
 
 _HEADER = """\
 # Generated from deploy/helm by `make chart`. See docs/kubernetes.md, also before you upgrade or scale.
@@ -48,6 +52,13 @@ def manifest() -> str:
     return _HEADER + text.removeprefix("---\n")
 
 
+def settings() -> str:
+    """Return the names of the server's settings, one per line. The chart rejects any other name."""
+    names = {each.name or "" for each in serve.params} - {"is_check"}
+    return "".join(f"{name.replace('_', '-')}\n" for name in sorted(names))
+
+
 if __name__ == "__main__":
     ALERTS_COPY.write_text(ALERTS.read_text())
+    SETTINGS.write_text(settings())
     MANIFEST.write_text(manifest())

@@ -24,7 +24,7 @@ Objects = dict[str, Any]
 
 EVERYTHING = """
 replicas: 5
-image: {repository: registry.example.com/resplock, tag: 7, pullPolicy: Always}
+image: {repository: registry.example.com/resplock, tag: 20261228, pullPolicy: Always}
 imagePullSecrets: [{name: registry}]
 auth: {existingSecret: logins, usersKey: users, user: ops}
 tls: {enabled: true, issuerRef: {name: ca}, clientCertificates: required, clientSecret: client}
@@ -39,7 +39,17 @@ priorityClassName: high
 podAnnotations: {a: b}
 podLabels: {team: c}
 podSecurityContext: {runAsUser: null, runAsGroup: null, fsGroup: null}
-service: {annotations: {a: b}, ipFamilyPolicy: SingleStack}
+service:
+  {annotations: {a: b}, ipFamilyPolicy: SingleStack, type: LoadBalancer, loadBalancerSourceRanges: ["::/0"]}
+commonLabels: {tier: storage}
+clusterDomain: example.internal
+serviceAccount: {create: true, annotations: {a: b}}
+extraEnv: [{name: TZ, value: UTC}]
+updateStrategy: {rollingUpdate: {partition: 2}}
+safeguards: {stopWaitSeconds: 2000000}
+affinity:
+  nodeAffinity: {preferredDuringSchedulingIgnoredDuringExecution: [{weight: 1, preference: {}}]}
+  podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: rack}]}
 networkPolicy: {clients: [{podSelector: {matchLabels: {locks: "yes"}}}]}
 console: {enabled: true}
 backup: {existingClaim: backups}
@@ -49,6 +59,9 @@ VALID = {
     "defaults": "",
     "everything": EVERYTHING,
     "manifest": chart.MANIFEST_VALUES.read_text(),
+    "production": chart.PRODUCTION_VALUES.read_text(),
+    "values of 0.6.0, as with --reuse-values": "{safeguards: null, serviceAccount: null, affinity: null, "
+    "updateStrategy: null, commonLabels: null, clusterDomain: null, extraEnv: null, service: {type: null}}",
     "one node": "{replicas: 1, auth: {password: 'a: \"b\"'}, console: {enabled: true}}",
     "nine nodes": "{replicas: 9, spread: {zones: none, hosts: none}}",
     "enabling TLS": "tls: {enabled: true, allowPlaintext: true, peers: optional}",
@@ -88,6 +101,14 @@ REJECTED = {
     "tls: {enabled: true, issuerRef: {name: a}, existingSecret: b}": "only one",
     "tls: {enabled: true, clientCertificates: required}": "tls.clientSecret",
     "settings: {cluster: a}": "settings.cluster is not allowed",
+    "settings: {log-fromat: json}": "settings.log-fromat is not a setting",
+    "resources: {limits: {cpu: 250m}}": "requests.cpu .* exceeds",
+    "resources: {limits: {cpu: 0.4}}": "requests.cpu .* exceeds",
+    "resources: {limits: {cpu: two}}": "limits.cpu .* expected a number",
+    "extraEnv: [{name: RESPLOCK_DATA_DIR, value: /tmp}]": "cannot set RESPLOCK_DATA_DIR",
+    "updateStrategy: {rollingUpdate: {maxUnavailable: 2}}": "maxUnavailable",
+    "updateStrategy: {type: OnDelete, rollingUpdate: {partition: 1}}": "OnDelete",
+    "commonLabels: {app: a}": "commonLabels.app is not allowed",
     "podLabels: {app: a}": "podLabels.app is not allowed",
 }
 
@@ -131,6 +152,10 @@ def test_generated_manifest_is_current() -> None:
     assert chart.MANIFEST.read_text() == chart.manifest(), "run `make chart`"
 
 
+def test_list_of_settings_is_current() -> None:
+    assert chart.SETTINGS.read_text() == chart.settings(), "run `make chart`"
+
+
 def test_chart_has_version_of_server() -> None:
     described = yaml.safe_load((CHART / "Chart.yaml").read_text())
     assert described["version"] == described["appVersion"] == __version__
@@ -172,18 +197,22 @@ def test_variables_are_settings_of_server() -> None:
     settings = {f"RESPLOCK_{each.name.upper()}" for each in serve.params}
     for_clients = {"RESPLOCK_URL", "RESPLOCK_USER", "RESPLOCK_CERT", "RESPLOCK_KEY"}
     found = variables(render(EVERYTHING))
-    assert set(found) - settings - for_clients == {"POD_NAMESPACE", "NODES_DOMAIN"}
+    assert set(found) - settings - for_clients == {"POD_NAMESPACE", "NODES_DOMAIN", "TZ"}
+    assert found["RESPLOCK_STOP_WAIT"] == "2000000"
     assert found["RESPLOCK_SNAPSHOT_ENTRIES"] == "10000000"
     assert (found["RESPLOCK_MAXMEMORY"], found["RESPLOCK_DISK_SIZE"]) == ("300mb", "4864mb")
 
 
-def test_manifest_can_replace_that_of_0_5_0() -> None:
-    shown = ["git", "show", f"{COMMITS['0.5.0']}:deploy/kubernetes.yaml"]
+@pytest.mark.parametrize("version", ["0.5.0", "0.6.0"])
+def test_manifest_can_replace_that_of_release(version: str) -> None:
+    shown = ["git", "show", f"{COMMITS[version]}:deploy/kubernetes.yaml"]
     old = parse(subprocess.check_output(shown, cwd=ROOT, text=True))
     new = parse(chart.MANIFEST.read_text())
     assert set(old) <= set(new)
     assert not any("namespace" in each["metadata"] for each in new.values())
     for name, each in old.items():
+        if "spec" not in each:
+            continue  # the member list
         for field in (
             "selector",
             "podSelector",
@@ -222,25 +251,68 @@ def test_two_releases_share_no_name_or_selector() -> None:
 
 @pytest.mark.parametrize("replicas", range(1, 10))
 def test_replicas_determine_lists_budget_and_removals(replicas: int) -> None:
-    objects = render(f"replicas: {replicas}", "--is-upgrade")
+    objects = render(f"{{replicas: {replicas}, image: {{tag: 0.7.0}}}}", "--is-upgrade")
     listed = [f"resplock-{n}=resplock-{n}.resplock-nodes.locks.svc:7379" for n in range(replicas)]
-    assert variables(objects)["RESPLOCK_CLUSTER"].split(",") == listed
+    assert objects["ConfigMap/resplock-members"]["data"]["variable"].split(",") == listed
     file = objects["ConfigMap/resplock-members"]["data"]["members"]
     assert file.replace("${NODES_DOMAIN}", "resplock-nodes.locks.svc").split() == listed
     available = objects["PodDisruptionBudget/resplock"]["spec"]["minAvailable"]
     assert available == (replicas if replicas < 3 else replicas - 1)
     for name, phase in (("scale-down", "pre"), ("scaled-down", "post")) * (replicas < 9):
         job = objects[f"Job/resplock-{name}"]
-        assert job["metadata"]["annotations"]["helm.sh/hook"] == f"{phase}-upgrade,{phase}-rollback"
+        assert job["metadata"]["annotations"]["helm.sh/hook"] == f"{phase}-upgrade"
         args = job["spec"]["template"]["spec"]["containers"][0]["args"]
         removed = sorted(each for each in args if each.startswith("resplock"))
         assert removed == [f"resplock-{n}" for n in range(replicas, 9)]
         assert ("--unlisted" in args) == (phase == "post")
 
 
+def test_scaling_restarts_no_pod() -> None:
+    three, five = (render(f"replicas: {n}")["StatefulSet/resplock"]["spec"] for n in (3, 5))
+    assert three["template"] == five["template"]
+
+
+@pytest.mark.parametrize(
+    ("tag", "hooks"), [("0.5.0", []), ("0.6.0", ["pre-rollback"]), ("0.7.0", [])]
+)
+def test_only_0_6_images_have_rollback_hook(tag: str, hooks: list[str]) -> None:
+    jobs = [each for each in render(f"image: {{tag: {tag}}}").values() if each["kind"] == "Job"]
+    assert [job["metadata"]["annotations"]["helm.sh/hook"] for job in jobs] == hooks
+
+
+def test_values_reach_every_object_and_pod() -> None:
+    profile = {"type": "Localhost", "localhostProfile": "locks.json"}
+    flag = f"--set-json=podSecurityContext.seccompProfile={json.dumps(profile)}"
+    objects = render(EVERYTHING, flag, "--is-upgrade")
+    objects["restore"] = render(EVERYTHING, flag, "--set=restore=true")["Pod/resplock-restore"]
+    for each in objects.values():
+        assert each["metadata"]["namespace"] == "locks"
+        assert each["metadata"]["labels"]["tier"] == "storage"
+        spec = each.get("spec", {})
+        fixed = [spec.get(key) for key in ("selector", "podSelector", "volumeClaimTemplates")]
+        assert "tier" not in json.dumps(fixed)
+    assert len(list(pods(objects))) == 7
+    for pod in pods(objects):
+        assert pod["metadata"]["labels"].items() >= {"team": "c", "tier": "storage"}.items()
+        assert pod["metadata"]["annotations"]["a"] == "b"
+        assert pod["spec"]["securityContext"]["seccompProfile"] == profile
+        assert pod["spec"]["containers"][0]["image"].endswith("/resplock:20261228")
+        assert "nodeAffinity" in pod["spec"]["affinity"]
+    nodes = objects["StatefulSet/resplock"]["spec"]
+    assert nodes["updateStrategy"] == {"type": "RollingUpdate", "rollingUpdate": {"partition": 2}}
+    assert nodes["template"]["spec"]["serviceAccountName"] == "resplock"
+    (rules,) = nodes["template"]["spec"]["affinity"]["podAntiAffinity"].values()
+    assert [each["topologyKey"] for each in rules] == ["rack", "kubernetes.io/hostname"]
+    assert objects["Service/resplock"]["spec"]["type"] == "LoadBalancer"
+    names = objects["Certificate/resplock"]["spec"]["dnsNames"]
+    assert "resplock.locks.svc.example.internal" in names
+
+
 def test_tls_closes_plaintext_port_and_keeps_node_key_from_clients() -> None:
     objects = render("{tls: {enabled: true}, console: {enabled: true}, backup: {existingClaim: a}}")
-    assert not re.search(r'[Pp]ort": 7379|redis://', json.dumps(objects))
+    assert not re.search(r'containerPort": 7379|redis://', json.dumps(objects))
+    # The Service's plaintext port reaches only pods that declare it, and so have not restarted yet.
+    assert objects["Service/resplock"]["spec"]["ports"][0]["targetPort"] == "redis"
     for pod in pods(objects):
         (secret,) = (each["secret"] for each in pod["spec"]["volumes"] if each["name"] == "tls")
         if pod["metadata"]["labels"]["app"] == "resplock":

@@ -129,11 +129,11 @@ start kube-proxy --kubeconfig kubeconfig --proxy-mode nftables --conntrack-max-p
 start coredns -conf Corefile
 
 # A claim binds one of these volumes, and none is used twice. lost+found makes them look like new file systems.
-for n in $(seq 80); do
+for n in $(seq 200); do
     mkdir -p "volumes/$n/lost+found"
     cat <<END
 ---
-{apiVersion: v1, kind: PersistentVolume, metadata: {name: v$n}, spec: {capacity: {storage: 1Gi},
+{apiVersion: v1, kind: PersistentVolume, metadata: {name: v$n}, spec: {capacity: {storage: 100Gi},
  accessModes: [ReadWriteOnce], local: {path: "$state/volumes/$n"},
  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: Exists}]}]}}}}
 END

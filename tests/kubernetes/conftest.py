@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.kubernetes.site import Release, Site, Workload
+from tests.kubernetes.site import Release, Site, Workload, documented
 
 _SITES: list[Site] = []
 
@@ -27,6 +27,17 @@ def release(site: Site) -> Release:
     output = release.follow("helm test")
     assert "3 nodes, 3 up" in output
     assert " of 81.0 MiB" in output  # maxmemory fits the volume
+    return release
+
+
+@pytest.fixture(scope="module")
+def production_release(site: Site) -> Release:
+    """A release with the production values, and so with TLS."""
+    release = Release(site)
+    release.use_production_values()
+    site.run(documented("helm test").splitlines()[0])  # creates the Secret
+    release.follow("values-production.yaml")
+    site.run("helm test resplock")
     return release
 
 

@@ -54,6 +54,10 @@ def test_kubectl_scale_never_risks_quorum(release: Release, workload: Workload) 
         site.run("kubectl scale statefulset/resplock --replicas=2")
         until(lambda: len(release.pods()) == 2, "resplock-2 to stop")
         assert not any(site.evict(name) for name in release.pods())
+
+    with workload.step("kubectl scale to 1"):
+        site.run("kubectl scale statefulset/resplock --replicas=1")
+        release.wait_for_report(0, "the quorum needs it without resplock-2")
         site.run(release.adapt(documented("helm upgrade")).strip() + " --force-conflicts")
         release.wait_until_healthy()
 
@@ -66,9 +70,15 @@ def test_lost_volume_is_replaced(release: Release, workload: Workload) -> None:
     assert release.site.get("pvc/data-resplock-1")["spec"]["volumeName"] != volume
 
 
-def test_deleting_all_pods_keeps_locks(release: Release, workload: Workload) -> None:
+def test_deleting_all_pods_restarts_them_in_turn(release: Release, workload: Workload) -> None:
+    with workload.step("all pods deleted"):
+        release.site.run("kubectl delete pods --selector app=resplock")
+        release.wait_until_healthy()
+
+
+def test_killing_all_pods_keeps_locks(release: Release, workload: Workload) -> None:
     assert release.acquire("before-outage")
-    with workload.step("all pods deleted", Impact.OUTAGE):
+    with workload.step("all pods killed", Impact.OUTAGE):
         release.site.run("kubectl delete pods --selector app=resplock --grace-period=1")
         release.wait_until_healthy()
     assert not release.acquire("before-outage")

@@ -1,4 +1,4 @@
-"""deploy/kubernetes.yaml, applied over an installation of 0.5.0."""
+"""deploy/kubernetes.yaml with deploy/kubernetes-tls.yaml, applied over an installation of 0.6.0."""
 
 from __future__ import annotations
 
@@ -25,10 +25,8 @@ def apply(release: Release, manifest: str, image: str) -> None:
     release.wait_until_healthy()
 
 
-def versions(release: Release) -> set[str]:
-    images = {pod["spec"]["containers"][0]["image"] for pod in release.pods().values()}
-    assert len(images) == 1
-    return {node["version"] for node in release.status()["nodes"]} - {None}
+def images(release: Release) -> set[str]:
+    return {pod["spec"]["containers"][0]["image"] for pod in release.pods().values()}
 
 
 @pytest.fixture(scope="module")
@@ -40,23 +38,30 @@ def previous_manifest(site: Site) -> str:
 def release(site: Site, previous_manifest: str) -> Release:
     release = Release(site)
     site.run(documented("helm test").splitlines()[0])  # creates the Secret
+    release.follow("resplock certs")
+    release.follow("kubernetes-tls.yaml")
     apply(release, previous_manifest, PREVIOUS_IMAGE)
     return release
+
+
+@pytest.fixture(scope="module")
+def workload(release: Release) -> Workload:
+    return Workload.with_tls(release)
 
 
 def test_upgrade_and_rollback_keep_locks(
     release: Release, workload: Workload, previous_manifest: str
 ) -> None:
     site = release.site
-    with workload.step("upgrade from 0.5.0"):
+    with workload.step("upgrade from 0.6.0"):
         apply(release, MANIFEST.read_text(), IMAGE)
-    assert PREVIOUS_TAG not in versions(release)
+    assert images(release) == {IMAGE}
     assert f"feature level {levels.NEWEST}" in release.status()["upgrade"]
     with workload.step("rollback of the image"):
         site.run(f"kubectl set image statefulset/resplock resplock={PREVIOUS_IMAGE}")
         site.run("kubectl rollout status statefulset/resplock")
         release.wait_until_healthy()
-    assert versions(release) == {PREVIOUS_TAG}
+    assert images(release) == {PREVIOUS_IMAGE}
     with workload.step("rollback of the manifest"):
         apply(release, previous_manifest, PREVIOUS_IMAGE)
     with workload.step("upgrade to the newest level"):

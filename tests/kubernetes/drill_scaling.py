@@ -2,13 +2,34 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.kubernetes.site import (
     Release,
     Workload,
     documented,
-    is_ready,
-    until,
 )
+
+
+@pytest.fixture(scope="module")
+def release(production_release: Release) -> Release:
+    return production_release
+
+
+@pytest.fixture(scope="module")
+def workload(release: Release) -> Workload:
+    return Workload.with_tls(release)
+
+
+def test_scaling_3_1_3_restarts_no_pod(release: Release, workload: Workload) -> None:
+    first = release.uids()["resplock-0"]
+    with workload.step("scaling to 1"):
+        release.upgrade(replicas=1)
+    release.wait_for_report(0, "unavailable whenever a node restarts")
+    assert release.metric(0, "resplock_voters") == 1
+    with workload.step("scaling back to 3"):
+        release.upgrade(replicas=3)
+    assert release.uids()["resplock-0"] == first
 
 
 def test_scaling_3_5_3_5_keeps_locks(release: Release, workload: Workload) -> None:
@@ -18,8 +39,7 @@ def test_scaling_3_5_3_5_keeps_locks(release: Release, workload: Workload) -> No
     workload.evict_all_allowed(rounds=1)
 
     with workload.step("refused scale-down"):
-        site.run("kubectl set image pod/resplock-1 resplock=localhost/missing")
-        until(lambda: not is_ready(release.pods()["resplock-1"]), "resplock-1 to stop")
+        release.break_node(1)
         release.values["replicas"] = 3
         assert not site.succeeds(release.adapt(documented("helm upgrade")))
         reason = site.run("kubectl logs job/resplock-scale-down")
@@ -35,5 +55,5 @@ def test_scaling_3_5_3_5_keeps_locks(release: Release, workload: Workload) -> No
         release.upgrade(replicas=5)
     with workload.step("rollback to 3"):
         release.values["replicas"] = 3
-        release.follow("helm rollback")
+        release.follow("helm rollback resplock --wait")
         release.wait_until_healthy()

@@ -10,9 +10,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.kubernetes.site import Release, Site, Workload, documented, until
-
-FILES = "ssl_ca_certs=/client/ca.crt&ssl_certfile=/client/tls.crt&ssl_keyfile=/client/tls.key"
+from tests.kubernetes.site import (
+    DIRECT,
+    TLS_FILES,
+    Release,
+    Site,
+    Workload,
+    client_files,
+    documented,
+    until,
+)
 
 
 def users_file(revision: int, *passwords: str) -> str:
@@ -24,11 +31,6 @@ def users_file(revision: int, *passwords: str) -> str:
         f"revision {revision}\nuser default off\nuser ops on {admin} ~* &* +@all\n"
         f"user app on {' '.join(hashes)} ~* &* +@all -@dangerous\n"
     )
-
-
-def client_files(directory: Path) -> dict[str, str]:
-    names = {"ca.crt": "ca.crt", "tls.crt": "client.crt", "tls.key": "client.key"}
-    return {key: (directory / name).read_text() for key, name in names.items()}
 
 
 @pytest.fixture(scope="module")
@@ -54,7 +56,7 @@ def release(site: Site) -> Release:
 @pytest.fixture(scope="module")
 def workload(release: Release) -> Workload:
     files = client_files(release.site.directory / "first")
-    return Workload(release, f"rediss://shop-resplock:7380?{FILES}", "app:one", **files)
+    return Workload(release, f"rediss://shop-resplock:7380?{TLS_FILES}", "app:one", **files)
 
 
 def is_plaintext_open(release: Release) -> bool:
@@ -68,7 +70,6 @@ def test_plaintext_port_is_closed(release: Release) -> None:
 
 
 def test_console_logs_in_over_ipv4_and_ipv6(release: Release) -> None:
-    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     ipv4, ipv6 = release.site.get("service shop-resplock-console")["spec"]["clusterIPs"]
     for host in (ipv4, f"[{ipv6}]"):
         login = urllib.request.Request(
@@ -76,7 +77,7 @@ def test_console_logs_in_over_ipv4_and_ipv6(release: Release) -> None:
             b'{"user": "ops", "password": "admin-password"}',
             {"Content-Type": "application/json"},
         )
-        with direct.open(login, timeout=30) as reply:
+        with DIRECT.open(login, timeout=30) as reply:
             assert "Set-Cookie" in reply.headers
 
 
@@ -160,8 +161,7 @@ def test_second_release_enables_tls_while_running(release: Release, workload: Wo
     with workload.step("beside a second release"), other_workload.step("enabling TLS"):
         other.upgrade(tls={"enabled": True, "allowPlaintext": True, "peers": "optional"})
         files = client_files(site.directory / "certs")
-        other_workload.configure(url=f"rediss://resplock:7380?{FILES}", **files)
-    other_workload.stop()
-    other.upgrade(tls={"enabled": True})
+        other_workload.configure(url=f"rediss://resplock:7380?{TLS_FILES}", **files)
+        other.upgrade(tls={"enabled": True})
     assert not is_plaintext_open(other)
     site.run("helm test resplock")

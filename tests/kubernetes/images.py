@@ -17,13 +17,19 @@ from tests.releases.checkout import COMMITS
 
 REPOSITORY = "localhost/resplock"
 CURRENT_TAG = "current"
-PREVIOUS_TAG = "0.5.0"
+PREVIOUS_TAG = "0.6.0"
 
 _CACHE = ROOT / ".tools" / "kubernetes-images"
 _CONTAINERFILE = "deploy/Containerfile"
 _SOURCES = ("resplock", "scripts", "Makefile", "pyproject.toml", _CONTAINERFILE)
 """The files that determine what the image does."""
 _SITE_PACKAGES = "/usr/lib/resplock/lib/python3.11/site-packages"
+_COMPILATION = (
+    r"gcc git libc6-dev make python3-dev "
+    r"|make compile-release \\\s+&& "
+    r"|RESPLOCK_MACHINE_CODE=.*\\\s+"
+)
+"""The parts of the Containerfile that only the compiled build needs."""
 
 
 class Builder:
@@ -51,13 +57,17 @@ class Builder:
         return self._cached("base", "bookworm", "localhost/pause:1", build)
 
     def previous(self) -> Path:
-        """Return the image of the previous release, built from its own Containerfile."""
+        """Return the image of the previous release, built from its own Containerfile, but not compiled."""
         commit = COMMITS[PREVIOUS_TAG]
 
         def build(name: str) -> None:
             context = self._directory / "previous"
             _run("git", "clone", "--quiet", "--no-checkout", ROOT, context)
             _run("git", "-C", context, "checkout", "--quiet", commit)
+            file = context / _CONTAINERFILE
+            steps, count = re.subn(_COMPILATION, "", file.read_text())
+            assert count == 3, f"the Containerfile of {PREVIOUS_TAG} compiles in other steps"
+            file.write_text(steps)
             self._build_containerfile(name, context)
 
         return self._cached("previous", commit, f"{REPOSITORY}:{PREVIOUS_TAG}", build)

@@ -93,6 +93,10 @@ def _hold(name: str) -> None:
             if lock.lost or not lock.remaining:
                 _record("lost", name, reason=str(lock.lost and lock.lost.reason), **hold)
                 break
+            if (
+                _SETTINGS / "url"
+            ).read_text() != url:  # move to the new port, as a redeployment would
+                break
             _record("write", name, at_s=at_s, **hold)
             time.sleep(_WRITE_INTERVAL_S)
         try:

@@ -10,24 +10,39 @@ import socket
 import subprocess
 import sys
 import time
+import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
 import pytest
+import yaml
 
 from tests.kubernetes import programs
-from tests.kubernetes.chart import ROOT
+from tests.kubernetes.chart import PRODUCTION_VALUES, ROOT
 from tests.kubernetes.checker import Event, Impact, longest_gap_s, violations
 from tests.kubernetes.images import CURRENT_TAG, REPOSITORY
 
 Value = TypeVar("Value")
 
+DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 IMAGE = f"{REPOSITORY}:{CURRENT_TAG}"
-_DEADLINE_S = 240.0
-_POLL_INTERVAL_S = 1.0
+TLS_FILES = "ssl_ca_certs=/client/ca.crt&ssl_certfile=/client/tls.crt&ssl_keyfile=/client/tls.key"
+"""The URL parameters of a client with TLS."""
+_DEADLINE_S = 300.0
+_ROLLOUT_DEADLINE_S = 600.0
+_UPGRADE = "helm upgrade resplock deploy/helm/resplock -f values.yaml"
+_POLL_INTERVAL_S = 2.0
 """Most conditions run kubectl, which takes CPU time from the cluster."""
+
+
+def drill_directory() -> Path:
+    """Return the state directory of the private cluster. Exits outside of it."""
+    # The drill deletes releases and volumes, so it must never use the developer's own cluster.
+    if "DRILL_DIRECTORY" not in os.environ:
+        pytest.exit("the drill runs only through `make test-kubernetes`", returncode=1)
+    return Path(os.environ["DRILL_DIRECTORY"])
 
 
 def documented(text: str, page: str = "kubernetes.md") -> str:
@@ -39,11 +54,11 @@ def documented(text: str, page: str = "kubernetes.md") -> str:
     return block
 
 
-def until(condition: Callable[[], Value], what: str) -> Value:
+def until(condition: Callable[[], Value], what: str, deadline_s: float = _DEADLINE_S) -> Value:
     """Poll until the function returns a true value, and return it."""
-    deadline = time.monotonic() + _DEADLINE_S
+    deadline = time.monotonic() + deadline_s
     while not (value := condition()):
-        assert time.monotonic() < deadline, f"not within {_DEADLINE_S:g} s: {what}"
+        assert time.monotonic() < deadline, f"not within {deadline_s:g} s: {what}"
         time.sleep(_POLL_INTERVAL_S)
     return value
 
@@ -52,10 +67,7 @@ class Site:
     """A namespace that enforces the restricted Pod Security Standard, and an operator's working directory."""
 
     def __init__(self, namespace: str, directory: Path) -> None:
-        # The drill deletes releases and volumes, so it must never use the developer's own cluster.
-        if "DRILL_DIRECTORY" not in os.environ:
-            pytest.exit("the drill runs only through `make test-kubernetes`", returncode=1)
-        kubeconfig = Path(os.environ["DRILL_DIRECTORY"], "kubeconfig").read_text()
+        kubeconfig = (drill_directory() / "kubeconfig").read_text()
         (directory / "kubeconfig").write_text(
             kubeconfig.replace("user: u}", f"user: u, namespace: {namespace}}}")
         )
@@ -115,15 +127,15 @@ class Site:
         return done.returncode == 0
 
     @contextmanager
-    def port_forward(self) -> Iterator[None]:
-        """Run the documented `kubectl port-forward`."""
+    def port_forward(self, page: str = "kubernetes.md", port: int = 7379) -> Iterator[None]:
+        """Run a page's `kubectl port-forward`."""
 
         def is_open() -> bool:
             assert process.poll() is None, "kubectl port-forward has exited"
-            return ":1CD3 00000000:0000 0A" in Path("/proc/net/tcp").read_text()  # 7379 listens
+            return f":{port:X} 00000000:0000 0A" in Path("/proc/net/tcp").read_text()  # listening
 
-        words = documented("port-forward").split()
-        with Path(os.environ["DRILL_DIRECTORY"], "port-forward").open("w") as mutex:
+        words = documented("port-forward", page).replace("7379", str(port)).split()
+        with (drill_directory() / "port-forward").open("w") as mutex:
             fcntl.flock(mutex, fcntl.LOCK_EX)  # the drill's modules run concurrently
             process = subprocess.Popen(words, env=self.environment, stdout=subprocess.DEVNULL)
             try:
@@ -144,8 +156,8 @@ class Site:
         ).stdout
 
     def delete(self) -> None:
-        self.run("kubectl delete statefulsets,deployments,cronjobs,jobs --all --wait=false")
-        self.run("kubectl delete pods --all --grace-period=1")
+        self.run("kubectl delete statefulsets,deployments,cronjobs,jobs --all --cascade=orphan")
+        self.run("kubectl delete pods --all --grace-period=1 --wait=false")
         self.run(f"kubectl delete namespace {self.namespace} --wait=false")
 
 
@@ -160,6 +172,19 @@ class Release:
             "resources": {"requests": {"cpu": "10m", "memory": "128Mi"}},  # to fit a small machine
         }
 
+    def use_production_values(self) -> None:
+        """Use the production values, scaled to one small machine, and create what they need."""
+        values = yaml.safe_load(PRODUCTION_VALUES.read_text())
+        values["spread"]["hosts"] = "preferred"
+        values["resources"]["requests"] = self.values["resources"]["requests"]
+        self.values = values | {"image": self.values["image"]}
+        self.follow("resplock certs")
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+        self.site.apply("PersistentVolumeClaim", values["backup"]["existingClaim"], spec=claim)
+        for kind in ("ServiceMonitor", "PrometheusRule"):
+            self.site.run("kubectl apply --server-side -f -", json.dumps(_definition(kind)))
+        self.site.run("kubectl wait crd --all --for=condition=Established")
+
     def adapt(self, commands: str) -> str:
         """Write values.yaml, and return the commands for this release."""
         (self.site.directory / "values.yaml").write_text(json.dumps(self.values))
@@ -167,14 +192,65 @@ class Release:
         objects = r'(?:generic |exec |host "?(?:\*\.)?)'
         return re.sub(rf"({objects})resplock", rf"\1{self.name}", commands)
 
-    def follow(self, text: str) -> str:
+    def follow(self, text: str, page: str = "kubernetes.md") -> str:
         """Run the documented commands that contain `text`, and return their output."""
-        return self.site.run(self.adapt(documented(text)))
+        return self.site.run(self.adapt(documented(text, page)))
 
     def upgrade(self, **values: Any) -> None:
         self.values |= values
         self.follow("helm upgrade")
         self.wait_until_healthy()
+
+    def start_upgrade(self, flags: str = "", **values: Any) -> None:
+        """Upgrade, and do not wait for the rollout."""
+        self.values |= values
+        self.site.run(self.adapt(f"{_UPGRADE} {flags}"))
+
+    def rejection(self, **values: Any) -> str:
+        """Try an upgrade that must be rejected before it changes anything. Return the reason."""
+        before = self.site.get(f"statefulset/{self.name}")["metadata"]["generation"]
+        kept, self.values = self.values, self.values | values
+        done = self.site.attempt(self.adapt(_UPGRADE))
+        self.values = kept
+        assert done.returncode, "the upgrade was accepted"
+        assert self.site.get(f"statefulset/{self.name}")["metadata"]["generation"] == before
+        return done.stderr
+
+    def apply_rendered(self, **values: Any) -> None:
+        """Apply the rendered chart, and do not wait for the rollout."""
+        self.values |= values
+        self.follow("manifest-values.yaml")
+
+    def revision(self) -> int:
+        """Return the number of the latest revision, which must be deployed."""
+        latest = json.loads(self.site.run(f"helm history {self.release} --output=json"))[-1]
+        assert latest["status"] == "deployed", latest
+        return latest["revision"]
+
+    def break_node(self, number: int) -> None:
+        """Keep a node down until its pod is deleted."""
+        pod = f"{self.name}-{number}"
+        self.site.run(f"kubectl set image pod/{pod} resplock=localhost/missing")
+        until(lambda: not is_ready(self.pods()[pod]), f"{pod} to stop")
+
+    def wait_for_report(self, number: int, text: str) -> str:
+        """Wait until `resplock status` in a pod shows a text, and return its output."""
+        command = f"kubectl exec {self.name}-{number} -- resplock status"
+
+        def report() -> str:
+            output = self.site.attempt(command).stdout
+            return output if text in output else ""
+
+        return until(report, f"{self.name}-{number} to report: {text}")
+
+    def metric(self, number: int, name: str) -> float:
+        address = self.pods()[f"{self.name}-{number}"]["status"]["podIP"]
+        with DIRECT.open(f"http://{address}:9379/metrics", timeout=30) as reply:
+            (value,) = re.findall(rf"^{name} (\S+)$", reply.read().decode(), re.MULTILINE)
+        return float(value)
+
+    def uids(self) -> dict[str, str]:
+        return {name: pod["metadata"]["uid"] for name, pod in self.pods().items()}
 
     def pods(self) -> dict[str, Any]:
         items = self.site.get(f"pods --selector app={self.name}")["items"]
@@ -197,6 +273,11 @@ class Release:
         wanted = [f"{self.name}-{n}" for n in range(self.values.get("replicas", 3))]
 
         def is_healthy() -> bool:
+            state = self.site.get(f"statefulset/{self.name}")
+            if state["status"].get("observedGeneration") != state["metadata"]["generation"]:
+                return False
+            if state["status"].get("updatedReplicas") != len(wanted):
+                return False
             pods = self.pods()
             if sorted(pods) != wanted or not all(map(is_ready, pods.values())):
                 return False
@@ -209,9 +290,32 @@ class Release:
             ]
             return sorted(each["id"] for each in linked) == wanted and len(nodes) == len(wanted)
 
-        until(is_healthy, f"a healthy cluster of {len(wanted)}")
+        until(is_healthy, f"a healthy cluster of {len(wanted)}", _ROLLOUT_DEADLINE_S)
         restarts = {name: restart_count(pod) for name, pod in self.pods().items()}
         assert not any(restarts.values()), f"nodes have crashed: {restarts}"
+
+
+def _definition(kind: str) -> dict[str, Any]:
+    """Return a definition that lets Kubernetes store a resource of the Prometheus Operator."""
+    group, plural = "monitoring.coreos.com", f"{kind.lower()}s"
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    return {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": f"{plural}.{group}"},
+        "spec": {
+            "group": group,
+            "scope": "Namespaced",
+            "names": {"kind": kind, "plural": plural},
+            "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+        },
+    }
+
+
+def client_files(directory: Path) -> dict[str, str]:
+    """Return a client's TLS files from the output of `resplock certs`."""
+    names = {"ca.crt": "ca.crt", "tls.crt": "client.crt", "tls.key": "client.key"}
+    return {key: (directory / name).read_text() for key, name in names.items()}
 
 
 def is_ready(pod: Any) -> bool:
@@ -255,6 +359,13 @@ class Workload:
         with self.step("start of the clients"):
             pass
 
+    @classmethod
+    def with_tls(cls, release: Release) -> Workload:
+        """Return clients that use the first password, and the documented test certificates."""
+        files = client_files(release.site.directory / "certs")
+        url = f"rediss://{release.name}:7380?{TLS_FILES}"
+        return cls(release, url, "default:first-password", **files)
+
     def _start(self, suffix: str, *arguments: str) -> str:
         mounts = [{"name": each, "mountPath": f"/{each}"} for each in ("code", "client")]
         spec = pod_spec(["python", "/code/programs.py", *arguments], volumeMounts=mounts)
@@ -268,9 +379,6 @@ class Workload:
     def _is_store_listening(self) -> bool:
         with socket.socket() as probe:
             return probe.connect_ex((self._store, programs.PORT)) == 0
-
-    def stop(self) -> None:
-        self._site.run(f"kubectl delete pods --selector app={self._name} --grace-period=1")
 
     def configure(self, **settings: str) -> None:
         """Change the clients' URL, login or TLS files, and wait until both clients have the change."""
@@ -304,6 +412,11 @@ class Workload:
             return events if new == self._clients and is_kept else []
 
         return until(progress, "both clients to take locks")
+
+    def run_for(self, seconds: float) -> None:
+        """Return once the clients have written under the kept lock for this long."""
+        end_s = time.monotonic() + seconds
+        until(lambda: self._last_write(programs.KEPT)["at_s"] > end_s, "the clients to write")
 
     def _last_write(self, lock: str) -> Event:
         events = programs.call_store(self._store)

@@ -9,6 +9,19 @@ replicas: 3
 fullnameOverride: ""
 # The domain of the nodes' host names. The default is NAME-nodes.NAMESPACE.svc. It cannot be changed later.
 nodesDomain: ""
+# The DNS domain of the Kubernetes cluster, for the certificate that cert-manager issues.
+clusterDomain: cluster.local
+# Labels for all objects and pods. They are never part of a selector, and the nodes' claims do not get them.
+commonLabels: {}
+
+safeguards:
+  # How long a deleted pod keeps running while the quorum needs it. 0 stops it immediately.
+  stopWaitSeconds: 86400
+  # Whether `helm upgrade` rejects a change that does not fit the running cluster.
+  checkUpgrades: true
+# The StatefulSet's update strategy, such as { type: OnDelete } or { rollingUpdate: { partition: 2 } }.
+# With Helm 4, changing a running release to OnDelete needs `helm upgrade --server-side=false`.
+updateStrategy: {}
 
 image:
   repository: resplock # built from deploy/Containerfile
@@ -60,9 +73,17 @@ settings: {}
 spread:
   zones: preferred
   hosts: preferred
+# Added to the rule of spread.hosts. Jobs and the console get only the nodeAffinity.
+affinity: {}
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
+# The nodes' service account. No pod mounts its token. Jobs and the console use it only if the chart does not create it.
+serviceAccount:
+  create: false
+  name: "" # the default is the Service's name if the chart creates it, and otherwise the namespace's default account
+  annotations: {}
+# For all pods: the nodes, the jobs and the console.
 podAnnotations: {}
 podLabels: {}
 # Set these to null if the platform assigns IDs, as OpenShift does. The image runs as any user.
@@ -70,11 +91,15 @@ podSecurityContext:
   runAsUser: 7379
   runAsGroup: 7379
   fsGroup: 7379
+# For the nodes' containers.
+extraEnv: []
 extraEnvFrom: []
 extraVolumes: []
 extraVolumeMounts: []
 
 service:
+  type: "" # ClusterIP (the default), NodePort or LoadBalancer
+  loadBalancerSourceRanges: []
   annotations: {}
   ipFamilyPolicy: PreferDualStack
 podDisruptionBudget:

@@ -16,6 +16,59 @@ app: {{ eq $component "server" | ternary $name (print $name "-" $component) | qu
 app.kubernetes.io/name: resplock
 app.kubernetes.io/instance: {{ $root.Release.Name | quote }}
 app.kubernetes.io/component: {{ $component }}
+{{- with $root.Values.commonLabels }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{/*
+The namespace field, for tools that apply rendered manifests. `helm template` assumes "default" if it is given no
+namespace, and such a manifest must work in any namespace.
+*/}}
+{{- define "resplock.namespace" -}}
+{{- if ne .Release.Namespace "default" }}
+  namespace: {{ quote .Release.Namespace }}
+{{- end }}
+{{- end }}
+
+{{/* The labels of a pod. Takes the root context and a component. */}}
+{{- define "resplock.podLabels" -}}
+{{- $own := (index . 0).Values.podLabels | default dict -}}
+{{- merge (deepCopy $own) (include "resplock.labels" . | fromYaml) | toYaml -}}
+{{- end }}
+
+{{/* The labels and annotations of a pod that is not a node. Takes the root context and a component. */}}
+{{- define "resplock.podMetadata" -}}
+labels: {{- include "resplock.podLabels" . | nindent 2 }}
+{{- with (index . 0).Values.podAnnotations }}
+annotations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* The image's tag. Helm reads a number in a values file as a float, which it would print with an exponent. */}}
+{{- define "resplock.tag" -}}
+{{- $tag := .Values.image.tag -}}
+{{- kindIs "string" $tag | ternary ($tag | default .Chart.AppVersion) (int64 $tag) -}}
+{{- end }}
+
+{{- define "resplock.serviceAccount" -}}
+{{- $account := .Values.serviceAccount | default dict -}}
+{{- $account.name | default (ternary (include "resplock.name" .) "" (eq true ($account.create | default false))) -}}
+{{- end }}
+
+{{/* The seconds for which a node delays its shutdown. `helm upgrade --reuse-values` omits values that are new. */}}
+{{- define "resplock.stopWait" -}}
+{{- dig "stopWaitSeconds" 86400 (.Values.safeguards | default dict) | int64 -}}
+{{- end }}
+
+{{/* Not empty if `helm upgrade` checks a change against the running cluster. */}}
+{{- define "resplock.checksUpgrades" -}}
+{{- if dig "checkUpgrades" true (.Values.safeguards | default dict) }}true{{ end -}}
+{{- end }}
+
+{{/* The nodes' --tls-cluster mode. */}}
+{{- define "resplock.peerTls" -}}
+{{- .Values.tls.enabled | ternary (eq .Values.tls.peers "required" | ternary "yes" "optional") "no" -}}
 {{- end }}
 
 {{- define "resplock.secret" -}}
@@ -55,6 +108,15 @@ app.kubernetes.io/component: {{ $component }}
 {{- div (mulf $number (get $units (trimPrefix $number $text)) | int64) 1048576 -}}
 {{- end }}
 
+{{/* Converts a CPU quantity to millicores. Takes the value's name and the quantity. */}}
+{{- define "resplock.millicores" -}}
+{{- $name := index . 0 }}{{ $text := index . 1 | toString -}}
+{{- if not (regexMatch "^([0-9]+m|[0-9]*\\.?[0-9]+)$" $text) -}}
+{{- fail (printf "%s is %q; expected a number of CPUs, such as 500m or 2" $name $text) -}}
+{{- end -}}
+{{- hasSuffix "m" $text | ternary (trimSuffix "m" $text) (mulf (float64 $text) 1000) | int64 -}}
+{{- end }}
+
 {{/* The usable space of a volume, in MiB. The file system's own structures take up to 5%. */}}
 {{- define "resplock.diskMebibytes" -}}
 {{- div (mul (include "resplock.mebibytes" (list "storage.size" .Values.storage.size)) 95) 100 -}}
@@ -64,10 +126,11 @@ app.kubernetes.io/component: {{ $component }}
 {{- define "resplock.pod" -}}
 enableServiceLinks: false
 automountServiceAccountToken: false
+{{- $context := .Values.podSecurityContext | default dict }}
 securityContext:
-  runAsNonRoot: true
-  seccompProfile: { type: RuntimeDefault }
-  {{- range $key, $value := omit (.Values.podSecurityContext | default dict) "runAsNonRoot" "seccompProfile" }}
+  runAsNonRoot: {{ ne (toString $context.runAsNonRoot) "false" }}
+  seccompProfile: {{ with $context.seccompProfile }}{{ toJson . }}{{ else }}{ type: RuntimeDefault }{{ end }}
+  {{- range $key, $value := omit $context "runAsNonRoot" "seccompProfile" }}
   {{- if not (kindIs "invalid" $value) }}
   {{ $key }}: {{ toJson $value }}
   {{- end }}
@@ -79,9 +142,35 @@ securityContext:
 {{- end }}
 {{- end }}
 
+{{/* The fields of a pod that is not a node. Rules about other pods are meant for the nodes, so it omits those. */}}
+{{- define "resplock.clientPod" -}}
+{{ include "resplock.pod" . }}
+{{- /* Hooks and the restore pod can run before the chart has created its service account. */}}
+{{- $account := .Values.serviceAccount | default dict }}
+{{- if and $account.name (not $account.create) }}
+serviceAccountName: {{ quote $account.name }}
+{{- end }}
+{{- with (.Values.affinity | default dict).nodeAffinity }}
+affinity: { nodeAffinity: {{ toJson . }} }
+{{- end }}
+{{- end }}
+
+{{/* The nodes' affinity: `affinity`, plus the rule of `spread.hosts`. */}}
+{{- define "resplock.affinity" -}}
+{{- $affinity := deepCopy (.Values.affinity | default dict) -}}
+{{- if ne .Values.spread.hosts "none" -}}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (dict "app" (include "resplock.name" .))) -}}
+{{- $rule := eq .Values.spread.hosts "required" | ternary $term (dict "weight" 100 "podAffinityTerm" $term) -}}
+{{- $kind := print .Values.spread.hosts "DuringSchedulingIgnoredDuringExecution" -}}
+{{- $anti := $affinity.podAntiAffinity | default dict -}}
+{{- $_ := set $affinity "podAntiAffinity" (set $anti $kind (append (get $anti $kind | default list) $rule)) -}}
+{{- end -}}
+{{- with $affinity }}{{ toYaml . }}{{ end -}}
+{{- end }}
+
 {{/* The fields that all containers share. */}}
 {{- define "resplock.container" -}}
-{{- $image := .Values.image }}{{ $tag := $image.tag | default .Chart.AppVersion | toString -}}
+{{- $image := .Values.image }}{{ $tag := include "resplock.tag" . -}}
 image: {{ $image.repository }}{{ if $image.digest }}@{{ $image.digest }}{{ else if ne $tag "latest" }}:{{ $tag }}{{ end }}
 {{- with $image.pullPolicy }}
 imagePullPolicy: {{ . }}
@@ -98,6 +187,16 @@ securityContext:
 {{- $host := printf "%s.%s.svc" (include "resplock.name" .) .Release.Namespace }}{{ $urls := list -}}
 {{- if .Values.tls.enabled }}{{ $urls = append $urls (printf "rediss://%s:7380" $host) }}{{ end -}}
 {{- if include "resplock.hasPlaintext" . }}{{ $urls = append $urls (printf "redis://%s:7379" $host) }}{{ end -}}
+{{- join "," $urls -}}
+{{- end }}
+
+{{/* The URLs of all nodes. Unlike the Service, they also reach nodes that are not ready. */}}
+{{- define "resplock.nodeUrls" -}}
+{{- $name := include "resplock.name" . }}{{ $urls := list -}}
+{{- $domain := .Values.nodesDomain | default (printf "%s-nodes.%s.svc" $name .Release.Namespace) -}}
+{{- range until (int .Values.replicas) -}}
+{{- $urls = append $urls (printf ($.Values.tls.enabled | ternary "rediss://%s-%d.%s:7380" "redis://%s-%d.%s:7379") $name . $domain) -}}
+{{- end -}}
 {{- join "," $urls -}}
 {{- end }}
 

@@ -4,6 +4,7 @@ apiVersion: batch/v1
 kind: CronJob
 metadata:
   name: {{ $name }}-backup
+  {{- include "resplock.namespace" $ }}
   labels: {{- include "resplock.labels" (list . "backup") | nindent 4 }}
 spec:
   schedule: {{ quote .Values.backup.schedule }}
@@ -14,9 +15,9 @@ spec:
       activeDeadlineSeconds: 3600
       template:
         metadata:
-          labels: {{- include "resplock.labels" (list . "backup") | nindent 12 }}
+          {{- include "resplock.podMetadata" (list . "backup") | nindent 10 }}
         spec:
-          {{- include "resplock.pod" . | nindent 10 }}
+          {{- include "resplock.clientPod" . | nindent 10 }}
           restartPolicy: Never
           containers:
             - name: backup

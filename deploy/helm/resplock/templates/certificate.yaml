@@ -4,6 +4,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   name: {{ $name }}
+  {{- include "resplock.namespace" $ }}
   labels: {{- include "resplock.labels" (list $ "server") | nindent 4 }}
 spec:
   secretName: {{ include "resplock.tlsSecret" $ }}
@@ -13,6 +14,6 @@ spec:
     - {{ $name }}
     - {{ $name }}.{{ $namespace }}
     - {{ $name }}.{{ $namespace }}.svc
-    - {{ $name }}.{{ $namespace }}.svc.cluster.local
+    - {{ $name }}.{{ $namespace }}.svc.{{ $.Values.clusterDomain | default "cluster.local" }}
     - "*.{{ $.Values.nodesDomain | default (printf "%s-nodes.%s.svc" $name $namespace) }}"
 {{- end }}

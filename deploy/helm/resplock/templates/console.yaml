@@ -4,6 +4,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
+  {{- include "resplock.namespace" $ }}
   labels: {{- include "resplock.labels" (list . "console") | nindent 4 }}
 spec:
   ipFamilyPolicy: {{ .Values.service.ipFamilyPolicy }}
@@ -15,15 +16,16 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ $name }}
+  {{- include "resplock.namespace" $ }}
   labels: {{- include "resplock.labels" (list . "console") | nindent 4 }}
 spec:
   replicas: 1 # sessions are kept in memory
   selector: { matchLabels: { app: {{ $name }} } }
   template:
     metadata:
-      labels: {{- include "resplock.labels" (list . "console") | nindent 8 }}
+      {{- include "resplock.podMetadata" (list . "console") | nindent 6 }}
     spec:
-      {{- include "resplock.pod" . | nindent 6 }}
+      {{- include "resplock.clientPod" . | nindent 6 }}
       containers:
         - name: console
           {{- include "resplock.container" . | nindent 10 }}
@@ -31,7 +33,7 @@ spec:
             - console
             - --host=*
             - --require-login
-            - --url={{ include "resplock.urls" . | splitList "," | first }}
+            - --url={{ include "resplock.nodeUrls" . }}
             {{- if .Values.tls.enabled }}
             - --cacert=/tls/ca.crt
             {{- if .Values.tls.clientSecret }}

@@ -4,7 +4,12 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ include "resplock.name" . }}-members
+  {{- include "resplock.namespace" $ }}
   labels: {{- include "resplock.labels" (list . "server") | nindent 4 }}
 data:
+  {{- if ne (include "resplock.tag" .) "latest" }}
+  {{- $domain := .Values.nodesDomain | default (printf "%s-nodes.%s.svc" (include "resplock.name" .) .Release.Namespace) }}
+  variable: {{ include "resplock.members" (list . $domain) }}
+  {{- end }}
   members: |
     {{- include "resplock.members" (list . "${NODES_DOMAIN}") | replace "," "\n" | nindent 4 }}

@@ -6,6 +6,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ $name }}
+  {{- include "resplock.namespace" $ }}
   labels: {{- toYaml $labels | nindent 4 }}
 spec:
   selector: { matchLabels: {{ include "resplock.selector" . }} }
@@ -28,6 +29,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ $name }}
+  {{- include "resplock.namespace" $ }}
   labels: {{- toYaml $labels | nindent 4 }}
 spec: {{- toYaml $alerts | nindent 2 }}
 {{- end }}

@@ -5,12 +5,13 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ $name }}
+  {{- include "resplock.namespace" $ }}
   labels: {{- include "resplock.labels" (list . "server") | nindent 4 }}
 spec:
   podSelector: { matchLabels: {{ include "resplock.selector" . }} }
   policyTypes: [Ingress]
   ingress:
-    - ports: [{{ if include "resplock.hasPlaintext" . }}{ port: 7379 }, {{ end }}{ port: 7380 }]
+    - ports: [{ port: 7379 }, { port: 7380 }] # both, because nodes keep their old ports until they restart
       {{- with .Values.networkPolicy.clients }}
       from:
         - podSelector:

@@ -5,6 +5,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ include "resplock.name" . }}
+  {{- include "resplock.namespace" $ }}
   labels: {{- include "resplock.labels" (list . "server") | nindent 4 }}
 spec:
   minAvailable: {{ max (sub $replicas 1) (add1 (div $replicas 2)) }}

@@ -13,6 +13,7 @@ apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: data-{{ $name }}-0
+  {{- include "resplock.namespace" $ }}
   labels: {{ include "resplock.selector" . }}
   annotations: { helm.sh/resource-policy: keep }
 spec: {{- include "resplock.claim" . | nindent 2 }}
@@ -21,9 +22,10 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ $name }}-restore
-  labels: {{- include "resplock.labels" (list . "restore") | nindent 4 }}
+  {{- include "resplock.namespace" $ }}
+  {{- include "resplock.podMetadata" (list . "restore") | nindent 2 }}
 spec:
-  {{- include "resplock.pod" . | nindent 2 }}
+  {{- include "resplock.clientPod" . | nindent 2 }}
   terminationGracePeriodSeconds: 1 # sleep ignores SIGTERM as the container's first process
   containers:
     - name: restore

@@ -3,28 +3,31 @@ Removes the nodes beyond `replicas` from the cluster before Kubernetes deletes t
 fails, and Helm changes nothing. A second job then waits until all remaining nodes have the shorter list. Without it,
 scaling up again too soon would find the removed IDs still blocked.
 
-An upgrade runs the jobs only if it lowers `replicas`, so that other upgrades also work while the cluster is down. A
-rollback runs the hooks of its target revision, which cannot know the size that it will replace, so it always runs the
-jobs. The exception is a rollback to an image that lacks the command.
+An upgrade runs the jobs only if it lowers `replicas`, so that other upgrades also work while the cluster is down.
+
+A rollback runs the hooks of its target revision, which knows neither the size that it will replace, nor the current
+password and TLS mode. It therefore leaves the removal to the nodes (--auto-remove). Only 0.6 images need a hook. For them,
+the first job reads the current list, and contacts the cluster only if that list is longer.
 */ -}}
 {{- $name := include "resplock.name" . }}
 {{- $replicas := int .Values.replicas }}
 {{- $events := list }}
 {{- $listed := lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members") | dig "data" "members" "" }}
-{{- if or (contains (printf "%s-%d=" $name $replicas) $listed) (and .Release.IsUpgrade (not $listed)) }}
+{{- $shrinks := or (contains (printf "%s-%d=" $name $replicas) $listed) (and .Release.IsUpgrade (not $listed)) }}
+{{- if and $shrinks (include "resplock.checksUpgrades" .) }}
 {{- $events = append $events "upgrade" }}
 {{- end }}
-{{- if not (regexMatch "^v?0\\.[0-5]\\." (toString .Values.image.tag)) }}
-{{- $events = append $events "rollback" }}
-{{- end }}
-{{- if and $events (lt $replicas 9) }}
+{{- $rollsBack := regexMatch "^v?0\\.6\\." (include "resplock.tag" .) }}
 {{- range $phase, $suffix := dict "pre" "scale-down" "post" "scaled-down" }}
+{{- $events := and $rollsBack (eq $phase "pre") | ternary (append $events "rollback") $events }}
+{{- if and $events (lt $replicas 9) }}
 {{- with $ }}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ $name }}-{{ $suffix }}
+  {{- include "resplock.namespace" $ }}
   labels: {{- include "resplock.labels" (list . "scale-down") | nindent 4 }}
   annotations:
     helm.sh/hook: {{ $phase }}-{{ join (printf ",%s-" $phase) $events }}
@@ -36,12 +39,16 @@ spec:
   ttlSecondsAfterFinished: 86400
   template:
     metadata:
-      labels: {{- include "resplock.labels" (list . "scale-down") | nindent 8 }}
+      {{- include "resplock.podMetadata" (list . "scale-down") | nindent 6 }}
     spec:
-      {{- include "resplock.pod" . | nindent 6 }}
+      {{- include "resplock.clientPod" . | nindent 6 }}
       restartPolicy: Never
       containers:
         - name: remove
+          {{- if eq $phase "pre" }}
+          # grep exits with 1 if the list exists, and has no node to remove.
+          command: [sh, -c, 'grep -qs "^{{ $name }}-{{ $replicas }}=" /members/members; [ $? = 1 ] || exec resplock "$@"', sh]
+          {{- end }}
           args:
             - remove
             {{- if eq $phase "pre" }}
@@ -55,7 +62,9 @@ spec:
             {{- end }}
           resources: {{ include "resplock.smallResources" . }}
           {{- include "resplock.jobContainer" . | nindent 10 }}
+            - { name: members, mountPath: /members, readOnly: true }
       volumes: {{- include "resplock.clientVolumes" . | nindent 8 }}
+        - { name: members, configMap: { name: {{ $name }}-members, optional: true } }
 {{- end }}
 {{- end }}
 {{- end }}

@@ -1,20 +1,28 @@
 {{- $name := include "resplock.name" . -}}
 {{- $selector := include "resplock.selector" . -}}
 {{- $tls := .Values.tls -}}
+{{- $stopWait := include "resplock.stopWait" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
+  {{- include "resplock.namespace" $ }}
   labels: {{- include "resplock.labels" (list . "server") | nindent 4 }}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ int .Values.replicas }} # must match both member lists and the disruption budget; see docs/kubernetes.md#scaling
   podManagementPolicy: Parallel # a new cluster bootstraps only when all nodes are reachable
+  {{- $strategy := .Values.updateStrategy | default dict }}
+  {{- if eq ($strategy.type | default "") "OnDelete" }}
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
+  {{- else }}
+  {{- /* Without a partition, a deleted pod would return with the old template, so an upgrade could not repair it. */}}
+  updateStrategy: { type: RollingUpdate, rollingUpdate: {{ merge (deepCopy ($strategy.rollingUpdate | default dict)) (dict "partition" 0) | toJson }} }
+  {{- end }}
   selector: { matchLabels: {{ $selector }} }
   template:
     metadata:
-      labels: {{- include "resplock.labels" (list . "server") | nindent 8 }}
-        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      labels: {{- include "resplock.podLabels" (list . "server") | nindent 8 }}
       {{- $annotations := deepCopy (.Values.podAnnotations | default dict) }}
       {{- with .Values.auth.password }}
       {{- /* Restarts the nodes when the password changes. A full hash would let readers verify guesses. */}}
@@ -25,21 +33,12 @@ spec:
       {{- end }}
     spec:
       {{- include "resplock.pod" . | nindent 6 }}
-      terminationGracePeriodSeconds: 40
-      {{- if eq .Values.spread.hosts "required" }}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector: { matchLabels: {{ $selector }} }
-      {{- else if eq .Values.spread.hosts "preferred" }}
-      affinity:
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector: { matchLabels: {{ $selector }} }
+      {{- with include "resplock.serviceAccount" . }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      terminationGracePeriodSeconds: {{ add $stopWait 40 }} # a node keeps running while the quorum needs it
+      {{- with include "resplock.affinity" . }}
+      affinity: {{- . | nindent 8 }}
       {{- end }}
       {{- if ne .Values.spread.zones "none" }}
       topologySpreadConstraints:
@@ -70,12 +69,20 @@ spec:
             # 0.4.0 or earlier, set this value to resplock-nodes.
             - name: NODES_DOMAIN
               value: {{ .Values.nodesDomain | default (print $name "-nodes.$(POD_NAMESPACE).svc") }}
-            # The file takes precedence. The variable allows a rollback to the 0.5.0 image, which ignores the file.
+            # The file takes precedence. The variable is for the 0.5.0 image, which ignores the file.
             - name: RESPLOCK_CLUSTER
+              {{- if eq (include "resplock.tag" .) "latest" }}
+              {{- /* deploy/kubernetes.yaml has no namespace, and Kubernetes expands no variables in a ConfigMap. */}}
               value: >-
                 {{ include "resplock.members" (list . "$(NODES_DOMAIN)") }}
+              {{- else }}
+              {{- /* Not inline, so that scaling restarts no node. A rollback to an older chart deletes the key. */}}
+              valueFrom: { configMapKeyRef: { name: {{ $name }}-members, key: variable, optional: true } }
+              {{- end }}
             - { name: RESPLOCK_CLUSTER_FILE, value: /etc/resplock/cluster/members }
             - { name: RESPLOCK_AUTO_JOIN, value: "true" }
+            - { name: RESPLOCK_AUTO_REMOVE, value: "true" }
+            - { name: RESPLOCK_STOP_WAIT, value: {{ quote $stopWait }} }
             - { name: RESPLOCK_INITIAL_TOKEN, value: clock } # fencing tokens keep increasing after a reinstall
             - { name: RESPLOCK_METRICS_PORT, value: "9379" }
             # The default maxmemory follows this size and the memory limit; see docs/kubernetes.md#sizing.
@@ -96,7 +103,7 @@ spec:
             - { name: RESPLOCK_TLS_KEY_FILE, value: /tls/tls.key }
             - { name: RESPLOCK_TLS_CA_CERT_FILE, value: /tls/ca.crt }
             - { name: RESPLOCK_TLS_AUTH_CLIENTS, value: {{ get $modes $tls.clientCertificates | quote }} }
-            - { name: RESPLOCK_TLS_CLUSTER, value: {{ get $modes $tls.peers | quote }} }
+            - { name: RESPLOCK_TLS_CLUSTER, value: {{ include "resplock.peerTls" . | quote }} }
             {{- if not (hasKey (.Values.settings | default dict) "tls-cluster-names") }}
             - { name: RESPLOCK_TLS_CLUSTER_NAMES, value: "*.$(NODES_DOMAIN)" }
             {{- end }}
@@ -110,6 +117,7 @@ spec:
             - name: RESPLOCK_{{ $key | upper | replace "-" "_" }}
               value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
             {{- end }}
+            {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           {{- with .Values.extraEnvFrom }}
           envFrom: {{- toYaml . | nindent 12 }}
           {{- end }}
@@ -129,9 +137,11 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 300
+            terminationGracePeriodSeconds: 40
           livenessProbe:
             httpGet: { path: /livez, port: metrics }
             timeoutSeconds: 5
+            terminationGracePeriodSeconds: 40 # a node that hangs must not get the pod's long grace period
           readinessProbe:
             httpGet: { path: /readyz, port: metrics }
             periodSeconds: 1 # a removed node must leave the service well within its clients' TTLs

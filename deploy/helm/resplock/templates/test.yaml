@@ -3,11 +3,12 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ $name }}-test
-  labels: {{- include "resplock.labels" (list . "test") | nindent 4 }}
+  {{- include "resplock.namespace" $ }}
+  labels: {{- include "resplock.podLabels" (list . "test") | nindent 4 }}
   annotations:
-    helm.sh/hook: test
+    {{- merge (dict "helm.sh/hook" "test") (.Values.podAnnotations | default dict) | toYaml | nindent 4 }}
 spec:
-  {{- include "resplock.pod" . | nindent 2 }}
+  {{- include "resplock.clientPod" . | nindent 2 }}
   restartPolicy: Never
   activeDeadlineSeconds: 120
   containers:

@@ -21,6 +21,14 @@
 {{- fail (printf "resources.requests.memory is %v, which exceeds resources.limits.memory (%v); set both" $request $limit) }}
 {{- end }}
 {{- end }}
+{{- $cpuLimit := get ($resources.limits | default dict) "cpu" }}
+{{- $cpuRequest := get ($resources.requests | default dict) "cpu" }}
+{{- if and $cpuLimit $cpuRequest }}
+{{- $requested := include "resplock.millicores" (list "resources.requests.cpu" $cpuRequest) | int }}
+{{- if gt $requested (include "resplock.millicores" (list "resources.limits.cpu" $cpuLimit) | int) }}
+{{- fail (printf "resources.requests.cpu is %v, which exceeds resources.limits.cpu (%v); set both" $cpuRequest $cpuLimit) }}
+{{- end }}
+{{- end }}
 {{- if not (has (toString .Values.maxmemory) (list "" "<nil>")) }}
 {{- $dataMi := include "resplock.mebibytes" (list "maxmemory" .Values.maxmemory) | int }}
 {{- if lt $dataMi 1 }}
@@ -61,17 +69,34 @@
 {{- end }}
 {{- end }}
 
-{{- $managed := list "alone" "announce-host" "announce-port" "announce-tls-port" "auto-join" "cluster" "cluster-file"
-    "data-dir" "disk-size" "host" "initial-token" "join" "maxmemory" "metrics-host" "metrics-port" "node-id" "peer-port"
-    "port" "requirepass" "requirepass-file" "tls-auth-clients" "tls-ca-cert-file" "tls-cert-file" "tls-cluster"
-    "tls-key-file" "tls-port" "users-file" }}
+{{- $managed := list "alone" "announce-host" "announce-port" "announce-tls-port" "auto-join" "auto-remove" "cluster"
+    "cluster-file" "data-dir" "disk-size" "host" "initial-token" "join" "maxmemory" "metrics-host" "metrics-port" "node-id"
+    "peer-port" "port" "requirepass" "requirepass-file" "stop-wait" "tls-auth-clients" "tls-ca-cert-file" "tls-cert-file"
+    "tls-cluster" "tls-key-file" "tls-port" "users-file" }}
+{{- $known := .Files.Lines "files/settings.txt" }}
 {{- range $key, $_ := .Values.settings }}
 {{- if has $key $managed }}
 {{- fail (printf "settings.%s is not allowed, because the chart derives it from other values; see values.yaml" $key) }}
+{{- else if not (has $key $known) }}
+{{- fail (printf "settings.%s is not a setting of `resplock serve`; see docs/settings.md. For a setting that only a newer image has, use extraEnv" $key) }}
 {{- end }}
 {{- end }}
-{{- range $key, $_ := .Values.podLabels }}
-{{- if hasKey (include "resplock.labels" (list $ "server") | fromYaml) $key }}
-{{- fail (printf "podLabels.%s is not allowed, because the chart sets that label" $key) }}
+{{- range .Values.extraEnv }}
+{{- $key := trimPrefix "RESPLOCK_" .name | lower | replace "_" "-" }}
+{{- $isSetting := and (hasPrefix "RESPLOCK_" .name) (or (has $key $managed) (hasKey ($.Values.settings | default dict) $key)) }}
+{{- if or $isSetting (has .name (list "POD_NAMESPACE" "NODES_DOMAIN")) }}
+{{- fail (printf "extraEnv cannot set %s, because the chart derives it from other values; see values.yaml" .name) }}
+{{- end }}
+{{- end }}
+{{- range $value := list "podLabels" "commonLabels" }}
+{{- range $key := list "app" "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" }}
+{{- if hasKey (get $.Values $value | default dict) $key }}
+{{- fail (printf "%s.%s is not allowed, because the chart sets that label" $value $key) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- with .Values.updateStrategy }}
+{{- if and (eq (.type | default "") "OnDelete") .rollingUpdate }}
+{{- fail "updateStrategy.rollingUpdate cannot be used with the type OnDelete" }}
 {{- end }}
 {{- end }}
