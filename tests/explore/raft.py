@@ -55,7 +55,7 @@ def searches() -> list[Search[Any, Any]]:
         "wipe": RaftSpace("wipe"),
         "network": RaftSpace("network"),
     }
-    return [Search(f"raft/{name}", space, max_states=50_000) for name, space in spaces.items()]
+    return [Search(f"raft/{name}", space, max_states=100_000) for name, space in spaces.items()]
 
 
 class Loss(NamedTuple):
