@@ -21,7 +21,9 @@ def live(cluster: Cluster) -> Iterator[Wire]:
         yield wire
 
 
-def acquire_with_late_request(cluster: Cluster, live: Wire, key: str, late_request: str) -> None:
+def acquire_with_late_request(
+    cluster: Cluster, live: Wire, key: str, late_request: str, options: tuple[object, ...] = TIED
+) -> None:
     """Acquire a lock on `live`, and return once a late request and its disconnect have been applied."""
     leader, follower = cluster.leader(), cluster.followers()[0]
     with follower.wire() as stalled:
@@ -30,7 +32,7 @@ def acquire_with_late_request(cluster: Cluster, live: Wire, key: str, late_reque
         with paused(follower):
             stalled.send("LOCK.ACQUIRE", key, "a", *TIED, "REQUEST", late_request)
             stalled.close()
-            granted = live.map("LOCK.ACQUIRE", key, "a", *TIED, "REQUEST", f"{key}/live")
+            granted = live.map("LOCK.ACQUIRE", key, "a", *options, "REQUEST", f"{key}/live")
             assert granted["status"] == b"granted"
     eventually(lambda: owner_of(leader, f"{key}/marker") is None)
 
@@ -55,3 +57,22 @@ def test_late_abandoned_request_closes_live_connection_before_release(
     granted = by_field(cluster.leader().call("LOCK.ACQUIRE", "moved", "b", "WAIT", 20_000))
     assert granted["status"] == b"granted"
     assert live.receive_until_closed() == []
+
+
+def test_late_abandoned_request_does_not_tie_untied_lock(cluster: Cluster, live: Wire) -> None:
+    acquire_with_late_request(cluster, live, "untied", "abandoned/untied", ("TTL", 0))
+    assert owner_of(cluster.leader(), "untied") == b"a"
+
+
+def test_connection_ties_its_own_untied_lock(cluster: Cluster, live: Wire) -> None:
+    with cluster.followers()[0].wire() as wire:
+        for options in (("TTL", 0), (*TIED, "REQUEST", "own"), ("TTL", 0)):
+            assert wire.map("LOCK.ACQUIRE", "own", "a", *options)["status"] == b"granted"
+    eventually(lambda: owner_of(cluster.leader(), "own") is None)
+
+
+def test_release_that_is_repeated_on_another_node_counts_once(cluster: Cluster, live: Wire) -> None:
+    for _ in range(2):
+        live.call("LOCK.ACQUIRE", "nested", "a", "TTL", 0, "REENTRANT")
+    for node in cluster.followers():
+        assert by_field(node.call("LOCK.RELEASE", "nested", "a", "REQUEST", "inner"))["holds"] == 1
