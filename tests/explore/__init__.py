@@ -7,5 +7,6 @@ counterexample, and the exit status is 1.
 
     search      breadth-first search of any state space
     raft        three Raft cores with one fault per run; `raft_nodes` numbers their states
+    locks       the state machine, judged by what its clients believe
     campaign    the command line: runs all searches in parallel, and prints the report
 """

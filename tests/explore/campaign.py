@@ -7,6 +7,7 @@ from __future__ import annotations
 import argparse
 import dataclasses
 import fnmatch
+import gc
 import math
 import multiprocessing
 import os
@@ -16,12 +17,21 @@ from typing import Any, NamedTuple
 
 from resplock import compiled
 from tests.explore import raft
+from tests.explore.locks.alphabets import ALPHABETS
+from tests.explore.locks.space import LockSpace
 from tests.explore.search import Search
+
+_LOCK_STATES = 1000
+"""Each search of the state machine ends with the level in which it reaches this many states."""
 
 
 def all_searches() -> list[Search[Any, Any]]:
     """Return the searches of a full run, the longest first, so that all cores stay busy until the end."""
-    return [*raft.searches()]
+    locks = [
+        Search(name, LockSpace(alphabet), max_states=_LOCK_STATES)
+        for name, alphabet in ALPHABETS.items()
+    ]
+    return [*raft.searches(), *locks]
 
 
 class _Row(NamedTuple):
@@ -32,6 +42,7 @@ class _Row(NamedTuple):
 
 
 def _run(search: Search[Any, Any]) -> _Row:
+    gc.set_threshold(100_000)  # each collection would scan the hash slots of a new state machine
     started = time.process_time()
     outcome = search.run()
     seconds = time.process_time() - started

@@ -1,0 +1,76 @@
+"""The alphabets cover every acquire option, and the state machine passes a slice of each."""
+
+from __future__ import annotations
+
+import itertools
+
+import pytest
+
+from resplock.resp.commands import find
+from tests.explore.locks.alphabets import ALPHABETS, option_keywords
+from tests.explore.locks.space import LockSpace
+from tests.explore.locks.steps import Action, Fate
+from tests.explore.search import Search
+from tests.framework.belief_reader import ACQUIRES
+
+DEPTH = 3
+DEPTHS = {
+    # The alphabets in which bugs were found. The controls search parts of them deeper.
+    "faults/ONCLOSE": 5,
+    "mixed/plain,ONCLOSE": 4,
+    "late/reentrant-release": 5,
+    "late/multi-key": 4,
+    "connections/tied": 4,
+    "redis/expiry-backlog": 4,
+    "operations/restore": 4,
+    "redis/transactions-of-3": 2,  # it has more than 200 steps
+}
+
+
+def commands(name: str, family: str) -> list[set[str]]:
+    """Return the words of each such command in a family of alphabets; in `faults`, only the stalled ones."""
+    return [
+        set(command.split())
+        for alphabet in ALPHABETS.values()
+        for step in alphabet.steps
+        for command in step.commands
+        if alphabet.name.startswith(family) and command.startswith(name)
+        if family != "faults" or step.fate is Fate.STALLED
+    ]
+
+
+@pytest.mark.parametrize("family", ["faults", "compound"])
+def test_every_pair_of_options_is_in_an_alphabet(family: str) -> None:
+    name = "LOCK.ACQUIRE"
+    sent = commands(name, family)
+    conflicts = [{each.first, each.second} for each in find([name.encode()]).conflicts]
+    # PERMITS and SLOT imply LIMIT.
+    conflicts += [{each, mode} for each in ("PERMITS", "SLOT") for mode in ("SHARED", "REENTRANT")]
+    pairs = map(set, itertools.combinations(sorted(option_keywords(name)), 2))
+    missing = [
+        pair for pair in pairs if pair not in conflicts and not any(pair <= each for each in sent)
+    ]
+    assert not missing, (
+        "add the new option to OPTIONS in alphabets.py, and teach it to belief_reader.py"
+    )
+
+
+@pytest.mark.parametrize("name", ACQUIRES)
+def test_every_option_of_every_acquire_command_is_in_an_alphabet(name: str) -> None:
+    assert (
+        {"TTL", "REQUEST", "ONCLOSE"}
+        <= option_keywords(name)
+        <= set().union(*commands(name, "faults"))
+    )
+
+
+def test_every_action_is_in_an_alphabet() -> None:
+    assert {step.action for each in ALPHABETS.values() for step in each.steps} == set(Action)
+
+
+@pytest.mark.parametrize("name", ALPHABETS)
+def test_short_sequences_break_no_rule(name: str) -> None:
+    search = Search(name, LockSpace(ALPHABETS[name]), max_depth=DEPTHS.get(name, DEPTH))
+    outcome = search.run()
+    assert outcome.violation is None, search.explain(outcome)
+    assert outcome.depth == search.max_depth
