@@ -71,3 +71,9 @@ def status_login_survives_catching_up(patch: Patch) -> None:
 def new_node_accepts_logins_while_it_replays_log(patch: Patch) -> None:
     """I61: a client logs in with a long revoked password, and keeps its access, as in 0.6.0."""
     patch.setattr(StartupGate, "on_users_applied", lambda self: None)
+
+
+@mutant_with(**LOGINS | {"faults": {"partition": 500 * MS}})
+def login_survives_recreation_of_user(patch: Patch) -> None:
+    """I61: a node that applies a user's deletion and creation together keeps the user's clients."""
+    edit_source(patch, LoginReview.__init__, "auth.take_removed()", "set()")
