@@ -38,6 +38,7 @@ from resplock.server.clients.access_control.users_marker import UsersMarker
 from resplock.server.clients.messaging.leader_events import LeaderEvents
 from resplock.server.clients.registry import Clients
 from resplock.server.datadir_watcher import DataDirectoryWatcher
+from resplock.server.departures import Departures
 from resplock.server.disk import snapshot_files
 from resplock.server.disk.ballast import BallastKeeper
 from resplock.server.disk.budget import DiskBudget, size_warnings
@@ -52,7 +53,6 @@ from resplock.server.history.lifecycle import History
 from resplock.server.lease_promise import LeasePromise
 from resplock.server.membership import bootstrap, peer_port
 from resplock.server.membership.auto_join import AutoJoin, unlisted_reason
-from resplock.server.membership.departures import Departures
 from resplock.server.membership.formation import (
     START_ADVICE,
     ClusterFile,

@@ -17,11 +17,11 @@ from resplock.resp.values import SimpleString
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.registry import Clients
 from resplock.server.clocks import now_ms, unix_ms
+from resplock.server.departures import Departures
 from resplock.server.disk.budget import DiskBudget, maxmemory_warnings
 from resplock.server.engine import Engine
 from resplock.server.health import DataPaths, Health, HealthTracker, assess
 from resplock.server.membership.auto_join import AutoJoin
-from resplock.server.membership.departures import Departures
 from resplock.server.memory_limit import set_limit
 from resplock.server.peers import Hello, Identity, LinkStatus
 from resplock.server.tasks import raise_task_error

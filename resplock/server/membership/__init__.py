@@ -9,7 +9,6 @@ Changes to the members of a running cluster go through the log; see `resplock.no
     join_rounds          runs the probes for `auto_join`
     auto_remove          the rule by which the leader removes members that are no longer listed (pure)
     stop_guard           the rules by which a node delays its shutdown while the quorum needs it (pure)
-    departures           runs the probes for `auto_remove` and `stop_guard`
     cluster_list         reads --cluster-file
     peer_port            the rules for choosing the peer port
     membership_conflict  detects that another cluster lists this node as a member

@@ -1,6 +1,6 @@
 """Run the probes of --stop-wait and --auto-remove, and report what they wait for.
 
-I/O layer. `stop_guard` and `auto_remove` make the decisions.
+I/O layer. `membership.stop_guard` and `membership.auto_remove` make the decisions.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from resplock.server.membership.auto_remove import removal
 from resplock.server.membership.join_rounds import ROUND_INTERVAL_S, probe_all
 from resplock.server.membership.stop_guard import StopGuard, member_reports
 from resplock.server.peers.handshake import Hello, JoinReport, Rejection, StopPhase
+from resplock.types import NodeId
 
 logger = structlog.get_logger()
 
@@ -140,7 +141,7 @@ class Departures:
             silent = set(member_ids(base.voters + base.learners)) - {node.core.id, *reports}
             if any(self._engine.peers.status(id).connected for id in silent):
                 continue  # a member that is still linked is running, and has only missed this probe
-            listed = tuple(each.id for each in self._auto_join.listed)
+            listed = tuple(NodeId(each.id) for each in self._auto_join.listed)
             reports[node.core.id] = self._with_own_state(JoinReport(listed=listed))
             if (change := removal(base, node.core.id, reports)) is not None:
                 node.suggest_configuration(base, change)
