@@ -75,7 +75,7 @@ def _end_login(clients: Clients, connection: Connection) -> None:
     connection.set_access(clients.auth.without_permissions(connection.access))
     clients.warn("client closed: ACL user was deleted or replaced", connection)
     connection.close_when_drained()
-    # A client can delay the close by not reading its replies, and must get no grant or message meanwhile.
+    # Draining can take long, as during CLIENT PAUSE. The client must get no grant or message meanwhile.
     if not connection.is_closed and (connection.async_waits or connection.subscriptions):
         connection.abort()
 

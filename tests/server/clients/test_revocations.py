@@ -152,13 +152,15 @@ def test_blocked_move_needs_no_read_access_to_destination() -> None:
     assert teams.client.open
 
 
-def test_deleted_user_that_reads_no_replies_stops_waiting() -> None:
-    teams = waiting(WAITS[2])
-    teams.client.transport.stalled = True
-    teams.client.send(array(b"ECHO", b"x" * 60_000) * (limits.OUTPUT_PAUSE_BYTES // 60_000 + 9))
-    teams.server.loop.run()
-    teams.admin("ACL DELUSER u")
-    assert teams.server.engine.gone
+@pytest.mark.parametrize("line", ["LOCK.ACQUIRE own me WAIT 9000", "SUBSCRIBE news"])
+def test_deleted_user_with_delayed_command_gets_no_further_push(line: str) -> None:
+    teams = Teams()
+    send(teams, "HELLO 3 ASYNCWAIT", "SET own holder", line)
+    teams.server.settle()
+    assert teams.admin("CLIENT PAUSE 9000 WRITE") == b"OK"
+    send(teams, "SET own:paused 1")
+    assert teams.admin("ACL DELUSER u") == 1
+    assert not teams.client.open
 
 
 @pytest.mark.parametrize("lines", WAITS, ids=" ".join)
