@@ -6,12 +6,13 @@ from typing import Any
 
 import pytest
 
-from resplock import levels
+from resplock import levels, limits
 from resplock.errors import CommandError
 from resplock.node.admin_requests import RaiseLevel, SkipCommand
 from resplock.operations import Done, GetString, Granted, NoLeader, SetString
 from resplock.raft.entries import EntryKind
 from resplock.state.table import LockTable
+from resplock.types import Index
 from tests.node.servers import TICK_MS, Caller, Server, Trio, acquire, image, name
 from tests.node.test_consistency_check import pass_until
 
@@ -240,6 +241,46 @@ def test_command_applied_before_restart_needs_operator_to_skip(bug: Bug) -> None
     assert skip(trio, failed_index(trio)) == Done()
     pass_until(trio, lambda: are_well(trio))
     check(trio)
+
+
+def test_command_applied_before_leaders_own_sync_needs_operator_to_skip(bug: Bug) -> None:
+    """The leader acknowledges the command and loses power, so its log does not show what it has applied."""
+    trio, caller = trio_with(bug), Caller()
+    bug.strikes = {"n2", "n3"}
+    leader = trio["n1"]
+    leader.node.submit(caller, [POISON])
+    for _ in range(limits.QUORUM_ONLY_CLIENTS_MAX):  # enough clients to defer the leader's sync
+        leader.node.submit(Caller(), [acquire("other")])
+    trio.settle()
+    assert caller.take() == [Done()]
+    assert leader.log.unsynced
+    leader.log.crash()
+    bug.strikes = set(ALL)
+    trio.update("n1", levels.NEWEST)
+    assert_awaits_operator(trio)
+
+
+def test_command_applied_before_log_was_truncated_needs_operator_to_skip(bug: Bug) -> None:
+    trio = trio_with(bug)
+    bug.strikes = {"n1", "n2"}
+    n3, end = trio["n3"], trio["n3"].log.last_index
+    trio["n1"].node.submit(Caller(), [POISON])
+    pass_until(trio, lambda: n3.node.table.locks.get(POISON.name) is not None)
+    trio.unlink(n3)
+    n3.log.cut(Index(end + 1))
+    bug.strikes = set(ALL)
+    n3.incarnation += 1
+    n3.start()
+    n3.node.core.mark_stale()
+    trio.link(n3)
+    assert_awaits_operator(trio)
+
+
+def assert_awaits_operator(trio: Trio) -> None:
+    trio.pass_time(10_000)
+    assert skips(trio) == 0
+    reason = leader_of(trio).node.recovery.skipper.blocked_reason()
+    assert reason == "it may have been applied before a restart"
 
 
 def test_never_applied_command_is_skipped_after_restart(bug: Bug) -> None:

@@ -234,6 +234,21 @@ def test_rebuild_from_old_snapshot_is_dropped(bug: Bug, monkeypatch: pytest.Monk
     assert server.node.recovery.needs_rebuild
 
 
+def test_rebuild_from_snapshot_that_resync_replaced_is_dropped(bug: Bug) -> None:
+    """The tainted snapshot and the correct one have the same index, so only their records differ."""
+    trio = applied_by_n3_alone(bug)
+    n3 = trio["n3"]
+    n3.snapshot()
+    meta, tainted = n3.node.snapshots.newest, restore(iter(n3.chunks))
+    correct = restore(iter(n3.chunks))
+    correct.skipped.add(meta.index)
+    recovery, entry = n3.node.recovery, n3.entries[-1]
+    recovery.on_peer_state_loaded(meta, correct)
+    recovery.on_apply_error(entry, None, KeyError("a later command fails"))
+    assert recovery.start_rebuild(tainted, meta.index).is_obsolete
+    assert not recovery.start_rebuild(correct, meta.index).is_obsolete
+
+
 def snapshot_before_skip_entry(server: Server, patch: pytest.MonkeyPatch) -> None:
     """Have a server take a snapshot once it has left out a command, and has not reached its SKIP entry."""
     patch.setattr(limits, "APPLIED_PER_TURN", 1)

@@ -122,11 +122,10 @@ class Recovery:
             link.send(reply)
 
     def on_link_up(self, link: PeerLink) -> None:
-        """Resend this term's last digest to the leader that asked for it. A duplicate is harmless.
-
-        The digest may have been lost with the previous link. If only this end noticed the break, the leader
-        would wait for it until the check times out.
-        """
+        """Handle a new link, on which the peer has already reported what it knows about this node's log."""
+        self.health.check_log()
+        # Resend this term's last digest, which may have been lost with the previous link. If only this end
+        # noticed the break, the leader would wait for it until the check times out. A duplicate is harmless.
         reply = self._sent_digests.pop(link.peer, None)
         if reply is not None and reply.term >= self._core.term:
             self._send_digest(link.peer, reply)
@@ -335,9 +334,9 @@ class Recovery:
 
         Call `StateRebuild.work` until it is complete, and then `Node.finish_rebuild`.
         """
-        self._snapshot_taint.on_reloaded(table, index)
+        is_current = self._snapshot_taint.on_reloaded(table, index)
         state_rebuild = StateRebuild(self._core, table, index)
-        if self.needs_rebuild and index == self._snapshot_taint.index:
+        if self.needs_rebuild and is_current:
             self._state_rebuild = state_rebuild
         else:
             # The snapshot was replaced, or found to be tainted, while it was being read.

@@ -17,9 +17,10 @@ Invariants:
 - `RaftCore.is_degraded` is true while the state is unusable, and `RaftCore.is_suspended` while the node has
   stopped applying entries at `applied_index`. An apply error suspends the node, and the partially modified
   state is not read until it has been rebuilt.
-- `ApplyFailure.never_applied` is never wrongly true. An earlier process of this node may have applied any
-  entry that was in the log at startup, except those from `unapplied_from` on. The runtime persists that index
-  before it sends any reply.
+- `ApplyFailure.never_applied` is never wrongly true, unless the disk is stale and no peer has noticed. An
+  earlier process of this node may have applied any entry that was in the log at startup, that it proposed as
+  the leader but did not sync, or that a stale log has lost. The exception is the entries from
+  `unapplied_from` on. The runtime persists that index before it sends any reply.
 """
 
 from __future__ import annotations
@@ -44,6 +45,8 @@ from resplock.types import NodeId, Term
 
 _BARRIER = "suspend"
 _UNLOGGED_MAX = 16
+_ANY_INDEX = limits.INTEGER_MAX
+"""The value of `_applied_before` while the log is stale, so that it is unknown what the log has lost."""
 
 
 @final
@@ -57,6 +60,7 @@ class StateHealth:
         "_core",
         "_has_snapshot",
         "_last_request",
+        "_led_term",
         "_now_ms",
         "_peers",
         "_pipeline",
@@ -132,7 +136,9 @@ class StateHealth:
         if it can.
         """
         self._applied_before = int(core.last_index)
-        """The highest index that an earlier process of this node may have applied."""
+        """The highest index that an earlier process of this node may have applied, except as the leader."""
+        self._led_term = int(core.term if core.vote == core.id else core.term - 1)
+        """The highest term in which an earlier process may have applied entries that it had not synced."""
         self.unapplied_from = 0
         """The first index of an entry that no process of this node has applied; 0 if unknown."""
         self.unlogged: deque[tuple[str, Exception | None]] = deque(maxlen=_UNLOGGED_MAX)
@@ -223,7 +229,26 @@ class StateHealth:
         """Restore `unapplied_from` as the previous process of this node persisted it."""
         self.unapplied_from = unapplied_from
         if unapplied_from:
-            self._applied_before = min(self._applied_before, unapplied_from - 1)
+            self._applied_before, self._led_term = unapplied_from - 1, 0
+
+    def check_log(self) -> None:
+        """Stop claiming not to have applied the entries that a stale log may have lost."""
+        if self._core.has_stale_log:
+            # The file that `unapplied_from` came from may be just as old.
+            self._applied_before, self.unapplied_from = _ANY_INDEX, 0
+            if self.failure is not None and self.failure.never_applied:
+                self.failure = replace(self.failure, never_applied=False)
+        elif self._applied_before == _ANY_INDEX:  # caught up, so the log has all lost entries again
+            self._applied_before = self._core.last_index
+
+    def _may_have_applied(self, entry: Entry) -> bool:
+        """Return whether an earlier process of this node may have applied an entry."""
+        self.check_log()
+        if entry.first <= self._applied_before:
+            return True
+        # A leader applies an entry once its followers have synced it, and loses it if the power fails before
+        # its own sync. An entry of the current term is not such an entry: a restarted node leads no old term.
+        return entry.term <= self._led_term and entry.term < self._core.term
 
     def on_apply_error(
         self, entry: Entry, skipped: SkippedRange | None, skipped_count: int, error: Exception
@@ -234,7 +259,7 @@ class StateHealth:
         skipped_count: the number of the entry's commands that were already skipped.
         """
         assert self.failure is None, "a stuck node applies no entries"
-        never_applied = entry.first > self._applied_before
+        never_applied = not self._may_have_applied(entry)
         cause = f"{type(error).__name__}: {error}"[: limits.APPLY_ERROR_CHARACTERS_MAX]
         self.failure = ApplyFailure(
             entry.first, entry.last, skipped, cause, never_applied, skipped_count
@@ -337,6 +362,7 @@ class StateHealth:
     def tick(self, now_ms: int) -> None:
         """Request a resync while the state is unusable. Resume applying if no snapshot comes in time."""
         self._now_ms = now_ms
+        self.check_log()
         if self.failure is not None and not self.failed_ms:
             self.failed_ms = now_ms
         if self._waived_reason:

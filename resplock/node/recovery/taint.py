@@ -68,10 +68,15 @@ class SnapshotTaint:
         _assume_skipped(table, index, self._core.skips)
         self.index, self._skipped = index, set(table.skipped)
 
-    def on_reloaded(self, table: LockTable, index: int) -> None:
-        """Prepare a table that was loaded for a rebuild: the log may have gained SKIP entries since."""
-        if index == self.index:
+    def on_reloaded(self, table: LockTable, index: int) -> bool:
+        """Prepare a table that was loaded for a rebuild. Return whether it is from the newest snapshot."""
+        if index != self.index:
+            return False
+        # Not `_assume_skipped`: the log may have gained SKIP entries since the snapshot was first loaded.
+        if table.feature_level < levels.RELEASE_0_5:
             table.skipped.update(self._skipped)
+        # A resync can replace a tainted snapshot with a correct one at the same index.
+        return table.skipped == self._skipped
 
     def on_snapshot_started(self, table: LockTable) -> None:
         """Record that a snapshot of `table` is in progress."""
