@@ -33,6 +33,9 @@ FAULTS = {
 }
 """The general fault kinds, each with its base mean interval."""
 
+REPLACEMENTS = {"membership", "wipe", "damage", "old-copy"}
+"""The fault kinds that replace a server or its data."""
+
 UPGRADE_INTERVAL = 3 * S
 """The mean interval between upgrades or rollbacks, in runs that start with an old release."""
 
@@ -201,6 +204,8 @@ class Knobs:
     """The same for release 0.5.0."""
     starts_at_0_6: bool = False
     """The same for release 0.6.0."""
+    is_mixed: bool = False
+    """Whether only one server starts with that release, in a new cluster (see `mixed_clusters`)."""
 
     cancels: float = 0.0
     """The share of acquires with a REQUEST that their client cancels on another connection."""
@@ -317,9 +322,14 @@ def draw_all(world: World) -> Knobs:
     knobs = draw_cooldowns(world.rng("spent"), knobs)
     if knobs.lease:
         knobs = replace(knobs, has_other_settings=world.rng("settings").choice((0.0, 0.3)))
-    knobs = draw_consistency_checks(world.rng("comparisons"), knobs)
-    knobs = draw_poison_commands(world.rng("failures"), knobs)
-    knobs = draw_recent_upgrade(world.rng("upgrade from 0.4"), knobs)
+    # In half of the runs, a bad state machine may coincide with lost data, new members or upgrades.
+    combines = world.rng("combines-fault kinds").random() < 0.5
+    has_bad_states = combines or not knobs.faults.keys() & REPLACEMENTS
+    knobs = draw_consistency_checks(world.rng("comparisons"), knobs, may_corrupt=has_bad_states)
+    if has_bad_states:
+        knobs = draw_poison_commands(world.rng("failures"), knobs)
+    if combines or not knobs.has_failures:
+        knobs = draw_recent_upgrade(world.rng("upgrade from 0.4"), knobs, may_mix=combines)
     knobs = replace(knobs, late_copies=world.rng("late copies").choice((0.0, 0.0, 0.3)))
     knobs = replace(knobs, has_lock_steps=world.rng("lock steps").random() < 0.5)
     knobs = replace(knobs, cancels=world.rng("cancels").choice((0.0, 0.1, 0.5)))
@@ -382,14 +392,17 @@ def draw_upgrades(rng: random.Random, knobs: Knobs) -> Knobs:
     )
 
 
-def draw_recent_upgrade(rng: random.Random, knobs: Knobs) -> Knobs:
+def draw_recent_upgrade(rng: random.Random, knobs: Knobs, *, may_mix: bool) -> Knobs:
     """Sometimes add a rolling upgrade from 0.4.0, 0.5.0 or 0.6.0, with rollbacks."""
-    if rng.random() < 0.75 or knobs.oldest_level < levels.NEWEST or knobs.has_failures:
+    if rng.random() < 0.75 or knobs.oldest_level < levels.NEWEST:
         return knobs
     faults = knobs.faults | {"update": int(UPGRADE_INTERVAL * rng.choice((1, 3)))}
     share = rng.random()
+    if knobs.has_failures:
+        share = max(share, 0.3)  # at level 14, a tainted snapshot can go unnoticed
     return replace(
         knobs,
+        is_mixed=may_mix and knobs.servers > 1 and rng.random() < 0.5,
         starts_at_0_4=share < 0.3,
         starts_at_0_5=0.3 <= share < 0.6,
         starts_at_0_6=share >= 0.6,
@@ -486,18 +499,15 @@ def draw_disruptions(rng: random.Random, knobs: Knobs) -> Knobs:
     return replace(knobs, faults=knobs.faults | {"flap": 1 * S, "election": 3 * S})
 
 
-def draw_consistency_checks(rng: random.Random, knobs: Knobs) -> Knobs:
+def draw_consistency_checks(rng: random.Random, knobs: Knobs, *, may_corrupt: bool) -> Knobs:
     """Sometimes enable consistency checks and, where recovery is guaranteed, replica corruption."""
     if rng.random() < 0.7:
         return knobs
     knobs = replace(knobs, compare_every_ms=1_500)
-    if knobs.servers not in (3, 5) or knobs.faults.keys() & {
-        "membership",
-        "wipe",
-        "damage",
-        "old-copy",
-    }:
-        return knobs  # a node that lost its data could resync from a diverged leader
+    if not may_corrupt or knobs.servers < 3:
+        return knobs  # without a majority, only an operator can tell which state is correct
+    if "old-copy" in knobs.faults:
+        return knobs  # an image can bring back a repaired corruption, so that a majority is corrupt
     return replace(
         knobs, faults=knobs.faults | {"corrupt": int(CORRUPTION_INTERVAL * rng.choice((1, 3)))}
     )
@@ -506,11 +516,10 @@ def draw_consistency_checks(rng: random.Random, knobs: Knobs) -> Knobs:
 def draw_poison_commands(rng: random.Random, knobs: Knobs) -> Knobs:
     """Sometimes add commands that raise an internal error.
 
-    This excludes data loss and membership changes, because a wiped or new node cannot tell whether a command
-    was ever applied.
+    Releases before 0.4.0 exit on such an error. The `corrupt` fault uses the same canary key as these
+    commands, so the checkers could not tell the two apart.
     """
-    lossy = {"membership", "wipe", "damage", "old-copy", "corrupt", "update"}
-    if rng.random() < 0.8 or knobs.faults.keys() & lossy or knobs.is_old or knobs.is_former:
+    if rng.random() < 0.8 or "corrupt" in knobs.faults or knobs.is_old or knobs.is_former:
         return knobs
     return replace(
         knobs, has_failures=True, log_interval_bytes_max=rng.choice((300, 3_000, 1 << 40))

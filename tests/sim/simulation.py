@@ -32,6 +32,7 @@ from tests.sim.environment import canary
 from tests.sim.environment.faults import FaultInjector, Operator
 from tests.sim.environment.host import Host, Process
 from tests.sim.environment.leader_priorities import LIMITS, LeaderPriorities
+from tests.sim.environment.mixed_clusters import MixedCluster
 from tests.sim.environment.network import Network
 from tests.sim.environment.transfer import Transfers
 from tests.sim.environment.world import MS, S, Violation, World
@@ -124,6 +125,7 @@ class Simulation:
         bootstrap = replace(self._initial_configuration, voters=members)
         for id in ids:
             self._make_host(id, f"u-{id}", bootstrap)
+        self._mixed_clusters = [MixedCluster(self)] if self.knobs.is_mixed else []
         self.operator = Operator(self, self.hosts())
         self.faults = FaultInjector(self)
         self.clients = [Client(self, number) for number in range(self.knobs.clients)]
@@ -206,6 +208,8 @@ class Simulation:
         self.faults.start()
         for client in self._all_clients():
             client.start()
+        if self.knobs.compare_every_ms:
+            self._check_own_digests()
 
     def _all_clients(self) -> Iterator[Any]:
         """Yield the clients of all workloads."""
@@ -219,6 +223,7 @@ class Simulation:
             *self.list_clients,
             *self.flood_clients,
             *self.script_clients,
+            *self._mixed_clusters,
         )
         yield from self.poison_clients
 
@@ -358,6 +363,19 @@ class Simulation:
                 if checker._deadline_ms == deadline_ms:
                     raise Violation(f"I10: the consistency check of {process.id} has stalled")
                 self._converge()
+
+    def _check_own_digests(self) -> None:
+        """Check that each leader has, or is computing, its own digest for the check in progress.
+
+        This runs periodically, because the next election would hide a stall from `_check_digests_arrive`.
+        """
+        self.world.after(100 * MS, self._check_own_digests)
+        for process in self.processes():
+            checker, request = process.node.recovery.checker, process.node.recovery.hasher._request
+            if process.core.is_leader and checker.is_running and not process.is_syncing:
+                is_pending = request is not None and request.serial == checker._serial
+                if not is_pending and process.id not in checker._digests:
+                    raise Violation(f"I10: {process.id} has dropped its own digest request")
 
     def _longest_end(self) -> int:
         """Return an upper bound on the remaining waits and grace periods, including a `SideCommand`'s."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from resplock.state.table import LockTable
@@ -9,8 +11,8 @@ from resplock.types import LockName, NodeId
 from tests.sim.checkers import safety
 from tests.sim.checkers.skips import PREFIX, SkipChecker
 from tests.sim.environment import canary
-from tests.sim.environment.world import S, Violation
-from tests.sim.knobs import Knobs
+from tests.sim.environment.world import S, Violation, World
+from tests.sim.knobs import REPLACEMENTS, Knobs, draw
 from tests.sim.mutants import skips
 from tests.sim.simulation import Simulation
 from tests.sim.workloads import poison_commands
@@ -80,3 +82,18 @@ def test_missing_effect_is_allowed_only_if_skipped() -> None:
         checks.check(N3, LockTable(), 5, 5, known=5)
     checks.skipped[NAME] = 9
     checks.check(N3, LockTable(), 5, 5, known=9)
+
+
+@pytest.mark.parametrize("fault", [*sorted(REPLACEMENTS), "update"])
+def test_failing_commands_combine_with_fault(fault: str) -> None:
+    short = {"clients": 2, "operations_per_s": 4, "faulty": 10 * S, "healed": 12 * S}
+    is_upgrade = fault == "update"
+    faults = {fault: 2 * S} if is_upgrade else {fault: 2 * S, "kill": 4 * S}
+    world = (
+        skips.WORLD
+        | short
+        | {"faults": faults, "starts_at_0_6": is_upgrade, "is_mixed": is_upgrade}
+    )
+    report = Simulation(1, knobs=replace(draw(World(1).rng("knobs")), **world)).run()
+    assert report.violation == ""
+    assert report.coverage["ResyncRequest"]

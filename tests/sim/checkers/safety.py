@@ -691,7 +691,9 @@ class SafetyChecker:
         wrong = [each.id for each in processes if not canary.is_intact(each.node.table)]
         has_copies = any(each.node.recovery.health.is_unverified_copy for each in processes)
         knobs = self._simulation.knobs
-        is_known = "corrupt" in knobs.faults and not has_copies and len(wrong) < len(processes)
+        # A cluster that has shrunk to two servers has no majority for either state.
+        has_majority = len(processes) >= 3 and not has_copies
+        is_known = "corrupt" in knobs.faults and has_majority and len(wrong) < len(processes)
         if wrong and (knobs.has_failures or is_known):
             raise Violation(f"{' '.join(wrong)} still have the corrupt canary key")
 

@@ -66,6 +66,26 @@ class SkipChecker:
                     raise Violation(f"I26: {id} lacks {name!r} at {last}, which is not skipped")
 
 
+def check_durable_health(process: Process) -> None:
+    """Check what a restart would tell the leader about the entries that this server has applied (I53)."""
+    if process.is_syncing:
+        return  # in the middle of a turn, and no reply has been sent
+    stored, failure = process.host.disk.unapplied_from, process.node.recovery.health.failure
+    if 0 < stored <= process.core.applied_index:
+        raise Violation(f"I53: the disk of {process.id} denies that it has applied entry {stored}")
+    if failure is not None and failure.never_applied and stored != failure.first:
+        raise Violation(f"I53: {process.id} would forget that it never applied {failure.first}")
+
+
+def check_durable_resync(process: Process) -> None:
+    """Check that a server that is applying entries would restart from its newest snapshot (I54)."""
+    stored, newest = process.host.disk.snapshot.index, process.node.snapshots.newest.index
+    if stored < newest:
+        raise Violation(
+            f"I54: {process.id} would restart from the state that it discarded at {newest}"
+        )
+
+
 class SkipScenario:
     """Takes snapshots between a command and its SKIP entry, and restarts servers from them.
 

@@ -9,6 +9,7 @@ transfer         snapshot transfers
 faults           fault injection, and the operator who repairs the cluster
 disk_images      a fault: several machines restart from stale disk images
 lost_votes       a fault: a server restarts from an image that lacks only its latest vote
+mixed_clusters   a new cluster with different releases, and the check of its upgrade delay (I55)
 canary           a canary key that faults corrupt on one replica
 leader_priorities  a preferred node that crashes in a loop, and the checks of transfers (I30 to I33)
 """

@@ -56,7 +56,7 @@ VERSIONS = {
 _MARK_SYNC = 1 * S
 _WATERMARK_INTERVAL = 300 * MS
 _ROUNDS_MAX = 1_000
-_UPGRADE_AFTER_MS = 500
+UPGRADE_AFTER_MS = 500
 
 
 class Crashed(Exception):
@@ -218,7 +218,7 @@ class Process(TurnIO):
             leader_priority=simulation.priorities.priority_of(host.id, host.release),
             memory_limit=simulation.memory.limit_of(host.id, host.release),
             newest_level=host.release,
-            upgrade_after_ms=_UPGRADE_AFTER_MS,
+            upgrade_after_ms=UPGRADE_AFTER_MS,
             consistency_check_interval_ms=knobs.compare_every_ms,
             announces_losses=knobs.announces_losses,
             log_interval_bytes_max=knobs.log_interval_bytes_max,

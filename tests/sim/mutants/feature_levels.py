@@ -91,6 +91,12 @@ def restored_script_runs_in_newest_dialect(patch: Patch) -> None:
     patch.setattr(Program, "_recompile", lambda self, dialect: None)
 
 
+@mutant_with(servers=3, starts_at_0_6=True, is_mixed=True, clients=2, faults={"update": 1 * S})
+def upgrade_of_new_mixed_cluster_has_no_delay(patch: Patch) -> None:
+    """I55: a node that formed the cluster with an older release leaves no time to roll back its upgrade."""
+    patch.setattr(Upgrade, "_is_new_cluster", property(lambda self: self._is_founder))
+
+
 @mutant_with(**UPGRADES, snapshot_entries=20)
 def snapshot_loses_feature_level(patch: Patch) -> None:
     """A node reverts to the old feature level after a restart."""

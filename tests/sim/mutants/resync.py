@@ -95,7 +95,17 @@ def replicas_hash_state_at_different_indexes(patch: Patch) -> None:
     patch.setattr(StateHasher, "work", work)
 
 
-@mutant_with(**WORLD | {"faults": {"corrupt": 3 * S, "pause": 1 * S, "partition": 2 * S}})
+DEPOSED_LEADERS = WORLD | {
+    "clients": 1,
+    "operations_per_s": 2,
+    "compare_every_ms": 400,
+    "election_timeout_ms": 200,
+    "faults": {"pause": 2 * S, "partition": 2 * S},
+}
+"""Knobs for a run in which a former leader's messages arrive during its successor's check."""
+
+
+@mutant_with(**DEPOSED_LEADERS)
 def stale_hash_request_replaces_current_one(patch: Patch) -> None:
     """A former leader's delayed hash request replaces its successor's, which then gets no replies."""
     real = StateHasher.on_request

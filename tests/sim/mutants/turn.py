@@ -8,12 +8,15 @@ from __future__ import annotations
 from resplock.node.turn import TurnDriver
 from tests.sim.environment.world import MS, S
 from tests.sim.mutants.mutation import ACL_USERS, BUSY, Patch, edit_source, mutant_with
+from tests.sim.mutants.skips import WORLD
 
 ELECTIONS = BUSY | {"faults": {"kill": 1 * S}}
 UNEVEN_DISKS = BUSY | {"defers_syncs": True, "tick": 10 * MS, "sync_jitter": 40 * MS, "faults": {}}
 """Knobs for a run in which one follower often has an entry on disk several ticks before the other."""
 LAGGING = BUSY | {"snapshot_entries": 20, "tail_bytes_max": 1, "faults": {"partition": 1 * S}}
 """Knobs for a run in which followers fall behind the leader's log, and need its snapshot."""
+STUCK = WORLD | {"clients": 2, "snapshot_entries": 1_000_000, "faulty": 8 * S}
+"""Knobs for a run in which servers get stuck, and take snapshots only for a resync."""
 
 _SEND_NOW = "self._io.send(ready.send_now)"
 
@@ -76,6 +79,25 @@ def deferred_sync_counts_before_it_completes(patch: Patch) -> None:
 def received_snapshot_does_not_replace_log(patch: Patch) -> None:
     """Pitfall 20: the state machine is replaced, but the disk keeps the old log."""
     edit_source(patch, TurnDriver._persist, "self._io.install_snapshot(ready.installed)", "pass")
+
+
+@mutant_with(**STUCK)
+def resync_is_not_persisted(patch: Patch) -> None:
+    """I54: a restart would bring back the state that a resync has discarded."""
+    edit_source(patch, TurnDriver.propose, "self._io.persist_resync(resynced)", "pass")
+
+
+@mutant_with(**STUCK)
+def unapplied_entry_is_not_persisted(patch: Patch) -> None:
+    """I53: after a restart, a command that no server has applied could be skipped only by an operator."""
+    edit_source(patch, TurnDriver._reply, "io.persist_health()", "pass")
+
+
+@mutant_with(**STUCK)
+def unapplied_entry_stays_persisted(patch: Patch) -> None:
+    """I53: after a restart, a server would deny having applied commands that it has acknowledged."""
+    only_if_stuck = "node.recovery.health.unapplied_from and io.persist_health()"
+    edit_source(patch, TurnDriver._reply, "io.persist_health()", only_if_stuck)
 
 
 @mutant_with(**BUSY | {"is_old": True, "faults": {"update": 500 * MS}})

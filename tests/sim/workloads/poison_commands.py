@@ -14,7 +14,13 @@ from resplock.node.admin_requests import SkipCommand
 from resplock.operations import IncrBy, InDoubt, Number, Result
 from resplock.state.table import LockTable
 from resplock.types import LockName
-from tests.sim.checkers.skips import PREFIX, SkipChecker, SkipScenario
+from tests.sim.checkers.skips import (
+    PREFIX,
+    SkipChecker,
+    SkipScenario,
+    check_durable_health,
+    check_durable_resync,
+)
 from tests.sim.environment import canary
 from tests.sim.environment.world import MS, S, Violation
 
@@ -119,14 +125,28 @@ class PoisonClient:
         is_early = self._scenario is not None and self._scenario.is_isolating
         decides = is_early or self._simulation.faults.is_stopped
         for process in self._simulation.processes():
+            check_durable_health(process)
             failure, skipping = process.node.recovery.health.failure, process.node.recovery.skipper
             if not (decides and process.core.is_leader and failure):
                 continue
             if skipping.awaits_operator and failure.skipped:
-                if is_early or self._follows_overruled(failure.skipped[0]):
-                    self.calls[self.checks.commands[failure.skipped[0]]].is_overruled = True
+                call = self.calls[self.checks.commands[failure.skipped[0]]]
+                if (
+                    is_early
+                    or self._follows_overruled(failure.skipped[0])
+                    or self._is_orphaned(call)
+                ):
+                    call.is_overruled = True
                 self._simulation.world.note("sim", f"an operator skips {failure.skipped[0]}")
                 process.call(process.node.submit_admin, self, SkipCommand(failure.skipped[0]))
+
+    def _is_orphaned(self, call: _PoisonCall) -> bool:
+        """Return whether a server that may have acknowledged the command was removed or wiped."""
+        return any(
+            host.is_retired
+            and (host.id in call.succeeds_on or call.fixed_at <= self._simulation.world.now)
+            for host in self._simulation.servers.values()
+        )
 
     def _follows_overruled(self, index: int) -> bool:
         """Return whether a command lies between an overruled command and its SKIP entry.
@@ -165,6 +185,8 @@ class PoisonClient:
         """Check a state machine that has applied the entry `first` to `last`, and advance the scenario."""
         checks, is_in_use = self.checks, table is process.node.table
         checks.read_log(process.core)
+        if is_in_use:
+            check_durable_resync(process)
         checks.check(
             process.id, table, first, last, process.core.commit_index if is_in_use else last
         )
