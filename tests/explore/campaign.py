@@ -23,12 +23,16 @@ from tests.explore.search import Search
 
 _LOCK_STATES = 1000
 """Each search of the state machine ends with the level in which it reaches this many states."""
+_LOCK_DEPTHS = {"compound": 5, "redis": 4}
+"""These families of alphabets have many steps that lead to few new states, so their depth is limited too."""
 
 
 def all_searches() -> list[Search[Any, Any]]:
     """Return the searches of a full run, the longest first, so that all cores stay busy until the end."""
     locks = [
-        Search(name, LockSpace(alphabet), max_states=_LOCK_STATES)
+        Search(
+            name, LockSpace(alphabet), _LOCK_DEPTHS.get(name.split("/")[0], math.inf), _LOCK_STATES
+        )
         for name, alphabet in ALPHABETS.items()
     ]
     return [*raft.searches(), *locks]

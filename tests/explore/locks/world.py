@@ -387,7 +387,10 @@ class World:
         if self.lagging_since_ms:
             # A real backlog needs thousands of locks. Instead, the entry starts when nothing was due yet.
             table.set_clock(self.lagging_since_ms)
+            # The cleanup after disconnects uses the same budget, so it has to wait too.
+            disconnected, table.disconnected = table.disconnected, {}
             table._start_entry(self.index, self.lagging_since_ms)
+            table.disconnected = disconnected
             table.set_clock(self.now_ms)
             table.expiries_left, table.sender = 0, packed
             answer = table._apply_operation(operation, self.index)
