@@ -40,6 +40,7 @@ JOURNAL = "state/journal/journal.py"
 """Its hooks pass every error to `server/history/recorder.py`."""
 AWAITED_TASKS = {
     "server/app.py:_unless_stopped",
+    "server/membership/join_rounds.py:probe_all",
     "server/peers/dialer.py:_connect",
     "server/tasks.py:in_thread",
 }
