@@ -32,7 +32,8 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
         '[containers]\ncgroups = "disabled"\ndefault_ulimits = []\napparmor_profile = "unconfined"\n'
         f'[network]\nnetwork_backend = "netavark"\nnetwork_config_dir = "{tmp_path}/networks"\n'
         '[engine]\ncgroup_manager = "cgroupfs"\nevents_logger = "none"\nlock_type = "file"\n'
-        'runtime = "crun"\n'
+        'runtime = "drill"\nruntime_supports_nocgroups = ["drill"]\n'
+        f'[engine.runtimes]\ndrill = ["{drill_directory()}/runc"]\n'  # the cluster's runtime
     )
     environment = os.environ | {
         "CONTAINERS_CONF": str(tmp_path / "containers.conf"),
@@ -44,8 +45,11 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
         done = subprocess.run(
             ["bash", "-ec", script], env=environment, capture_output=True, text=True
         )
-        assert done.returncode == 0, f"{script}\n{done.stdout}{done.stderr}"
-        return done.stdout + done.stderr
+        output = done.stdout + done.stderr
+        assert done.returncode == 0, f"{script}\n{output}"
+        # podman-compose exits with 0 even if a container does not start.
+        assert "OCI runtime error" not in output, f"{script}\n{output}"
+        return output
 
     run(f"podman load --input {archive}; podman tag {IMAGE} resplock")
     yield run
@@ -66,7 +70,7 @@ def acquire(port: int, owner: str) -> dict[bytes, object]:
 
 
 def test_cluster_keeps_locks_across_down_and_up(shell: Shell) -> None:
-    print(shell(f"{COMPOSE} up --detach --no-build"))
+    shell(f"{COMPOSE} up --detach --no-build")
     (token,) = {acquire(port, "me")[b"version"] for port in PORTS}
 
     def is_console_listening() -> bool:

@@ -10,7 +10,14 @@ import pytest
 
 from tests.kubernetes.chart import ROOT
 from tests.kubernetes.checker import Impact
-from tests.kubernetes.site import Release, Workload, documented, restart_count, until
+from tests.kubernetes.site import (
+    Release,
+    Workload,
+    documented,
+    drill_directory,
+    restart_count,
+    until,
+)
 
 PAGE = "runbooks.md"
 
@@ -54,7 +61,7 @@ def test_diagnosis_and_restart_commands(release: Release, workload: Workload) ->
 def small_volume(release: Release, workload: Workload) -> Iterator[Path]:
     """Move resplock-1 to a file system that the test can fill, and return its directory."""
     site = release.site
-    directory = site.directory / "small"
+    directory = drill_directory() / f"{site.namespace}-small"  # mounted until the cluster exits
     directory.mkdir()
     site.run(f"mount -t tmpfs -o size=1g tmpfs {directory}")
     anywhere = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]}
@@ -70,7 +77,7 @@ def small_volume(release: Release, workload: Workload) -> Iterator[Path]:
         site.run(inline("delete pvc"))
         release.wait_until_healthy()
     yield directory
-    site.attempt(f"rm -f {directory}/foreign; umount --lazy {directory}")
+    (directory / "foreign").unlink(missing_ok=True)
 
 
 def test_full_disk_is_freed_from_copy_of_crashing_pod(
