@@ -191,7 +191,7 @@ chart: $(RUN_READY)
 	helm=$$(scripts/fetch-kubernetes) && PATH=$$helm:$$PATH $(BIN)/python -m tests.kubernetes.chart
 
 KUBERNETES_PACKAGES := buildah containerd containernetworking-plugins conntrack debootstrap git iproute2 nftables \
-	openssl redis-tools runc
+	openssl redis-tools runc aardvark-dns iptables netavark podman podman-compose
 test-kubernetes: $(DEV_READY)
 	@[ "$$(id -u)" = 0 ] || { echo "make: test-kubernetes needs root, to create namespaces" >&2; exit 1; }
 	@dpkg --status $(KUBERNETES_PACKAGES) >/dev/null 2>&1 || scripts/apt-install $(KUBERNETES_PACKAGES)
