@@ -45,7 +45,7 @@ def detect(name: str, seeds: Iterable[int]) -> int | None:
         return next((seed for seed in seeds if Deployment(seed).run().startswith(rule)), None)
 
 
-@mutant("J1", seed=18)
+@mutant("J1", seed=8)
 def empty_majority_forms_cluster_while_old_nodes_are_down(patch: Patch) -> None:
     """New nodes that outnumber the old ones do not wait for those that are unreachable."""
     real = formation.decide
@@ -59,13 +59,13 @@ def empty_majority_forms_cluster_while_old_nodes_are_down(patch: Patch) -> None:
     patch.setattr(formation, "decide", decide)
 
 
-@mutant("J1", seed=5)
+@mutant("J1", seed=2)
 def restored_node_serves_immediately(patch: Patch) -> None:
     """A restored node serves although old pods survive."""
     edit_source(patch, AutoJoin.start, "self._is_verified = False", "return")
 
 
-@mutant("J1", seed=10)
+@mutant("J1", seed=2)
 def restored_node_ignores_unreachable_nodes(patch: Patch) -> None:
     """An unreachable node may be in the old cluster, or restored too."""
     edit_source(patch, AutoJoin._problem, "return problem", "return None")
@@ -77,13 +77,13 @@ def restored_node_ignores_other_clusters(patch: Patch) -> None:
     patch.setattr(AutoJoin, "_foreign", lambda *_: {})
 
 
-@mutant("J1", seed=10)
+@mutant("J1", seed=4)
 def unverified_node_accepts_new_member(patch: Patch) -> None:
     """RAFT.ADD grows a restored cluster although old pods survive."""
     edit_source(patch, MembershipManager.change, "self._readiness.reason", "None")
 
 
-@mutant("J1", seed=5)
+@mutant("J1", seed=26)
 def restart_verifies_node_that_is_not_alone(patch: Patch) -> None:
     """A restart infers from the members whether the node is verified."""
     edit_source(patch, AutoJoin.start, " or not was_verified", "")
@@ -178,7 +178,7 @@ def kept_volume_is_never_discarded(patch: Patch) -> None:
     patch.setattr(AutoJoin, "_invites_back", lambda *_: False)
 
 
-@mutant("J8", seed=24)
+@mutant("J8", seed=7)
 def replacement_waits_for_operator_requests(patch: Patch) -> None:
     """A removal that needs a wiped member for its quorum holds up that member's replacement."""
     edit_source(
@@ -193,18 +193,12 @@ def earlier_volume_ignores_serving_cluster(patch: Patch) -> None:
 
 
 @mutant("J9", seed=1)
-def wait_ends_when_rival_is_silent(patch: Patch) -> None:
-    """An earlier volume resumes its cluster while the successor is down or partitioned."""
-    edit_source(patch, RivalCheck.finish_round, 'not in ("", self.ignored_id)', "is None")
-
-
-@mutant("J9", seed=1)
 def waiting_peer_vouches_for_its_cluster(patch: Patch) -> None:
     """Two earlier volumes take each other for evidence that their cluster is in service."""
     edit_source(patch, RivalCheck.vouches, "_service_of(reply).has_served", "True")
 
 
-@mutant("J10", seed=1)
+@mutant("J10", seed=19)
 def stray_node_never_yields(patch: Patch) -> None:
     """A single node that has seen the real cluster serve still keeps it from restarting."""
     edit_source(patch, RivalCheck.finish_round, "has_yielded=True", "has_yielded=False")

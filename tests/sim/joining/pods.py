@@ -79,7 +79,7 @@ class Pod:
         self._volumes += 1
         self.me = replace(listed_member(self._entry), uuid=f"{self.id}-{self._volumes}")
         self.cluster = ClusterFile("")
-        self.is_verified = True
+        self._is_verified = True
         self.rivalry = Rivalry()
         self.claimed_by = ""
         """The ID of the cluster that has claimed this node, if any."""
@@ -107,7 +107,7 @@ class Pod:
         self.server.start()  # only to load the volume, which the operator inspects
 
     def _persist_verified(self, is_verified: bool) -> None:
-        self.is_verified = is_verified
+        self._is_verified = is_verified
 
     def _persist_rivalry(self, rivalry: Rivalry) -> None:
         self.rivalry = rivalry
@@ -172,7 +172,7 @@ class Pod:
         self._advertised = self.cluster.initial
         self.auto_join.rivals.load(self.cluster.cluster_id, self.rivalry)
         self.auto_join.start(
-            self.cluster.cluster_id, was_verified=self.is_verified, is_restart=is_restart
+            self.cluster.cluster_id, was_verified=self._is_verified, is_restart=is_restart
         )
         if self.server.node.core.is_sole_voter:
             self.server.node.member_seen(self.me)
