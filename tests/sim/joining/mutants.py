@@ -121,7 +121,7 @@ def restored_hold_keeps_its_token(patch: Patch) -> None:
     patch.setattr(acquire, "needs_new_token", lambda store, hold, options: False)
 
 
-@mutant("J3", seed=2)
+@mutant("J3", seed=1)
 def restore_moves_tokens_ahead_of_clock(patch: Patch) -> None:
     """As in 0.5.0, the gap is always added, so a second restore or a reinstall starts too low."""
     patch.setattr(
@@ -129,7 +129,7 @@ def restore_moves_tokens_ahead_of_clock(patch: Patch) -> None:
     )
 
 
-@mutant("J4", seed=4)
+@mutant("J4", seed=1)
 def leader_removes_unresponsive_members(patch: Patch) -> None:
     """The leader also shrinks the cluster without an operator."""
     real = AutoJoin._addition
@@ -155,7 +155,7 @@ def own_list_unblocks_removed_id(patch: Patch) -> None:
     edit_source(patch, AutoJoin._unlisting, "listed.update(reply.join.listed)", "pass")
 
 
-@mutant("J6", seed=1)
+@mutant("J6", seed=4)
 def node_discards_data_for_tombstone_of_its_id(patch: Patch) -> None:
     """A node takes the tombstone of an earlier server with its ID for its own."""
     edit_source(
@@ -166,13 +166,13 @@ def node_discards_data_for_tombstone_of_its_id(patch: Patch) -> None:
     )
 
 
-@mutant("J7", seed=1)
+@mutant("J7", seed=4)
 def removed_id_is_never_unblocked(patch: Patch) -> None:
     """Scaling from 3 to 5 to 3 to 5 needs an operator."""
     patch.setattr(AutoJoin, "_unlisting", lambda *_: None)
 
 
-@mutant("J7", seed=4)
+@mutant("J7", seed=6)
 def kept_volume_is_never_discarded(patch: Patch) -> None:
     """A removed node that is listed again stays on its old volume."""
     patch.setattr(AutoJoin, "_invites_back", lambda *_: False)
