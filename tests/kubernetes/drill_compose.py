@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import urllib.request
 from collections.abc import Callable, Iterator
@@ -28,12 +29,19 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
     (tmp_path / "storage.conf").write_text(
         f'[storage]\ndriver = "overlay"\ngraphroot = "{tmp_path}/root"\nrunroot = "/run/podman"\n'
     )
+    # The cluster's runc works without cgroups, but does not know the flag by which Podman asks for that.
+    runtime = tmp_path / "runtime"
+    runtime.write_text(
+        '#!/bin/bash\nwords=()\nwhile (($#)); do [ "$1" = --cgroup-manager ] && shift || words+=("$1"); '
+        f'shift; done\nexec {drill_directory()}/runc "${{words[@]}}"\n'
+    )
+    runtime.chmod(0o755)
     (tmp_path / "containers.conf").write_text(
-        '[containers]\ncgroups = "disabled"\ndefault_ulimits = []\napparmor_profile = "unconfined"\n'
+        '[containers]\ncgroups = "disabled"\ndefault_ulimits = []\npids_limit = 0\n'
         f'[network]\nnetwork_backend = "netavark"\nnetwork_config_dir = "{tmp_path}/networks"\n'
         '[engine]\ncgroup_manager = "cgroupfs"\nevents_logger = "none"\nlock_type = "file"\n'
-        'runtime = "drill"\nruntime_supports_nocgroups = ["drill"]\n'
-        f'[engine.runtimes]\ndrill = ["{drill_directory()}/runc"]\n'  # the cluster's runtime
+        'runtime = "drill"\nruntime_supports_nocgroup = ["drill", "runtime"]\n'
+        f'[engine.runtimes]\ndrill = ["{runtime}"]\n'
     )
     environment = os.environ | {
         "CONTAINERS_CONF": str(tmp_path / "containers.conf"),
@@ -48,7 +56,7 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
         output = done.stdout + done.stderr
         assert done.returncode == 0, f"{script}\n{output}"
         # podman-compose exits with 0 even if a container does not start.
-        assert "OCI runtime error" not in output, f"{script}\n{output}"
+        assert not re.search(r"^exit code: [1-9]", output, re.MULTILINE), f"{script}\n{output}"
         return output
 
     run(f"podman load --input {archive}; podman tag {IMAGE} resplock")
