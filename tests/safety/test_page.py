@@ -23,6 +23,13 @@ def test_each_documented_safety_bug_links_existing_test() -> None:
         assert TEST_DEFINITIONS[source.suffix].format(link[1]) in source.read_text(), link[0]
 
 
+def test_each_documented_safety_bug_names_known_checks() -> None:
+    section = PAGE.partition("### Systematic checks")[2].partition("\n#")[0]
+    known = {name.lower() for name in re.findall(r"^\| \[([\w ]+)\]", section, re.MULTILINE)}
+    cells = re.findall(r"\| ([^|]+) \| \[`.*\) \|$", (DOCS / "safety-bugs.md").read_text(), re.MULTILINE)
+    assert {name for cell in cells for name in cell.lower().split(", ")} == {*known, "none"}
+
+
 def test_rules_cited_by_safety_page_exist() -> None:
     rules = (DOCS.parent / "tests" / "README.md").read_text()
     cited = set(re.findall(r"\b[IH]\d+\b", PAGE))
