@@ -26,7 +26,9 @@ def test_each_documented_safety_bug_links_existing_test() -> None:
 def test_each_documented_safety_bug_names_known_checks() -> None:
     section = PAGE.partition("### Systematic checks")[2].partition("\n#")[0]
     known = {name.lower() for name in re.findall(r"^\| \[([\w ]+)\]", section, re.MULTILINE)}
-    cells = re.findall(r"\| ([^|]+) \| \[`.*\) \|$", (DOCS / "safety-bugs.md").read_text(), re.MULTILINE)
+    cells = re.findall(
+        r"\| ([^|]+) \| \[`.*\) \|$", (DOCS / "safety-bugs.md").read_text(), re.MULTILINE
+    )
     assert {name for cell in cells for name in cell.lower().split(", ")} == {*known, "none"}
 
 
