@@ -99,7 +99,7 @@ def test_methods_accept_a_timedelta() -> None:
     lock.acquire(blocking_timeout=timedelta(seconds=3))
     lock.extend(timedelta(minutes=2), replace_ttl=True)
     assert "WAIT 3000 " in runtime.sent[0]
-    assert runtime.sent[1].endswith("TTL 120000")
+    assert "TTL 120000 " in runtime.sent[1]
 
 
 @pytest.mark.parametrize("option", ["ttl", "delay", "at_least"])

@@ -7,7 +7,7 @@ from itertools import permutations
 from resplock.node import NotReadyReason, NotReadySource
 from resplock.node.cluster.readiness import Readiness
 
-PRECEDENCE = ["DATA_DIRECTORY", "CLAIM", "FORMATION", "VERIFICATION"]
+PRECEDENCE = ["DATA_DIRECTORY", "CLAIM", "FORMATION", "RIVAL", "VERIFICATION"]
 
 
 def test_reason_with_highest_precedence_is_reported_in_any_order() -> None:

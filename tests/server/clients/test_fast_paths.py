@@ -46,9 +46,9 @@ def send(server: FakeServer, client: FakeClient, *requests: list[str]) -> list[A
     return client.take()
 
 
-def verdict(reply: Any) -> str:
-    """Return why a call was rejected before binding, or an empty string."""
-    text = str(reply)
+def verdict(replies: list[Any]) -> str:
+    """Return why the last call was rejected before binding, or an empty string."""
+    text = str(replies[-1]) if replies else ""  # an accepted call may block
     if text.startswith("NOPERM"):
         return text
     return "too new" if "needs feature level" in text else ""
@@ -60,13 +60,13 @@ def verdicts(server: FakeServer, user: str, words: list[str]) -> dict[str, str]:
     for path, before in BEFORE.items():
         client = server.connect()
         assert send(server, client, ["AUTH", user, "x"]) == [b"OK"]
-        found[path] = verdict(send(server, client, *before, words)[-1])
+        found[path] = verdict(send(server, client, *before, words))
     client = server.connect()
     send(server, client, ["AUTH", user, "x"])
     for _ in range(CACHE_INTERVAL + 2):  # enough to cache a template
-        [reply] = send(server, client, words)
-    found["repeated"] = verdict(reply)
-    found["repeated in one piece"] = verdict(send(server, client, words, words, words)[-1])
+        replies = send(server, client, words)
+    found["repeated"] = verdict(replies)
+    found["repeated in one piece"] = verdict(send(server, client, words, words, words))
     return found
 
 
