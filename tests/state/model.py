@@ -1131,6 +1131,8 @@ class Model:
         """Keep others out as long as a hold that has ended demands."""
         closed = hold.since + hold.at_least
         each = SpentHold(hold, delayed, closed if closed > self.now else 0, released)
+        if hold.count > 1 and self.level >= levels.RELEASE_0_7:  # no release ends the delay
+            each.delayed, each.closed = 0, each.end()
         if each.end():
             self.spent.append(each)
             if hold.number is not None:

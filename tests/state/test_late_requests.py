@@ -193,6 +193,18 @@ def test_request_never_shortens_lock_delay(state, first, late, delay_ms):
     assert state.run(ops.Acquire(A, b"you"))[0].ttl_ms == delay_ms
 
 
+@pytest.mark.parametrize(("count", "answer"), [(1, ops.Granted), (2, ops.Held)])
+def test_inner_release_of_lost_lock_keeps_lock_delay(state, count, answer):
+    options = ops.ExtendedOptions(reentrant=True, delay_ms=9000)
+    for _ in range(count):
+        [grant] = state.run(ops.AcquireExtended(A, b"me", 500, b"", (), options))
+    state.run(after=500)
+    state.run(ops.Release(A, b"me", grant.version))
+    assert isinstance(state.run(ops.Acquire(A, b"you"))[0], answer)
+    state.run(after=9000)
+    assert isinstance(state.run(ops.Acquire(A, b"you"))[0], ops.Granted)
+
+
 @pytest.mark.parametrize(
     ("level", "answer"), [(levels.RELEASE_0_6, ops.Granted), (levels.RELEASE_0_7, ops.Rejected)]
 )

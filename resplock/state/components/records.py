@@ -275,7 +275,7 @@ class CooldownHold(msgspec.Struct, frozen=True, gc=False, array_like=True):
     - `mode`: the mode of the original hold.
     - `delayed_until_ms`: the end of the lock-delay; 0 for none. The owner can end it early.
     - `min_hold_until_ms`: the end of the minimum hold time; 0 if it has passed. Only an operator can end it
-      early.
+      early. It includes the lock-delay of a hold that was lost with several reentrant acquisitions.
     - `is_released`: whether a repeated release succeeds. True if the owner released the hold and has not been
       granted the lock since (see `without_repeatable_release`).
     """

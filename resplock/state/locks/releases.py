@@ -201,8 +201,13 @@ def cooldowns_after_loss(store: Store, lock: Lock, lost: Sequence[Hold]) -> list
         if terms.semaphore_slot is not None and not delay_ms:
             delay_ms = slot_delay_ms(hold.ttl_ms)
         until_ms = store.clock_ms + delay_ms if delay_ms else 0
-        if (cooldown := _cooldown_for(store, lock, hold, until_ms, is_released=False)) is not None:
-            cooldowns.append(cooldown)
+        if (cooldown := _cooldown_for(store, lock, hold, until_ms, is_released=False)) is None:
+            continue
+        if terms.reentry_count > 1 and store.feature_level >= levels.RELEASE_0_7:
+            # A release would show only that the innermost acquisition has finished, so it must not end the
+            # delay. It cannot end a minimum hold time.
+            cooldown = replace(cooldown, delayed_until_ms=0, min_hold_until_ms=cooldown.ends_ms)
+        cooldowns.append(cooldown)
     return cooldowns
 
 

@@ -80,6 +80,9 @@ CONTROLS = {
     "request shortens delay": Control(
         "mixed/DELAY,short-DELAY", "DELAY", 5, V6, without=("STALLED", "RETRY", "ABANDON")
     ),
+    "inner release ends delay": Control(
+        "faults/REENTRANT+DELAY", "DELAY", 5, V6, without=("STALLED", "RETRY", "ABANDON")
+    ),
     "slot beyond limit": Control("types/semaphore", EXCLUSION, 3, V6, without=("TICK",)),
     "release counts twice": Control(
         "late/reentrant-release",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from resplock.state.components.reply_cache import ReplyCache
-from resplock.state.locks import acquire, grants, ties
+from resplock.state.locks import acquire, grants, releases, ties
 from resplock.state.store import Store
 from resplock.state.table import LockTable
 from tests.sim.environment.world import S
@@ -77,6 +77,21 @@ def abandoned_request_shortens_delay(patch: Patch) -> None:
 def repeated_release_counts_twice(patch: Patch) -> None:
     """I66: each copy of a release lowers the count of a reentrant lock."""
     edit_source(patch, LockTable.release, "if operation.request:", "if False:")
+
+
+@mutant_with(**QUEUES | {"kinds": ("reentrant",), "delays": 0.9, "keys": 1})
+def inner_release_ends_lock_delay(patch: Patch) -> None:
+    """I19: the delay ends although an outer acquisition of the lost lock may still be working."""
+    real = releases.cooldowns_after_loss
+
+    def cooldowns_after_loss(store, lock, lost):
+        once = [
+            replace(each, terms=each.terms and replace(each.terms, reentry_count=1))
+            for each in lost
+        ]
+        return real(store, lock, once)
+
+    patch.setattr(releases, "cooldowns_after_loss", cooldowns_after_loss)
 
 
 @mutant_with(**QUEUES | {"kinds": ("numbered",), "keys": 1})
