@@ -67,6 +67,11 @@ def test_overdue_timeouts_precede_script_that_never_reads_their_key() -> None:
     assert simulate(948464850076).violation == ""
 
 
+def test_status_login_waits_until_users_include_refilled_log() -> None:
+    """A node has lost a user change with its last entry, and gets the entry again between two polls."""
+    assert simulate(206699791992).violation == ""
+
+
 def test_overdue_expiry_precedes_multi_key_command_that_gets_oom() -> None:
     assert simulate(123404188110).violation == ""
 

@@ -207,7 +207,8 @@ class StartupGate:
     def _has_outdated_users(self) -> bool:
         """Whether the last known users are from before a change that this node had applied."""
         # A log that has caught up may be shorter, if the node has since joined a restored cluster.
-        if self._node.is_log_caught_up and self._latest.is_complete:
+        # The users must include all of it: it may have grown since the last poll.
+        if self._node.is_log_caught_up and self._latest.index >= self._node.core.last_index:
             return False
         return self._latest.index < self._known_index and len(self._latest.get()) > 0
 
