@@ -501,7 +501,7 @@ class SafetyChecker:
         appended = self._append_time(process, first)
         if self._simulation.knobs.memory_limits:
             memory = self._simulation.memory
-            memory.check_entry(process, entry, table)
+            memory.check_entry(process, entry, table, _senders_in(process, first))
             entry, self.locks.model.reply_lead = (
                 memory.without_rejections(entry),
                 memory.reply_lead_ms,
@@ -750,14 +750,19 @@ class SafetyChecker:
         )
 
 
-def _connections_in(process: Process, first: int) -> dict[int, bytes]:
-    """Return the address of each command's client in a log entry, by index."""
+def _senders_in(process: Process, first: int) -> list[bytes]:
+    """Return the senders of the leading commands in a log entry."""
     entry = process.core.log.entry_at(Index(first))
     assert entry is not None
     if entry.kind is not EntryKind.BATCH:
-        return {}
+        return []
     _, senders = decode_batch_with_senders(entry.payload)
-    return dict(enumerate(map(address_of, senders.per_operation() if senders else ()), first))
+    return senders.per_operation() if senders else []
+
+
+def _connections_in(process: Process, first: int) -> dict[int, bytes]:
+    """Return the address of each command's client in a log entry, by index."""
+    return dict(enumerate(map(address_of, _senders_in(process, first)), first))
 
 
 def _coverage_labels(entry: Applied) -> Iterator[str]:

@@ -59,6 +59,11 @@ class AccessControl:
         self.acl_index = 0
         """The log index of the latest user change that this node enforces."""
 
+    @property
+    def is_starting(self) -> bool:
+        """Whether the node still restricts its clients."""
+        return bool(self._startup_gate)
+
     def start(self) -> None:
         """Run the startup sequence. Without `has_logins`, a node serves clients immediately."""
         if self._knobs.has_logins:

@@ -166,8 +166,10 @@ class MemoryLimitScenario:
 
     # --- the first replica to apply an entry ------------------------------------------------------
 
-    def check_entry(self, process: Process, entry: AppliedEntry, table: LockTable) -> None:
-        """Check each command of an entry."""
+    def check_entry(
+        self, process: Process, entry: AppliedEntry, table: LockTable, senders: Sequence[bytes] = ()
+    ) -> None:
+        """Check each command of an entry. senders: those of its leading commands, on which ties depend."""
         shadow = self._shadow
         is_tight = 0 < self._limit_bytes // 100 * 75 <= shadow.memory.used_bytes
         self.reply_lead_ms = max(limits.REPLY_CACHE_TTL_MS - _REPLY_TTL_MS_MIN, 0) * is_tight
@@ -179,6 +181,7 @@ class MemoryLimitScenario:
         pairs = zip(entry.operations, entry.outcomes, strict=True)
         self._expired_first = []
         for index, (operation, outcome) in enumerate(pairs, entry.first):
+            shadow._set_sender(list(senders), index - entry.first)
             self._expired_first.append(self._expire_overdue(operation, index))
             before_bytes = shadow.memory.used_bytes
             if outcome == OUT_OF_MEMORY:
@@ -190,6 +193,7 @@ class MemoryLimitScenario:
                 self._follow_limits(process, operation)
             elif self._limit_bytes and shadow.memory.used_bytes > before_bytes:
                 self._check_growth(operation, before_bytes, is_new)
+        shadow.sender = b""
         last = entry.first + max(len(entry.operations), 1) - 1
         self._meters[last] = shadow.memory.used_bytes, self._limit_bytes
 
