@@ -129,7 +129,8 @@ class Model:
         output = _run(command, _copy(self.path))
         if re.search(r"Error|@violated", output):
             raise SpinError(f"{self}, seed {seed}:\n{output}")
-        return _events(output)
+        # The step limit can interrupt a line, which Spin then ends with a row of dashes.
+        return _events(re.sub(r"^\s*@.*-{5,}$", "", output, flags=re.MULTILINE))
 
     def _report(self, result: str) -> None:
         print(f"\n{self}: {result}")  # noqa: T201 (the report of `make spec`)
