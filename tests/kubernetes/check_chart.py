@@ -186,6 +186,22 @@ def test_invalid_values_are_rejected(values: str) -> None:
         render(values)
 
 
+@pytest.mark.parametrize(
+    "values",
+    [
+        "storage: {size: 512Mi}",
+        "resources: {limits: {memory: 320Mi}, requests: null}",
+        "maxmemory: 82Mi",
+        "maxmemory: 103Mi",
+    ],
+)
+def test_size_checks_have_override(values: str) -> None:
+    override = "safeguards.checkSizes=false"
+    with pytest.raises(Rejected, match=override):
+        render(values)
+    assert "StatefulSet/resplock" in render(values, "--set", override)
+
+
 def test_upgrade_rejects_restore() -> None:
     with pytest.raises(Rejected, match="only with `helm template"):
         render("restore: true", "--is-upgrade")
@@ -347,6 +363,42 @@ def test_alerts_are_ours_and_select_only_their_release(tmp_path: Path) -> None:
         metrics = re.findall(r"\b(?:up|\w+_\w+)\b(?!\()(\{.*?\})?", rule["expr"])
         assert set(metrics) == {'{job="locks/resplock"}'}, rule["expr"]
         assert re.sub(r"\{.*?\}", "", rule["expr"]) == re.sub(r"\{.*?\}", "", original["expr"])
+
+
+@pytest.mark.skipif(not shutil.which("promtool"), reason="needs Prometheus")
+@pytest.mark.parametrize(("earlier_release", "fires"), [("resplock", True), ("unrelated", False)])
+def test_alert_fires_if_release_is_renamed(
+    earlier_release: str, fires: bool, tmp_path: Path
+) -> None:
+    def series(name: str, release: str, values: str) -> dict[str, str]:
+        objects = render(
+            f"{{metrics: {{serviceMonitor: true}}, fullnameOverride: {name}}}", release=release
+        )
+        (tmp_path / f"{name}.json").write_text(
+            json.dumps(objects[f"PrometheusRule/{name}"]["spec"])
+        )
+        (endpoint,) = objects[f"ServiceMonitor/{name}"]["spec"]["endpoints"]
+        labels = (
+            f'{each["targetLabel"]}="{each["replacement"]}"' for each in endpoint["relabelings"]
+        )
+        return {"series": f"up{{{','.join(labels)}}}", "values": values}
+
+    test = {
+        "interval": "1m",
+        "input_series": [
+            series("old", earlier_release, "1 1 stale"),
+            series("new", "resplock", "_x9 1 1 1"),
+        ],
+        "promql_expr_test": [
+            {
+                "expr": 'count(ALERTS{alertname="ResplockClusterRenamed", alertstate="firing"})',
+                "eval_time": "11m",
+                "exp_samples": [{"labels": "{}", "value": 1}] if fires else [],
+            }
+        ],
+    }
+    (tmp_path / "test.json").write_text(json.dumps({"rule_files": ["new.json"], "tests": [test]}))
+    subprocess.run(["promtool", "test", "rules", "test.json"], cwd=tmp_path, check=True)
 
 
 def test_documented_values_render() -> None:

@@ -19,6 +19,8 @@ safeguards:
   stopWaitSeconds: 86400
   # Whether `helm upgrade` rejects a change that does not fit the running cluster.
   checkUpgrades: true
+  # Whether the chart rejects a memory limit or a volume that is too small, for a node or for its maxmemory.
+  checkSizes: true
 # The StatefulSet's update strategy, such as { type: OnDelete } or { rollingUpdate: { partition: 2 } }.
 # With Helm 4, changing a running release to OnDelete needs `helm upgrade --server-side=false`.
 updateStrategy: {}

@@ -1,6 +1,7 @@
 {{- if .Values.metrics.serviceMonitor -}}
 {{- $name := include "resplock.name" . -}}
 {{- $job := printf "%s/%s" .Release.Namespace $name -}}
+{{- $release := printf "%s/%s" .Release.Namespace .Release.Name -}}
 {{- $labels := merge (include "resplock.labels" (list . "server") | fromYaml) (.Values.metrics.labels | default dict) -}}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
@@ -15,6 +16,7 @@ spec:
       interval: {{ .Values.metrics.interval }}
       relabelings: # the alerts aggregate by job, so each cluster needs its own
         - { action: replace, targetLabel: job, replacement: {{ $job }} }
+        - { action: replace, targetLabel: helm_release, replacement: {{ $release }} }
 {{- if .Values.metrics.alerts }}
 {{- $alerts := .Files.Get "files/prometheus-alerts.yml" | fromYaml }}
 {{- range $group := $alerts.groups }}
@@ -31,6 +33,17 @@ metadata:
   name: {{ $name }}
   {{- include "resplock.namespace" $ }}
   labels: {{- toYaml $labels | nindent 4 }}
-spec: {{- toYaml $alerts | nindent 2 }}
+spec:
+  groups:
+    {{- toYaml $alerts.groups | nindent 4 }}
+    - name: resplock-release
+      rules:
+        # The nodes cannot detect this change, because the two clusters share no name and no volume.
+        - alert: ResplockClusterRenamed
+          expr: count by (helm_release) (count by (helm_release, job) (count_over_time(up{helm_release={{ quote $release }}}[1h]))) > 1
+          labels: { severity: critical }
+          annotations:
+            summary: The release {{ $release }} was renamed, so a second cluster can grant locks that are still held.
+            runbook: docs/kubernetes.md#a-renamed-release
 {{- end }}
 {{- end }}

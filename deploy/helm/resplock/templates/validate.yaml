@@ -5,8 +5,10 @@
 {{- fail (printf "the name %q must start with a letter, and have at most 45 letters, digits and hyphens; set fullnameOverride" $name) }}
 {{- end }}
 
-{{- if lt (include "resplock.mebibytes" (list "storage.size" .Values.storage.size) | int) 1024 }}
-{{- fail (printf "storage.size is %v, but a node needs at least 1Gi" .Values.storage.size) }}
+{{- $checksSizes := dig "checkSizes" true (.Values.safeguards | default dict) }}
+{{- $override := "To use these sizes anyway, set safeguards.checkSizes=false" }}
+{{- if and (lt (include "resplock.mebibytes" (list "storage.size" .Values.storage.size) | int) 1024) $checksSizes }}
+{{- fail (printf "storage.size is %v, but a node needs at least 1Gi. %s" .Values.storage.size $override) }}
 {{- end }}
 {{- $resources := .Values.resources | default dict }}
 {{- $limit := get ($resources.limits | default dict) "memory" }}
@@ -14,8 +16,8 @@
 {{- $limitMi := 0 }}
 {{- if $limit }}
 {{- $limitMi = include "resplock.mebibytes" (list "resources.limits.memory" $limit) | int }}
-{{- if lt $limitMi 384 }}
-{{- fail (printf "resources.limits.memory is %v, but a node needs at least 384Mi" $limit) }}
+{{- if and $checksSizes (lt $limitMi 384) }}
+{{- fail (printf "resources.limits.memory is %v, but a node needs at least 384Mi. %s" $limit $override) }}
 {{- end }}
 {{- if and $request (gt (include "resplock.mebibytes" (list "resources.requests.memory" $request) | int) $limitMi) }}
 {{- fail (printf "resources.requests.memory is %v, which exceeds resources.limits.memory (%v); set both" $request $limit) }}
@@ -35,11 +37,11 @@
 {{- fail (printf "maxmemory is %v; expected at least 1Mi, or \"\" for the default" .Values.maxmemory) }}
 {{- end }}
 {{- $memoryMi := add (mul 5 $dataMi) 256 }}
-{{- if and $limit (gt $memoryMi $limitMi) }}
-{{- fail (printf "maxmemory %v needs a resources.limits.memory of at least %dMi, but that is %v" .Values.maxmemory $memoryMi $limit) }}
+{{- if and $checksSizes $limit (gt $memoryMi $limitMi) }}
+{{- fail (printf "maxmemory %v needs a resources.limits.memory of at least %dMi, but that is %v. %s" .Values.maxmemory $memoryMi $limit $override) }}
 {{- end }}
-{{- if gt (mul 12 $dataMi) (include "resplock.diskMebibytes" . | int) }}
-{{- fail (printf "maxmemory %v needs a storage.size of at least %dMi, but that is %v" .Values.maxmemory (div (add (mul 1200 $dataMi) 94) 95) .Values.storage.size) }}
+{{- if and $checksSizes (gt (mul 12 $dataMi) (include "resplock.diskMebibytes" . | int)) }}
+{{- fail (printf "maxmemory %v needs a storage.size of at least %dMi, but that is %v. %s" .Values.maxmemory (div (add (mul 1200 $dataMi) 94) 95) .Values.storage.size $override) }}
 {{- end }}
 {{- else if not $limit }}
 {{- fail "set resources.limits.memory or maxmemory; otherwise a node's memory use would depend on the size of its machine" }}
