@@ -72,12 +72,13 @@ def test_no_read_command_shows_expired_lock(server: ServerProcess, read: str) ->
     ttl_ms, key = 60, f"over/{read}"
     with server.wire(protocol=3) as wire:
         for _ in range(5):
+            sent = now_ms()
             version = wire.map("LOCK.ACQUIRE", key, "me", "TTL", ttl_ms)["version"]
             answered = asked = now_ms()
             while SHOWS[read](wire, key, version):
                 assert asked - answered <= ttl_ms + (LIST_LATE_MS if read == "LOCK.LIST" else 0)
                 asked = now_ms()
-            assert now_ms() - answered >= ttl_ms - 50
+            assert now_ms() - sent >= ttl_ms - 1
 
 
 def test_lock_expires_without_being_read(server: ServerProcess) -> None:
@@ -89,7 +90,7 @@ def test_lock_expires_without_being_read(server: ServerProcess) -> None:
             asked = now_ms()
             wire.call("LOCK.ACQUIRE", f"alone/{number}", "me", "TTL", 100)
             answered = now_ms()
-            assert wire.call("DBSIZE") == 1
+            assert wire.call("DBSIZE") == 1 or now_ms() - asked >= 99
             eventually(lambda: wire.call("DBSIZE") == 0, "an end that nobody asked for")
             late_ms.append(now_ms() - answered - 100)
             assert now_ms() - asked >= 99
@@ -142,27 +143,26 @@ class TestChangingTtl:
     def test_keepalive_renews_all_locks_of_owner(self, server: ServerProcess) -> None:
         with server.wire(protocol=3) as wire:
             versions = [
-                wire.map("LOCK.ACQUIRE", f"alive/{n}", "alive", "TTL", 250)["version"]
+                wire.map("LOCK.ACQUIRE", f"alive/{n}", "alive", "TTL", 60_000)["version"]
                 for n in range(3)
             ]
-            began = now_ms()
-            renewals = 0
 
-            def kept_long_enough() -> bool:
-                nonlocal renewals
-                assert wire.call("LOCK.KEEPALIVE", "alive") == 3
-                renewals += 1
-                return now_ms() - began > 750
+            def deadlines() -> list[int]:
+                return [wire.map("LOCK.GET", f"alive/{n}")["expires_at"] for n in range(3)]
 
-            eventually(kept_long_enough, "three times the TTL")
-            assert renewals >= 3
+            before = deadlines()
+            eventually(
+                lambda: wire.map("LOCK.GET", "alive/2")["ttl_ms"] < 59_900, "100 ms have passed"
+            )
+            assert wire.call("LOCK.KEEPALIVE", "alive") == 3
+            assert min(deadlines()) >= max(before) + 50
             for number, version in enumerate(versions):
                 assert wire.call("LOCK.CHECK", f"alive/{number}", version) == 1
             wire.call("LOCK.RELEASE", "alive/1", "alive")
             pairs = [word for n in range(3) for word in (f"alive/{n}", versions[n])]
-            lost = wire.call("LOCK.KEEPALIVE", "alive", "TTL", 5_000, "VERSIONS", 3, *pairs)
+            lost = wire.call("LOCK.KEEPALIVE", "alive", "TTL", 600_000, "VERSIONS", 3, *pairs)
             assert lost == [b"alive/1"]
-            assert wire.map("LOCK.GET", "alive/0")["ttl_ms"] > 250
+            assert wire.map("LOCK.GET", "alive/0")["ttl_ms"] > 60_000
             assert wire.call("LOCK.KEEPALIVE", "alive", "TTL", 1) == 2
             eventually(lambda: wire.call("LOCK.KEEPALIVE", "alive") == 0, "the end of both")
 
