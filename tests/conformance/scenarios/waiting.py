@@ -117,9 +117,15 @@ def wait_ended_by_operator(trial: Trial) -> None:
     for uses_unblock in (True, False):
         waiter = trial.start(driver, ttl_s=LONG_TTL_S)
         trial.wait_for_waiters(1)
-        # CLIENT UNBLOCK has no effect on a client that waits without blocking a connection.
-        ids = [each["id"] for each in connections(trial)] if uses_unblock else []
-        if not any(trial.send("CLIENT", "UNBLOCK", id) for id in ids):
+        if uses_unblock:
+            # Repeated, because a client may be moving its wait to another connection.
+            wait_until(
+                lambda: any(
+                    trial.send("CLIENT", "UNBLOCK", each["id"]) for each in connections(trial)
+                ),
+                "CLIENT UNBLOCK ends the wait",
+            )
+        else:
             trial.call("LOCK.CANCEL", *trial.waiters())
         expect_failure(waiter, "held", "rejected", timeout_s=GRACE_S + PROMPTLY_S)
         assert trial.waiters() == [], "the client joined the queue again"
