@@ -191,6 +191,7 @@ async def fit(
     if not spans:
         return TimeRange(now_ms - _FIT_EMPTY_MS, None), ""
     start, end = max(spans, key=lambda span: span[1])
+    # Also show earlier holds, unless they are so old that the latest one would shrink to a sliver.
     reach_ms = max(10 * (end - start), _FIT_REACH_MS)
     start = min(start, *(first for first, _ in spans if first >= min(start, end - reach_ms)))
     from_ms, to_ms = _with_margins(start, end)

@@ -132,7 +132,9 @@ class HoldRules:
             return None
         sent_at, ttl_ms = self._clock(), max(round(ttl_s * 1000), 1)
         timeout_s = min(max(hold.ttl_s * _ATTEMPT_FRACTION, _ATTEMPT_MIN_S), PATIENCE_S)
-        on_reply = hold.renewal_in_doubt(sent_at, ttl_ms / 1000)  # persists if this is canceled
+        # The renewal may shorten the hold, so the local deadline is capped until `on_reply` is called. If
+        # this rule is canceled, the cap stays.
+        on_reply = hold.renewal_in_doubt(sent_at, ttl_ms / 1000)
         # Other lock objects may have this fencing token too, and the renewal can shorten their holds.
         if hold.has_named_owner:
             holds = self._named_owners().holds(self._target.names, hold.token, hold.version)

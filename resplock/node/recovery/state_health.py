@@ -302,6 +302,8 @@ class StateHealth:
     def resume_if_skipped(self) -> None:
         """Resume applying entries once the failing command, or another one in its entry, is skipped."""
         failure, core = self.failure, self._core
+        # `skipped` is the range of indexes to skip, or None if no command caused the error. `skipped_count`
+        # is the number of skips that the entry had when it failed.
         if failure is None or failure.skipped is None or not self.is_intact:
             return
         skips, end = core.skips, core.commit_index

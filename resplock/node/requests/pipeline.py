@@ -203,6 +203,7 @@ class Pipeline:
         """
         count = 0
         for batch in reversed(self.batches):
+            # A proposed batch has a log index, and a forwarded one has a serial number.
             if batch.first or batch.serial:
                 break
             count += 1

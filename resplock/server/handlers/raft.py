@@ -117,6 +117,7 @@ def _peer_status(context: ServerContext, peer: PeerStatus, node: NodeView | None
         "snapshot_in_progress": int(peer.snapshot_in_progress),
         "replication_lag": peer.replication_lag,
         "consecutive_failures": peer.consecutive_failures,
+        # None means that the server has no peer transport, not that the link is down.
         "connected": int(link is None or link.connected),
         "last_error": link.last_error if link else "",
         "pending_rpcs": peer.inflight_messages,

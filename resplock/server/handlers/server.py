@@ -48,7 +48,7 @@ def role(context: ServerContext, connection: Connection, _: LocalCall) -> Any:
                 if reports[node.id].is_up
             ],
         ]
-    owner = view.owner
+    owner = view.owner  # of all hash slots: the leader, or the last known one
     state = "connected" if view.leader else "connect"
     return ["slave", owner.host if owner else "", owner.port if owner else 0, state, offset]
 

@@ -333,7 +333,7 @@ class WaitTracker:
             self.serial += 1
             contention = self._contentions[key] = Contention(key[0], name, is_polling, self.serial)
         else:
-            self._untracked_locks.add(0, at)
+            self._untracked_locks.add(0, at)  # 0: the start is unknown
         return contention
 
     def _first_holder(self, lock: Lock) -> Holder | None:

@@ -334,7 +334,7 @@ def intern_lock(lock: Any, interner: Interner) -> Lock:
     Without interning, a million decoded locks would use 25% more memory. The `Any` annotations preserve
     object identity: the compiled build allocates a new object for each value that is typed as an integer.
     """
-    if lock.extra is None:
+    if lock.extra is None:  # a plain lock, with exactly one exclusive hold
         hold = _intern_hold(lock.holds[0], interner)
         return Lock((hold,), hold.deadline_ms)
     holds = tuple([_intern_hold(hold, interner) for hold in lock.holds])

@@ -71,6 +71,7 @@ class UserQuotas:
             return ""
         untyped: Any = operation
         names, table = ops.keys_read_by(untyped), node.table
+        # The sum numbers the command on this node, so that pruning can tell whether it is still in flight.
         reservation = _Reservation(
             _owner_of(operation), node.proposals.added + len(node.backlog.batch.operations)
         )
