@@ -43,6 +43,8 @@
 #   make bench             Throughput of one node, compared with Redis with `appendfsync always`.
 #   make bench-cluster     The same with three nodes.
 #   make bench-figures     Compare with Redis, RedisRaft and etcd, and update docs/figures.md and the README's chart.
+#   make bench-deployed    The same systems with TLS, a password and the commands that real clients send.
+#   make bench-contention  One hot lock: handoffs, waits and fairness, compared with etcd, redis-py and Redisson.
 #   make bench-release     CPU time per lock cycle, compared with a release.
 #   make bench-scaling     CPU time of each node by where clients connect, and the estimated capacity of a cluster.
 #   make bench-far         Three nodes with high-latency links, in network namespaces. Needs root.
@@ -64,7 +66,7 @@
 # Every target creates .venv if it is missing, and updates it when pyproject.toml changes. Targets that need the
 # compiled build recompile first, if a source has changed and a C compiler is available.
 
-.PHONY: test-tools fetch-redis fetch-gcc $(shell sed -n 's/^.   make \([a-z-]*\) .*/\1/p' Makefile) # the targets in the header
+.PHONY: test-tools fetch-redis fetch-gcc fetch-openssl $(shell sed -n 's/^.   make \([a-z-]*\) .*/\1/p' Makefile) # the targets in the header
 .DEFAULT_GOAL := run
 
 BIN := .venv/bin
@@ -245,14 +247,19 @@ test-packages: packages
 	RESPLOCK_THOROUGH=1 $(BIN)/python -m pytest -n 0 tests/packages/test_*.py tests/packages/real_builds.py
 	@scripts/test-packages
 
-BENCHMARKS := $(addprefix bench-,figures release scaling far layouts failover stability waiting extras history)
+BENCHMARKS := $(addprefix bench-,figures deployed contention release scaling far layouts failover stability waiting extras history)
 $(BENCHMARKS): $(COMPILED)
 	$(BIN)/python -m $(subst -,.,$@) $(ARGS)
 
-bench bench-cluster bench-figures bench-extras: fetch-redis
+bench bench-cluster bench-figures bench-deployed bench-contention bench-extras: fetch-redis
 bench bench-cluster bench-figures bench-release bench-scaling bench-far bench-stability bench-waiting: fetch-gcc
 fetch-redis fetch-gcc:
 	@scripts/$@
+
+bench-deployed: fetch-openssl
+bench-release: $(if $(filter --deployed,$(ARGS)),fetch-openssl)
+fetch-openssl: fetch-gcc
+	@[ -e /usr/include/openssl/ssl.h ] || scripts/apt-install libssl-dev || true
 
 bench bench-cluster: $(COMPILED)
 	$(BIN)/python -m bench.compare $(if $(filter bench-cluster,$@),--nodes 3) $(ARGS)

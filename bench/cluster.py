@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, Generic, NamedTuple, Self, TypeVar
 
 from bench.client import Client
+from bench.security import Security
 from bench.servers import CHECKOUT, BenchError, Build, Resplock, Server, free_port
 
 STATUS_TIMEOUT_S = 2.0
@@ -70,6 +71,12 @@ class RaftCluster(Generic[MemberT]):
         self.label = label
         self.name = f"{label}, {len(nodes)} nodes"
         self.nodes = nodes
+
+    def secured(self, security: Security | None) -> Self:
+        """Call `Server.secured` on every node, and return the cluster."""
+        for node in self.nodes:
+            node.secured(security)
+        return self
 
     def __enter__(self) -> Self:
         try:

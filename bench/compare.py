@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import statistics
 import subprocess
 import sys
@@ -48,7 +49,7 @@ BOUND_FRACTION = 0.9
 
 
 class RunningLoad:
-    """A run of the load generator against a single server or a cluster's leader. It starts immediately."""
+    """A run of the load generator against a single server or a cluster. It starts immediately."""
 
     def __init__(
         self,
@@ -57,13 +58,24 @@ class RunningLoad:
         server: Measured,
         point: Point,
         scripts: tuple[str, ...] = (),
+        *,
+        is_spread: bool = False,
     ) -> None:
-        """scripts: see `Lockbench.command`."""
+        """Return once the connections are open, so that the CPU time excludes handshakes and logins.
+
+        scripts: see `Lockbench.command`.
+        is_spread: connect to all nodes of a cluster, instead of only to its leader.
+        """
         self._server, self._point = server, point
         self._nodes: Sequence[Server | ExternalServer] = server.processes()
-        self._cpu_before_s = [node.cpu_s() for node in self._nodes]
-        command = generator.command(self._nodes[0], point, options.seconds, options.warmup, scripts)
+        others = self._nodes[1:] if is_spread else ()
+        command = generator.command(
+            self._nodes[0], point, options.seconds, options.warmup, scripts, others=others
+        )
         self.process = subprocess.Popen(command, stdout=PIPE, stderr=PIPE, text=True)
+        assert self.process.stdout is not None
+        os.read(self.process.stdout.fileno(), 1)  # unbuffered, as `communicate` requires
+        self._cpu_before_s = [node.cpu_s() for node in self._nodes]
 
     def __enter__(self) -> Self:
         return self

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import http.client
 import itertools
 import json
@@ -13,12 +14,13 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 from bench.cluster import STATUS_TIMEOUT_S, Member, RaftCluster, Status
 from bench.load import GRANTED, Grant
 from bench.peer import ExternalServer
 from bench.report import Point
+from bench.security import KEY_PREFIX, PASSWORD, USER, Security
 from bench.servers import (
     ROOT,
     START_DEADLINE_S,
@@ -43,19 +45,35 @@ class EtcdNode(Member):
         self.id = node_id
         self.name = f"etcd {node_id}"
         self.port = free_port()
-        self.peer_url = f"http://{self.host}:{free_port()}"
-        self.members = ""
-        """The value of --initial-cluster."""
+        self.peer_port = free_port()
+        self.members: list[EtcdNode] = []
+        self.requires_login = False
+        self._token = ""
         self._program = program
 
     def command(self) -> list[str]:
-        client_url = f"http://{self.host}:{self.port}"
-        return [
+        client_url, peer_url = self._url(self.port), self._url(self.peer_port)
+        members = ",".join(f"{each.id}={self._url(each.peer_port)}" for each in self.members)
+        command = [
             *(str(self._program), "--name", self.id, "--data-dir", str(self.directory)),
             *("--listen-client-urls", client_url, "--advertise-client-urls", client_url),
-            *("--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url),
-            *("--initial-cluster", self.members, "--election-timeout", str(ELECTION_TIMEOUT_MS)),
+            *("--listen-peer-urls", peer_url, "--initial-advertise-peer-urls", peer_url),
+            *("--initial-cluster", members, "--election-timeout", str(ELECTION_TIMEOUT_MS)),
         ]
+        if security := self.security:
+            command += [
+                *("--cert-file", security.certificate, "--key-file", security.key),
+                *("--peer-cert-file", security.certificate, "--peer-key-file", security.key),
+                *("--peer-trusted-ca-file", security.ca, "--peer-client-cert-auth"),
+                *(
+                    "--bcrypt-cost",
+                    "4",
+                ),  # logins are not measured, and thousands would take minutes
+            ]
+        return command
+
+    def _url(self, port: int) -> str:
+        return f"{'https' if self.security else 'http'}://{self.host}:{port}"
 
     def version(self) -> str:
         # The output starts with "etcd Version: 3.6.0".
@@ -65,16 +83,36 @@ class EtcdNode(Member):
         """Always kill the process: after SIGTERM, a leader without a quorum takes seconds to exit."""
         super().stop(signal.SIGKILL)
 
-    def status(self) -> Status | None:
+    def post(self, path: str, token: str = "", **fields: object) -> Any:
+        """Send a request to etcd's JSON gateway, and return the reply. Raises BenchError."""
         connection = http.client.HTTPConnection(self.host, self.port, timeout=STATUS_TIMEOUT_S)
+        if self.security:
+            connection = http.client.HTTPSConnection(
+                self.host, self.port, timeout=STATUS_TIMEOUT_S, context=self.security.client_context
+            )
         try:
-            connection.request("POST", "/v3/maintenance/status", "{}")
+            headers = {"Authorization": token} if token else {}
+            connection.request("POST", f"/v3/{path}", json.dumps(fields), headers)
             reply = json.load(connection.getresponse())
-            member_id, leader_id = reply["header"]["member_id"], reply.get("leader")
-        except (OSError, http.client.HTTPException, ValueError, KeyError):
-            return None
+        except (OSError, http.client.HTTPException, ValueError) as error:
+            raise BenchError(f"{path} failed on {self.name}: {error}") from error
         finally:
             connection.close()
+        if "header" not in reply:
+            raise BenchError(f"{self.name} rejected {path}: {reply}")
+        return reply
+
+    def status(self) -> Status | None:
+        try:
+            if self.requires_login and not self._token:
+                self._token = self.post("auth/authenticate", name="root", password=PASSWORD)[
+                    "token"
+                ]
+            reply = self.post("maintenance/status", self._token)
+            member_id, leader_id = reply["header"]["member_id"], reply.get("leader")
+        except (BenchError, KeyError):
+            self._token = ""  # it may have expired
+            return None
         return Status(
             id=member_id,
             role="leader" if leader_id == member_id else "follower",
@@ -94,13 +132,32 @@ class EtcdCluster(RaftCluster[EtcdNode]):
     def __init__(self, parent: Path, nodes: int, program: Path) -> None:
         super().__init__("etcd", [EtcdNode(parent, f"n{n + 1}", program) for n in range(nodes)])
         for node in self.nodes:
-            node.members = ",".join(f"{each.id}={each.peer_url}" for each in self.nodes)
+            node.members = self.nodes
+
+    def _bootstrap(self) -> None:
+        """Create the users, and require a login, if the cluster is secured."""
+        if not self.nodes[0].security:
+            return
+        leader = self.leader()
+        for name in ("root", USER):
+            leader.post("auth/user/add", name=name, password=PASSWORD)
+            leader.post("auth/role/add", name=name)
+            leader.post("auth/user/grant", user=name, role=name)
+        start, end = (
+            base64.b64encode(KEY_PREFIX.encode() + end).decode() for end in (b"", b"\xff")
+        )
+        keys = {"permType": "READWRITE", "key": start, "range_end": end}
+        leader.post("auth/role/grant", name=USER, perm=keys)
+        leader.post("auth/enable")
+        for node in self.nodes:
+            node.requires_login = True
 
 
 class Etcdbench:
     """The etcdbench binary, which is built on creation. Raises BenchError if Go is missing."""
 
-    def __init__(self) -> None:
+    def __init__(self, security: Security | None = None) -> None:
+        self._flags = security.client_flags() if security else []
         self._binary = ROOT / "build" / "etcdbench"
         self._numbers = itertools.count(1)
         go = find_program("go", "install Go to build the load generator for etcd")
@@ -113,11 +170,13 @@ class Etcdbench:
         seconds: float,
         warmup_s: float,
         scripts: tuple[str, ...] = (),
+        *,
+        others: Sequence[Server | ExternalServer] = (),
     ) -> list[str]:
         """Return the command line for one run, like `Lockbench.command`."""
         assert not scripts, "etcd has no scripts"
         return [
-            *self._start_of_command([server], point.connections),
+            *self._start_of_command([server, *others], point.connections),
             *("-P", str(point.pipeline), "-d", str(seconds), "-w", str(warmup_s)),
         ]
 
@@ -129,8 +188,17 @@ class Etcdbench:
         self, servers: Sequence[Server | ExternalServer], connections: int
     ) -> list[str]:
         endpoints = ",".join(f"{server.host}:{server.port}" for server in servers)
-        prefix = f"bench-{next(self._numbers)}"
-        return [str(self._binary), "-e", endpoints, "-c", str(connections), "-k", prefix]
+        prefix = f"{KEY_PREFIX}-{next(self._numbers)}"
+        return [
+            str(self._binary),
+            "-e",
+            endpoints,
+            "-c",
+            str(connections),
+            "-k",
+            prefix,
+            *self._flags,
+        ]
 
 
 class EtcdLoad:

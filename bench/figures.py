@@ -22,7 +22,7 @@ import os
 import platform
 import random
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -36,6 +36,7 @@ from bench.failover import Rounds, scenarios
 from bench.load import Load, Workload
 from bench.lockbench import REDIS_PY, Lockbench, parse_points
 from bench.report import POINTS, Point, Run
+from bench.security import Security
 from bench.servers import (
     CHECKOUT,
     PURE_PYTHON,
@@ -77,9 +78,17 @@ def required(path: Path | None, flag: str) -> Path:
     return path.absolute()
 
 
-def find_systems(options: argparse.Namespace, results: Dataset) -> dict[str, System]:
-    """Return the available systems by label. Record their versions, and why the others are skipped."""
-    parent, lockbench = data_parent(), Lockbench()
+def find_systems(
+    options: argparse.Namespace,
+    results: Dataset,
+    labels: Sequence[str] = (),
+    security: Security | None = None,
+) -> dict[str, System]:
+    """Return the available systems by label. Record their versions, and why the others are skipped.
+
+    labels: the systems to consider; empty for all.
+    """
+    parent, lockbench = data_parent(), Lockbench(security)
 
     def compiled(nodes: int) -> System:
         if not CHECKOUT.is_compiled():
@@ -97,7 +106,7 @@ def find_systems(options: argparse.Namespace, results: Dataset) -> dict[str, Sys
 
     def etcd_cluster() -> System:
         cluster = etcd.EtcdCluster(parent, NODES, required(options.etcd, "--etcd"))
-        return System(cluster, etcd.Etcdbench(), etcd.ELECTION_TIMEOUT_MS)
+        return System(cluster, etcd.Etcdbench(security), etcd.ELECTION_TIMEOUT_MS)
 
     factories: dict[str, Callable[[], System]] = {
         dataset.REDIS: lambda: System(Redis(parent), lockbench),
@@ -109,10 +118,10 @@ def find_systems(options: argparse.Namespace, results: Dataset) -> dict[str, Sys
         dataset.ETCD: etcd_cluster,
     }
     systems = {}
-    for label, factory in factories.items():
+    for label in labels or factories:
         try:
-            system = factory()
-            server = system.server
+            system = factories[label]()
+            server = system.server.secured(security)
             first = server.nodes[0] if isinstance(server, RaftCluster) else server
             results.versions[label] = first.version()
         except BenchError as error:
@@ -197,15 +206,20 @@ def existing_file(text: str) -> Path:
     return Path(text)
 
 
-def parse_options() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="python -m bench.figures", description=__doc__)
-    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+def add_peer_options(parser: argparse.ArgumentParser) -> None:
+    """Add the flags for the files of etcd and RedisRaft."""
     for flag, what in (
         ("--etcd", "the etcd binary"),
         ("--redisraft-module", "redisraft.so"),
         ("--redisraft-server", "the redis-server binary that loads it, version 7.2"),
     ):
         parser.add_argument(flag, type=existing_file, metavar="FILE", help=what)
+
+
+def parse_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python -m bench.figures", description=__doc__)
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    add_peer_options(parser)
     parser.add_argument("--rounds", type=int, default=5, help="runs per load point (default: 5)")
     parser.add_argument(
         "--seconds", type=float, default=1.2, help="duration of each run (default: 1.2)"
@@ -242,17 +256,22 @@ def describe_machine() -> str:
     )
 
 
-def main() -> int:
-    options = parse_options()
-    stop_on_sigterm()
-    gc.disable()  # a collection in this process would look like a server outage
-    results = Dataset(
+def empty_results(options: argparse.Namespace) -> Dataset:
+    """Return the dataset for a run that starts now."""
+    return Dataset(
         date=datetime.datetime.now(datetime.UTC).date().isoformat(),
         machine="",
         rounds=options.rounds,
         seconds=options.seconds,
         warmup_s=options.warmup,
     )
+
+
+def main() -> int:
+    options = parse_options()
+    stop_on_sigterm()
+    gc.disable()  # a collection in this process would look like a server outage
+    results = empty_results(options)
     try:
         results.machine = describe_machine()
         measure_all(options, results)

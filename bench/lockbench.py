@@ -6,19 +6,23 @@ import itertools
 import json
 import os
 import subprocess
+from collections.abc import Sequence
 from typing import Any
 
 from redis.lock import Lock
 
 from bench.peer import ExternalServer
 from bench.report import Point
+from bench.security import KEY_PREFIX, Security
 from bench.servers import ROOT, BenchError, Server, find_program
 from resplock.state.redis import native_hashes
 
 SHARED_NAMES = 8
 """The number of locks that all connections compete for in contended runs."""
 
-
+OFFICIAL_CLIENTS = ("client",)
+"""The lockbench options that imitate resplock's own clients: a new owner and REQUEST ID for each acquire, and
+the fencing token in the release."""
 REDIS_PY = ("script", "-S", Lock.LUA_RELEASE_SCRIPT)
 """The lockbench options that imitate redis-py's locks: SET NX PX to acquire, and a script to release."""
 REDISSON = ("hash", "-T", native_hashes.ACQUIRE_SCRIPT, "-S", native_hashes.RELEASE_SCRIPT)
@@ -29,8 +33,10 @@ hash, a script that decrements it and publishes a message, and DEL."""
 class Lockbench:
     """The lockbench binary, which is compiled if it is missing or older than its source."""
 
-    def __init__(self) -> None:
-        self._binary = ROOT / "bench" / "lockbench"
+    def __init__(self, security: Security | None = None) -> None:
+        # A separate binary, so that only the benchmarks with TLS need OpenSSL's headers.
+        self._binary = ROOT / "bench" / ("lockbench-tls" if security else "lockbench")
+        self._flags = security.client_flags() if security else []
         self._numbers = itertools.count(1)
         source = ROOT / "bench" / "lockbench.c"
         if self._binary.exists() and self._binary.stat().st_mtime >= source.stat().st_mtime:
@@ -38,8 +44,9 @@ class Lockbench:
         compiler = find_program(
             os.environ.get("CC", "gcc"), "run `make bench`, or scripts/fetch-gcc"
         )
+        tls = ("-DWITH_TLS", "-lssl", "-lcrypto") if security else ()
         done = subprocess.run(
-            [compiler, "-O2", "-o", str(self._binary), str(source)],
+            [compiler, "-O2", "-o", str(self._binary), str(source), *tls],
             capture_output=True,
             text=True,
             check=False,
@@ -55,26 +62,31 @@ class Lockbench:
         warmup_s: float,
         scripts: tuple[str, ...] = (),
         held: str = "",
+        *,
+        others: Sequence[Server | ExternalServer] = (),
     ) -> list[str]:
         """Return the command line for one run against a server.
 
-        scripts: REDIS_PY or REDISSON, or empty to use the server's fastest commands.
+        scripts: OFFICIAL_CLIENTS, REDIS_PY or REDISSON, or empty to use the server's fastest commands.
         held: if set, compete only for the locks `<held>:0` to `<held>:7`, which another client holds.
+        others: further nodes on the same host, which get an equal share of the connections.
         """
         # Use new lock names: the previous run exited with some of its locks still held.
-        prefix = held or f"bench-{next(self._numbers)}"
+        prefix = held or f"{KEY_PREFIX}-{next(self._numbers)}"
         mode = scripts or (server.mode,)
         return [
             *(str(self._binary), "-m", *mode, "-h", server.host, "-p", str(server.port)),
             *("-c", str(point.connections), "-P", str(point.pipeline)),
             *("-d", str(seconds), "-w", str(warmup_s), "-k", prefix),
             *(("-s",) if held else ()),
+            *(f"-p{node.port}" for node in others),
+            *self._flags,
         ]
 
 
 def parse_result(output: str, errors: str) -> dict[str, Any]:
     """Parse the JSON output of one run. Raises BenchError if there is no output."""
-    if not output:
+    if not output.strip():
         raise BenchError(f"the load generator failed: {errors.strip()}")
     found: dict[str, Any] = json.loads(output)
     return found

@@ -14,6 +14,7 @@ from bench.cluster import (
     RaftCluster,
     Status,
 )
+from bench.security import PASSWORD
 from bench.servers import BenchError, free_port, output_of
 
 ELECTION_TIMEOUT_MS = 1000
@@ -33,12 +34,16 @@ class RedisRaftNode(Member):
         self._server, self._module = server, module
 
     def command(self) -> list[str]:
-        return [
+        command = [
             *(str(self._server), "--port", str(self.port), "--bind", self.host),
             *("--dir", str(self.directory), "--loadmodule", str(self._module)),
             *("--raft.id", self.id, "--raft.addr", f"{self.host}:{self.port}"),
             *("--raft.log-fsync", "yes", "--raft.election-timeout", str(ELECTION_TIMEOUT_MS)),
         ]
+        if self.security:
+            command += ["--raft.tls-enabled", "yes", "--raft.cluster-password", PASSWORD]
+            command += self.security.redis_flags(self.port)
+        return command
 
     def version(self) -> str:
         redis = output_of([str(self._server), "--version"]).split()[2].removeprefix("v=")

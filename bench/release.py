@@ -2,8 +2,8 @@
 
 `make bench-release` runs this benchmark. It compiles the release first, unless that build is cached.
 
-Both versions run with default settings, under the load of bench.compare: first with LOCK.ACQUIRE and
-LOCK.RELEASE, then with the SET NX PX and EVALSHA of Redis lock libraries. The report shows the
+Both versions run with default settings, or with --deployed as in bench.deployed. The workloads are
+bare LOCK commands, those of the official clients, and those of Redis lock libraries. The report shows the
 median of the per-pair ratios (checkout / release), with a confidence interval of at least 95% if
 there are six or more pairs. CPU time is the sum over all nodes. Each pair uses new processes, so
 the interval also covers the variation between processes. Within a pair, the two loads take short
@@ -26,9 +26,10 @@ from typing import NamedTuple
 
 from bench.cluster import resplock_of
 from bench.compare import SETTLE_S, Measured, RunningLoad
-from bench.lockbench import REDIS_PY, Lockbench, parse_points
+from bench.lockbench import OFFICIAL_CLIENTS, REDIS_PY, Lockbench, parse_points
 from bench.publish import table
 from bench.report import POINTS, Point, Run, confidence_interval
+from bench.security import Security
 from bench.servers import (
     CHECKOUT,
     ROOT,
@@ -43,7 +44,7 @@ from bench.terminal import progress, report_failures
 Pair = tuple[Run, Run]
 """The runs of the release and of the checkout."""
 TURN_S = 0.05
-WORKLOADS = {"lock": (), "script": REDIS_PY}
+WORKLOADS = {"lock": (), "client": OFFICIAL_CLIENTS, "script": REDIS_PY}
 """The `scripts` argument of `Lockbench.command`, by workload."""
 CPU_RATIO_MAX = 1.05
 """`--check` fails if the whole confidence interval of a CPU ratio is above this."""
@@ -74,7 +75,14 @@ def measure_in_turns(
     with ExitStack() as stack:
         loads = {
             server: stack.enter_context(
-                RunningLoad(lockbench, options, server, case.point, WORKLOADS[case.workload])
+                RunningLoad(
+                    lockbench,
+                    options,
+                    server,
+                    case.point,
+                    WORKLOADS[case.workload],
+                    is_spread=options.deployed,
+                )
             )
             for server in servers
         }
@@ -91,7 +99,8 @@ def measure_in_turns(
 
 def measure_pairs(release: Build, options: argparse.Namespace) -> dict[Case, list[Pair]]:
     """Measure `options.pairs` pairs for each workload and load point."""
-    lockbench = Lockbench()
+    security = Security(data_parent() / "certs") if options.deployed else None
+    lockbench = Lockbench(security)
     workloads = [options.only] if options.only else list(WORKLOADS)
     pairs: dict[Case, list[Pair]] = {
         Case(workload, point): [] for workload in workloads for point in options.points
@@ -101,7 +110,7 @@ def measure_pairs(release: Build, options: argparse.Namespace) -> dict[Case, lis
         order = (old, new) if number % 2 == 0 else (new, old)
         with ExitStack() as stack:
             for server in order:
-                stack.enter_context(server)
+                stack.enter_context(server.secured(security))
             # Discarded: the first run includes work that a new node does once.
             measure_in_turns(lockbench, options, order, list(pairs)[-1])
             for case, found in pairs.items():
@@ -190,6 +199,9 @@ def parse_options() -> argparse.Namespace:
         "--check",
         action="store_true",
         help=f"exit with status 1 if a CPU ratio is certainly above {CPU_RATIO_MAX}",
+    )
+    parser.add_argument(
+        "--deployed", action="store_true", help="use TLS and a password, and connect to all nodes"
     )
     options = parser.parse_args()
     if options.nodes < 1 or options.pairs < 1 or options.seconds <= 0 or options.warmup < 0:

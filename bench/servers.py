@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import NamedTuple, Self
 
 from bench.process import Process
+from bench.security import PASSWORD, Security
 
 ROOT = Path(__file__).parent.parent
 PORTS = range(20_000, 22_700)
@@ -80,6 +81,7 @@ class Server(Process):
     """The lockbench mode (-m) for this kind of server."""
     host = "127.0.0.1"
     working_directory = ROOT
+    security: Security | None = None
 
     def __init__(self, parent: Path) -> None:
         self.parent = parent
@@ -96,6 +98,11 @@ class Server(Process):
     def version(self) -> str:
         """Return the server's name and version, for the report header."""
         raise NotImplementedError
+
+    def secured(self, security: Security | None) -> Self:
+        """Require TLS and a login from the next start on, unless `security` is None. Return the server."""
+        self.security = security
+        return self
 
     def __enter__(self) -> Self:
         self.make_directory()
@@ -150,9 +157,19 @@ class Server(Process):
         self.discard()
 
     def connect(self, timeout_s: float = 60) -> socket.socket:
-        """Open a blocking connection to the server."""
+        """Open a blocking connection to the server, as its administrator. Raises OSError."""
         connection = socket.create_connection((self.host, self.port), timeout=timeout_s)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if self.security is None:
+            return connection
+        connection = self.security.client_context.wrap_socket(connection, server_hostname=self.host)
+        try:
+            connection.sendall(f"AUTH {PASSWORD}\r\n".encode())
+            if (reply := connection.recv(1024)) != b"+OK\r\n":
+                raise ConnectionError(f"{self.name} rejected the login: {reply!r}")
+        except OSError:
+            connection.close()
+            raise
         return connection
 
     def cpu_s(self) -> float:
@@ -188,6 +205,7 @@ class Redis(Server):
             *("--port", str(self.port), "--bind", "127.0.0.1", "--dir", str(self.directory)),
             *("--appendonly", "yes", "--appendfsync", "always", "--save", ""),
             *("--auto-aof-rewrite-percentage", "0"),  # no AOF rewrite during a measurement
+            *(self.security.redis_flags(self.port) if self.security else ()),
         ]
 
     def version(self) -> str:
@@ -239,6 +257,7 @@ class Resplock(Server):
             *(sys.executable, "-m", self.build.module),
             *("serve", "--host", self.host, "--port", str(self.port)),
             *("--data-dir", str(self.directory), *self.options),
+            *(self.security.resplock_flags(self.port) if self.security else ()),
         ]
 
     def version(self) -> str:
@@ -310,7 +329,9 @@ def benchmark(main: Callable[[], int]) -> Callable[[], int]:
         try:
             return main()
         except (BenchError, OSError) as error:
-            print(f"bench.{Path(main.__code__.co_filename).stem}: {error}", file=sys.stderr)
+            source = Path(main.__code__.co_filename)
+            name = source.parent.name if source.stem == "__main__" else source.stem
+            print(f"bench.{name}: {error}", file=sys.stderr)
             return 2
         except KeyboardInterrupt:
             return 130

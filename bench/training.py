@@ -14,12 +14,13 @@ import sys
 from pathlib import Path
 
 from bench.cluster import resplock_of
-from bench.lockbench import REDIS_PY, REDISSON, Lockbench, parse_result
+from bench.lockbench import OFFICIAL_CLIENTS, REDIS_PY, REDISSON, Lockbench, parse_result
 from bench.report import Point
 from bench.servers import BenchError, Build, benchmark, data_parent
 
 NODES = 3
 POINTS = (Point(1), Point(64), Point(16, 16))
+WORKLOADS = ((), OFFICIAL_CLIENTS, REDIS_PY, REDISSON)
 RUN_S = 1.0
 
 
@@ -28,7 +29,7 @@ def train(build: Build) -> None:
     lockbench = Lockbench()
     with resplock_of(data_parent(), NODES, build) as cluster:
         leader, follower, *_ = cluster.processes()
-        for node, scripts in itertools.product((leader, follower), ((), REDIS_PY, REDISSON)):
+        for node, scripts in itertools.product((leader, follower), WORKLOADS):
             cycles = 0
             for point in POINTS:
                 command = lockbench.command(node, point, RUN_S, 0, scripts)

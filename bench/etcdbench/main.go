@@ -3,8 +3,8 @@
 // A cycle acquires a uniquely named lock with a transaction that creates the key if it does not exist, and
 // releases it with a delete. All keys share one lease, which is the cheapest way to get locks that expire.
 //
-// Each of the -c clients has its own connection and keeps -P cycles in flight. The output is one line of JSON,
-// with the same fields as that of lockbench.c.
+// Each of the -c clients has its own connection to one of the endpoints, and keeps -P cycles in flight. The output
+// is that of lockbench.c.
 //
 // With -grants, the program instead runs -c clients per endpoint until its standard input is closed, and prints
 // a line for each grant: the endpoint's position, and the Unix time in nanoseconds at which the request was sent.
@@ -25,6 +25,7 @@ import (
 	"sync"
 	"time"
 
+	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 )
@@ -45,6 +46,9 @@ var (
 	seconds   = flag.Float64("d", 4, "seconds to measure")
 	warmup    = flag.Float64("w", 1, "warm-up seconds")
 	prefix    = flag.String("k", "bench", "key prefix")
+	caFile    = flag.String("t", "", "use TLS, and trust the CA in this file")
+	user      = flag.String("u", "", "log in as this user")
+	password  = flag.String("a", "", "the user's password")
 	grants    = flag.Bool("grants", false, "print each grant, and retry after errors")
 )
 
@@ -55,11 +59,17 @@ func check(err error) {
 }
 
 func connect(endpoint string) *clientv3.Client {
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop()})
+	config := clientv3.Config{Endpoints: []string{endpoint}, Username: *user, Password: *password, Logger: zap.NewNop()}
+	if *caFile != "" {
+		var err error
+		config.TLS, err = transport.TLSInfo{TrustedCAFile: *caFile}.ClientConfig()
+		check(err)
+	}
+	client, err := clientv3.New(config)
 	check(err)
 	ctx, cancel := context.WithTimeout(context.Background(), setupTimeout)
 	defer cancel()
-	_, err = client.Status(ctx, endpoint) // the client connects lazily
+	_, err = client.Get(ctx, *prefix, clientv3.WithSerializable()) // the client connects lazily
 	check(err)
 	return client
 }
@@ -76,11 +86,12 @@ func acquire(ctx context.Context, client *clientv3.Client, key string, lease cli
 }
 
 // measure runs the closed loop and prints its result. Any error ends the program.
-func measure(endpoint string, lease clientv3.LeaseID) {
+func measure(endpoints []string, lease clientv3.LeaseID) {
 	clients := make([]*clientv3.Client, *conns)
 	for i := range clients {
-		clients[i] = connect(endpoint)
+		clients[i] = connect(endpoints[i%len(endpoints)])
 	}
+	fmt.Println()
 	from := time.Now().Add(time.Duration(*warmup * float64(time.Second)))
 	until := from.Add(time.Duration(*seconds * float64(time.Second)))
 	ctx, cancel := context.WithDeadline(context.Background(), until.Add(setupTimeout))
@@ -154,7 +165,7 @@ func main() {
 	lease, err := connect(all[0]).Grant(ctx, leaseSeconds)
 	check(err)
 	if !*grants {
-		measure(all[0], lease.ID)
+		measure(all, lease.ID)
 		return
 	}
 	for position, endpoint := range all {

@@ -88,7 +88,7 @@ def test_docs_match_the_published_results() -> None:
 
 
 def test_missing_systems_are_skipped(results: Dataset, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(figures, "Lockbench", object)
+    monkeypatch.setattr(figures, "Lockbench", lambda _: None)
     monkeypatch.setattr("bench.servers.Build.is_compiled", lambda _: False)
     monkeypatch.setattr("bench.servers.Build.version", lambda _: "resplock 1")
     results.skipped.clear()
