@@ -338,8 +338,7 @@ def draw_all(world: World) -> Knobs:
     knobs = replace(knobs, announces_losses=world.rng("announces losses").random() < 0.75)
     knobs = replace(knobs, defers_syncs=world.rng("defers syncs").random() < 0.25)
     knobs = draw_disruptions(world.rng("disruptions"), knobs)
-    knobs = draw_disk_images(world.rng("has images"), knobs)
-    knobs = draw_lost_votes(world.rng("lost votes"), knobs)
+    knobs = draw_restores(world, knobs)
     knobs = draw_leader_priorities(world.rng("leader priorities"), knobs)
     knobs = draw_memory_limits(world.rng("memory limits"), draw_collection_workloads(world, knobs))
     return draw_script_floods(world.rng("has script floods"), knobs)
@@ -347,13 +346,7 @@ def draw_all(world: World) -> Knobs:
 
 def draw_script_floods(rng: random.Random, knobs: Knobs) -> Knobs:
     """Sometimes add script floods, if no other workload has scripts that they could evict."""
-    scripts = (
-        knobs.strings,
-        knobs.workers,
-        knobs.has_long_list,
-        knobs.memory_limits,
-        knobs.has_failures,
-    )
+    scripts = (knobs.strings, knobs.workers, knobs.has_long_list, knobs.memory_limits)
     if any(scripts) or knobs.oldest_level < levels.RELEASE_0_6 or rng.random() < 0.6:
         return knobs
     size = 256 << 10  # a snapshot with a full script cache would take 14 s in 64-byte chunks
@@ -416,7 +409,7 @@ def draw_long_list(rng: random.Random, knobs: Knobs) -> Knobs:
     The scaled-down limits apply to all collections, so the run must have no other workload that uses one.
     """
     share = 0.7 if knobs.starts_at_0_4 else 0.1
-    if rng.random() >= share or knobs.oldest_level < levels.RELEASE_0_4 or knobs.has_failures:
+    if rng.random() >= share or knobs.oldest_level < levels.RELEASE_0_4:
         return knobs
     return replace(knobs, has_long_list=True, snapshot_entries=min(knobs.snapshot_entries, 200))
 
@@ -434,11 +427,12 @@ def draw_leader_priorities(rng: random.Random, knobs: Knobs) -> Knobs:
 def draw_memory_limits(rng: random.Random, knobs: Knobs, share: float = 0.2) -> Knobs:
     """Sometimes add a flood, and servers with different memory limits that also change.
 
-    The checker replays the log on an intact state machine, and the flood needs collections of full size.
+    The flood needs collections of full size. The checker needs one memory estimate per log index, but
+    replicas differ between a failing command and its SKIP entry.
     """
     if rng.random() >= share or knobs.oldest_level < levels.RELEASE_0_4:
         return knobs
-    if knobs.has_failures or knobs.has_long_list or "corrupt" in knobs.faults:
+    if knobs.has_failures or knobs.has_long_list:
         return knobs
     sizes = (
         (150_000,),
@@ -464,23 +458,35 @@ def draw_stale_disk(rng: random.Random, knobs: Knobs) -> Knobs:
     return replace(knobs, faults=knobs.faults | {"old-copy": STALE_DISK_INTERVAL})
 
 
+def draw_restores(world: World, knobs: Knobs) -> Knobs:
+    """Sometimes add disk images and lost votes.
+
+    Both take seconds, and mask other losses and recoveries, so only half of the runs may combine them.
+    """
+    combines = world.rng("mixes restore faults").random() < 0.5
+    masked = REPLACEMENTS | {"images", "corrupt", "update"}
+    if combines or not (knobs.faults.keys() & masked or knobs.has_failures):
+        knobs = draw_disk_images(world.rng("has images"), knobs)
+    if combines or not knobs.faults.keys() & masked:
+        knobs = draw_lost_votes(world.rng("lost votes"), knobs)
+    return knobs
+
+
 def draw_disk_images(rng: random.Random, knobs: Knobs) -> Knobs:
     """Sometimes add the fault that restarts several machines from disk images (see `disk_images`)."""
-    excluded = {"membership", "wipe", "damage", "old-copy", "corrupt", "update"}
-    if rng.random() < 0.8 or knobs.servers < 2 or knobs.faults.keys() & excluded:
+    if rng.random() < 0.8 or knobs.servers < 2 or knobs.oldest_level < levels.RELEASE_0_4:
         return knobs
-    if knobs.has_failures:
-        return knobs  # an image does not record which commands its server has applied since
+    if "corrupt" in knobs.faults:
+        return knobs  # see `draw_consistency_checks`
     return replace(knobs, faults=knobs.faults | {"images": DISK_IMAGES_INTERVAL})
 
 
 def draw_lost_votes(rng: random.Random, knobs: Knobs) -> Knobs:
     """Sometimes add the fault that makes a server forget its latest vote (see `lost_votes`)."""
-    excluded = {"membership", "wipe", "damage", "old-copy", "images", "corrupt", "update"}
     if rng.random() < 0.5 or knobs.servers < 3 or not knobs.faults:
         return knobs
-    if knobs.faults.keys() & excluded:
-        return knobs
+    if knobs.oldest_level < levels.RELEASE_0_4:
+        return knobs  # those releases send no reports
     return replace(knobs, faults=knobs.faults | {"lost-vote": 3 * S})
 
 
@@ -516,8 +522,8 @@ def draw_consistency_checks(rng: random.Random, knobs: Knobs, *, may_corrupt: bo
 def draw_poison_commands(rng: random.Random, knobs: Knobs) -> Knobs:
     """Sometimes add commands that raise an internal error.
 
-    Releases before 0.4.0 exit on such an error. The `corrupt` fault uses the same canary key as these
-    commands, so the checkers could not tell the two apart.
+    Releases before 0.4.0 exit on such an error. A stuck server resyncs from the leader without a consistency
+    check, so with the `corrupt` fault it could lose a correct state, which `Process.turn` reports.
     """
     if rng.random() < 0.8 or "corrupt" in knobs.faults or knobs.is_old or knobs.is_former:
         return knobs

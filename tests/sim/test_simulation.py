@@ -225,6 +225,27 @@ def test_restore_of_one_image_is_safe_if_one_peer_remembers(servers: int) -> Non
     assert report.coverage["images known to one peer"] > 0
 
 
+@pytest.mark.parametrize("other", ["membership", "wipe", "update"])
+@pytest.mark.parametrize(
+    ("fault", "outcome"), [("images", "stale majority"), ("lost-vote", "lost votes")]
+)
+def test_restore_combines_with_fault(fault: str, outcome: str, other: str) -> None:
+    faults = {fault: 1 * S, other: 1 * S}
+    world = IMAGES | {"servers": 5, "faults": faults, "faulty": 15 * S, "healed": 8 * S}
+    knobs = Knobs(**world, operations_per_s=4, starts_at_0_6=other == "update")
+    report = Simulation(1, knobs=knobs).run()
+    assert report.violation == ""
+    assert report.coverage[outcome] > 0
+
+
+def test_corrupt_replica_resyncs_under_memory_limit() -> None:
+    world = MEMORY | {"faults": {"corrupt": 1 * S}, "faulty": 4 * S, "healed": 6 * S}
+    report = Simulation(1, knobs=Knobs(**world, compare_every_ms=1_500)).run()
+    assert report.violation == ""
+    assert report.coverage["ResyncRequest"] > 0
+    assert report.coverage["OOM: ZAdd"] > 0
+
+
 def _digest(hash_seed: str) -> str:
     command = [sys.executable, "-m", "tests.sim", "--seeds", "2", "--start", "40", "--jobs", "1"]
     environment = {**os.environ, "PYTHONHASHSEED": hash_seed}

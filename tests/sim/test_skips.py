@@ -84,7 +84,7 @@ def test_missing_effect_is_allowed_only_if_skipped() -> None:
     checks.check(N3, LockTable(), 5, 5, known=9)
 
 
-@pytest.mark.parametrize("fault", [*sorted(REPLACEMENTS), "update"])
+@pytest.mark.parametrize("fault", [*sorted(REPLACEMENTS), "update", "images"])
 def test_failing_commands_combine_with_fault(fault: str) -> None:
     short = {"clients": 2, "operations_per_s": 4, "faulty": 10 * S, "healed": 12 * S}
     is_upgrade = fault == "update"

@@ -56,25 +56,26 @@ def arrange_detection(
 
 
 class DiskImageFault:
-    """Injects the fault. It requires a run with fixed membership and no other data loss."""
+    """Injects the fault. While it is active, no membership change or other data loss starts."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
         self._world = simulation.world
         self._rng = simulation.world.rng("images")
-        self._is_active = False
+        self.is_active = False
         self._outage = 2 * S + 4 * simulation.knobs.election_timeout_ms * MS
         """The operator's reaction time, which is long enough for all restarts and several elections."""
 
     def start(self) -> None:
-        """Take the first image, unless the cluster is still recovering from the last ones."""
+        """Take the first image, unless the cluster is still recovering from a loss or changing members."""
         hosts = self._simulation.hosts()
-        if not self._is_active and not any(host.has_lost_entries for host in hosts):
-            self._is_active = True
+        if self._simulation.faults.is_settled(voters_min=2):
+            self.is_active = True
             self._take(self._rng.sample(hosts, self._rng.randint(2, len(hosts))), [])
 
     def _take(self, remaining: list[Host], images: list[tuple[Host, Disk]]) -> None:
         if self._world.now + self._outage >= self._simulation.knobs.faulty:
+            self.is_active = False
             return  # the outage would last into the phase without faults
         if not images or self._is_last_detectable(images):
             if not remaining:
@@ -108,7 +109,7 @@ class DiskImageFault:
             safety.coverage["stale minority"] += 1
             for host, _ in images:
                 host.has_lost_entries = True
-            self._is_active = False
+            self.is_active = False
         else:
             safety.coverage["stale majority"] += 1
             safety.has_intact_quorum = False
@@ -130,7 +131,7 @@ class DiskImageFault:
     def _reattach(self, originals: list[tuple[Host, Disk]]) -> None:
         self._attach(originals, "gets its current disk back")
         self._simulation.safety.has_intact_quorum = True
-        self._is_active = False
+        self.is_active = False
 
     def _attach(self, disks: list[tuple[Host, Disk]], what: str) -> None:
         for host, disk in disks:

@@ -25,6 +25,7 @@ from tests.sim.environment.disk_images import DiskImageFault, arrange_detection,
 from tests.sim.environment.host import VERSIONS, Host, Process
 from tests.sim.environment.lost_votes import LostVoteFault
 from tests.sim.environment.world import MS, exponential_delay
+from tests.sim.knobs import REPLACEMENTS
 
 if TYPE_CHECKING:
     from tests.sim.simulation import Simulation
@@ -44,6 +45,7 @@ class FaultInjector:
         self.rng: random.Random = simulation.world.rng("faults")
         self.is_stopped = False
         self.count = 0
+        self._images, self._lost_vote = DiskImageFault(simulation), LostVoteFault(simulation)
         self._kinds: dict[str, Callable[[], None]] = {
             "kill": self.kill,
             "power": self.cut_power,
@@ -60,8 +62,8 @@ class FaultInjector:
             "damage": self.corrupt_disk,
             "wipe": self.wipe,
             "old-copy": self.image_disk,
-            "images": DiskImageFault(simulation).start,
-            "lost-vote": LostVoteFault(simulation).start,
+            "images": self._images.start,
+            "lost-vote": self._lost_vote.start,
             "clock-jump": self.jump_clock,
             "membership": self.change_membership,
             "rolling-restart": self.restart_all,
@@ -322,11 +324,27 @@ class FaultInjector:
         host.disk = image
         host.has_lost_entries = True
 
+    @property
+    def _is_losing_data(self) -> bool:
+        """Whether a loss of entries or of a vote is in progress, or has not been repaired yet."""
+        if self._images.is_active or self._lost_vote.is_active:
+            return True
+        return any(host.has_lost_entries for host in self._simulation.hosts())
+
+    def is_settled(self, voters_min: int) -> bool:
+        """Return whether all servers are intact voters, and there are at least `voters_min`."""
+        simulation = self._simulation
+        # `is_busy` is also true without a leader, which matters only if the membership can change.
+        if simulation.knobs.faults.keys() & REPLACEMENTS and simulation.operator.is_busy:
+            return False
+        voters = len(simulation.operator.voters())
+        return not self._is_losing_data and len(simulation.hosts()) == voters >= voters_min
+
     def _expendables(self) -> list[Host]:
         """Return the hosts that can lose their data without the cluster losing acknowledged writes."""
         hosts = self._simulation.hosts()
         voters = self._simulation.operator.voters()
-        if len(voters) < 3 or any(host.has_lost_entries for host in hosts):
+        if len(voters) < 3 or self._is_losing_data:
             return []
         if self._simulation.operator.is_busy:
             return []
@@ -350,7 +368,7 @@ class FaultInjector:
         """Add or remove one server."""
         operator = self._simulation.operator
         voters = operator.voters()
-        if operator.is_busy or any(host.has_lost_entries for host in self._simulation.hosts()):
+        if operator.is_busy or self._is_losing_data:
             return
         if len(voters) > 1 and (len(voters) >= SERVERS_MAX or self.rng.random() < 0.5):
             operator.remove(self.rng.choice(voters))

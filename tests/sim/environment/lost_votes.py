@@ -26,7 +26,7 @@ _POLL = 1 * MS
 
 
 class LostVoteFault:
-    """Injects the fault. It requires a run with fixed membership and no other data loss."""
+    """Injects the fault. While it is active, no membership change or other data loss starts."""
 
     def __init__(self, simulation: Simulation) -> None:
         self._simulation = simulation
@@ -35,12 +35,18 @@ class LostVoteFault:
         self._ends_at = 0
         self._blocked: list[tuple[NodeId, NodeId]] = []
 
+    @property
+    def is_active(self) -> bool:
+        return bool(self._blocked)
+
     def start(self) -> None:
-        """Isolate the leader, unless the last fault is still active or a release sends no reports."""
+        """Isolate the leader, unless the cluster is not settled or a release sends no reports."""
         simulation, now = self._simulation, self._world.now
         hosts = simulation.hosts()
         leader = next((each for each in simulation.processes() if each.core.is_leader), None)
-        if leader is None or self._blocked or not all(host.version for host in hosts):
+        if leader is None or not simulation.faults.is_settled(voters_min=3):
+            return
+        if not all(host.version for host in hosts):
             return
         if now + self._duration + _POLL >= simulation.knobs.faulty:
             return  # it would last into the phase without faults

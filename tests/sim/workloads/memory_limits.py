@@ -25,6 +25,7 @@ from resplock.state.locks.releases import expire_overdue_together
 from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId, lock_name
 from tests.sim.checkers.entry import AppliedEntry
+from tests.sim.environment import canary
 from tests.sim.environment.world import MS, S, Violation
 from tests.sim.workloads import library_scripts, strings
 from tests.sim.workloads.acquire_options import names_of
@@ -111,6 +112,8 @@ class MemoryLimitScenario:
         self._rng = simulation.world.rng("memory limit faults")
         self._coverage = simulation.safety.coverage
         self._shadow = LockTable()
+        if "corrupt" in simulation.knobs.faults:
+            canary.set_key(self._shadow)  # it counts toward the replicas' estimates
         self._logged: dict[NodeId, ops.NodeMemoryLimit] = {}
         self._exempt: set[NodeId] = set()
         self._limit_bytes = self._ceiling_bytes = 0
