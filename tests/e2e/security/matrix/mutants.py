@@ -6,6 +6,7 @@ from functools import partial
 
 from resplock import limits
 from resplock.node.pending_user_changes import LoggedUsers
+from resplock.server.clients import acl_changes
 from resplock.server.clients.access_control.latest_users import LatestUsers
 from resplock.server.clients.access_control.startup_gate import StartupGate
 from resplock.server.clients.access_control.users_marker import UsersMarker
@@ -72,3 +73,9 @@ def node_without_log_accepts_requirepass() -> None:
     """A client keeps its access with `requirepass`, although `default` was disabled."""
     real = StartupGate.start
     StartupGate.start = lambda self, **facts: real(self, has_users=False)
+
+
+@mutant(Case(State.EMPTIED, Login.AUTH, Source.COMMANDS, Revocation.COMMAND), "waiter: got OK")
+def waiter_survives_revocation() -> None:
+    """A client keeps waiting, and is granted the lock, after it has lost permission for the command."""
+    acl_changes._may_keep_waiting = lambda connection: True

@@ -62,6 +62,12 @@ def for_connected(case: Case) -> Allowed:
     )
 
 
+def for_waiter(case: Case) -> str:
+    """Return what a client that waited during the revocation gets when the lock is released."""
+    # "A client that is waiting for a lock or an item is disconnected if it may no longer run that command."
+    return OK if case.revocation in (Revocation.PASSWORD, Revocation.OFF) else CLOSED
+
+
 def _logged_in(case: Case) -> Allowed:
     status = "NOPERM" if case.revocation is Revocation.COMMAND else OK
     write = "NOPERM" if case.revocation in (Revocation.KEY, Revocation.COMMAND) else OK

@@ -30,6 +30,8 @@ Patch = Callable[[], None]
 _ALL = "~* &* +@all"
 _OPERATOR = f"on {hashed('ops')} {_ALL}"
 _GRANTED = f"on {hashed('new')} {_ALL}"
+_LONG_MS = 180_000
+"""A wait that outlasts a case."""
 _STEADY = "--election-timeout-ms=2000"
 """Prevents elections on a busy machine, which would fail the probes."""
 
@@ -52,11 +54,15 @@ class Probe:
 
     def outcome(self) -> Outcome:
         """Return what the commands got. It shows whether the login succeeded."""
-        codes = [self._code() for _ in range(self._logins + 2)]
+        codes = [self.next_code() for _ in range(self._logins + 2)]
         self._logins = 0
         return Outcome(*codes[-2:])
 
-    def _code(self) -> str:
+    def wait_for(self, key: str) -> None:
+        """Start waiting for a lock."""
+        self._wire.send("LOCK.ACQUIRE", key, "me", "WAIT", _LONG_MS)
+
+    def next_code(self) -> str:
         try:
             reply = self._wire.receive()
         except (ConnectionClosed, ConnectionError, ssl.SSLError):
@@ -115,7 +121,7 @@ class Scenario:
         node = cluster["n1"]
         self._start(cluster, leader="n1")
         assert isinstance(node.call("RAFT.SNAPSHOT"), dict)
-        self._revoke(node)
+        found = self._revoke_during_wait(node)
         if self._case.state is State.LEADERLESS:
             with node.wire() as wire:
                 for _ in range(limits.APPLY_LAG_MAX // 500 + 4):
@@ -128,7 +134,7 @@ class Scenario:
             mount(node, self._file(1))  # the log must have the newer revision
         node.options += ("--election-timeout-ms=200",)
         spawn(node)
-        return self._check(*self._send_probes(node))
+        return found + self._check(*self._send_probes(node))
 
     def _run_restored(self) -> list[str]:
         case = self._case
@@ -232,6 +238,18 @@ class Scenario:
         else:
             self._set_user(leader, case.user, self._rules(is_revoked=True))
         self._set_user(leader, "next", _GRANTED)
+
+    def _revoke_during_wait(self, leader: ClusterNode) -> list[str]:
+        """Revoke access while the user waits for a lock, and release that lock. Return the violations."""
+        waiter = self._connect(leader, self._case.user, "old")
+        assert waiter.send().outcome() == (OK, OK)
+        assert leader.call("SET", "app:held", "ops") == OK
+        waiter.wait_for("app:held")
+        eventually(lambda: leader.call("LOCK.GET", "app:held", "WAITERS")[b"waiters"], "the waiter")
+        self._revoke(leader)
+        assert leader.call("DEL", "app:held") == 1
+        got, expected = waiter.next_code(), oracle.for_waiter(self._case)
+        return [] if got == expected else [f"waiter: got {got}, not {expected}"]
 
     def _set_user(self, node: ClusterNode, name: str, rules: str) -> None:
         assert node.call_when_available("ACL", "SETUSER", name, "reset", *rules.split()) == OK
