@@ -404,10 +404,19 @@ class LockTable(Store):
         name, owner = operation.name, operation.owner
         if self.journal is not None:
             self.journal.owner_named(self, owner)
-        if operation.request:
-            return self.acquire_idempotently(operation, index)
         slot = self.locks.writable(name)
         lock = slot.get(name)
+        if request := operation.request:
+            if (
+                lock is not None
+                or operation.options is not None
+                or self.reply_cache.get(owner, request) is not None
+            ):
+                return self.acquire_idempotently(operation, index)
+            # A new request for a free lock, as from the official clients.
+            granted = self.grant(slot, name, owner, operation.ttl_ms, operation.metadata, index)
+            self._cache_reply(owner, request, (name,), granted, index, is_revocable=True)
+            return granted
         if operation.options is not None:
             return acquire.acquire_or_queue(self, operation, index)
         if lock is None:
@@ -453,22 +462,33 @@ class LockTable(Store):
         # Removing a waiter may have granted the owner another lock under the same REQUEST ID.
         if self.reply_cache.get(owner, request) is None:
             # LOCK.CANCEL may undo a request only if it created the hold or raised its reentrancy count.
-            is_revocable = (
-                self.feature_level >= levels.RELEASE_0_6
-                and isinstance(outcome, Granted)
-                and (not was_held or (operation.options or NO_OPTIONS).reentrant)
+            is_revocable = isinstance(outcome, Granted) and (
+                not was_held or (operation.options or NO_OPTIONS).reentrant
             )
-            self.reply_cache.add(
-                owner,
-                request,
-                names,
-                outcome,
-                index=index,
-                timestamp_ms=self.clock_ms,
-                is_revocable=is_revocable,
-                connection=self.connection_of(self.sender),
-            )
+            self._cache_reply(owner, request, names, outcome, index, is_revocable=is_revocable)
         return outcome
+
+    def _cache_reply(
+        self,
+        owner: bytes,
+        request: bytes,
+        names: Sequence[LockName],
+        outcome: ops.Answer,
+        index: int,
+        *,
+        is_revocable: bool = False,
+    ) -> None:
+        """Cache the reply to the current command. is_revocable: whether LOCK.CANCEL may undo the command."""
+        self.reply_cache.add(
+            owner,
+            request,
+            names,
+            outcome,
+            index=index,
+            timestamp_ms=self.clock_ms,
+            is_revocable=is_revocable and self.feature_level >= levels.RELEASE_0_6,
+            connection=self.connection_of(self.sender),
+        )
 
     def replay_cached_reply(
         self, cached: CachedReply, operation: Acquire | ops.AcquireAll, index: int
@@ -594,16 +614,9 @@ class LockTable(Store):
                 return OUT_OF_MEMORY
         outcome = self.release(replace(operation, request=b""), index)
         if has_room and isinstance(outcome, _RELEASE_ANSWERS):
-            self.reply_cache.add(
-                owner,
-                request,
-                (name,),
-                # By the time of a copy, the promoted owner may have lost the lock.
-                ops.Released(outcome.holds) if isinstance(outcome, ops.Released) else outcome,
-                index=index,
-                timestamp_ms=self.clock_ms,
-                connection=self.connection_of(self.sender),
-            )
+            # By the time of a copy, the promoted owner may have lost the lock.
+            reply = ops.Released(outcome.holds) if isinstance(outcome, ops.Released) else outcome
+            self._cache_reply(owner, request, (name,), reply, index)
         return outcome
 
     def _release_slow_path(self, operation: Release, index: int) -> ops.Answer:

@@ -24,6 +24,7 @@ by user are derived, and rebuilt on restore.
 from __future__ import annotations
 
 from binascii import crc32
+from bisect import bisect_left, insort
 from collections import OrderedDict
 from collections.abc import Sequence
 from itertools import islice
@@ -48,8 +49,11 @@ class _RepliesByUser:
 
     def __init__(self) -> None:
         self.members: MultiMap[Any, LockName] = MultiMap()
-        self._heavy: dict[int, dict[Any, None]] = {}
-        """The users with more than limits.REQUESTS_PER_LIGHT_USER replies, by their number of replies."""
+        self._heavy: dict[int, list[Any]] = {}
+        """The users with more than limits.REQUESTS_PER_LIGHT_USER replies, by their number of replies.
+
+        Each list is sorted, which breaks a tie equally on all replicas. Under load, hundreds of users tie.
+        """
         self.heaviest_count = 0
         """The highest key of `_heavy`; 0 if it is empty."""
         self._fronts: dict[Any, dict[LockName, None]] = {}
@@ -77,11 +81,12 @@ class _RepliesByUser:
         """Move a user within `_heavy`, after its number of replies has changed by one."""
         heavy = self._heavy
         if before > limits.REQUESTS_PER_LIGHT_USER:
-            del heavy[before][user]
-            if not heavy[before]:
+            users = heavy[before]
+            del users[bisect_left(users, user)]
+            if not users:
                 del heavy[before]
         if after > limits.REQUESTS_PER_LIGHT_USER:
-            heavy.setdefault(after, {})[user] = None
+            insort(heavy.setdefault(after, []), user)
         if after > self.heaviest_count or self.heaviest_count not in heavy:
             self.heaviest_count = after if after in heavy else 0
 
@@ -94,8 +99,8 @@ class _RepliesByUser:
         return next(iter(front))
 
     def oldest_of_heaviest(self) -> LockName:
-        """Return the key of the heaviest user's oldest reply. `min` breaks a tie equally on all replicas."""
-        return self.oldest(min(self._heavy[self.heaviest_count]))
+        """Return the key of the heaviest user's oldest reply."""
+        return self.oldest(self._heavy[self.heaviest_count][0])
 
 
 class ReplyCache:
@@ -138,7 +143,7 @@ class ReplyCache:
 
     def get(self, owner: bytes, request: bytes) -> CachedReply | None:
         """Return the cached reply for a REQUEST ID, or None."""
-        return self.replies.get(request_key(owner, request))
+        return self.queue.get(request_key(owner, request))
 
     def add(
         self,
