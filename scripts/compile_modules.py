@@ -112,6 +112,7 @@ GROUPS = {
         "server/peers/links.py",
         "server/peers/peers.py",
         "server/peers/stream.py",
+        "server/tls/layer.py",
     ),
 }
 """The modules to compile. Each group becomes one C file, and the groups are compiled in parallel."""

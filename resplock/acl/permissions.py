@@ -19,6 +19,7 @@ from resplock.errors import CommandError
 from resplock.operations import Selector, User
 
 _MATCHES_EMPTY: Final = b"".__eq__
+_PUBLISH_COMMANDS: Final = (b"PUBLISH", b"SPUBLISH")
 
 
 class DenialReason(StrEnum):
@@ -74,6 +75,12 @@ class _SelectorChecker:
         self.has_all_channels = ALL_CHANNELS in selector.channels
         self._keys = [(_matcher(rule.pattern), rule) for rule in selector.keys]
         self._channels = [_matcher(pattern) for pattern in selector.channels]
+        self._read_write_keys = [
+            matches for matches, rule in self._keys if rule.reads and rule.writes
+        ]
+        commands = selector.script_commands
+        self.script_commands = None if commands is None else frozenset(commands)
+        """The upper-case names of the commands that scripts may call; None allows all."""
 
     def allows_command(self, subject: AclCommand, argv: Sequence[bytes]) -> bool:
         """Return whether the rules allow the command. The last rule that covers it decides.
@@ -102,6 +109,13 @@ class _SelectorChecker:
             for matches, rule in self._keys
         )
 
+    def allows_any_use(self, key: bytes) -> bool:
+        """Return whether the key may be both read and written. Several times as fast as `allows_key`."""
+        for matches in self._read_write_keys:  # noqa: SIM110 - a generator costs more than the matching
+            if matches(key):
+                return True
+        return False
+
     def allows_channel(self, access: ChannelAccess) -> bool:
         if self.has_all_channels:
             return True
@@ -111,11 +125,8 @@ class _SelectorChecker:
         return any(matches(access.name) for matches in self._channels)
 
     def allows_in_script(self, command: bytes) -> bool:
-        """Return whether a script may call the command, given by its upper-case name. A `script_commands` of
-        None allows all.
-        """
-        commands = self.selector.script_commands
-        return commands is None or command in commands
+        """Return whether a script may call the command, given by its upper-case name."""
+        return self.script_commands is None or command in self.script_commands
 
 
 class Permissions:
@@ -145,7 +156,7 @@ class Permissions:
             return _allow_all
         if len(patterns) == 1:
             return _matcher(patterns[0])
-        return lambda key: first.allows_key(KeyAccess(key, True, True))
+        return first.allows_any_use
 
     def denial(
         self,
@@ -191,6 +202,20 @@ class Permissions:
             else:
                 return None
         return Denial(reason, command.lower())
+
+    def covers_script(self, commands: frozenset[bytes], keys: Sequence[bytes]) -> bool:
+        """Return whether one selector allows every call of `commands` on `keys`, and on any channel.
+
+        If so, `denial_in_script` denies nothing to a script that uses only those.
+        """
+        for checker in self._checkers:
+            if (
+                (checker.script_commands is None or commands <= checker.script_commands)
+                and (checker.has_all_channels or commands.isdisjoint(_PUBLISH_COMMANDS))
+                and all(map(checker.allows_any_use, keys))
+            ):
+                return True
+        return False
 
     def may_subscribe(self, access: ChannelAccess) -> bool:
         """Return whether any selector allows the channel, regardless of the command."""

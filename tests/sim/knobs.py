@@ -181,6 +181,8 @@ class Knobs:
 
     members: int = 0
     """The number of clients that act as ACL users or modify them (see `members`)."""
+    has_native_calls: bool = False
+    """Whether those clients also run a script that has a native implementation."""
     has_logins: bool = False
     """Whether users have passwords, and starting nodes restrict their clients (see `checkers.logins`)."""
     has_users_files: bool = False
@@ -363,6 +365,7 @@ def draw_collection_workloads(world: World, knobs: Knobs) -> Knobs:
     members = world.rng("members").choice((0, 8))
     knobs = replace(knobs, has_users_files=world.rng("has users files").random() < 0.5)
     knobs = replace(knobs, has_logins=members > 0 or knobs.has_users_files)
+    knobs = replace(knobs, has_native_calls=world.rng("has native calls").random() < 0.4)
     libraries = world.rng("libraries").choice((0, 4))
     return replace(knobs, workers=rng.choice((3, 9)), members=members, libraries=libraries)
 

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import re
 from random import Random
 from unittest.mock import patch
 
 import pytest
+from msgspec.structs import replace
 from redis.lock import Lock
 
 from resplock import levels
+from resplock.acl.permissions import with_script_commands
+from resplock.acl.rules import apply_rules
 from resplock.operations import (
+    AclSetUser,
     Acquire,
     AcquireOptions,
     Answer,
@@ -22,7 +27,9 @@ from resplock.operations import (
     RemoveElements,
     Renew,
     SetString,
+    User,
 )
+from resplock.resp.access import COMMAND_CATALOG, SCRIPT_CALLABLE_COMMANDS
 from resplock.script import Program
 from resplock.state.dry_run import DryRun
 from resplock.state.queries import evaluate
@@ -145,6 +152,60 @@ def test_native_string_scripts_match_interpreter(seed: int) -> None:
 @pytest.mark.parametrize("seed", range(60))
 def test_native_hash_scripts_match_interpreter(seed: int) -> None:
     assert_equal(hash_steps(seed), levels.NEWEST)
+
+
+def as_user(rules: str, sequence: Steps) -> Steps:
+    """Create a user with these rules, and let that user run all scripts."""
+    words = [word.replace("_", " ").encode() for word in rules.split()]
+    user = with_script_commands(
+        apply_rules(User(b"app"), words, COMMAND_CATALOG), SCRIPT_CALLABLE_COMMANDS
+    )
+    return [(0, [AclSetUser(user, 0)])] + [
+        (
+            later_ms,
+            [replace(each, user=b"app") if type(each) is Eval else each for each in operations],
+        )
+        for later_ms, operations in sequence
+    ]
+
+
+CALLED = {
+    "publish",
+    "spublish",
+    *re.findall(r"call\('(\w+)'", "".join(dict(STRING_LOCKS + HASH_LOCKS))),
+}
+APPLICATION = "~k ~hash ~channel ~latch &* +@all -@dangerous"
+
+
+@pytest.mark.parametrize(
+    "rules",
+    [
+        APPLICATION,
+        *(f"~* &* +@all -{command}" for command in sorted(CALLED)),
+        *(APPLICATION.replace(key, "") for key in ("~k", "~hash", "~channel", "~latch")),
+        "%R~* &* +@all",
+        "%W~* &* +@all",
+        "%R~* %W~?* &* +@all",
+        "~* &other +@all",
+        "~other &* +@all (~*_&*_+get)",
+        "",
+    ],
+)
+def test_native_scripts_match_interpreter_for_restricted_user(rules: str) -> None:
+    for seed in range(6):
+        assert_equal(as_user(rules, steps(seed) + hash_steps(seed)), levels.NEWEST)
+
+
+@pytest.mark.parametrize(
+    ("level", "is_native"), [(levels.RELEASE_0_6, False), (levels.RELEASE_0_7, True)]
+)
+@pytest.mark.parametrize(
+    "script", [Eval(SCRIPTS[0], (K,), (b"me",)), Eval(TAKES, (HASH,), (b"5", b"me"))]
+)
+def test_restricted_user_bypasses_interpreter(script: Eval, level: int, is_native: bool) -> None:
+    with patch.object(Program, "run", autospec=True, side_effect=Program.run) as run:
+        outcome_of(as_user(APPLICATION, [(0, [script])]), level)
+    assert run.called is not is_native
 
 
 def assert_equal(sequence: Steps, level: int = levels.FIRST) -> None:

@@ -366,7 +366,10 @@ class Connection(asyncio.Protocol):
             return bind(argv, self.db)
         if batch and not self.read_only and (bind_query := self._fast_path.query_binder(argv)):
             return LoggedQuery(bind_query(argv, self.db))
-        return None
+        # A restricted user's scripts run one at a time, so that a pipeline cannot use up an entry's budget.
+        if batch or self._outstanding:
+            return None
+        return self._fast_path.bind_script(argv, self.db)
 
     def _is_worth_caching(self, commands: list[list[bytes]], done: int) -> bool:
         """Return whether to cache the last of the `done` commands as a `RepeatedCommand`."""

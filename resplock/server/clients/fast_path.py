@@ -10,7 +10,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, final
 
-from resplock.operations import Operation, Query
+from msgspec.structs import replace
+
+from resplock.errors import CommandError
+from resplock.operations import Eval, Operation, Query
 from resplock.resp.repeated_command import RepeatedCommand, cache_template
 from resplock.server.clients.access_control.access import Access
 from resplock.types import key_of
@@ -20,7 +23,15 @@ from resplock.types import key_of
 class FastPath:
     """One connection's fast path binders and cached `RepeatedCommand`s."""
 
-    __slots__ = ("_cache", "_may_use_key", "_query_binders", "_templates", "_write_binders")
+    __slots__ = (
+        "_cache",
+        "_may_use_key",
+        "_query_binders",
+        "_script_binders",
+        "_templates",
+        "_user_name",
+        "_write_binders",
+    )
 
     def __init__(self, access: Access) -> None:
         self.set_access(access)
@@ -33,6 +44,8 @@ class FastPath:
         self._write_binders = access.write_binders
         self._may_use_key = access.may_use_key
         self._query_binders = access.query_binders
+        self._script_binders = access.script_binders
+        self._user_name = access.user.name
 
     def binder(self, argv: list[bytes]) -> Callable[[list[bytes], int], Operation] | None:
         """Return the binder of a batchable write that the user may run, or None for any other command."""
@@ -42,6 +55,20 @@ class FastPath:
         if bind is None or may_use_key is None or (len(argv) > 1 and may_use_key(argv[1])):
             return bind
         return None
+
+    def bind_script(self, argv: list[bytes], db: int) -> Eval | None:
+        """Bind a script that a restricted user may run. Return None for any other command."""
+        bind, may_use_key = self._script_binders.get(argv[0]), self._may_use_key
+        if bind is None or may_use_key is None:
+            return None
+        try:
+            script: Eval = bind(argv, db)
+        except CommandError:
+            return None  # the dispatcher decides whether NOPERM takes precedence
+        for name in script.names:
+            if not may_use_key(key_of(name)):
+                return None
+        return replace(script, user=self._user_name)
 
     def query_binder(self, argv: list[bytes]) -> Callable[[list[bytes], int], Query] | None:
         """Return the binder of a query that may follow operations into the log, or None."""

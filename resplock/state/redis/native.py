@@ -6,17 +6,24 @@ returns None without side effects, and the interpreter runs the script.
 
 Native scripts cost fewer steps, and can run after an entry's step budget is spent. Adding one therefore
 changes the result of `apply`, and needs a feature level.
+
+Invariant: a native script checks no permissions, so it runs for a restricted user only if the interpreter
+could deny none of its commands.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
+from resplock import levels
+from resplock.operations import Eval
 from resplock.script import dialects
 from resplock.script.fingerprint import fingerprint_of
 from resplock.script.parser import parse
 from resplock.state.redis import native_hashes, native_read_locks, native_strings
 from resplock.state.redis.native_strings import NativeScript
+from resplock.state.store import Store
+from resplock.types import key_of
 
 NATIVE_SCRIPTS: Final[tuple[tuple[str, NativeScript], ...]] = (
     *native_strings.NATIVE_SCRIPTS,
@@ -33,3 +40,19 @@ ACTIONS: Final[dict[NativeScript, str]] = {
     native: "release" if "'del'" in source else "renew" for source, native in NATIVE_SCRIPTS
 }
 """What a native script attempts if its owner has lost the lock, for the lock history."""
+_COMMANDS: Final[dict[NativeScript, frozenset[bytes]]] = {
+    **{native: native_strings.COMMANDS for _, native in native_strings.NATIVE_SCRIPTS},
+    **{native: native_hashes.COMMANDS for _, native in native_hashes.NATIVE_SCRIPTS},
+}
+"""The commands that a native script stands for. Read locks are missing, because they use undeclared keys."""
+
+
+def is_permitted(store: Store, native: NativeScript, operation: Eval) -> bool:
+    """Return whether the operation's user may do everything that `native` can do."""
+    if not operation.user:
+        return True
+    commands = _COMMANDS.get(native)
+    if commands is None or store.feature_level < levels.RELEASE_0_7:
+        return False
+    keys = [key_of(name) for name in operation.names]
+    return store.users.permissions(operation.user).covers_script(commands, keys)

@@ -258,3 +258,7 @@ NATIVE_SCRIPTS: Final = (
     (RELEASE_SCRIPT, _require_collections(release)),
 )
 """Pairs of Lua source and native implementation."""
+COMMANDS: Final = frozenset(
+    b"GET SET DEL EXISTS PTTL PEXPIRE HEXISTS HINCRBY PUBLISH SPUBLISH".split()
+)
+"""The commands whose effects those implementations can have, all on declared keys."""

@@ -202,3 +202,5 @@ NATIVE_SCRIPTS: Final[tuple[tuple[str, NativeScript], ...]] = (
     (_REDIS_PY_EXTEND.format(_SKIP_IF_NOT_POSITIVE), make_extend(pexpire_if_positive)),
 )
 """Pairs of Lua source and native implementation."""
+COMMANDS: Final = frozenset({b"GET", b"PTTL", b"PEXPIRE", b"DEL"})
+"""The commands whose effects those implementations can have, all on declared keys."""

@@ -34,7 +34,7 @@ from resplock.state.components.libraries import Libraries
 from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.state.components.records import Mode
 from resplock.state.redis import elements
-from resplock.state.redis.native import ACTIONS, NATIVE_BY_SHAPE
+from resplock.state.redis.native import ACTIONS, NATIVE_BY_SHAPE, is_permitted
 from resplock.state.redis.script_commands import ScriptContext, steps_for_elements
 from resplock.state.store import Store
 from resplock.types import key_of
@@ -76,9 +76,9 @@ def eval_script(store: Store, operation: ops.Eval, index: int) -> _Outcome:
         return _NO_SCRIPT
     _charge_sender(store, sha)
     flags = program.flags
-    # Native scripts skip the per-command ACL checks, so restricted users need the interpreter.
-    native = None if operation.user else NATIVE_BY_SHAPE.get(program.fingerprint)
-    if native is not None and flags is None and not operation.read_only:
+    is_ordinary_call = flags is None and not operation.read_only
+    native = NATIVE_BY_SHAPE.get(program.fingerprint) if is_ordinary_call else None
+    if native is not None and is_permitted(store, native, operation):
         store.script_arguments = operation.arguments
         try:
             done = native(store, operation, index)

@@ -94,6 +94,31 @@ def test_every_path_gives_same_acl_and_feature_level_verdict(level: int) -> None
     assert len(refused) > 20
 
 
+@pytest.mark.parametrize(
+    "rules", [*RULES, "~a* ~c* +eval", "~a* +@all -eval", "~a* +@all -evalsha"]
+)
+def test_every_path_gives_same_verdict_on_scripts(rules: str) -> None:
+    server = FakeServer()
+    server.engine.raise_level(levels.NEWEST)
+    send(server, server.connect(), ["ACL", "SETUSER", "u", "on", "nopass", *rules.split()])
+    for start in (["EVAL", "return 1"], ["evalsha", "0" * 40]):
+        for keys in (["0"], ["1", "a"], ["1", "b"], ["2", "a", "b"], ["2", "b", ""], ["2", "a"]):
+            found = verdicts(server, "u", [*start, *keys])
+            assert len(set(found.values())) == 1, (start, keys, found)
+
+
+def test_script_on_fast_path_keeps_permissions_of_its_user() -> None:
+    server = FakeServer()
+    server.engine.raise_level(levels.NEWEST)
+    client = server.connect()
+    send(
+        server, client, ["ACL", "SETUSER", "u", "on", "nopass", "~a*", "+@all"], ["AUTH", "u", "x"]
+    )
+    script = ["EVAL", "return redis.call('incr', ARGV[1])", "1", "a"]
+    assert send(server, client, [*script, "a"]) == [1]
+    assert "permissions" in str(send(server, client, [*script, "b"]))
+
+
 @pytest.mark.parametrize("option", ["DELAY", "ATLEAST"])
 def test_every_path_binds_onclose_hold_and_wait_to_connection(option: str) -> None:
     server = FakeServer()

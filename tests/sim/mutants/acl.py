@@ -126,6 +126,12 @@ def user_permissions_are_cached_forever(patch: Patch) -> None:
     patch.setattr(Users, "permissions", permissions)
 
 
+@mutant_with(**ACL_USERS, has_native_calls=True)
+def native_script_ignores_key_permissions(patch: Patch) -> None:
+    """I15: a native script runs on a key that its user may no longer use."""
+    edit_source(patch, Permissions.covers_script, "all(map(checker.allows_any_use, keys))", "True")
+
+
 @mutant_with(**ACL_USERS)
 def concurrent_setuser_overwrites_other_change(patch: Patch) -> None:
     """I16: two concurrent changes start from the same rules, and one overwrites the other."""

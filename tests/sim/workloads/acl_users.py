@@ -39,6 +39,7 @@ from resplock.operations import (
     Selector,
     User,
 )
+from resplock.state.redis.native_strings import NATIVE_SCRIPTS
 from resplock.state.table import LockTable
 from resplock.types import LockName, key_of, lock_name
 from tests.sim.checkers.entry import AppliedEntry
@@ -56,6 +57,10 @@ NAMES = (b"ann", b"bob", b"cid")
 _SCRIPT = b"return redis.call('sadd', ARGV[2], ARGV[1])"
 _SELECTING_SCRIPT = b"redis.pcall('select', 0) " + _SCRIPT
 """Below level 15, SELECT fails, but a script without keys starts in database 0."""
+_NATIVE_SCRIPT = NATIVE_SCRIPTS[0][0].encode() + b"-- as a user"
+"""A release script. The comment sets it apart from the scripts of other workloads."""
+_EMPTY_DB = 7
+_NOT_RELEASED = b":0\r\n"
 _ADDED = b":1\r\n"
 
 
@@ -120,11 +125,22 @@ class PermissionChecker:
                     self._check_permission(call, index, appended)
                 case Eval(user=user, arguments=(number, _)) if user:
                     call = self._logged(int(number), outcome)
-                    is_allowed = call.name in (self._changes[user] or [(0, frozenset())])[-1][1]
+                    is_allowed = self._allows(user, call.name)
                     if isinstance(outcome, ScriptReply) and (outcome.resp2 == _ADDED) != is_allowed:
                         raise Violation(f"I15: at {index} {user!r} got {outcome}: {call}")
                     if outcome == ScriptReply(_ADDED):
                         _check_database(call, table)
+                case Eval(script, (name,), user=user) if script == _NATIVE_SCRIPT:
+                    self._check_native_call(user, name, outcome, index)
+
+    def _check_native_call(self, user: bytes, name: LockName, outcome: Result, index: int) -> None:
+        is_allowed = self._allows(user, lock_name(0, key_of(name)))
+        if isinstance(outcome, ScriptReply) and (outcome.resp2 == _NOT_RELEASED) != is_allowed:
+            raise Violation(f"I15: at {index} {user!r} got {outcome} for {name!r}")
+
+    def _allows(self, user: bytes, name: LockName) -> bool:
+        """Return whether the user's latest logged permissions include a set."""
+        return name in (self._changes[user] or [(0, frozenset())])[-1][1]
 
     def _load_file(self, users: Sequence[User], index: int) -> None:
         """Record the changes of a committed users file. `users_files` checks its revision."""
@@ -253,6 +269,22 @@ class Connection:
         """Ignore the lost connection."""
 
 
+class NativeCall:
+    """A native script that skips its node's check, as if a revocation had overtaken it."""
+
+    sender = b""
+
+    def arrive(self, process: Process, user: bytes, name: LockName) -> None:
+        names = (lock_name(_EMPTY_DB, key_of(name)),)
+        process.node.submit(self, [Eval(_NATIVE_SCRIPT, names, (b"owner",), user=user)])
+
+    def deliver(self, results: Sequence[Result]) -> None:
+        """Ignore the reply: `PermissionChecker` checks the outcome in the log."""
+
+    def abort(self) -> None:
+        """Ignore the lost connection."""
+
+
 class UserChange:
     """A connection that changes one user. The change is acknowledged once the node enforces it."""
 
@@ -337,6 +369,9 @@ class UserClient:
             process = rng.choice(processes)
             connection = Connection(process, self._user, self._simulation.rules)
             self._connection = connection
+        if self._simulation.knobs.has_native_calls:
+            process = connection.process
+            process.call(NativeCall().arrive, process, self._user, rng.choice(SETS))
         delay = 0
         for _ in range(rng.choice((1, 1, 2, 4))):
             delay += rng.randrange(1 * MS) + 1

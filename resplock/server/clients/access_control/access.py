@@ -79,6 +79,7 @@ class Access:
         "may_use_key",
         "permissions",
         "query_binders",
+        "script_binders",
         "user",
         "write_binders",
     )
@@ -107,6 +108,9 @@ class Access:
         """The write commands that may take the fast path, if `may_use_key` allows their first argument."""
         self.query_binders: Binders = QUERY_BINDERS[level]
         """The queries that may follow pipelined writes into the log. The fast path does not check them."""
+        self.script_binders: Binders = {}
+        """A restricted user's EVAL and EVALSHA, which may take the fast path if `may_use_key` allows all of
+        their keys, and if they carry the user's name."""
         self.may_use_key: Callable[[bytes], bool] | None = None
         """Tests whether the fast path may use a key; None if all keys are allowed."""
         self._rate_limit = RateLimit(bounds.commands)
@@ -124,6 +128,7 @@ class Access:
             # There is no predicate if access depends on the command. The dispatcher then decides.
             self.may_use_key = self.permissions.key_predicate or _deny_all
             self.write_binders = self._allowed_write_binders()
+            self.script_binders = self._allowed_script_binders()
 
     def _allowed_write_binders(self) -> Binders:
         """Return the permitted writes for which `may_use_key` is a complete check.
@@ -136,6 +141,17 @@ class Access:
             if (command := COMMANDS[name.upper()]).key_specs == _ONE_KEY
             if command.group is not Group.SCRIPTING
             if command.name != "LOCK.CANCEL"  # it may affect further keys
+            if not self.permissions.denial(COMMAND_CATALOG[command.full_name], [name], (), ())
+        }
+
+    def _allowed_script_binders(self) -> Binders:
+        """Return the permitted ones of EVAL and EVALSHA."""
+        if not self.user.name:
+            return {}  # `_apply_permissions` rejects this user's scripts
+        return {
+            name: bind
+            for name, bind in WRITE_BINDERS[self.level].items()
+            if (command := COMMANDS[name.upper()]).name in ("EVAL", "EVALSHA")
             if not self.permissions.denial(COMMAND_CATALOG[command.full_name], [name], (), ())
         }
 
