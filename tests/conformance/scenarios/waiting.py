@@ -137,6 +137,8 @@ def dead_waiter(trial: Trial) -> None:
     waiter = trial.start(ttl_s=LONG_TTL_S)
     trial.wait_for_waiters(1)
     waiter.driver.close()
+    # A grant that the server sends before it sees the disconnect may be in use, so it lasts for its TTL.
+    wait_until(lambda: not trial.proxy.connections, "the proxy has passed on the disconnect")
     unblock(trial)  # the dead client may get a grant, which must not last for its TTL
     reply = trial.call("LOCK.ACQUIRE", "successor", "WAIT", round((GRACE_S + PROMPTLY_S) * 1000))
     assert reply["status"] == "granted", f"a dead client blocks the queue: {reply}"

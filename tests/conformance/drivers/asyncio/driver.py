@@ -1,6 +1,7 @@
 """The driver for resplock.AsyncLock. A cancellation cancels the job's task."""
 
 import asyncio
+import contextlib
 import json
 import sys
 import time
@@ -34,7 +35,9 @@ class Driver:
         async for line in requests:
             self.handle(json.loads(line))
         for client in self.clients:
-            await client.aclose()
+            # redis-py waits for the TLS shutdown of its idle connections, which a hung server never sends.
+            with contextlib.suppress(redis.TimeoutError):
+                await client.aclose()
 
     def handle(self, request: Request) -> None:
         id = request["id"]
