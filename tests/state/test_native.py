@@ -202,10 +202,19 @@ def test_native_scripts_match_interpreter_for_restricted_user(rules: str) -> Non
 @pytest.mark.parametrize(
     "script", [Eval(SCRIPTS[0], (K,), (b"me",)), Eval(TAKES, (HASH,), (b"5", b"me"))]
 )
-def test_restricted_user_bypasses_interpreter(script: Eval, level: int, is_native: bool) -> None:
+def test_restricted_user_bypasses_interpreter_when_patched(
+    script: Eval, level: int, is_native: bool
+) -> None:
     with patch.object(Program, "run", autospec=True, side_effect=Program.run) as run:
         outcome_of(as_user(APPLICATION, [(0, [script])]), level)
     assert run.called is not is_native
+
+
+def test_restricted_user_with_extra_keys_is_interpreted_when_patched() -> None:
+    script = Eval(SCRIPTS[0], (K,) * 4, (b"me",))
+    with patch.object(Program, "run", autospec=True, side_effect=Program.run) as run:
+        outcome_of(as_user(APPLICATION, [(0, [script])]), levels.NEWEST)
+    assert run.called
 
 
 def assert_equal(sequence: Steps, level: int = levels.FIRST) -> None:

@@ -45,6 +45,8 @@ _COMMANDS: Final[dict[NativeScript, frozenset[bytes]]] = {
     **{native: native_hashes.COMMANDS for _, native in native_hashes.NATIVE_SCRIPTS},
 }
 """The commands that a native script stands for. Read locks are missing, because they use undeclared keys."""
+_KEYS_MAX: Final = 3
+"""The most keys that any of those scripts uses."""
 
 
 def is_permitted(store: Store, native: NativeScript, operation: Eval) -> bool:
@@ -54,5 +56,7 @@ def is_permitted(store: Store, native: NativeScript, operation: Eval) -> bool:
     commands = _COMMANDS.get(native)
     if commands is None or store.feature_level < levels.RELEASE_0_7:
         return False
+    if len(operation.names) > _KEYS_MAX:
+        return False  # matching keys against patterns costs no steps here, so it needs a bound
     keys = [key_of(name) for name in operation.names]
     return store.users.permissions(operation.user).covers_script(commands, keys)
