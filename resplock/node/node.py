@@ -761,6 +761,7 @@ class Node:
         if self.not_ready_reason is not None:
             return NoLeader(self.not_ready_reason.message)
         if self.core.is_leader:
+            # A degraded leader's state is unusable. Any other leader is still replaying its log.
             return NoLeader(self.recovery.health.reason) if self.core.is_degraded else Loading()
         if self.core.is_removed:
             return NoLeader("this node was removed from the cluster")

@@ -114,7 +114,10 @@ class _Scan:
         return highest
 
     def read(self, highest: int, size: int, count: int) -> tuple[list[Any], int]:
-        """Examine `size` rows from a position down. Return about `count` matches at most, and their floor."""
+        """Examine `size` rows from a position down. Return about `count` matches at most, and their floor.
+
+        The floor is the lowest position that was examined, or 0 if no rows remain below it.
+        """
         position = self._table.position
         lowest = None
         if not self._is_short:

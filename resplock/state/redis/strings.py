@@ -375,6 +375,7 @@ def _incrby(
     except CommandError as error:
         return ops.Rejected(error.text)
     total = before + operation.by
+    # Redisson's fenced lock takes its token from INCR on such a key, so return a fencing token instead.
     if operation.by == 1 and fencing_tokens.is_token_key(operation.name):
         if store.feature_level >= levels.RELEASE_0_3:
             total = fencing_tokens.next_token(store, operation.name, before, index)
