@@ -365,7 +365,7 @@ def draw_collection_workloads(world: World, knobs: Knobs) -> Knobs:
     members = world.rng("members").choice((0, 8))
     knobs = replace(knobs, has_users_files=world.rng("has users files").random() < 0.5)
     knobs = replace(knobs, has_logins=members > 0 or knobs.has_users_files)
-    knobs = replace(knobs, has_native_calls=world.rng("has native calls").random() < 0.4)
+    knobs = replace(knobs, has_native_calls=world.rng("has native calls").random() > 0.6)
     libraries = world.rng("libraries").choice((0, 4))
     return replace(knobs, workers=rng.choice((3, 9)), members=members, libraries=libraries)
 

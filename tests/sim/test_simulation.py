@@ -72,6 +72,10 @@ def test_status_login_waits_until_users_include_refilled_log() -> None:
     assert simulate(206699791992).violation == ""
 
 
+def test_busy_script_sets_no_key() -> None:
+    assert simulate(704216441781).violation == ""
+
+
 def test_overdue_expiry_precedes_multi_key_command_that_gets_oom() -> None:
     assert simulate(123404188110).violation == ""
 

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from resplock.operations import (
     Bulk,
+    Busy,
     Copy,
     Del,
     DelEx,
@@ -303,6 +304,8 @@ def steps_of(command: Any, result: Any) -> Iterator[tuple[LockName, dict[str, An
     """Yield the command's steps without times; see `linearizable.TRANSITIONS`. `result` is None if
     unanswered.
     """
+    if isinstance(result, Busy):
+        return  # the entry's budget was spent, so the command had no effect
     match command:
         case SetString(name=name, value=value):
             kind = f"set {command.condition.lower()}".rstrip()
