@@ -189,6 +189,9 @@ class ReadOnlyScripts(ScriptCache):
     def get(self, sha: bytes) -> Program | None:
         return self._inner.peek(sha)
 
+    def charge(self, sha: bytes, sender: bytes) -> None:
+        """Do nothing: like the LRU order, the accounts change only through the log."""
+
     def add(
         self, sha: bytes, source: bytes, dialect: Dialect, is_single_use: bool = False
     ) -> Program:

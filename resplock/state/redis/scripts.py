@@ -125,7 +125,7 @@ def _may_overdraw(store: Store, operation: ops.Eval) -> bool:
 
 
 def _charge_sender(store: Store, sha: bytes) -> None:
-    """Count a cached script toward the account of the sender's user. A `DryRun` has no sender."""
+    """Count a cached script toward the account of the sender's user."""
     if store.sender and store.feature_level >= levels.RELEASE_0_7:
         store.scripts.charge(sha, store.sender)
 
