@@ -595,3 +595,15 @@ def test_async_wait_needs_only_permission_to_acquire(own_server: ServerProcess) 
     admin.call("ACL", "SETUSER", "u", "resetkeys", "~other")
     with pytest.raises(ConnectionClosed):
         wire.receive()
+
+
+def test_async_waits_for_free_lock_respect_max_waiters(own_server: ServerProcess) -> None:
+    admin = take(own_server, "unrelated", "a")
+    admin.call("ACL", "SETUSER", "u", "on", ">pw", "~*", "+@all", "max-waiters=2")
+    wire = async_wire(own_server, "AUTH", "u", "pw")
+    requests = [(f"free{number}", "a") for number in range(10)] + [("k", each) for each in "abcdef"]
+    with paused(own_server):  # so that the server reads all requests before it applies one
+        for key, owner in requests:
+            wire.send("LOCK.ACQUIRE", key, owner, *WAIT)
+    wait_for_queue(own_server, "k", "b", "c")
+    assert admin.call("EXISTS", *(f"free{number}" for number in range(10))) == 10

@@ -7,6 +7,7 @@ do not count.
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from typing import Any, Final, NamedTuple
 
 from resplock import operations as ops
@@ -62,6 +63,8 @@ class UserQuotas:
         """Reservations for keys that did not exist at the time of the request."""
         self._queue_entries: dict[tuple[LockName, bytes], _Reservation] = {}
         """Reservations for queue entries, by lock and owner. An owner has at most one entry in a queue."""
+        self._in_flight: OrderedDict[LockName, int] = OrderedDict()
+        """The keys that requests in flight may create, with the latest `sequence` of each, oldest first."""
         self._locks_pruned_at: _Progress | None = None
         self._queue_entries_pruned_at: _Progress | None = None
 
@@ -82,15 +85,28 @@ class UserQuotas:
             if len(self._locks) + len(new) > self._locks_max:
                 return f"{self._locks_max} locks per node"
             self._locks.update(dict.fromkeys(new, reservation))
-        # A request can only have to wait if one of its keys exists.
-        if self._waiters_max and len(new) < len(names) and _may_enqueue(operation):
+        if not self._waiters_max:
+            return ""
+        # A request can only have to wait if one of its keys exists, or an earlier request creates one.
+        may_be_held = self._is_in_flight(new, node.resolved) or len(new) < len(names)
+        if may_be_held and _may_enqueue(operation):
             key = names[0], reservation.owner
             if key not in self._queue_entries and len(self._queue_entries) >= self._waiters_max:
                 self._prune_queue_entries(table, _Progress.of(node))
                 if len(self._queue_entries) >= self._waiters_max:
                     return f"{self._waiters_max} queue entries per node"
             self._queue_entries[key] = reservation
+        for name in new:
+            self._in_flight[name] = reservation.sequence
+            self._in_flight.move_to_end(name)
         return ""
+
+    def _is_in_flight(self, names: list[LockName], replied: int) -> bool:
+        """Return whether an unanswered request may create one of these keys."""
+        in_flight = self._in_flight
+        while in_flight and next(iter(in_flight.values())) < replied:
+            in_flight.popitem(last=False)
+        return any(name in in_flight for name in names)
 
     def _prune_locks(self, table: LockTable, progress: _Progress) -> None:
         if progress == self._locks_pruned_at:
