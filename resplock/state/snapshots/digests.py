@@ -2,8 +2,8 @@
 
 Pure. A digest covers the logical state, not its encoding. A later release may append a field to a record, so
 trailing fields with default values are omitted. Counters and mean hold times are omitted because only advice
-depends on them, and client descriptions (`sender`) because they are for display. A waiter's
-description also determines `CachedReply.connection`, which is covered.
+depends on them, and client descriptions (`sender`) because they are for display. A description
+also determines `CachedReply.connection` and a hold's ties, which are covered.
 
 Each key has its own digest. Keys are hashed into BUCKETS buckets, and a bucket's digest is the XOR of its
 keys' digests. To identify diverged keys, nodes need to list only the buckets that differ.
