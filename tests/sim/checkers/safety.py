@@ -24,6 +24,7 @@ from resplock.node.recovery import TaintedStateError
 from resplock.operations import (
     Answer,
     Blocked,
+    Busy,
     Exec,
     Granted,
     ItemOffered,
@@ -607,6 +608,8 @@ class SafetyChecker:
             return
         tags: dict[tuple[LockName, bytes], int | None] = {}
         for operation, outcome in zip(entry.operations, entry.outcomes, strict=True):
+            if isinstance(outcome, Busy):
+                continue  # the entry's budget was spent, so the command had no effect
             for name, step in steps_of(operation, outcome):
                 if step["reply"][:1] == ("set",):
                     tags.setdefault((name, step["owner"]), tag_of(operation))

@@ -17,7 +17,6 @@ from msgspec.structs import replace
 
 from resplock.operations import (
     Bulk,
-    Busy,
     Copy,
     Del,
     DelEx,
@@ -304,8 +303,6 @@ def steps_of(command: Any, result: Any) -> Iterator[tuple[LockName, dict[str, An
     """Yield the command's steps without times; see `linearizable.TRANSITIONS`. `result` is None if
     unanswered.
     """
-    if isinstance(result, Busy):
-        return  # the entry's budget was spent, so the command had no effect
     match command:
         case SetString(name=name, value=value):
             kind = f"set {command.condition.lower()}".rstrip()
