@@ -17,7 +17,7 @@ import statistics
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -134,14 +134,17 @@ def measure(
 def measure_point(
     run: Callable[[Measured, Point], Run], servers: Sequence[Measured], point: Point, rounds: int
 ) -> list[Run]:
-    """Measure every server `rounds` times at one load point, reversing their order in each round."""
-    runs = []
+    """Measure every server `rounds` times at one load point."""
+    return [run(server, point) for server in take_turns(servers, point, rounds)]
+
+
+def take_turns(servers: Sequence[Measured], point: Point, rounds: int) -> Iterator[Measured]:
+    """Yield every server `rounds` times, reversing their order in each round, and show the progress."""
     for number in range(rounds):
         for server in servers if number % 2 == 0 else reversed(servers):
             progress(f"{point} connections, round {number + 1} of {rounds}: {server.label}")
-            runs.append(run(server, point))
+            yield server
     progress("")
-    return runs
 
 
 def bounds_for(published: Dataset, nodes: int, scripts: tuple[str, ...]) -> dict[Point, float]:

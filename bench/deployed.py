@@ -10,23 +10,25 @@ prefix. Connections are opened before the measurement starts.
     RedisRaft   the same, on the leader: followers redirect clients, except in an experimental mode
     etcd        a transaction and a delete, spread over all nodes
 
-RedisRaft and etcd are measured only if their paths are given.
+RedisRaft and etcd are measured only if their paths are given. If a system fails at a load point, as etcd
+does when its requests time out, the tables say so.
 """
 
 from __future__ import annotations
 
 import argparse
 import sys
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
 from bench import dataset, figures, publish
-from bench.compare import SETTLE_S, Measured, RunningLoad, measure_point
+from bench.compare import SETTLE_S, Measured, RunningLoad, take_turns
 from bench.dataset import Dataset
 from bench.lockbench import OFFICIAL_CLIENTS, REDIS_PY, parse_points
 from bench.report import Point, Run
 from bench.security import Security
-from bench.servers import SPARE_FILES, benchmark, data_parent, raise_file_limit
+from bench.servers import SPARE_FILES, BenchError, benchmark, data_parent, raise_file_limit
 
 WORKLOADS: dict[str, tuple[str, ...]] = {
     dataset.REDIS: REDIS_PY,
@@ -35,6 +37,23 @@ WORKLOADS: dict[str, tuple[str, ...]] = {
     dataset.ETCD: (),
 }
 """The `scripts` argument of each system's load generator."""
+
+
+def measure_survivors(
+    run: Callable[[Measured, Point], Run], servers: Sequence[Measured], point: Point, rounds: int
+) -> list[Run]:
+    """Return the runs of the servers that complete every round at a load point, and report the others."""
+    runs: list[Run] = []
+    failed: set[str] = set()
+    for server in take_turns(servers, point, rounds):
+        if server.label in failed:
+            continue
+        try:
+            runs.append(run(server, point))
+        except BenchError as error:
+            print(f"{server.label}: failed with {point} connections: {error}", flush=True)
+            failed.add(server.label)
+    return [each for each in runs if each.server not in failed]
 
 
 def measure(options: argparse.Namespace) -> Dataset:
@@ -57,7 +76,7 @@ def measure(options: argparse.Namespace) -> Dataset:
         for server in servers:
             stack.enter_context(server)
         for point in options.points:
-            results.runs += measure_point(run, servers, point, options.rounds)
+            results.runs += measure_survivors(run, servers, point, options.rounds)
     return results
 
 
@@ -96,7 +115,9 @@ def main() -> int:
     print(f"{'; '.join(results.versions.values())}; {results.machine}")
     print(f"Medians of {results.rounds} runs of {results.seconds:g} s\n")
     print(publish.workload_tables(results))
-    return 0
+    # Only the other systems may fail under load.
+    ours = (results.runs_of(dataset.COMPILED_CLUSTER, str(point)) for point in options.points)
+    return 0 if all(ours) else 1
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Generate the tables in docs/figures.md and the chart in the README from docs/figures.json.
+"""Generate the tables in docs/figures.md and the README's chart and ranges from docs/figures.json.
 
 usage: .venv/bin/python -m bench.publish
 
@@ -12,7 +12,6 @@ import statistics
 import sys
 import textwrap
 from collections.abc import Callable, Iterable
-from functools import partial
 from pathlib import Path
 
 from bench import chart, dataset
@@ -97,18 +96,17 @@ def workload_tables(results: Dataset) -> str:
     """Format the tables that have a column for each load point."""
     columns = [point.replace("x", " x ") for point in results.points]
 
-    def by_system(cell: Callable[[Dataset, str, str], str]) -> str:
-        rows = (
-            [system, *map(partial(cell, results, system), results.points)]
-            for system in results.versions
-        )
-        return table(["System", *columns], rows)
+    def row(cell: Callable[..., str], *systems: str) -> list[str]:
+        cells = list(systems)
+        for point in results.points:
+            is_measured = all(results.runs_of(system, point) for system in systems)
+            cells.append(cell(results, *systems, point) if is_measured else "Failed")
+        return cells
 
-    ratios = (
-        [*pair, *map(partial(ratio_cell, results, *pair), results.points)]
-        for pair in RATIOS
-        if set(pair) <= set(results.versions)
-    )
+    def by_system(cell: Callable[[Dataset, str, str], str]) -> str:
+        return table(["System", *columns], (row(cell, system) for system in results.versions))
+
+    ratios = (row(ratio_cell, *pair) for pair in RATIOS if set(pair) <= set(results.versions))
     parts = (
         "Throughput in cycles per second, by number of connections:",
         by_system(throughput_cell),
@@ -139,6 +137,38 @@ def failover_section(results: Dataset) -> str:
     return table(["System", "Election timeout", "Rounds", *columns], rows)
 
 
+def summary_section(results: Dataset) -> str:
+    """Format the README's figures. Each range covers the medians of all load points."""
+    workloads = {"`LOCK` commands": results, "Redis lock libraries": results.script_results()}
+    rows = (
+        [system, baseline, *(range_cell(each, system, baseline) for each in workloads.values())]
+        for system, baseline in RATIOS
+        if {system, baseline} <= set(results.versions) and not baseline.startswith("resplock")
+    )
+    parts = [table(["Throughput of", "Relative to", *workloads], rows, 2)]
+    if failover := results.failovers.get(dataset.COMPILED_CLUSTER):
+        killed_ms, paused_ms = (statistics.median(failover.times_ms[fault]) for fault in FAULTS)
+        text = (
+            f"If the leader's process crashes, the cluster grants locks again after {killed_ms:,.0f} ms. "
+            "If the leader's machine goes silent, the other nodes must wait for the election timeout, "
+            f"and failover takes {paused_ms:,.0f} ms. Both are medians."
+        )
+        parts.append(paragraph(text))
+    return "\n\n".join(parts)
+
+
+def range_cell(results: Dataset, system: str, baseline: str) -> str:
+    if not {system, baseline} <= set(results.versions):
+        return "Not measured"
+    medians = [
+        statistics.median(
+            ratios_of(results.runs_of(system, point), results.runs_of(baseline, point))
+        )
+        for point in results.points
+    ]
+    return f"{min(medians):.2f} to {max(medians):.2f}"
+
+
 def sections(results: Dataset) -> dict[str, str]:
     """Return the generated sections of docs/figures.md by name."""
     return {
@@ -164,9 +194,10 @@ def with_sections(page: Path, texts: dict[str, str]) -> str:
 def generated_files(results: Dataset) -> dict[Path, str]:
     """Return the content of each file that depends on the results."""
     figures, readme = ROOT / "docs" / "figures.md", ROOT / "README.md"
+    headlines = {"chart": f"![{chart.TITLE}]({CHART})", "summary": summary_section(results)}
     return {
         figures: with_sections(figures, sections(results)),
-        readme: with_sections(readme, {"chart": f"![{chart.TITLE}]({CHART})"}),
+        readme: with_sections(readme, headlines),
         ROOT / CHART: chart.render(results),
     }
 

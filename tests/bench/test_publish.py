@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from bench import chart, compare, figures, publish, release, scaling
+from bench import chart, compare, deployed, figures, publish, release, scaling
 from bench.dataset import COMPILED_CLUSTER, ETCD, REDIS, REDISRAFT, Dataset, Failover
 from bench.lockbench import REDIS_PY, REDISSON
 from bench.report import Point, Run, confidence_interval
@@ -57,6 +57,30 @@ def test_results_survive_saving(results: Dataset, tmp_path: Path) -> None:
 )
 def test_generated_tables_contain_expected_row(results: Dataset, row: str) -> None:
     assert row in "\n".join(publish.sections(results).values()).splitlines()
+
+
+def test_readme_range_includes_lowest_load_point(results: Dataset) -> None:
+    results.runs += [Run(REDIS, "1", 100, 1, 2, [1]), Run(COMPILED_CLUSTER, "1", 20, 1, 2, [1])]
+    summary = publish.summary_section(results)
+    assert "| resplock, 3 nodes | Redis, 1 node | 0.20 to 0.60 | Not measured |" in summary
+    assert "after 2 ms" in summary
+
+
+def test_system_that_fails_one_round_has_no_result_at_that_point(results: Dataset) -> None:
+    labels = []
+
+    def run(server, point):
+        labels.append(server.label)
+        if server.label == REDIS and len(labels) > 1:
+            raise BenchError("request timed out")
+        return Run(server.label, str(point), 300, 1, 2, [1])
+
+    servers = [argparse.Namespace(label=label) for label in results.versions]
+    results.runs += deployed.measure_survivors(run, servers, Point(4000), 3)
+    assert labels.count(REDIS) == 2
+    rows = publish.workload_tables(results).splitlines()
+    assert "| Redis, 1 node | 1,000 | Failed |" in rows
+    assert "| resplock, 3 nodes | 700 | 300 |" in rows
 
 
 def test_chart_bars_are_proportional_within_a_panel(results: Dataset) -> None:
