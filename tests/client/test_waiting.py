@@ -7,7 +7,9 @@ import contextlib
 import re
 import socket
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 import redis
@@ -15,8 +17,9 @@ from redis.exceptions import LockError
 
 import resplock
 from resplock.client.protocol import acquisition
+from resplock.client.runtime import shared_waits
 from resplock.client.runtime.async_platform import AsyncPlatform
-from resplock.client.runtime.sync_platform import SyncPlatform
+from resplock.client.runtime.sync_platform import SyncPlatform, SyncSignal
 from tests.client.programs import Program, maybe_await
 from tests.framework.fixtures import MakeServer
 from tests.framework.process import ServerProcess
@@ -80,6 +83,7 @@ async def test_repeated_wait_keeps_queue_position(
     """Later waiters stay behind it, although it repeats its request."""
     for interval in ("REPEAT_INTERVAL_S", "SLICE_S"):
         monkeypatch.setattr(acquisition, interval, 0.1)
+    monkeypatch.setattr(shared_waits, "HEARTBEAT_INTERVAL_S", 0.05)
     for platform in (SyncPlatform, AsyncPlatform):
         monkeypatch.setattr(platform, "may_share_waits", lambda _: is_shared)
     r = program.client(server.port)
@@ -98,6 +102,30 @@ async def test_repeated_wait_keeps_queue_position(
     await early.release()
     assert await tasks[1]
     await late.release()
+
+
+def test_wait_is_repeated_without_waking_its_thread(
+    server: ServerProcess, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Thousands of waking threads would starve the renewals of their process."""
+    monkeypatch.setattr(acquisition, "REPEAT_INTERVAL_S", 0.01)
+    monkeypatch.setattr(shared_waits, "HEARTBEAT_INTERVAL_S", 0.01)
+    monkeypatch.setattr(shared_waits, "_WAKE_INTERVAL_S", 0.01)
+    monkeypatch.setattr(shared_waits, "_WAKES_PER_S_MAX", 0.001)
+    server.call("LOCK.ACQUIRE", name, "holder", "TTL", 60_000)
+    with redis.Redis(port=server.port) as client, ThreadPoolExecutor() as pool:
+        lock = resplock.Lock(client, name, thread_local=False, blocking_timeout=DEADLINE_S)
+        waiting = pool.submit(lock.acquire)
+        eventually(lambda: waiter_count(server, name) == 1)
+        with (
+            patch.object(SyncSignal, "wait", autospec=True, side_effect=SyncSignal.wait) as wait,
+            patch.object(shared_waits, "encode_command", wraps=shared_waits.encode_command) as sent,
+        ):
+            eventually(lambda: sum("WAIT" in call.args[1] for call in sent.call_args_list) >= 10)
+        server.call("LOCK.RELEASE", name, "holder")
+        assert waiting.result()
+        lock.release()
+    assert wait.call_count < 5
 
 
 async def test_waiters_do_not_exhaust_connection_pool(

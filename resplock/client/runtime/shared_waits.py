@@ -1,9 +1,9 @@
 """Let all waiters of a client share one connection.
 
 After HELLO 3 ASYNCWAIT, the server replies WAITING to an acquire with WAIT, and later pushes the real reply.
-One background job owns the connection: it writes the waiters' commands, hands out the pushes, and sends
-heartbeats. If the connection fails, each waiter gets an error and repeats its request, as after any other
-error, and so keeps its queue position.
+One background job owns the connection: it writes and repeats the waiters' commands, hands out the pushes,
+and sends heartbeats. If the connection fails, each waiter gets an error and repeats its request, as after
+any other error, and so keeps its queue position.
 
 Invariant: a push for a request that has no waiter is ignored. It may be a duplicate for a hold that is in
 use, and a waiter that gives up cancels its request itself.
@@ -53,7 +53,10 @@ _SILENCE_MAX_S = 8.0
 _LAST_CHANCE_S = 0.05
 """A last read before giving up on a connection, in case it was this process that had stalled."""
 _WAKE_INTERVAL_S = 15.0
-"""How often a waiter wakes, to repeat a long wait and to notice a fork."""
+"""The shortest interval at which a waiter wakes to notice a fork."""
+_WAKES_PER_S_MAX = 10
+"""For all waiters together. Thousands of waking threads queue for the GIL, and starve the renewals."""
+_BUSY_DELAY_S = 15.0
 _BATCH_MAX = 256
 _ENABLE = ("HELLO", 3, "ASYNCWAIT")
 _HEARTBEAT = ("HELLO", 3)  # unlike PING, it needs no permission
@@ -86,7 +89,7 @@ class SharedWaits:
         """The waiters whose requests the background job has yet to write."""
         self._receiver: Receiver | None = None
         self._is_running = self._must_reset = False
-        self._unsupported_until = -math.inf
+        self._unsupported_until = self._next_scan_at = -math.inf
         self._timeouts = 0
         """How many connections in a row were given up for their silence."""
         self._mutex = threading.RLock()  # a signal handler may use a lock
@@ -112,10 +115,8 @@ class SharedWaits:
                 if (now := clock()) >= wait.deadline:
                     waited_s = round(now - started_at, 1)
                     raise reply_timeout_error("LOCK.ACQUIRE", waited_s, clients.current.node)
-                if now >= waiter.repeat_at:
-                    self._enqueue(waiter)
-                until = min(waiter.repeat_at, wait.deadline, now + _WAKE_INTERVAL_S)
-                await waiter.signal.wait(until - now)
+                interval_s = max(_WAKE_INTERVAL_S, len(self._waiters) / _WAKES_PER_S_MAX)
+                await waiter.signal.wait(min(wait.deadline - now, interval_s))
         finally:
             self._remove(waiter)
         if isinstance(waiter.outcome, Exception):
@@ -274,6 +275,7 @@ class SharedWaits:
             has_moved = clients.current is not lease.node.connector or not lease.node.is_current
             if is_unused and (has_moved or now - silent_since > IDLE_S):
                 return
+            self._repeat_long_waits(now)
             batch = self._next_batch(now)
             if self._waiters and not (batch or due) and now - silent_since >= HEARTBEAT_INTERVAL_S:
                 batch = [(None, _HEARTBEAT)]
@@ -301,6 +303,15 @@ class SharedWaits:
         """Return whether no waiter has sent its request on this connection."""
         with self._mutex:
             return not any(each.unanswered for each in self._waiters.values())
+
+    def _repeat_long_waits(self, now: float) -> None:
+        """Put the requests that are due again in the outbox, without waking their waiters."""
+        if now < self._next_scan_at:
+            return
+        self._next_scan_at = now + HEARTBEAT_INTERVAL_S
+        with self._mutex:
+            for waiter in [each for each in self._waiters.values() if now >= each.repeat_at]:
+                self._enqueue(waiter)
 
     def _next_batch(self, now: float) -> list[tuple[_Waiter | None, Any]]:
         """Take the next commands from the outbox, and count them as sent."""
@@ -332,7 +343,7 @@ class SharedWaits:
         elif is_about_one_request(reply) and waiter.unanswered > 0:
             # Either this send was superseded, or the repetition was rejected and the wait goes on.
             if str(reply).startswith("BUSY"):
-                waiter.repeat_at = clock() + _WAKE_INTERVAL_S
+                waiter.repeat_at = clock() + _BUSY_DELAY_S
         else:
             explain(reply, waiter.command or Send(_ENABLE, 0), node_of(lease.connection))
             self._finish(waiter, reply)
