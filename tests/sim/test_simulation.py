@@ -67,6 +67,7 @@ def test_overdue_timeouts_precede_script_that_never_reads_their_key() -> None:
     assert simulate(948464850076).violation == ""
 
 
+@pytest.mark.timeout(300)
 def test_status_login_waits_until_users_include_refilled_log() -> None:
     """A node has lost a user change with its last entry, and gets the entry again between two polls."""
     assert simulate(206699791992).violation == ""
