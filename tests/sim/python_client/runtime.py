@@ -6,6 +6,8 @@ import asyncio
 import itertools
 import logging
 import random
+import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import SimpleNamespace
@@ -100,7 +102,11 @@ def simulated_client(cluster: Cluster) -> Iterator[None]:
     def new_runtime(client: Any) -> SimRuntime:
         return SimRuntime(client, cluster.apps[asyncio.get_running_loop()])
 
-    def clock_gettime(_: int) -> float:
+    simulator_thread = threading.get_ident()
+
+    def clock_gettime(clock_id: int) -> float:
+        if threading.get_ident() != simulator_thread:  # the timer thread of an earlier test
+            return time.clock_gettime(clock_id)
         return asyncio.get_running_loop().time()
 
     connections: list[Connection] = []
