@@ -57,17 +57,42 @@ def test_log_is_freed_after_rocksdb_compaction_ran_out_of_space(tmp_path: Path) 
             for last in (1, 500):  # overlaps the whole log, which the compaction must rewrite
                 log.rocks.put(entry_key(last), log.rocks.get(entry_key(last)))
             log.rocks.compact_range(ENTRIES_START, ENTRIES_END)
-            assert log.has_failed_compaction()
+            assert log.is_compaction_stalled()
             take_snapshot(log.snapshot_directory, meta_at(499))
             log.compact(meta_at(499))
             reclaim_space(log)
             assert log.rocks.sst_bytes() < 1_000_000
-            assert not log.has_failed_compaction()
+            assert not log.is_compaction_stalled()
             newest_options = max(log.rocks.path.glob("OPTIONS-*"))
             assert "disable_auto_compactions=false" in newest_options.read_text()
             log.save(None, singles(501, 501))
         with opened(path) as log:
             assert all_entries(log) == [entries[-1], *singles(501, 501)]
+
+
+def test_start_on_almost_full_disk_defers_compaction_until_snapshot(tmp_path: Path) -> None:
+    """A compaction would take the space of the deleted ballast file, and fail a concurrent write."""
+    disk, filler = tmp_path / "disk", tmp_path / "disk" / "filler"
+    with file_system(disk, SIZE_BYTES, "tmpfs"):
+        path = make(disk / "data")
+        with opened(path) as log:
+            log.rocks.stop_compactions()
+            for entry in singles(1, 500):
+                log.save(None, [replace(entry, payload=bytes(60_000))])
+            for _ in range(4):  # files that overlap the whole log, so that a compaction is due
+                for last in (1, 500):
+                    log.rocks.put(entry_key(last), log.rocks.get(entry_key(last)))
+                log.rocks.database.flush(True)
+        filler.write_bytes(bytes(shutil.disk_usage(disk).free - (20 << 20)))
+        with opened(path) as log:
+            log.rocks.stop_compactions()  # waits for a running one
+            assert log.rocks.database.property_int_value("rocksdb.background-errors") == 0
+            take_snapshot(log.snapshot_directory, meta_at(499))
+            log.compact(meta_at(499))
+            reclaim_space(log)
+            assert log.rocks.sst_bytes() < 1_000_000
+            newest_options = max(log.rocks.path.glob("OPTIONS-*"))
+            assert "disable_auto_compactions=false" in newest_options.read_text()
 
 
 def test_lack_of_inodes_is_named_by_check_snapshot_and_start(tmp_path: Path) -> None:

@@ -188,7 +188,12 @@ class Log:
             vote = VoteFile(path / "vote")
             stack.callback(vote.close)
             options = log_options(create=False, write_buffer_bytes=write_buffer_bytes)
-            rocks = Rocks(path / "rocksdb", options=options, accept_loss=accept_loss)
+            rocks = Rocks(
+                path / "rocksdb",
+                options=options,
+                accept_loss=accept_loss,
+                reserve_bytes=reserve_bytes(write_buffer_bytes),
+            )
             stack.callback(rocks.close)
             found = verify_log(rocks, mark, vote, snapshots_directory(directory), accept_loss)
             log = cls(directory, rocks, mark, vote, found, write_buffer_bytes)
@@ -374,9 +379,9 @@ class Log:
             needed_bytes += self.rocks.sst_bytes()
         return not disk_space(self.snapshot_directory).has_room(needed_bytes)
 
-    def has_failed_compaction(self) -> bool:
+    def is_compaction_stalled(self) -> bool:
         """Return whether RocksDB may have stopped freeing space by itself, until `reclaim_space`."""
-        return self.rocks.has_failed_compaction()
+        return self.rocks.is_compaction_stalled()
 
     def reclaim_space(self) -> Iterator[None]:
         """Free the space of compacted entries, which otherwise waits for several more memtables.
@@ -386,13 +391,13 @@ class Log:
         """
         # A compaction that was already running can fail meanwhile, and so cancel the first attempt.
         for _ in range(2):
-            if self.has_failed_compaction():
+            if self.is_compaction_stalled():
                 yield from self._in_background(self.rocks.stop_compactions)
                 self._reopen_rocks()
             self.sync()
             end = entry_key(self._first_index)
             yield from self._in_background(partial(self.rocks.compact_range, ENTRIES_START, end))
-            if not self.has_failed_compaction():
+            if not self.is_compaction_stalled():
                 return
 
     def _in_background(self, work: Callable[[], None]) -> Iterator[None]:

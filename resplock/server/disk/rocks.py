@@ -42,6 +42,7 @@ from rocksdict import (
 from resplock.errors import CorruptLog, StorageError, UnsupportedFormat
 from resplock.server.disk import wal
 from resplock.server.disk.files import DISK_FULL_ERRNOS, UNREADABLE_ERRNOS, advice
+from resplock.server.disk.space import disk_space
 
 __all__ = ["AbandonedRocks", "Rocks", "WriteBatch", "log_options", "new_batch"]
 
@@ -150,15 +151,22 @@ def _translate(path: Path, action: str, text: str) -> StorageError:
 class Rocks:
     """A RocksDB database with bytes as keys and values."""
 
-    def __init__(self, path: Path, *, options: Options, accept_loss: bool = False) -> None:
+    def __init__(
+        self, path: Path, *, options: Options, accept_loss: bool = False, reserve_bytes: int = 0
+    ) -> None:
         """Open the database. Raises CorruptLog or StorageError.
 
         accept_loss: if the WAL is corrupt in the middle, drop the data after the corruption instead of
         failing.
+        reserve_bytes: the free space that writes need. If a compaction could take it, and so fail a write,
+        there are no automatic compactions until `reopen`.
         """
         self.path = path
         self._options = options
         with _rocks_errors(path, _OPEN):
+            copy_bytes = sum(file.stat().st_size for file in path.glob("*.sst"))
+            self._defers_compactions = not disk_space(path).has_room(copy_bytes + reserve_bytes)
+            options.set_disable_auto_compactions(self._defers_compactions)
             if accept_loss:
                 self._drop_write_ahead_log(options)
             elif (path / "CURRENT").exists():
@@ -235,15 +243,16 @@ class Rocks:
         with _rocks_errors(self.path, "compact the log"):
             self.database.compact_range(start, end)
 
-    def has_failed_compaction(self) -> bool:
-        """Return whether background work has failed since the database was opened.
+    def is_compaction_stalled(self) -> bool:
+        """Return whether compactions are deferred, or background work has failed since the last open.
 
         A failed flush also fails the next write. A compaction that ran out of space does not, but RocksDB
         then cancels every compaction unless twice its input is free, even one that only deletes
         (`SstFileManagerImpl::EnoughRoomForCompaction`). rocksdict can clear that state only with `reopen`.
         """
         with _rocks_errors(self.path, _READ):
-            return bool(self.database.property_int_value("rocksdb.background-errors"))
+            errors = self.database.property_int_value("rocksdb.background-errors")
+        return self._defers_compactions or bool(errors)
 
     def stop_compactions(self) -> None:
         """Start no more automatic compactions until `reopen`, and wait for the running ones. Blocks.
@@ -262,6 +271,8 @@ class Rocks:
         Raises StorageError if a flush has failed, so this never retries a failed write.
         """
         self.close()
+        self._defers_compactions = False
+        self._options.set_disable_auto_compactions(False)
         with _rocks_errors(self.path, _OPEN):
             self.database = Rdict(str(self.path), self._options, column_families={})
 
@@ -310,7 +321,7 @@ class AbandonedRocks(Rocks):
     def compact_range(self, start: bytes, end: bytes) -> None:
         pass
 
-    def has_failed_compaction(self) -> bool:
+    def is_compaction_stalled(self) -> bool:
         return False
 
     def put(self, key: bytes, value: bytes) -> None:

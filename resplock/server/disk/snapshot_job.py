@@ -291,7 +291,7 @@ class SnapshotJob:
             self._reclaims_again |= is_short  # the running pass does not cover the newest snapshot
             return
         with self._fatal_errors():
-            needed = is_short or self._log.has_failed_compaction()
+            needed = is_short or self._log.is_compaction_stalled()
         if needed:
             self._is_reclaiming, self._reclaims_again = True, False
             self._reclaim(self._log.reclaim_space())

@@ -37,7 +37,7 @@ class Bench:
         self.is_deleted = False
         self.is_short: Callable[[bool], bool] = lambda _: False
         """Whether space is short, given `may_rewrite`."""
-        self.has_failed_compaction = False
+        self.is_compaction_stalled = False
         self.reclaims = 0
         self.told: list[SnapshotTaken | Exception] = []
 
@@ -72,7 +72,7 @@ class Bench:
             abandon_lost_files=lambda: self.is_deleted,
             is_short_of_space=self.is_short_of_space,
             is_closed=False,
-            has_failed_compaction=lambda: self.has_failed_compaction,
+            is_compaction_stalled=lambda: self.is_compaction_stalled,
             reclaim_space=self.reclaim_space,
         )
         job = self.job = SnapshotJob(self.node, log, end.set_result)  # type: ignore[arg-type]
@@ -240,7 +240,7 @@ def test_low_space_compacts_log_through_newest_snapshot(bench: Bench) -> None:
 def test_snapshot_reclaims_space_after_failed_compaction(bench: Bench) -> None:
     """Even if nothing was written since the last snapshot, and the disk has room again."""
     bench.take()
-    bench.has_failed_compaction = True
+    bench.is_compaction_stalled = True
     bench.take()
     assert (len(bench.compacted), bench.reclaims) == (1, 1)
 
