@@ -623,6 +623,8 @@ class Connection(asyncio.Protocol):
 
     def _resume(self) -> None:
         """Run the backlog and then the unparsed input, after the reason for waiting has cleared."""
+        if self.is_closed:  # the backlog remains until `connection_lost`, in a later turn
+            return
         if self._state is ConnectionState.SHUTTING_DOWN:
             self._close_if_drained()
             return

@@ -180,7 +180,9 @@ class _ExecRequest:
     def deliver(self, results: Sequence[Result]) -> None:
         result = results[0]
         # `results` is None if a watched key has changed. The normal encoder handles that, and errors.
-        if isinstance(result, ExecResult) and result.results is not None:
+        # The local commands only affect their connection or its reply, so a closed connection skips them.
+        is_open = not self.connection.is_closed
+        if is_open and isinstance(result, ExecResult) and result.results is not None:
             reply = self._transaction.replies(
                 result.results, self.connection.output, self._handle_local
             )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import accumulate
+from itertools import accumulate, cycle, islice, product
 from unittest import mock
 
 import pytest
@@ -11,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
+from resplock import levels
 from resplock.server.clients import connection, fast_path
 from tests.framework.replies import parse_replies
 from tests.server.fakes import FakeClient, FakeServer, array
@@ -232,3 +233,44 @@ def test_disconnect_at_any_point_does_not_affect_other_client(
     assert not server.engine.waiting
     assert len(server.clients) == 1
     assert lost.connection.idle
+
+
+TIED_ACQUIRE = "LOCK.ACQUIRE a me ONCLOSE RELEASE"
+STEPS = (
+    TIED_ACQUIRE,
+    "LOCK.ACQUIRE a you WAIT 1000",
+    "BLPOP list 0",
+    "HELLO 3 ASYNCWAIT",
+    "WATCH a",
+    "SUBSCRIBE channel",
+    "CLIENT PAUSE 1000 WRITE",
+    "CLIENT KILL USER default SKIPME NO",
+    "INFO clients",
+    "RESET",
+    "MULTI\r\nSET b c\r\nCLIENT INFO\r\nAUTH nobody wrong\r\nEXEC",
+)
+ENDS = {
+    "closed by server": lambda client: client.connection.close(),
+    "aborted by server": lambda client: client.connection.abort(),
+    "reset by client": lambda client: client.transport.lose_connection(ConnectionResetError()),
+}
+
+
+@pytest.mark.parametrize("end", ENDS)
+@pytest.mark.parametrize("first", STEPS)
+def test_closed_connection_runs_nothing_and_disconnects_once(first: str, end: str) -> None:
+    """End a connection at each point of each pipelined pair of steps."""
+    for second, moment in product(STEPS, range(5)):
+        server = FakeServer()
+        server.engine.raise_level(levels.NEWEST)
+        client = server.connect()
+        client.send(f"{TIED_ACQUIRE}\r\n{first}\r\n{second}\r\n".encode())
+        for action in islice(cycle([server.engine.answer, server.loop.turn]), moment):
+            action()
+        ENDS[end](client)
+        started = client.connection.commands_run
+        server.loop.run()
+        server.settle()
+        assert client.connection.commands_run == started, (second, moment)
+        assert len(server.engine.gone) == len(set(server.engine.gone)) > 0, (second, moment)
+        assert len(server.clients) == 0
