@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import weakref
 from collections import Counter
 
 import pytest
@@ -47,6 +48,12 @@ def test_seeds_pass_under_faults() -> None:
     # Any change to the code shifts the runs, so require only what happens many times over.
     assert {"cancel", "reset", "slow", "lost"} <= coverage.keys()
     assert sum(coverage[kind] for kind in KEYS) >= 20
+
+
+def test_finished_run_is_freed() -> None:
+    cluster = weakref.ref(simulate(1)[1])
+    gc.collect()
+    assert cluster() is None
 
 
 def test_run_is_deterministic() -> None:
