@@ -21,7 +21,7 @@ to send, write and reply:
     driver.sync_deferred()                    on each tick: syncs what a leader has left unsynced
     node.core.take_early_campaign_ms()        the new delay, if any, until node.core.campaign_early()
     node.has_pending_work                     whether to run another turn immediately
-    node.take_query_errors()                  internal errors raised by queries, to be logged
+    node.take_query_errors()                  internal errors of queries and dry runs, to be logged
 
 Between turns, it does the I/O and the slow work for `node.snapshots` and `node.recovery`:
 

@@ -374,7 +374,7 @@ class Node:
             self.replies.append((client, [CommandError(RULES_CHANGED.reason, "BUSY")]))
 
     def take_query_errors(self) -> list[Exception]:
-        """Return the internal errors that queries have raised since the last call, for logging."""
+        """Return the internal errors of queries and dry runs since the last call, for logging."""
         errors = self._reads.errors
         if errors:
             self._reads.errors = []

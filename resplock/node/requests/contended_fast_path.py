@@ -86,7 +86,9 @@ class ContendedFastPath:
         ranges = fast_path_ranges_of(batch, self._pipeline, self._table)
         if not ranges:
             return False
-        batch.rejections = dry_run_rejections(batch, ranges, self._dry_run, stamp_ms)
+        batch.rejections = dry_run_rejections(
+            batch, ranges, self._dry_run, stamp_ms, self._reads.errors
+        )
         if len(batch.rejections) < len(batch.operations):
             return False
         read_id = self._reads.confirm_leadership(core)
@@ -183,11 +185,16 @@ def _senders_by_position(batch: Batch) -> list[bytes]:
 
 
 def dry_run_rejections(
-    batch: Batch, ranges: FastPathRanges, dry_run: DryRun, stamp_ms: TimestampMs
+    batch: Batch,
+    ranges: FastPathRanges,
+    dry_run: DryRun,
+    stamp_ms: TimestampMs,
+    errors: list[Exception],
 ) -> Mapping[int, Answer]:
     """Return the results of the leading tries that change nothing, by position in the batch.
 
-    For each client, the dry run stops at the first command that may modify the state.
+    For each client, the dry run stops at the first command that may modify the state, or that raises an
+    internal error. Such an error is added to `errors`. If it recurs in `apply`, see `recovery.state_health`.
     """
     dry_run.start_entry(stamp_ms)
     answers: dict[int, Answer] = {}
@@ -197,7 +204,8 @@ def dry_run_rejections(
             dry_run.sender = senders[position]
             try:
                 answer = dry_run.try_apply(batch.operations[position])
-            except Exception:  # noqa: BLE001 - the error recurs when the command is applied: see `recovery.state_health`
+            except Exception as error:  # noqa: BLE001 - the runtime logs it
+                errors.append(error)
                 answer = None
             if answer is None:
                 break

@@ -39,6 +39,7 @@ from tests.sim.environment.disk import CorruptDisk, Disk, DiskFull, SnapshotFile
 from tests.sim.environment.transfer import Incoming
 from tests.sim.environment.world import MS, S, Violation
 from tests.sim.workloads.acquire_options import waits
+from tests.sim.workloads.poison_commands import InjectedError
 
 if TYPE_CHECKING:
     from tests.sim.environment.network import Session
@@ -633,6 +634,9 @@ class Process(TurnIO):
     def deliver(self, replies: Replies) -> None:
         if replies and self.gate.acl_index != self.node.table.users.changed_at:
             raise Violation(f"I15: {self.id} replies before it enforces the current permissions")
+        for error in self.node.take_query_errors():
+            if not isinstance(error, InjectedError):
+                raise Violation(f"a query or dry run on {self.id} raised {error!r}") from error
         self.simulation.logins.check_node(self)
         for client, results in replies:
             if client is not None:

@@ -28,7 +28,7 @@ def fast_rejection_ignores_earlier_pipelined_release(patch: Patch) -> None:
     """Program order: a try is rejected because of a hold that its own pipeline released earlier."""
 
     def refused_tries(
-        run: Batch, tries: FastPathRanges, trial: DryRun, timestamp_ms: TimestampMs
+        run: Batch, tries: FastPathRanges, trial: DryRun, timestamp_ms: TimestampMs, _: object
     ) -> Mapping[int, Answer]:
         trial.start_entry(timestamp_ms)
         answers = {
@@ -39,6 +39,16 @@ def fast_rejection_ignores_earlier_pipelined_release(patch: Patch) -> None:
         return {at: outcome for at, outcome in answers.items() if outcome is not None}
 
     patch.setattr(contended_fast_path, "dry_run_rejections", refused_tries)
+
+
+@mutant_with(**TRIES | {"keys": 2})
+def dry_run_raises_internal_error(patch: Patch) -> None:
+    """Every try then goes through the log, so no reply shows the bug."""
+
+    def try_apply(self: DryRun, operation: object) -> None:
+        raise AttributeError
+
+    patch.setattr(DryRun, "try_apply", try_apply)
 
 
 @mutant_with(**TRIES | {"faults": {"transfer": 300 * MS, "kill": 1500 * MS}, "keys": 2})
