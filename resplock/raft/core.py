@@ -329,6 +329,11 @@ class RaftCore(Replica):
         self.reads.enqueue(read_id)
         return True
 
+    def send_to_all_followers(self) -> None:
+        """Send the entries of the next `Ready` to all followers, even with `quorum_first`."""
+        if self.role is Role.LEADER:
+            self.appends_due = self.lazy_appends_due = True
+
     def announce_commit(self) -> None:
         """Send the commit index to the followers in the next `Ready`, instead of with the next entries.
 

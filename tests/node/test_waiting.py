@@ -228,6 +228,17 @@ def test_handoff_reaches_waiter_on_any_node_without_delay(trio: Trio) -> None:
         owner = waiter.owner
 
 
+def test_only_remote_handoff_is_sent_to_all_followers_before_commit(trio: Trio) -> None:
+    waiter_on_each_node(trio)
+    trio.pass_time(100)  # the leader chooses its eager follower
+    leader = trio["n1"]
+    for owner, recipients in (("me", 1), ("n1", 2), ("n2", 2), ("n3", 1)):
+        leader.node.submit(Caller(), [release("a", owner)])
+        leader.turn()
+        assert len({message.to_id for message in leader.outbox}) == recipients
+        trio.settle()
+
+
 def test_local_handoff_does_not_announce_commit(trio: Trio) -> None:
     waiter = waiter_on_each_node(trio)[0]
     do(trio, "n1", release("a"))
