@@ -154,6 +154,16 @@ async def test_connection_of_replaced_cluster_node_is_closed(server: ServerProce
         assert not orphaned.is_connected
 
 
+async def test_redirect_is_followed_after_blocking_timeout(
+    make_cluster: MakeCluster, program: Program, name: str
+) -> None:
+    cluster = make_cluster(3, "--on-follower=redirect").start()
+    for timeout_s in (0.001, 0.005, 0.02):
+        client = follower(program, cluster)
+        async with program.lock(client, name, blocking_timeout=timeout_s) as lock:
+            assert await lock.owned()
+
+
 @pytest.mark.parametrize("connect", [follower, every_node, cluster_client])
 async def test_lock_follows_moved_redirects(
     make_cluster: MakeCluster, program: Program, name: str, connect: Connect

@@ -27,7 +27,7 @@ import math
 from collections.abc import Callable
 from typing import Any, NamedTuple, Protocol
 
-from redis.exceptions import LockError, TimeoutError
+from redis.exceptions import LockError, MovedError, TimeoutError
 
 from resplock import limits
 from resplock.client.protocol import abandoned
@@ -422,8 +422,8 @@ class Acquisition:
         now = self._clock()
         delay_s = backoff.next_s(now)
         self._errors += 1
-        # After the deadline, retry only for a reply that may be late, or to try the remaining nodes.
-        has_hope = isinstance(cause, TimeoutError) or self._errors < self._nodes
+        # After the deadline, retry only for a reply that may be late, a redirect, or the remaining nodes.
+        has_hope = isinstance(cause, (TimeoutError, MovedError)) or self._errors < self._nodes
         if now + delay_s >= (self._give_up_at if has_hope or not self._blocks else self._deadline):
             if self._expired_grants and isinstance(cause, TimeoutError):
                 raise self._expiry_error() from cause
