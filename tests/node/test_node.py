@@ -749,6 +749,19 @@ def test_default_snapshot_interval_grows_with_record_count(
     assert server.node.snapshots.is_due
 
 
+def test_cached_replies_count_three_times_in_snapshot_interval(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(limits, "SNAPSHOT_COMMANDS_MIN", 10)
+    server = Server(snapshot_entries=0).lead()
+    server.do(*(acquire("a", request=b"%d" % each) for each in range(100)))
+    server.snapshot()
+    server.do(*[acquire("a")] * 290)
+    assert not server.node.snapshots.is_due
+    server.do(*[acquire("a")] * 20)
+    assert server.node.snapshots.is_due
+
+
 def test_snapshot_is_due_after_enough_log_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "SNAPSHOT_LOG_BYTES_MIN", 100_000)
     server = Server(snapshot_entries=1_000_000).lead()
