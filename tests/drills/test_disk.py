@@ -10,6 +10,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from resplock.server.disk.records import ENTRIES_END, ENTRIES_START, entry_key
+from resplock.server.disk.rocks import Rocks, log_options
 from tests.drills.disk import (
     file_system,
     fill_and_recover,
@@ -93,6 +94,18 @@ def test_start_on_almost_full_disk_defers_compaction_until_snapshot(tmp_path: Pa
             assert log.rocks.sst_bytes() < 1_000_000
             newest_options = max(log.rocks.path.glob("OPTIONS-*"))
             assert "disable_auto_compactions=false" in newest_options.read_text()
+
+
+def test_files_of_deferred_compactions_do_not_block_writes(tmp_path: Path) -> None:
+    Rocks(tmp_path / "db", options=log_options(create=True)).close()
+    rocks = Rocks(tmp_path / "db", options=log_options(create=False), reserve_bytes=1 << 60)
+    for _ in range(40):
+        rocks.put(b"key", bytes(1 << 20))
+        rocks.database.flush(True)
+    assert rocks.database.property_value("rocksdb.num-files-at-level0") == "40"
+    rocks.reopen()
+    rocks.close()
+    assert "writes because we have" not in (rocks.path / "LOG").read_text()
 
 
 def test_lack_of_inodes_is_named_by_check_snapshot_and_start(tmp_path: Path) -> None:

@@ -179,9 +179,9 @@ class _ExecRequest:
 
     def deliver(self, results: Sequence[Result]) -> None:
         result = results[0]
-        # `results` is None if a watched key has changed. The normal encoder handles that, and errors.
         # The local commands only affect their connection or its reply, so a closed connection skips them.
         is_open = not self.connection.is_closed
+        # `results` is None if a watched key has changed. The normal encoder handles that, and errors.
         if is_open and isinstance(result, ExecResult) and result.results is not None:
             reply = self._transaction.replies(
                 result.results, self.connection.output, self._handle_local

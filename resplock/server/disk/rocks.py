@@ -85,6 +85,8 @@ _FILLER_KEY = b"~"
 """The key that `preallocate_wal` writes and deletes. It is outside the ranges of the log's keys."""
 _FILLER_BYTES = 1 << 20
 _COMPACTION_POLL_S = 0.02
+_DEFERRED_FILES_MAX = 1000
+"""The number of level-0 files that blocks writes after deferred compactions. RocksDB's default is 36."""
 
 
 def log_options(*, create: bool, write_buffer_bytes: int = WRITE_BUFFER_BYTES) -> Options:
@@ -158,8 +160,8 @@ class Rocks:
 
         accept_loss: if the WAL is corrupt in the middle, drop the data after the corruption instead of
         failing.
-        reserve_bytes: the free space that writes need. If a compaction could take it, and so fail a write,
-        there are no automatic compactions until `reopen`.
+        reserve_bytes: the free space that writes need. If a compaction could leave less, automatic
+        compactions are deferred until `reopen`.
         """
         self.path = path
         self._options = options
@@ -167,6 +169,9 @@ class Rocks:
             copy_bytes = sum(file.stat().st_size for file in path.glob("*.sst"))
             self._defers_compactions = not disk_space(path).has_room(copy_bytes + reserve_bytes)
             options.set_disable_auto_compactions(self._defers_compactions)
+            if self._defers_compactions:  # the files that accumulate must not block writes later
+                options.set_level_zero_slowdown_writes_trigger(_DEFERRED_FILES_MAX)
+                options.set_level_zero_stop_writes_trigger(_DEFERRED_FILES_MAX)
             if accept_loss:
                 self._drop_write_ahead_log(options)
             elif (path / "CURRENT").exists():
@@ -266,7 +271,7 @@ class Rocks:
                 time.sleep(_COMPACTION_POLL_S)
 
     def reopen(self) -> None:
-        """Close and open the database, as a restart would. No other thread may be using it.
+        """Close and open the database, with automatic compactions. No other thread may be using it.
 
         Raises StorageError if a flush has failed, so this never retries a failed write.
         """
