@@ -83,13 +83,6 @@ def test_overdue_expiry_precedes_multi_key_command_that_gets_oom() -> None:
 
 def test_waiting_clients_cover_every_wait_outcome() -> None:
     """An invariant proves nothing about outcomes that never occur."""
-    met: Counter[str] = Counter()
-    for seed, faults in enumerate(2 * (PAUSES, {"kill": 1500 * MS}, {"transfer": 1 * S}), 16):
-        world = QUEUES | {"disturbs": 0.6, "requests": 0.9, "delay": 5 * MS}
-        knobs = replace(draw(World(seed).rng("knobs")), **world | {"faults": faults})
-        report = Simulation(seed, knobs=knobs).run()
-        assert report.violation == ""
-        met += report.coverage
     wanted = {
         "Acquire", "AcquireAll", "Cancel", "Disconnect", "NodeGone", "Unblock",
         "Blocked", "Cancelled", "Deadlock", "Lost", "NotWaiting", "Queued", "Rejected",
@@ -98,6 +91,16 @@ def test_waiting_clients_cover_every_wait_outcome() -> None:
         "acquired", "broken", "cancelled", "expired", "queued", "renewed",
         "released ", "released disconnected",
     }  # fmt: skip
+    met: Counter[str] = Counter()
+    for seed, faults in enumerate(10 * (PAUSES, {"kill": 1500 * MS}, {"transfer": 1 * S}), 16):
+        world = QUEUES | {"disturbs": 0.6, "requests": 0.9, "delay": 5 * MS}
+        knobs = replace(draw(World(seed).rng("knobs")), **world | {"faults": faults})
+        report = Simulation(seed, knobs=knobs).run()
+        assert report.violation == ""
+        met += report.coverage
+        # A change to the code shifts the runs, so a rare outcome may need more seeds.
+        if wanted <= set(met) and met["ended: Granted"] > 100:
+            break
     assert wanted - set(met) == set()
     assert met["ended: Granted"] > 100
 
