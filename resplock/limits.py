@@ -476,8 +476,9 @@ IDLE_SLEEP_MS_MAX: Final = 250
 APPLY_LAG_MAX = 10_000
 """The apply lag, in commands, up to which a node still serves from its state: about 100 ms of work."""
 SNAPSHOT_COMMANDS_MIN = 100_000
-"""By default, a snapshot is taken after this many commands, or as many as the state has records if that is
-more. Replaying them at startup takes 1 to 2 s. Snapshotting a record costs 20% of replaying a command.
+"""By default, a snapshot is taken after this many commands, or more for a large state; see
+`SnapshotManager.is_due`. Replaying them at startup takes 1 to 2 s. Snapshotting a record costs 20% of
+replaying a command.
 """
 SNAPSHOT_LOG_BYTES_MIN = 256 << 20
 """A snapshot is taken after this many log bytes, or the size of the last snapshot if that is more."""

@@ -72,8 +72,8 @@ class SnapshotManager:
             return applied >= self._every_entries
         if applied < limits.SNAPSHOT_COMMANDS_MIN or self.core.apply_lag > limits.APPLY_LAG_MAX:
             return False
-        # Cached replies count three times. The official clients add one per lock cycle, and snapshots of them
-        # took 9% of the CPU time. The cache's size limit bounds the longer replay at startup.
+        # The official clients add a cached reply per lock cycle. Counting each one three times saves CPU time
+        # under load, and the cache's size limit bounds the longer replay at startup.
         table = self._applier.table
         return applied >= table.record_count + 2 * len(table.reply_cache)
 

@@ -275,6 +275,7 @@ class Store:
 
     def _set_level(self, level: int) -> None:
         self.feature_level = level
+        self.reply_cache.set_level(level)
         # From this level on, the memory limit also bounds the watched keys and the mean hold times.
         self.memory.bounds_tracked_keys = level >= levels.RELEASE_0_7
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import product
+
 import pytest
 
 from resplock import levels, limits
@@ -88,3 +90,28 @@ def test_owner_limit_applies_near_memory_limit(state):
     assert state.table.memory.reply_lead_ms
     state.run(*[request(b"me", 0)] + [ops.Cancel(A, b"me", b"c%d" % n) for n in range(200)])
     assert len(state.table.reply_cache) == limits.REQUESTS_PER_OWNER
+
+
+def test_requests_are_found_while_owner_gains_and_loses_replies(state):
+    cache = state.table.reply_cache
+    for number, owner in enumerate([b"a", b"b", b"a", b"a", b"b", b"c", b"b", b"b", b"a"]):
+        state.run(request(owner, number))
+        cache.evict_expired(state.now + limits.REPLY_CACHE_TTL_MS, len(cache) - 3)
+        kept = requests_of(state.table)
+        for key in product([b"a", b"b", b"c"], [b"%d" % each for each in range(9)]):
+            found = cache.get(*key)
+            assert (found and (found.owner, found.request)) == (key if key in kept else None)
+
+
+@pytest.mark.parametrize("level", [levels.RELEASE_0_6, levels.RELEASE_0_7])
+def test_open_snapshot_ignores_later_upgrade_and_reply_changes(level):
+    state = State()
+    state.table = LockTable()
+    state.table.raise_level(level)
+    requests = [request(b"owner-%d" % (number % 150), number) for number in range(200)]
+    state.run(*requests)
+    expected, snapshot = image(state.table), snapshots.TableSnapshot(state.table)
+    state.table.raise_level(levels.RELEASE_0_7)
+    state.run(*[ops.Cancel(each.name, each.owner, each.request) for each in requests])
+    state.table.reply_cache.evict_expired(state.now + limits.REPLY_CACHE_TTL_MS, 100)
+    assert list(iter(snapshot.next_chunk, None)) == expected

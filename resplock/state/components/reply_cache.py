@@ -17,8 +17,12 @@ Invariant: an ID has exactly one reply until that reply is evicted, or replaced 
 
 All replies have the same lifetime, so they expire in FIFO order and need no timers. One command can end
 several waits, and `CachedReply.sequence` orders their replies. The FIFO queue is an OrderedDict, because
-reading the first item of a plain dict gets slower with each deletion at its front. The queue and the indexes
-by user are derived, and rebuilt on restore.
+reading the first item of a plain dict gets slower with each deletion at its front. The indexes are derived,
+and rebuilt on restore.
+
+A full cache is far larger than the CPU's caches, so each large dict with random keys adds memory stalls to
+every acquire. An owner with a single reply, as with the official clients, uses only one such dict: the index
+by owner. The queue is keyed by *serials*, which number this replica's replies and so have adjacent hashes.
 """
 
 from __future__ import annotations
@@ -28,7 +32,7 @@ from bisect import bisect_left, insort
 from collections import OrderedDict
 from collections.abc import Sequence
 from itertools import islice
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from resplock import levels, limits
 from resplock.operations import Answer
@@ -36,19 +40,23 @@ from resplock.operations.senders import address_of
 from resplock.state.components.memory import MemoryMeter, reply_bytes
 from resplock.state.components.records import CachedReply
 from resplock.state.containers.multimap import MultiMap
-from resplock.state.containers.slotmap import SlotMap
+from resplock.state.containers.slotmap import FrozenView, SlotMap
 from resplock.types import LockName
 
 _FRONT_LENGTH: Final = 128
+_READ_LENGTH: Final = 64
+_NO_KEY: Final = LockName(b"")
+_Serial: TypeAlias = Any
+"""An integer. If it were typed as one, the compiled build would allocate a copy for each dict."""
 
 
 class _RepliesByUser:
-    """The keys of the cached replies of each owner, or of each connection, oldest first."""
+    """The serials of the cached replies of each owner, or of each connection, oldest first."""
 
     __slots__ = ("_fronts", "_heavy", "heaviest_count", "members")
 
     def __init__(self) -> None:
-        self.members: MultiMap[Any, LockName] = MultiMap()
+        self.members: MultiMap[Any, _Serial] = MultiMap()
         self._heavy: dict[int, list[Any]] = {}
         """The users with more than limits.REQUESTS_PER_LIGHT_USER replies, by their number of replies.
 
@@ -56,24 +64,24 @@ class _RepliesByUser:
         """
         self.heaviest_count = 0
         """The highest key of `_heavy`; 0 if it is empty."""
-        self._fronts: dict[Any, dict[LockName, None]] = {}
+        self._fronts: dict[Any, dict[_Serial, None]] = {}
         """Copies of the first few members of users that have lost replies. They amortize the search for a
         dict's first item, which passes over all deleted items.
         """
 
-    def add(self, user: Any, key: LockName) -> None:
-        self.members.add(user, key)
+    def add(self, user: Any, serial: _Serial) -> None:
+        self.members.add(user, serial)
         count = self.members.count(user)
         if count > limits.REQUESTS_PER_LIGHT_USER:
             self._recount(user, count - 1, count)
 
-    def remove(self, user: Any, key: LockName) -> None:
+    def remove(self, user: Any, serial: _Serial) -> None:
         count = self.members.count(user)
-        self.members.remove(user, key)
+        self.members.remove(user, serial)
         if count > limits.REQUESTS_PER_LIGHT_USER:
             self._recount(user, count, count - 1)
         if (front := self._fronts.get(user)) is not None:
-            front.pop(key, None)
+            front.pop(serial, None)
             if not front:
                 del self._fronts[user]
 
@@ -90,17 +98,34 @@ class _RepliesByUser:
         if after > self.heaviest_count or self.heaviest_count not in heavy:
             self.heaviest_count = after if after in heavy else 0
 
-    def oldest(self, user: Any) -> LockName:
-        """Return the key of a user's oldest reply."""
+    def oldest(self, user: Any) -> _Serial:
+        """Return the serial of a user's oldest reply."""
         front = self._fronts.get(user)
         if front is None:
             first = islice(self.members.unordered_members(user), _FRONT_LENGTH)
             front = self._fronts[user] = dict.fromkeys(first)
         return next(iter(front))
 
-    def oldest_of_heaviest(self) -> LockName:
-        """Return the key of the heaviest user's oldest reply."""
+    def oldest_of_heaviest(self) -> _Serial:
+        """Return the serial of the heaviest user's oldest reply."""
         return self.oldest(self._heavy[self.heaviest_count][0])
+
+
+class FrozenReplies:
+    """A point-in-time view of the cache, oldest first, with the interface of a `FrozenView`."""
+
+    def __init__(self, queue: OrderedDict[_Serial, CachedReply]) -> None:
+        # An OrderedDict's iterator looks up each key. Without `move_to_end`, its dict has the same order.
+        self._unread: list[CachedReply] = list(reversed(dict.values(queue)))
+
+    def next_slot(self) -> list[tuple[LockName, CachedReply]] | None:
+        """Return the next few replies; None after the last. Their keys are unused, and so empty."""
+        unread = self._unread
+        return [(_NO_KEY, unread.pop()) for _ in range(min(len(unread), _READ_LENGTH))] or None
+
+    def close(self) -> None:
+        """Discard the unread replies."""
+        self._unread.clear()
 
 
 class ReplyCache:
@@ -109,27 +134,50 @@ class ReplyCache:
     __slots__ = (
         "_by_connection",
         "_by_owner",
+        "_by_request",
+        "_by_slot",
         "_evicts_heaviest",
         "_index",
         "_limits_owners",
         "_memory",
         "_sequence",
+        "_serial",
         "queue",
-        "replies",
     )
 
     def __init__(self, memory: MemoryMeter) -> None:
         self._memory = memory
-        self.replies: SlotMap[CachedReply] = SlotMap()
+        self._by_slot: SlotMap[CachedReply] | None = SlotMap()
+        """The replies in the order of older releases' snapshots and digests; None from RELEASE_0_7 on."""
+        self._by_request: dict[LockName, _Serial] = {}
+        """The serials by `request_key`, except for a reply that is its owner's `MultiMap.sole_member`."""
+        self._serial = 0
         self._by_owner, self._by_connection = _RepliesByUser(), _RepliesByUser()
         # The eviction rules: whether a full cache evicts from its heaviest user, and whether the per-owner
         # limit applies.
         self._evicts_heaviest, self._limits_owners = False, True
-        self.queue: OrderedDict[LockName, CachedReply] = OrderedDict()  # oldest first
+        self.queue: OrderedDict[_Serial, CachedReply] = OrderedDict()  # oldest first
         self._index, self._sequence = 0, 0  # position of the newest reply
 
     def __len__(self) -> int:
         return len(self.queue)
+
+    def set_level(self, feature_level: int) -> None:
+        """Drop the index that only older feature levels need."""
+        if feature_level >= levels.RELEASE_0_7:
+            self._by_slot = None
+
+    def freeze(self, feature_level: int) -> FrozenView[CachedReply] | FrozenReplies:
+        """Return a point-in-time view of the replies, in the order of this feature level."""
+        if feature_level >= levels.RELEASE_0_7:
+            return FrozenReplies(self.queue)
+        assert self._by_slot is not None, "feature level must not decrease"
+        return self._by_slot.freeze()
+
+    @property
+    def is_frozen(self) -> bool:
+        """Whether a view still refers to this cache."""
+        return self._by_slot is not None and self._by_slot.is_frozen
 
     def start_entry(self, feature_level: int) -> None:
         """Select the eviction rules for a log entry."""
@@ -143,7 +191,17 @@ class ReplyCache:
 
     def get(self, owner: bytes, request: bytes) -> CachedReply | None:
         """Return the cached reply for a REQUEST ID, or None."""
-        return self.queue.get(request_key(owner, request))
+        serial = self._find(owner, request)
+        return None if serial is None else self.queue[serial]
+
+    def _find(self, owner: bytes, request: bytes) -> _Serial | None:
+        members = self._by_owner.members
+        if not members.count(owner):
+            return None
+        serial = members.sole_member(owner)
+        if serial is None:
+            return self._by_request.get(request_key(owner, request))
+        return serial if self.queue[serial].request == request else None
 
     def add(
         self,
@@ -190,24 +248,35 @@ class ReplyCache:
 
     def update(self, cached: CachedReply) -> None:
         """Overwrite a cached reply with one that differs only in `outcome` or `is_revocable`."""
-        key = request_key(cached.owner, cached.request)
-        assert key in self.queue, "REQUEST ID has no cached reply"
-        self.replies.writable(key)[key] = self.queue[key] = cached
+        serial = self._find(cached.owner, cached.request)
+        assert serial is not None, "REQUEST ID has no cached reply"
+        self._put(serial, cached)
+
+    def _put(self, serial: _Serial, cached: CachedReply) -> None:
+        self.queue[serial] = cached
+        if self._by_slot is not None:
+            key = request_key(cached.owner, cached.request)
+            self._by_slot.writable(key)[key] = cached
 
     def of_owner(self, owner: bytes) -> list[CachedReply]:
         """Return an owner's cached replies, oldest first."""
-        return [self.queue[key] for key in self._by_owner.members.unordered_members(owner)]
+        return [self.queue[serial] for serial in self._by_owner.members.unordered_members(owner)]
 
     def restore(self, cached: CachedReply) -> None:
         """Insert a reply without eviction. Replies must be inserted in their original order."""
-        key = request_key(cached.owner, cached.request)
-        slot = self.replies.writable(key)
-        assert key not in slot, "REQUEST ID already has a cached reply"
-        slot[key] = cached
-        self._by_owner.add(cached.owner, key)
-        if cached.connection:
-            self._by_connection.add(cached.connection, key)
-        self.queue[key] = cached
+        self._serial += 1
+        serial: _Serial = self._serial
+        owner, members = cached.owner, self._by_owner.members
+        if members.count(owner):  # the owner alone no longer identifies a reply
+            if (first := members.sole_member(owner)) is not None:
+                self._by_request[request_key(owner, self.queue[first].request)] = first
+            key = request_key(owner, cached.request)
+            assert key not in self._by_request, "REQUEST ID already has a cached reply"
+            self._by_request[key] = serial
+        self._by_owner.add(owner, serial)
+        if connection := cached.connection:
+            self._by_connection.add(connection, serial)
+        self._put(serial, cached)
         self._memory.used_bytes += reply_bytes(cached)
         self._index, self._sequence = cached.index, cached.sequence
 
@@ -230,13 +299,18 @@ class ReplyCache:
     def _evict_oldest(self) -> None:
         self._evict(next(iter(self.queue)))
 
-    def _evict(self, key: LockName) -> None:
-        cached = self.queue.pop(key)
-        del self.replies.writable(key)[key]
+    def _evict(self, serial: _Serial) -> None:
+        cached = self.queue.pop(serial)
+        owner = cached.owner
+        if self._by_slot is not None:
+            key = request_key(owner, cached.request)
+            del self._by_slot.writable(key)[key]
+        if self._by_owner.members.sole_member(owner) is None:
+            del self._by_request[request_key(owner, cached.request)]
         self._memory.used_bytes -= reply_bytes(cached)
-        self._by_owner.remove(cached.owner, key)
-        if cached.connection:
-            self._by_connection.remove(cached.connection, key)
+        self._by_owner.remove(owner, serial)
+        if connection := cached.connection:
+            self._by_connection.remove(connection, serial)
 
 
 def connection_key(sender: bytes) -> int:

@@ -12,6 +12,7 @@ from __future__ import annotations
 from array import array
 from collections.abc import Callable, Iterable, Iterator
 from heapq import merge
+from itertools import chain
 from typing import Any, TypeVar
 
 import msgspec
@@ -136,7 +137,7 @@ class TableSnapshot:
         if is_0_6:
             locks = map(_lock_in_0_3 if is_0_3 else _lock_in_0_6, locks)
         yield from _chunks(LocksChunk, locks)
-        replies: Iterable[object] = _records(frozen.cached_replies)
+        replies: Iterable[object] = chain.from_iterable(iter(frozen.cached_replies.next_slot, None))
         if frozen.feature_level < levels.RELEASE_0_6:
             replies = map(_cached_reply_in_0_5, replies)
         elif is_0_6:
@@ -252,7 +253,7 @@ def _reply_order(cached: CachedReply) -> tuple[int, int]:
 def _restore_chunk(
     table: LockTable, chunk: Chunk, replies: list[list[CachedReply]], interner: Interner
 ) -> None:
-    """Restore one chunk. Cached replies are added to `replies` as a sorted run, for the caller to merge."""
+    """Restore one chunk. Unordered cached replies go to `replies` as a sorted run, to be merged later."""
     match chunk:
         case LocksChunk():
             for name, lock in chunk.items:
@@ -260,6 +261,9 @@ def _restore_chunk(
         case CollectionsChunk():
             for record in chunk.items:
                 _restore_collection(table, record)
+        case CachedRepliesChunk() if not any(key for key, _ in chunk.items):  # oldest first
+            for _, cached in chunk.items:
+                table.reply_cache.restore(cached)
         case CachedRepliesChunk():
             replies.append(sorted([cached for _, cached in chunk.items], key=_reply_order))
         case WaitersChunk() | BlockedPopsChunk() | DeliveriesChunk() | DisconnectedChunk():

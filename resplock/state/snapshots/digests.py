@@ -21,7 +21,7 @@ from hashlib import blake2b
 from typing import Any, Final
 
 import msgspec
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from resplock import limits
 from resplock.operations import BackoffAdvice
@@ -204,19 +204,20 @@ def _batches_of(collection: Collection) -> Iterator[Iterable[Any]]:
 
 def canonical_form(value: Any) -> Any:
     """Return a record's canonical form: plain values, without trailing defaults, advice or `sender`."""
+    if isinstance(value, (int, bytes)):  # most values, so they skip the slower checks
+        return value
     if isinstance(value, msgspec.Struct):
         if isinstance(value, BackoffAdvice):
             return None
-        if isinstance(value, Hold | QueueEntry) and value.sender:
+        if isinstance(value, (Hold, QueueEntry)) and value.sender:
             value = replace(value, sender=b"")
-        fields, defaults = value.__struct_fields__, value.__struct_defaults__
-        values = [getattr(value, field) for field in fields]
+        values, defaults = list(astuple(value)), value.__struct_defaults__
         # `defaults` belongs to the last fields, after the `needed` ones that have no default.
-        needed = len(fields) - len(defaults)
+        needed = len(values) - len(defaults)
         while len(values) > needed and values[-1] == defaults[len(values) - needed - 1]:
             values.pop()
         return [value.__struct_config__.tag, *map(canonical_form, values)]
-    if isinstance(value, tuple | list) or type(value) is HoldIndex:
+    if isinstance(value, (tuple, list)) or type(value) is HoldIndex:
         return [*map(canonical_form, value)]
     if type(value) is array:
         return list(value)

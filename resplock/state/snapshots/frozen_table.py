@@ -55,7 +55,7 @@ class FrozenTable:
         self.script_clock = table.script_clock
         self.skipped = sorted(table.skipped)
         self.locks = table.locks.freeze()
-        self.cached_replies = table.reply_cache.replies.freeze()
+        self.cached_replies = table.reply_cache.freeze(table.feature_level)
         self.collections = table.collections.freeze()
         self.users_changed_at = table.users.changed_at
         self.users = table.users.all()  # bounded: see limits.USERS_MAX

@@ -404,7 +404,11 @@ def _data_of(table: LockTable) -> object:
     return (
         dict(table.locks),
         sorted((list(each.elements), list(each.items)) for each in collections if each),
-        (dict(table.queues.entries), list(table.reply_cache.queue), dict(table.blocked_pops.waits)),
+        (
+            dict(table.queues.entries),
+            list(table.reply_cache.queue.values()),
+            dict(table.blocked_pops.waits),
+        ),
         (
             table.memory.used_bytes,
             table.last_version,
