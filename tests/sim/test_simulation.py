@@ -13,6 +13,7 @@ import pytest
 
 from resplock.node.requests.backlog import RULES_CHANGED
 from resplock.operations import Eval, ScriptReply
+from resplock.server.clients.access_control.startup_gate import StartupGate
 from resplock.types import LockName
 from tests.sim import campaign
 from tests.sim.checkers.elements import script_reply
@@ -71,6 +72,13 @@ def test_overdue_timeouts_precede_script_that_never_reads_their_key() -> None:
 def test_status_login_waits_until_users_include_refilled_log() -> None:
     """A node has lost a user change with its last entry, and gets the entry again between two polls."""
     assert simulate(206699791992).violation == ""
+
+
+def test_rebuild_does_not_revive_revoked_password(monkeypatch: pytest.MonkeyPatch) -> None:
+    """An entry changes a password and then fails. The node rebuilds its state before its next poll."""
+    assert Simulation(506836882287).run(2 * S).violation == ""
+    monkeypatch.setattr(StartupGate, "include_committed_changes", lambda self: None)
+    assert Simulation(506836882287).run(2 * S).violation.startswith("I60")
 
 
 def test_busy_script_sets_no_key() -> None:

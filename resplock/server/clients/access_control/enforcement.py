@@ -66,8 +66,12 @@ class Enforcement:
 
         After its next start, the node then restricts clients until it knows the current users.
         """
-        self._update_clients()
         table, marker = self._node.table, self._marker
+        # A rebuild undoes the user changes in an entry that failed halfway. They must stay in force.
+        is_degraded = self._node.core.is_degraded
+        if is_degraded or table.users.changed_at < marker.index:
+            self._gate.include_committed_changes()
+        self._update_clients()
         if table.users.changed_at:
             self._gate.on_users_applied()
         is_starting = bool(self._gate)
@@ -76,8 +80,10 @@ class Enforcement:
                 has_default=table.users.get(DEFAULT_USER) is not None,
                 # A backup's users stop being suspect once the gate opens and they serve clients.
                 is_restored=is_starting and marker.is_restored(table),
-                # A starting node replays older changes.
-                index=max(table.users.changed_at, marker.index if is_starting else 0),
+                # A starting node replays older changes, and a rebuild returns to them.
+                index=max(
+                    table.users.changed_at, marker.index if is_starting or is_degraded else 0
+                ),
             )
         except StorageError as error:
             self._fail(error)

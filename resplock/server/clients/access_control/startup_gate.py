@@ -137,6 +137,11 @@ class StartupGate:
             self._auth.has_provisional_logins = True
             self._enter(_Stage.WAITING)
 
+    def include_committed_changes(self) -> None:
+        """Use the committed user changes that the state lacks, without waiting for the next `poll`."""
+        if not self:  # a starting node accepts logins only once it has read its whole log
+            self._latest.update(self._node.core.commit_index)
+
     def poll(self) -> bool:
         """Poll the node's progress, once per tick. Return True if the users must be enforced again."""
         node = self._node
