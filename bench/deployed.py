@@ -99,6 +99,7 @@ def parse_options() -> argparse.Namespace:
         help="a list of CONNECTIONS or CONNECTIONSxPIPELINE (default: %(default)s)",
     )
     parser.add_argument("--json", type=Path, metavar="FILE", help="also write every run to FILE")
+    parser.add_argument("--publish", action="store_true", help="update the docs with the results")
     options = parser.parse_args()
     if options.rounds < 1 or options.seconds <= 0 or options.warmup < 0:
         parser.error("--rounds and --seconds must be positive, and --warmup at least 0")
@@ -117,7 +118,12 @@ def main() -> int:
     print(publish.workload_tables(results))
     # Only the other systems may fail under load.
     ours = (results.runs_of(dataset.COMPILED_CLUSTER, str(point)) for point in options.points)
-    return 0 if all(ours) else 1
+    if not all(ours):
+        return 1
+    if options.publish:
+        results.save(publish.DEPLOYED_DATA)
+        publish.publish()
+    return 0
 
 
 if __name__ == "__main__":

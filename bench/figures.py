@@ -278,7 +278,7 @@ def main() -> int:
         results.save(options.json or publish.DATA)
         print(*publish.sections(results).values(), sep="\n\n")
         if not options.json:
-            publish.publish(results)
+            publish.publish()
     except (BenchError, OSError) as error:
         print(f"bench.figures: {error}", file=sys.stderr)
         if results.runs:

@@ -1,8 +1,8 @@
-"""Generate the tables in docs/figures.md and the README's chart and ranges from docs/figures.json.
+"""Generate the tables in docs/figures.md and the README's chart and ranges from the stored results.
 
 usage: .venv/bin/python -m bench.publish
 
-bench.figures does this after it has measured. Only the text between the markers
+bench.figures and bench.deployed do this after they have measured. Only the text between the markers
 `<!-- begin generated NAME -->` and `<!-- end generated NAME -->` is replaced.
 """
 
@@ -20,6 +20,7 @@ from bench.report import ratios_of
 from bench.servers import ROOT, BenchError
 
 DATA = ROOT / "docs" / "figures.json"
+DEPLOYED_DATA = ROOT / "docs" / "figures-deployed.json"
 CHART = "docs/images/benchmarks.svg"
 LINE_LENGTH = 120
 RATIOS = (
@@ -120,6 +121,16 @@ def workload_tables(results: Dataset) -> str:
     return "\n\n".join(parts)
 
 
+def deployed_section(results: Dataset) -> str:
+    """Describe the runs of bench.deployed, and format their tables."""
+    text = (
+        f"Measured on {results.date} with `make bench-deployed`. Each value is the median of "
+        f"{results.rounds} runs of {results.seconds:g} s, after a warm-up of {results.warmup_s:g} s. "
+        f"[{DEPLOYED_DATA.name}]({DEPLOYED_DATA.name}) has the versions and every run."
+    )
+    return f"{paragraph(text)}\n\n{workload_tables(results)}"
+
+
 def failover_section(results: Dataset) -> str:
     """Format the failover table."""
     if not results.failovers:
@@ -137,9 +148,13 @@ def failover_section(results: Dataset) -> str:
     return table(["System", "Election timeout", "Rounds", *columns], rows)
 
 
-def summary_section(results: Dataset) -> str:
+def summary_section(results: Dataset, deployed: Dataset) -> str:
     """Format the README's figures. Each range covers the medians of all load points."""
-    workloads = {"`LOCK` commands": results, "Redis lock libraries": results.script_results()}
+    workloads = {
+        "`LOCK` commands": results,
+        "Redis lock libraries": results.script_results(),
+        "Production setup": deployed,
+    }
     rows = (
         [system, baseline, *(range_cell(each, system, baseline) for each in workloads.values())]
         for system, baseline in RATIOS
@@ -158,15 +173,14 @@ def summary_section(results: Dataset) -> str:
 
 
 def range_cell(results: Dataset, system: str, baseline: str) -> str:
-    if not {system, baseline} <= set(results.versions):
-        return "Not measured"
     medians = [
         statistics.median(
             ratios_of(results.runs_of(system, point), results.runs_of(baseline, point))
         )
         for point in results.points
+        if results.runs_of(system, point) and results.runs_of(baseline, point)
     ]
-    return f"{min(medians):.2f} to {max(medians):.2f}"
+    return f"{min(medians):.2f} to {max(medians):.2f}" if medians else "Not measured"
 
 
 def sections(results: Dataset) -> dict[str, str]:
@@ -191,26 +205,31 @@ def with_sections(page: Path, texts: dict[str, str]) -> str:
     return content
 
 
-def generated_files(results: Dataset) -> dict[Path, str]:
+def generated_files(results: Dataset, deployed: Dataset) -> dict[Path, str]:
     """Return the content of each file that depends on the results."""
     figures, readme = ROOT / "docs" / "figures.md", ROOT / "README.md"
-    headlines = {"chart": f"![{chart.TITLE}]({CHART})", "summary": summary_section(results)}
+    headlines = {
+        "chart": f"![{chart.TITLE}]({CHART})",
+        "summary": summary_section(results, deployed),
+    }
     return {
-        figures: with_sections(figures, sections(results)),
+        figures: with_sections(
+            figures, sections(results) | {"deployed": deployed_section(deployed)}
+        ),
         readme: with_sections(readme, headlines),
         ROOT / CHART: chart.render(results),
     }
 
 
-def publish(results: Dataset) -> None:
-    """Update the docs."""
-    for path, content in generated_files(results).items():
+def publish() -> None:
+    """Update the docs from the stored results."""
+    for path, content in generated_files(Dataset.load(DATA), Dataset.load(DEPLOYED_DATA)).items():
         path.write_text(content)
 
 
 def main() -> int:
     try:
-        publish(Dataset.load(DATA))
+        publish()
     except (BenchError, OSError) as error:
         print(f"bench.publish: {error}", file=sys.stderr)
         return 2

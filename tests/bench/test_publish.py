@@ -61,9 +61,17 @@ def test_generated_tables_contain_expected_row(results: Dataset, row: str) -> No
 
 def test_readme_range_includes_lowest_load_point(results: Dataset) -> None:
     results.runs += [Run(REDIS, "1", 100, 1, 2, [1]), Run(COMPILED_CLUSTER, "1", 20, 1, 2, [1])]
-    summary = publish.summary_section(results)
-    assert "| resplock, 3 nodes | Redis, 1 node | 0.20 to 0.60 | Not measured |" in summary
+    summary = publish.summary_section(results, results)
+    assert (
+        "| resplock, 3 nodes | Redis, 1 node | 0.20 to 0.60 | Not measured | 0.20 to 0.60 |"
+        in summary
+    )
     assert "after 2 ms" in summary
+
+
+def test_readme_range_omits_load_point_at_which_baseline_failed(results: Dataset) -> None:
+    results.runs.append(Run(COMPILED_CLUSTER, "4000", 20, 1, 2, [1]))
+    assert publish.range_cell(results, COMPILED_CLUSTER, REDIS) == "0.60 to 0.60"
 
 
 def test_system_that_fails_one_round_has_no_result_at_that_point(results: Dataset) -> None:
@@ -100,14 +108,15 @@ def test_only_text_between_the_markers_is_replaced(tmp_path: Path) -> None:
 
 
 def test_docs_have_marker_for_each_generated_section(results: Dataset) -> None:
-    page, readme, _ = publish.generated_files(results).values()
+    page, readme, _ = publish.generated_files(results, results).values()
     assert all(section in page for section in publish.sections(results).values())
     assert f"({publish.CHART})" in readme
 
 
 @pytest.mark.skipif(not publish.DATA.exists(), reason="no results have been published")
 def test_docs_match_the_published_results() -> None:
-    for path, content in publish.generated_files(Dataset.load(publish.DATA)).items():
+    stored = Dataset.load(publish.DATA), Dataset.load(publish.DEPLOYED_DATA)
+    for path, content in publish.generated_files(*stored).items():
         assert path.read_text() == content, "run `python -m bench.publish`"
 
 
