@@ -74,11 +74,14 @@ def test_status_login_waits_until_users_include_refilled_log() -> None:
     assert simulate(206699791992).violation == ""
 
 
-def test_rebuild_does_not_revive_revoked_password(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("seed", [506836882287, 88485862038], ids=["serving", "starting"])
+def test_rebuild_does_not_revive_revoked_password(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """An entry changes a password and then fails. The node rebuilds its state before its next poll."""
-    assert Simulation(506836882287).run(2 * S).violation == ""
-    monkeypatch.setattr(StartupGate, "include_committed_changes", lambda self: None)
-    assert Simulation(506836882287).run(2 * S).violation.startswith("I60")
+    assert Simulation(seed).run(4 * S).violation == ""
+    monkeypatch.setattr(StartupGate, "include_logged_changes", lambda self: None)
+    assert Simulation(seed).run(4 * S).violation.startswith("I60")
 
 
 def test_busy_script_sets_no_key() -> None:

@@ -70,7 +70,7 @@ class Enforcement:
         # A rebuild undoes the user changes in an entry that failed halfway. They must stay in force.
         is_degraded = self._node.core.is_degraded
         if is_degraded or table.users.changed_at < marker.index:
-            self._gate.include_committed_changes()
+            self._gate.include_logged_changes()
         self._update_clients()
         if table.users.changed_at:
             self._gate.on_users_applied()

@@ -137,9 +137,11 @@ class StartupGate:
             self._auth.has_provisional_logins = True
             self._enter(_Stage.WAITING)
 
-    def include_committed_changes(self) -> None:
-        """Use the committed user changes that the state lacks, without waiting for the next `poll`."""
-        if not self:  # a starting node accepts logins only once it has read its whole log
+    def include_logged_changes(self) -> None:
+        """Use the logged user changes that the state lacks, without waiting for the next `poll`."""
+        if self._stage is _Stage.STATUS_ONLY:
+            self._latest.update(self._node.core.last_index, self._latest.file)
+        elif self._stage is not _Stage.WAITING:  # which accepts no logins
             self._latest.update(self._node.core.commit_index)
 
     def poll(self) -> bool:
