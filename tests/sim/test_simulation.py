@@ -84,6 +84,11 @@ def test_rebuild_does_not_revive_revoked_password(
     assert Simulation(seed).run(4 * S).violation.startswith("I60")
 
 
+@pytest.mark.parametrize("seed", [841804166351, 316247054260])
+def test_upgrade_before_first_election_needs_no_delay(seed: int) -> None:
+    assert Simulation(seed).run(2 * S).violation == ""
+
+
 def test_busy_script_sets_no_key() -> None:
     assert simulate(704216441781).violation == ""
 

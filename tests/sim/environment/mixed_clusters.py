@@ -28,6 +28,7 @@ class MixedCluster:
         self._outdated_at = 0
         """The last poll before the oldest server was first upgraded or replaced."""
         self._is_outdated = True
+        self._has_had_leader = False
         for host in self._founders:
             host.release, host.version = levels.NEWEST, __version__
 
@@ -44,10 +45,13 @@ class MixedCluster:
     def _poll(self) -> None:
         simulation, oldest = self._simulation, self._oldest
         now = simulation.world.now
+        self._has_had_leader |= any(each.core.last_index for each in simulation.processes())
         is_member = oldest.id in simulation.operator.voters() and not oldest.is_retired
         self._is_outdated &= is_member and oldest.release < levels.NEWEST
         if self._is_outdated:
             self._outdated_at = now
+        elif not self._has_had_leader:
+            return  # upgraded before the first election, so the cluster starts with one release
         if (now - self._outdated_at) * simulation.rate_max >= (UPGRADE_AFTER_MS - 1) * MS:
             return
         for process in simulation.processes():
