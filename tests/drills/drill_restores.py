@@ -67,6 +67,14 @@ def version_of(site: Site, id: str) -> int:
         return version
 
 
+def expect_restored(site: Site, id: str, version: int) -> None:
+    """Check that the lock has kept its fencing token, and that its owner's next acquire gets a higher one."""
+    with site.access("shipping").client(site[id].host) as client:
+        lock = client.execute_command("LOCK.GET", "shipping:long")
+    assert (lock[b"owner"], lock[b"version"]) == (b"me", version)
+    assert version_of(site, id) > version
+
+
 def test_cluster_is_rebuilt_from_last_surviving_node(site: Site, rng: random.Random) -> None:
     version = version_of(site, "n1")
     with site.load(rng) as load:
@@ -79,7 +87,7 @@ def test_cluster_is_rebuilt_from_last_surviving_node(site: Site, rng: random.Ran
         site.type("n1", ASIDE)
         site.type("n1", FROM_NODE)
         start_alone(site, "n1")
-        assert version_of(site, "n1") == version
+        expect_restored(site, "n1", version)
         assert load.unexpected_errors(OUTAGE) == []
         connect(site, load)
         join(site, "n1", "n2", "n3")
@@ -109,7 +117,7 @@ def test_backup_restores_on_new_machine(site: Site, rng: random.Random, is_packa
         site["n4"].do("install -d -o resplock -g resplock -m 700 /var/lib/resplock")
     site.type("n4", FROM_BACKUP, instead={"n1": "n4"})
     start_alone(site, "n4")
-    assert version_of(site, "n4") == version
+    expect_restored(site, "n4", version)
     with site.load(rng) as load:
         join(site, "n4", "n1", "n2")
         connect(site, load)
