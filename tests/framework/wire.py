@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import socket
 import ssl
+import struct
 from typing import Any, BinaryIO
 
 from tests.framework.waiting import DEADLINE_S
@@ -104,6 +105,11 @@ class Wire:
     def close(self) -> None:
         self._file.close()
         self._socket.close()
+
+    def reset(self) -> None:
+        """Close with a TCP reset, as the kernel does for a killed process with unread replies."""
+        self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        self.close()
 
     @property
     def port(self) -> int:

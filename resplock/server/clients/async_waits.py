@@ -43,6 +43,8 @@ class WaitingConnection(Protocol):
     @property
     def is_closed(self) -> bool: ...
 
+    def detect_disconnect(self) -> None: ...
+
     def push(self, data: bytes) -> None: ...
 
     def abort(self) -> None: ...
@@ -80,6 +82,7 @@ class AsyncWaits:
     def finish(self, wait: Wait, result: Result) -> None:
         """Push a wait's result, or hand its grant back if the client cannot receive it."""
         operation, connection = wait.operation, self.connection
+        connection.detect_disconnect()
         if connection.is_closed or wait not in self._pending:
             if isinstance(result, Granted):
                 self._engine.release_undelivered(operation, result)

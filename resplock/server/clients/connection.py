@@ -501,6 +501,8 @@ class Connection(asyncio.Protocol):
 
     def deliver(self, results: Sequence[Result]) -> None:
         """Send the results of the oldest outstanding commands, and resume the commands behind them."""
+        if self.blocked:
+            self.detect_disconnect()
         if self._state is not _OPEN and self.is_closed:
             self._drop(results)
             return
@@ -708,6 +710,14 @@ class Connection(asyncio.Protocol):
             self._reading = False
             self._transport.pause_reading()
         self._close_if_drained()
+
+    def detect_disconnect(self) -> None:
+        """Enter CLOSED if the transport is closing, so that a wait's grant is returned and not lost.
+
+        After EOF or a reset, the event loop may run a turn before it calls `connection_lost`.
+        """
+        if self._transport is not None and self._transport.is_closing():
+            self._stop(ConnectionState.CLOSED)
 
     def _stop(self, state: ConnectionState) -> None:
         """Enter a closed state, and end the attached holds and queue entries."""
