@@ -1,6 +1,7 @@
 """A node reads a waiter's disconnect in the same event loop iteration as the command that ends the wait."""
 
 from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -27,7 +28,9 @@ def wires(request, make_cluster, ports):
 
 def race(wires, disconnect, *command):
     node, waiter, other = wires
+    status = Path(f"/proc/{node.pid}/status")
     with paused(node):
+        eventually(lambda: "(stopped)" in status.read_text(), "the node has stopped")
         other.send(*command)
         disconnect(waiter)
     other.receive()
