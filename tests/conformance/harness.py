@@ -6,7 +6,6 @@ yields the change as a function, which runs once when all clients have reached t
 
 from __future__ import annotations
 
-import ssl
 import time
 import traceback
 from collections.abc import Callable, Iterator, Sequence
@@ -56,7 +55,7 @@ class Trial:
         self.client = client
         self.servers = servers
         self.nodes = servers.nodes
-        tls = _proxy_context() if servers.is_secure else None
+        tls = certificates.shared().server_context() if servers.is_secure else None
         self.proxy = cleanup.enter_context(Proxy([node.port for node in self.nodes], tls))
         self.lock = f"lock-of-{client.name}"
         self.drivers: list[Driver] = []
@@ -149,13 +148,6 @@ class Trial:
             retry=Retry(NoBackoff(), 0),
         )
         return self._cleanup.enter_context(client)
-
-
-def _proxy_context() -> ssl.SSLContext:
-    settings = certificates.shared().settings
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(settings["tls_cert_file"], settings["tls_key_file"])
-    return context
 
 
 def wait_until(condition: Callable[[], object], what: str, timeout_s: float = TIMEOUT_S) -> None:

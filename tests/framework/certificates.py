@@ -66,6 +66,12 @@ class Certificates(DevCertificates):
             made.load_cert_chain(certificate, key)
         return made
 
+    def server_context(self) -> ssl.SSLContext:
+        """Return the SSL context for a proxy that terminates TLS."""
+        made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        made.load_cert_chain(self.settings["tls_cert_file"], self.settings["tls_key_file"])
+        return made
+
 
 def make(directory: Path, *hosts: str, days: int = 365) -> Certificates:
     """Create certificates in `directory`, reusing its CA if it has one."""

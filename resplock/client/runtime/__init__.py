@@ -16,6 +16,7 @@ I/O layer.
     platform.py        the primitives with which those modules serve both runtimes
     sync_platform.py   the primitives for threads and greenlets
     threads.py         the blocking runtime's timer and worker threads
+    descriptors.py     protecting those threads from the reuse of a closed socket's descriptor
     async_platform.py  the primitives for asyncio
     cancellation.py    delivering cancellations that asyncio would lose before Python 3.12
 """

@@ -19,7 +19,7 @@ from redis.exceptions import MaxConnectionsError, TimeoutError
 from resplock.client import uwsgi
 from resplock.client.process import ForkedError, PerProcess, process_key, raise_if_forked
 from resplock.client.protocol.effects import clock
-from resplock.client.runtime import naming, tls
+from resplock.client.runtime import descriptors, naming, tls
 from resplock.client.runtime.connectors import (
     Connector,
     WaitSlots,
@@ -167,6 +167,7 @@ class SyncPlatform:
 
     async def take(self, connector: Connector, source: Source) -> Borrowed:
         pool = connector.pool()
+        descriptors.guard_pool(pool)
         if is_patched := _is_patched():
             _forget_unpatched_tls_contexts()
         elif source is Source.POOL_NOWAIT and type(pool) is ConnectionPool:  # the common case
