@@ -52,12 +52,14 @@ ISOLATION_INTERVAL = 4 * S
 """The mean interval between isolations of the leader. See `draw_leader_isolation`."""
 
 REORDERED_INFLIGHT_MAX = 16
-"""The largest replication window in a run that reorders messages and sends one entry per message.
+"""The largest replication window in a run that reorders messages and sends few entries per message.
 
 An append that overtakes another is rejected, and the leader then resends its whole window. With hundreds of
-single-entry appends in flight, catching up can take a whole window of messages per entry. This cannot happen
-to real nodes, because a link is one TCP connection.
+small appends in flight, catching up can take a whole window of messages per entry. This cannot happen to real
+nodes, because a link is one TCP connection.
 """
+
+SMALL_APPEND_BYTES = 400
 
 KINDS = (
     ("exclusive",),
@@ -285,7 +287,7 @@ def draw(rng: random.Random) -> Knobs:
         drift_permille=rng.choice((0, 0, 5, 100)),
         election_timeout_ms=rng.choice((200, 500, 500, 1000)),
         snapshot_entries=rng.choice((20, 60, 200, 1_000_000)),
-        append_bytes_max=rng.choice((1, 400, 4 << 20, 4 << 20)),
+        append_bytes_max=rng.choice((1, SMALL_APPEND_BYTES, 4 << 20, 4 << 20)),
         inflight_messages_max=rng.choice((4, 16, 256, 256)),
         tail_bytes_max=rng.choice((1, 2000, 8 << 20, 8 << 20)),
         committed_bytes_max=rng.choice((1, 16 << 10)),
@@ -303,7 +305,7 @@ def draw(rng: random.Random) -> Knobs:
     knobs.overlaps = rng.random() < 0.3
     knobs.redirects = rng.random() < 0.1
     knobs.faults = _draw_faults(rng)
-    if knobs.reorders and knobs.append_bytes_max == 1:
+    if knobs.reorders and knobs.append_bytes_max <= SMALL_APPEND_BYTES:
         knobs.inflight_messages_max = min(knobs.inflight_messages_max, REORDERED_INFLIGHT_MAX)
     return knobs
 

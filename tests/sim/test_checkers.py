@@ -210,7 +210,7 @@ class TestLearnerBehindTinyWindow:
 
 def test_knobs_limit_window_for_reordered_tiny_appends():
     worlds = [draw(World(seed).rng("knobs")) for seed in range(300)]
-    windows = {k.inflight_messages_max for k in worlds if k.reorders and k.append_bytes_max == 1}
+    windows = {k.inflight_messages_max for k in worlds if k.reorders and k.append_bytes_max <= 400}
     assert max(windows) == REORDERED_INFLIGHT_MAX
     assert any(k.reorders and k.inflight_messages_max > REORDERED_INFLIGHT_MAX for k in worlds)
 
