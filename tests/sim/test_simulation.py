@@ -89,6 +89,11 @@ def test_upgrade_before_first_election_needs_no_delay(seed: int) -> None:
     assert Simulation(seed).run(2 * S).violation == ""
 
 
+def test_lost_vote_fault_waits_for_report_of_lost_term() -> None:
+    """The voter was restored from an image before, and starts with the candidate's report from that time."""
+    assert Simulation(751098462701).run(25 * S).violation == ""
+
+
 def test_busy_script_sets_no_key() -> None:
     assert simulate(704216441781).violation == ""
 

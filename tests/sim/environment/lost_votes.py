@@ -99,7 +99,9 @@ class LostVoteFault:
         process, rival = voter.process, candidate.process
         if rival is not None and rival.core.is_leader:
             rival.call(rival.core.step_down)  # a real restore outlasts an election timeout
-        has_report = process is not None and candidate.uuid in process.core.reports
+        # An earlier disk image fault replays its own, older report on each start.
+        report = None if process is None else process.core.reports.get(candidate.uuid)
+        has_report = report is not None and report.term >= lost.term
         if process is not None and has_report and _is_durable(process.core, voter):
             self._simulation.safety.coverage["lost votes"] += 1
             self._reconnect_all()
