@@ -31,6 +31,8 @@ _POLL_INTERVAL_S = 0.02
 _SERVER_POLL_INTERVAL_S = 0.1
 _TTL_FRACTION = 0.97
 """Clients rely on a lock for 98% of its TTL, less 2 ms."""
+_BACKGROUND_DELAY_S = 2.0
+"""How long to wait for a planned message that follows the last job, such as LOCK.UNWATCH."""
 _INSTANT_MS = 0.001
 _ATTEMPTS = 3
 
@@ -204,6 +206,8 @@ class Story:
                 if time.monotonic() > deadline:
                     raise
                 time.sleep(_SERVER_POLL_INTERVAL_S)
+        if self.rule:
+            self.rule.fired.wait(_BACKGROUND_DELAY_S)
         self._driver.expect_clean_exit()
 
     def _is_due(self, moment: Moment) -> bool:
