@@ -17,6 +17,7 @@ import subprocess
 import sys
 import time
 from contextlib import ExitStack
+from itertools import product
 from subprocess import PIPE
 
 from bench.cluster import Cluster
@@ -74,15 +75,16 @@ def measure_all(options: argparse.Namespace) -> dict[tuple[int, str], list[Costs
     """Return the runs by cluster size and placement."""
     lockbench = Lockbench()
     runs: dict[tuple[int, str], list[Costs]] = {}
-    for size in CLUSTER_SIZES:
-        cluster = Cluster(data_parent(), size)
-        with cluster:
+    clusters = {size: Cluster(data_parent(), size) for size in CLUSTER_SIZES}
+    with ExitStack() as stack:
+        for cluster in clusters.values():
+            stack.enter_context(cluster)
             measure(lockbench, options, cluster, "All nodes")  # a new node does some work only once
-            for number in range(options.rounds):
-                for placement in PLACEMENTS:
-                    progress(f"{size} nodes, round {number + 1} of {options.rounds}: {placement}")
-                    costs = measure(lockbench, options, cluster, placement)
-                    runs.setdefault((size, placement), []).append(costs)
+        # The sizes take turns, so that a change in the machine's speed affects them equally.
+        for number, size, placement in product(range(options.rounds), clusters, PLACEMENTS):
+            progress(f"{size} nodes, round {number + 1} of {options.rounds}: {placement}")
+            costs = measure(lockbench, options, clusters[size], placement)
+            runs.setdefault((size, placement), []).append(costs)
     progress("")
     return runs
 
