@@ -116,10 +116,18 @@ class Backlog:
     def take_batch(self) -> Batch:
         """Remove and return the commands to propose or forward now."""
         assert self.can_dispatch(), "these commands could overtake earlier ones, or a user change"
-        batch, self.batch = self.batch, Batch()
-        batch.acl_index = self.acl_index
+        batch = self._take_all()
         if self._retry_safe_prefix:
             mark_repeatable(batch, self._retry_safe_prefix)
+        return batch
+
+    def _take_all(self) -> Batch:
+        """Remove and return the queued commands, marked with the ACL rules that permit them.
+
+        A rejected batch needs the mark too, because the pipeline may return it behind an earlier batch.
+        """
+        batch, self.batch = self.batch, Batch()
+        batch.acl_index = self.acl_index
         return batch
 
     def requeue_returned(self) -> None:
@@ -127,6 +135,8 @@ class Backlog:
         if not self.pipeline.returned:
             return
         returned, self.pipeline.returned = self.pipeline.returned, []
+        # Rejections get their replies first. That keeps each client's order, because `acl_index` never
+        # decreases from one of its batches to the next, so only its oldest commands can be rejected.
         requeued = keep_local_commands([self.reject_unauthorized(batch) for batch in returned])
         # A client that has disconnected meanwhile must gain no waiter and no ONCLOSE hold. A no-op keeps the
         # positions of the other commands.
@@ -148,8 +158,7 @@ class Backlog:
         """Reject all queued commands with `result`, including those returned by the pipeline."""
         self.requeue_returned()
         if self.batch.clients:
-            rejected, self.batch = self.batch, Batch()
-            self.pipeline.reject(rejected, result)
+            self.pipeline.reject(self._take_all(), result)
 
     def on_acl_change(
         self,
@@ -172,8 +181,7 @@ class Backlog:
         """Reject the commands of clients whose ACL rules have changed since the batch was checked. Return the
         remaining commands.
         """
-        kept, rejected = Batch(), Batch()
-        kept.may_block = batch.may_block
+        kept, rejected = batch.empty_copy(), batch.empty_copy()
         for client, operations in batch.by_client():
             if client is not None:
                 if self._rules_changed_at(client) > batch.acl_index:

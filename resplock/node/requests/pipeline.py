@@ -377,7 +377,8 @@ class Pipeline:
 
     def _return_to_backlog(self, batch: Batch) -> None:
         self.returned.append(batch)
-        self.is_returning = False
+        # After a broken link, a pending batch can separate this one from later ones that will be returned.
+        self.is_returning = any(later.is_returned for later in islice(self.batches, 1, None))
         self.counters.returned += len(batch.operations)
 
     def pop(self) -> None:

@@ -13,7 +13,7 @@ from resplock.node.leader import Leader
 from resplock.node.requests.backlog import Backlog
 from resplock.node.requests.pipeline import Pipeline
 from resplock.node.users_file import UsersFileProposer
-from resplock.operations import AclSetUser
+from resplock.operations import AclSetUser, Result
 from resplock.script import StatusReply
 from resplock.state import users
 from resplock.state.components.records import CommittedUsersFile
@@ -40,6 +40,8 @@ LAGGING_LEADER = ACL_USERS | {
     "faulty": 4 * S,
 }
 """Knobs for a run in which the leader applies one entry per turn and has a slow disk."""
+BRIEF_LEADERS = ACL_USERS | {"servers": 4, "members": 8, "faults": {"lost-vote": 300 * MS}}
+"""Knobs for a run in which leaders are deposed before they commit anything."""
 
 
 @mutant_with(**ACL_USERS)
@@ -75,6 +77,18 @@ def returned_commands_skip_acl_recheck(patch: Patch) -> None:
         return real(self, batch) if batch is self.batch else batch
 
     patch.setattr(Backlog, "reject_unauthorized", still_allowed)
+
+
+@mutant_with(**BRIEF_LEADERS)
+def rejected_batch_forgets_its_acl_index(patch: Patch) -> None:
+    """H5: a returned rejection fails the ACL check, and its reply overtakes those of earlier commands."""
+    real = Pipeline.reject
+
+    def reject(self: Pipeline, batch: Batch, result: Result) -> None:
+        batch.acl_index = 0
+        real(self, batch, result)
+
+    patch.setattr(Pipeline, "reject", reject)
 
 
 @mutant_with(**ACL_USERS)
