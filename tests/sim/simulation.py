@@ -238,6 +238,7 @@ class Simulation:
             self._converge()
             self.memory.check_final_state()
         self._check_digests_arrive()
+        self._await_resync()
         self._check_all()
 
     def _heal(self) -> None:
@@ -363,6 +364,12 @@ class Simulation:
                 if checker._deadline_ms == deadline_ms:
                     raise Violation(f"I10: the consistency check of {process.id} has stalled")
                 self._converge()
+
+    def _await_resync(self) -> None:
+        """Leave time for a resync, which cannot start until the slowest replica has caught up."""
+        if any(process.node.recovery.health.divergence_reason for process in self.processes()):
+            self.world.run(self.world.now + _SETTLE)
+            self._converge()
 
     def _check_own_digests(self) -> None:
         """Check that each leader has, or is computing, its own digest for the check in progress.

@@ -94,6 +94,27 @@ def test_lost_vote_fault_waits_for_report_of_lost_term() -> None:
     assert Simulation(751098462701).run(25 * S).violation == ""
 
 
+def test_deposed_leader_keeps_reply_order_for_acl_user() -> None:
+    """An overwritten batch is returned together with a later one that was rejected for lack of a leader."""
+    simulation = Simulation(121738618748)
+    assert simulation.run(8 * S).violation == ""
+    assert [call for call in simulation.rules.calls if call.is_rejected and call.outcome] == []
+
+
+def test_script_load_may_get_busy_after_backlog_of_scripts() -> None:
+    assert Simulation(121738618925).run(11 * S).violation == ""
+
+
+@pytest.mark.rare
+def test_operator_trusts_diverged_node_that_is_left_as_only_voter() -> None:
+    assert simulate(121738618680).violation == ""
+
+
+@pytest.mark.rare
+def test_resync_follows_catch_up_of_slow_replica() -> None:
+    assert simulate(121738618893).violation == ""
+
+
 def test_busy_script_sets_no_key() -> None:
     assert simulate(704216441781).violation == ""
 

@@ -26,6 +26,7 @@ from resplock.operations import (
     LoggedQuery,
     Operation,
     ReportDeliveries,
+    ScriptLoad,
     Unblock,
     WaitEnded,
 )
@@ -167,14 +168,14 @@ class ModelChecker:
 def _without_busy_scripts(
     entry: AppliedEntry, modeled: list[Operation], model: Model
 ) -> list[Operation]:
-    """Drop the scripts and transactions that got -BUSY after a script that the model does not run.
+    """Drop the scripts, loads and transactions that got -BUSY after a script that the model does not run.
 
     The model cannot count the steps of such a script. It still checks that -BUSY had no effect.
     """
     remaining: list[Operation] = []
     follows_other_script = False
     for logged, operation, outcome in zip(entry.operations, modeled, entry.outcomes, strict=True):
-        is_busy = isinstance(operation, Eval | Exec) and isinstance(outcome, Busy)
+        is_busy = isinstance(operation, Eval | Exec | ScriptLoad) and isinstance(outcome, Busy)
         if is_busy and follows_other_script:
             remaining.append(ExpireOverdue(tuple(settled_first(operation, model.level))))
         else:

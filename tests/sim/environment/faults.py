@@ -13,7 +13,13 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from resplock import levels
-from resplock.node.admin_requests import AddServer, AdminRequest, RemoveServer, TransferLeadership
+from resplock.node.admin_requests import (
+    AddServer,
+    AdminRequest,
+    CheckConsistency,
+    RemoveServer,
+    TransferLeadership,
+)
 from resplock.operations import Result
 from resplock.raft import configurations
 from resplock.raft.entries import Configuration
@@ -488,7 +494,11 @@ class Operator:
         """Request the next change toward the desired membership, unless a request is pending."""
         if self._request_deadline > self._world.now:
             return
-        request = self._next_change(leader.core.configuration)
+        configuration = leader.core.configuration
+        request = self._next_change(configuration)
+        # The consistent voters were removed. As in the runbook, trust the only state that is left.
+        if len(configuration.voters) == 1 and leader.node.recovery.health.divergence_reason:
+            request = CheckConsistency(trusted=leader.id)
         if request is not None:
             self._request_deadline = self._world.now + self._TIMEOUT
             self.request(request)
