@@ -168,7 +168,7 @@ class ModelChecker:
 def _without_busy_scripts(
     entry: AppliedEntry, modeled: list[Operation], model: Model
 ) -> list[Operation]:
-    """Drop the scripts, loads and transactions that got -BUSY after a script that the model does not run.
+    """Drop the script commands and transactions that got -BUSY after a script that the model does not run.
 
     The model cannot count the steps of such a script. It still checks that -BUSY had no effect.
     """

@@ -496,7 +496,7 @@ class Operator:
             return
         configuration = leader.core.configuration
         request = self._next_change(configuration)
-        # The consistent voters were removed. As in the runbook, trust the only state that is left.
+        # The consistent voters were removed, which docs/cluster.md warns against. Only this state is left.
         if len(configuration.voters) == 1 and leader.node.recovery.health.divergence_reason:
             request = CheckConsistency(trusted=leader.id)
         if request is not None:
