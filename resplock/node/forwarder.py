@@ -217,13 +217,20 @@ class Forwarder:
         """
         address = self._client_address(leader.peer)
         if self.backlog.can_dispatch():
-            internal = Batch()
-            for client, operations in self.backlog.batch.by_client():
+            batch, internal = self.backlog.take_batch(), Batch()
+            # A client's earlier errors can still be in the pipeline, behind an internal command.
+            awaiting_replies = self.pipeline.writing_clients
+            for client, operations in batch.by_client():
                 if client is None or client is self.disconnects:
                     internal.add(client, operations)
                     continue
                 moved = [Moved(_slot_of(operation), address) for operation in operations]
-                self.replies.append((client, moved))
+                if client in awaiting_replies:
+                    delayed = batch.empty_copy()
+                    delayed.add(client, operations)
+                    self.pipeline.reply_in_order(delayed, moved)
+                else:
+                    self.replies.append((client, moved))
             self.backlog.batch = internal
             if internal.clients and self._has_current_acl:
                 self._forward_batch(self.backlog.take_batch(), leader)

@@ -749,6 +749,9 @@ class Node:
         if now_ms - self._unavailable_since_ms < 2 * self.settings.election_timeout_ms:
             return
         reason = self._unavailable_error()
+        # Reject the started queries too, or the errors would overtake their results.
+        self._forwarder.requeue_queries()
+        self._reads.requeue_all()
         self._requests.reject_queued(reason)
         if not self.core.is_leader:  # a leader keeps operator requests: they may fix the problem
             self._requests.reject_admin_requests(reason)

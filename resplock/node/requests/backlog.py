@@ -122,9 +122,9 @@ class Backlog:
         return batch
 
     def _take_all(self) -> Batch:
-        """Remove and return the queued commands, marked with the ACL rules that permit them.
+        """Remove and return the queued commands, with the `acl_index` at which they were checked.
 
-        A rejected batch needs the mark too, because the pipeline may return it behind an earlier batch.
+        A rejected batch needs the index too, because the pipeline may return it behind an earlier batch.
         """
         batch, self.batch = self.batch, Batch()
         batch.acl_index = self.acl_index
@@ -135,8 +135,8 @@ class Backlog:
         if not self.pipeline.returned:
             return
         returned, self.pipeline.returned = self.pipeline.returned, []
-        # Rejections get their replies first. That keeps each client's order, because `acl_index` never
-        # decreases from one of its batches to the next, so only its oldest commands can be rejected.
+        # A client's batches have nondecreasing `acl_index`, so only its oldest commands are rejected, and
+        # replying to them first preserves the order.
         requeued = keep_local_commands([self.reject_unauthorized(batch) for batch in returned])
         # A client that has disconnected meanwhile must gain no waiter and no ONCLOSE hold. A no-op keeps the
         # positions of the other commands.

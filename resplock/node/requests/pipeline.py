@@ -377,7 +377,7 @@ class Pipeline:
 
     def _return_to_backlog(self, batch: Batch) -> None:
         self.returned.append(batch)
-        # After a broken link, a pending batch can separate this one from later ones that will be returned.
+        # Keep holding back new commands while a later batch awaits resubmission, as after a broken link.
         self.is_returning = any(later.is_returned for later in islice(self.batches, 1, None))
         self.counters.returned += len(batch.operations)
 
