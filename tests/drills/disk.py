@@ -250,9 +250,11 @@ def fill_and_recover(cluster: SmallDiskCluster) -> None:
     """Fill all disks from outside, and follow the runbook while the foreign files stay in place."""
     for node in cluster.nodes:
         eventually(lambda each=node: int(info(each)["disk_ballast_bytes"]), "a ballast file")
+    # Find the leader first, because background writes can make the nodes exit once their disks are full.
+    leader = cluster.nodes.leader(DEADLINE_S)
     for node in cluster.nodes:
         cluster.fill_from_outside(node)
-    cluster.write_until_exit(cluster.nodes.leader(DEADLINE_S), keep_full=True)
+    cluster.write_until_exit(leader, keep_full=True)
     for node in cluster.nodes:
         node.discard()
     for node in cluster.nodes:
