@@ -14,9 +14,12 @@ from tests.compat.suite import FAILED, PASSED, SKIPPED, Mode, Outcome, Suite
 
 
 def main() -> int:
-    """Return 1 if a case that passes on Redis fails here without a known reason."""
+    """Return 1 if a suite did not run, or a case that passes on Redis fails without a known reason."""
     arguments = _arguments()
     chosen = list(_chosen(arguments.only, arguments.mode))
+    if not chosen:
+        _say("no suite matches --only and --mode, which are case-sensitive; see --list")
+        return 1
     if arguments.list:
         for suite, mode in chosen:
             _say(f"{suite.library}: {suite.what} ({mode.name})")
@@ -31,7 +34,7 @@ def main() -> int:
         tested = page.setting()
         results.keep([results.result_of(each, tested) for each in outcomes], SUITES)
         page.write()
-    return int(any(outcome.unexpected for outcome in outcomes))
+    return int(any(outcome.not_run or outcome.unexpected for outcome in outcomes))
 
 
 def _arguments() -> argparse.Namespace:

@@ -19,6 +19,9 @@ from tests.compat.servers import REDIS, THREE_NODES_TLS, Server, Servers
 from tests.compat.suite import FAILED, PROGRAMS, Case, Fetched, Mode, Npm, Outcome, Run, Suite
 from tests.framework import certificates
 
+_STARTS = "the suite starts"
+"""The case that fails if a suite reports no cases. The same failure on Redis does not excuse it."""
+
 
 class Runner:
     """Runs suites, and caches each suite's failures on Redis for each protocol version."""
@@ -41,7 +44,7 @@ class Runner:
             self._on_redis[_key(suite, mode)] = also = failing
         else:
             also = self._fail_on_redis(suite, mode, fetched) if failing else frozenset()
-        return Outcome(suite, mode, cases, seconds, "", also)
+        return Outcome(suite, mode, cases, seconds, "", also - {_STARTS})
 
     def _fail_on_redis(self, suite: Suite, mode: Mode, fetched: Fetched) -> frozenset[str]:
         """Return the names of the cases that fail on Redis."""
@@ -73,7 +76,7 @@ class Runner:
         if error:
             cases.append(Case("the suite ends by itself", FAILED, error))
         if not cases:
-            cases.append(Case("the suite starts", FAILED, _last_line(printed)))
+            cases.append(Case(_STARTS, FAILED, _last_line(printed)))
         return cases
 
 
