@@ -7,6 +7,7 @@ import contextlib
 import re
 import socket
 import threading
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest.mock import patch
@@ -43,6 +44,18 @@ async def background(program: Program, lock: Any) -> bool:
 
 async def until_waiting(server: ServerProcess, name: str, count: int = 1) -> None:
     await asyncio.to_thread(eventually, lambda: waiter_count(server, name) == count)
+
+
+async def until_waits_repeat(waiters: int) -> None:
+    """Wait until this many waiters have each repeated their request three times."""
+    kind = acquisition.Acquisition
+    with patch.object(kind, "_wait_command", autospec=True, side_effect=kind._wait_command) as spy:
+
+        def have_repeated() -> bool:
+            requests = Counter(call.args[0] for call in spy.call_args_list)
+            return sum(count >= 3 for count in requests.values()) >= waiters
+
+        await asyncio.to_thread(eventually, have_repeated)
 
 
 async def test_release_promotes_waiter(server: ServerProcess, program: Program, name: str) -> None:
@@ -91,10 +104,10 @@ async def test_repeated_wait_keeps_queue_position(
     await holder.acquire()
     tasks = [asyncio.create_task(background(program, early))]
     await until_waiting(server, name)
-    await asyncio.sleep(0.25)
+    await until_waits_repeat(1)
     tasks.append(asyncio.create_task(background(program, late)))
     await until_waiting(server, name, 2)
-    await asyncio.sleep(0.35)
+    await until_waits_repeat(2)
     assert waiter_count(server, name) == 2
     await holder.release()
     assert await tasks[0]

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 from tests.conformance.clients import Feature
 from tests.conformance.driver import Job
 from tests.conformance.harness import Trial, wait_until
@@ -14,7 +12,6 @@ from tests.conformance.scenarios.steps import (
     SHORT_TTL_S,
     add_user,
     connections,
-    expect_held,
     finish,
     hold,
     scenario,
@@ -65,8 +62,8 @@ def waiters_at_connection_limit(trial: Trial) -> None:
     waiters = queue_behind(trial, holder, 30)
     wait_for_renewal(trial, holder)
     trial.proxy.disconnect()  # the waiters and the renewal now compete for new connections
-    time.sleep(SHORT_TTL_S)
-    expect_held(trial, holder)
+    for _ in range(3):  # a whole TTL, since clients renew after a third of it
+        wait_for_renewal(trial, holder)
     finish(holder, *waiters)
     trial.expect_free()
 
