@@ -208,6 +208,8 @@ class Knobs:
     """The same for release 0.5.0."""
     starts_at_0_6: bool = False
     """The same for release 0.6.0."""
+    starts_at_0_7: bool = False
+    """The same for release 0.7.0."""
     is_mixed: bool = False
     """Whether only one server starts with that release, in a new cluster (see `mixed_clusters`)."""
 
@@ -268,7 +270,9 @@ class Knobs:
             return levels.RELEASE_0_4
         if self.starts_at_0_5:
             return levels.RELEASE_0_5
-        return levels.RELEASE_0_6 if self.starts_at_0_6 else levels.NEWEST
+        if self.starts_at_0_6:
+            return levels.RELEASE_0_6
+        return levels.RELEASE_0_7 if self.starts_at_0_7 else levels.NEWEST
 
 
 def draw(rng: random.Random) -> Knobs:
@@ -391,7 +395,7 @@ def draw_upgrades(rng: random.Random, knobs: Knobs) -> Knobs:
 
 
 def draw_recent_upgrade(rng: random.Random, knobs: Knobs, *, may_mix: bool) -> Knobs:
-    """Sometimes add a rolling upgrade from 0.4.0, 0.5.0 or 0.6.0, with rollbacks."""
+    """Sometimes add a rolling upgrade from 0.4.0 or a later release, with rollbacks."""
     if rng.random() < 0.75 or knobs.oldest_level < levels.NEWEST:
         return knobs
     faults = knobs.faults | {"update": int(UPGRADE_INTERVAL * rng.choice((1, 3)))}
@@ -403,7 +407,8 @@ def draw_recent_upgrade(rng: random.Random, knobs: Knobs, *, may_mix: bool) -> K
         is_mixed=may_mix and knobs.servers > 1 and rng.random() < 0.5,
         starts_at_0_4=share < 0.3,
         starts_at_0_5=0.3 <= share < 0.6,
-        starts_at_0_6=share >= 0.6,
+        starts_at_0_6=0.6 <= share < 0.7,
+        starts_at_0_7=share >= 0.7,
         faults=faults,
     )
 
