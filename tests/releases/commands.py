@@ -101,9 +101,9 @@ _NEVER_WITHIN = (
 
 
 def scripts_in(directory: Path) -> list[bytes]:
-    """Return every string in a directory's Python files that may be a Lua script."""
+    """Return every string in the Python files below a directory that may be a Lua script."""
     found = set()
-    for path in sorted(directory.glob("*.py")):
+    for path in sorted(directory.rglob("*.py")):
         for node in ast.walk(ast.parse(path.read_text())):
             if isinstance(node, ast.Constant) and isinstance(node.value, str | bytes):
                 text = node.value if isinstance(node.value, bytes) else node.value.encode()

@@ -15,7 +15,7 @@ from resplock.resp.error_texts import REWORDED, reword
 from resplock.resp.replies import ENCODERS, encode_error
 from resplock.state.snapshots import TableSnapshot
 from resplock.types import lock_name
-from tests.state.test_script_limits import Replica
+from tests.state.scripts.test_script_limits import Replica
 
 A, B = lock_name(0, b"a"), lock_name(0, b"b")
 LEVELS = pytest.mark.parametrize("level", [levels.RELEASE_0_4, levels.NEWEST])

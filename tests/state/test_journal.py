@@ -12,8 +12,8 @@ from resplock.state.journal.sampling import BURST
 from resplock.state.journal.waits import POLLERS_MAX
 from resplock.state.table import LockTable
 from resplock.types import lock_name
-from tests.state import test_native
-from tests.state.test_native import TAKES, hash_steps, outcome_of, steps
+from tests.state.scripts import test_native
+from tests.state.scripts.test_native import TAKES, hash_steps, outcome_of, steps
 
 NAME = lock_name(0, b"orders/42")
 

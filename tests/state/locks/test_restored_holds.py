@@ -7,7 +7,7 @@ import pytest
 from resplock import levels
 from resplock import operations as ops
 from resplock.state import snapshots
-from tests.state.test_waiting import A, B, State, client
+from tests.state.locks.test_waiting import A, B, State, client
 from tests.state.twin import image
 
 FLOOR = 1_000_000

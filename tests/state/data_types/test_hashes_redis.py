@@ -9,7 +9,7 @@ import pytest
 
 from resplock import levels
 from tests.resp.real_redis import RealRedis
-from tests.state.test_strings_redis import Ours
+from tests.state.data_types.test_strings_redis import Ours
 
 KEYS = ["a", "b", "c"]
 WORDS = ["f", "g", "h", "", "12", "-7", "3.5", "9223372036854775807"]

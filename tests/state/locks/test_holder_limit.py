@@ -20,7 +20,7 @@ from resplock.operations import (
 from resplock.state import snapshots
 from resplock.state.dry_run import DryRun
 from resplock.types import TimestampMs
-from tests.state.test_waiting import A, B, State, wait
+from tests.state.locks.test_waiting import A, B, State, wait
 from tests.state.twin import image
 
 MAX_HOLDERS = 3

@@ -45,7 +45,7 @@ from resplock.state import queries
 from resplock.state.dry_run import DryRun
 from resplock.state.redis import native_strings
 from resplock.types import TimestampMs
-from tests.state.test_waiting import A, B, State, client, wait
+from tests.state.locks.test_waiting import A, B, State, client, wait
 
 TTL_MS = 60_000
 CLAIM_MS = limits.WAITER_GRACE_MS

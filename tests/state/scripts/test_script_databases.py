@@ -19,7 +19,7 @@ from resplock.operations import (
 )
 from resplock.state.dry_run import DryRun
 from resplock.types import LockName, TimestampMs, lock_name
-from tests.state.test_script_limits import Replica, waiting
+from tests.state.scripts.test_script_limits import Replica, waiting
 
 K0, K1 = lock_name(0, b"k"), lock_name(1, b"k")
 ACQUIRE = b"redis.call('SELECT', 0) return redis.call('SET', KEYS[1], 'me', 'NX') and 1 or 0"

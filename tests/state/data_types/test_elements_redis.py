@@ -20,8 +20,8 @@ from resplock.resp.binder import LocalCall
 from resplock.resp.commands import find
 from resplock.resp.replies import encode_error, encode_result
 from tests.resp.real_redis import RealRedis, parsed
-from tests.state import test_hashes_redis, test_sorted_sets_redis
-from tests.state.test_strings_redis import Ours
+from tests.state.data_types import test_hashes_redis, test_sorted_sets_redis
+from tests.state.data_types.test_strings_redis import Ours
 
 KEYS = ["a", "b", "c"]
 NAMES = ["m", "n", "o", "", "12", "-7", "zz"]

@@ -13,7 +13,7 @@ from resplock.state import snapshots
 from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.state.locks.cancellation import CANCELLED, REQUEST_REUSED
 from resplock.types import NodeId
-from tests.state.test_waiting import A, B, State, wait
+from tests.state.locks.test_waiting import A, B, State, wait
 from tests.state.twin import image
 
 REENTRANT = AcquireOptions(reentrant=True)

@@ -10,8 +10,8 @@ import pytest
 from resplock import levels, limits
 from resplock import operations as ops
 from resplock.state.components.memory import OUT_OF_MEMORY
-from tests.state.test_memory_limit import RESERVE, limit_to
-from tests.state.test_memory_limit_libraries import LIBRARIES, Server, run
+from tests.state.memory.test_memory_limit import RESERVE, limit_to
+from tests.state.memory.test_memory_limit_libraries import LIBRARIES, Server, run
 
 JOBS = 4_000
 Flood = Callable[[int, str], Any]

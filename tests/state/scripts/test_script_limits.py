@@ -27,7 +27,7 @@ from resplock.operations import (
 )
 from resplock.state.table import LockTable
 from resplock.types import LockName, lock_name
-from tests.state.test_collection_scripts import FAIR as FAIR_SCRIPTS
+from tests.state.scripts.test_collection_scripts import FAIR as FAIR_SCRIPTS
 
 FAIR = FAIR_SCRIPTS[0].encode()
 LOCK, QUEUE, TIMES, SET, HASH = [lock_name(0, each) for each in (b"k", b"q", b"t", b"s", b"h")]

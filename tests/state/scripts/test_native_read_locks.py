@@ -23,7 +23,7 @@ from resplock.state.dry_run import DryRun
 from resplock.state.redis import native_read_locks, scripts
 from resplock.state.table import LockTable
 from resplock.types import LockName, TimestampMs, lock_name
-from tests.state.test_native import TTLS, Steps, assert_equal
+from tests.state.scripts.test_native import TTLS, Steps, assert_equal
 
 LOCK, CHANNEL, TIMES, LATCH = (lock_name(0, each) for each in (b"rw", b"c", b"{rw}", b"latch"))
 RELEASE = native_read_locks.RELEASE_SCRIPT.encode()

@@ -13,7 +13,7 @@ import pytest
 
 from resplock import levels
 from tests.framework.redis_process import RedisProcess
-from tests.state.test_library_scripts import Servers, same
+from tests.state.scripts.test_library_scripts import Servers, same
 
 KEYS = [b"a", b"b", b"c"]
 OWNERS = [b"me:1", b"you:2", b"them:3"]

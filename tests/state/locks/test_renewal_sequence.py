@@ -9,7 +9,7 @@ from resplock import operations as ops
 from resplock.state import snapshots
 from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.types import NodeId, lock_name
-from tests.state.test_waiting import A, State
+from tests.state.locks.test_waiting import A, State
 from tests.state.twin import image
 
 SHORT_MS, LONG_MS = 1_000, 600_000

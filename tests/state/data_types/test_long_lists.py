@@ -20,7 +20,7 @@ from resplock.state.components.collections import (
 from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.snapshots.digests import TableDigest
 from resplock.state.table import LockTable
-from tests.state.test_blocking_pops import A, B, State, client
+from tests.state.data_types.test_blocking_pops import A, B, State, client
 from tests.state.twin import image
 
 ITEMS = tuple([b"%d" % number for number in range(12_000)])

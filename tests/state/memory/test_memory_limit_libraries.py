@@ -20,9 +20,9 @@ from resplock.state.redis.native import NATIVE_BY_SHAPE
 from resplock.types import lock_name
 from tests.script import test_lock_library_scripts as common
 from tests.sim.workloads import library_scripts as sim
-from tests.state import test_library_scripts as strings
-from tests.state.test_memory_limit import LOCK, leak, limit_to
-from tests.state.test_undo import Replica
+from tests.state.memory.test_memory_limit import LOCK, leak, limit_to
+from tests.state.scripts import test_library_scripts as strings
+from tests.state.scripts.test_undo import Replica
 
 Command = tuple[Any, ...]
 

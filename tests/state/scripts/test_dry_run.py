@@ -29,8 +29,7 @@ from resplock.state.snapshots import restore
 from resplock.state.table import LockTable
 from resplock.types import LockName, TimestampMs, lock_name
 from tests.releases.commands import Commands, scripts_in
-from tests.state.string_model import EXTEND, RELEASE, TAKE, TAKE_UNTIL
-from tests.state.test_elements_redis import (
+from tests.state.data_types.test_elements_redis import (
     CALL,
     KEYS,
     UNORDERED,
@@ -39,9 +38,10 @@ from tests.state.test_elements_redis import (
     of_sorted_sets,
     of_sorting,
 )
+from tests.state.string_model import EXTEND, RELEASE, TAKE, TAKE_UNTIL
 from tests.state.twin import image
 
-TESTS = Path(__file__).parents[1]
+TESTS = Path(__file__).parents[2]
 MINE, YOURS, FREE, SHARED, OVERDUE = (
     lock_name(0, key) for key in (b"mine", b"yours", b"free", b"shared", b"overdue")
 )

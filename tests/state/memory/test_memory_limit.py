@@ -16,7 +16,7 @@ from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId, lock_name
 from tests.releases.commands import Commands, scripts_in
-from tests.state.test_undo import Replica, prepared, steps_of
+from tests.state.scripts.test_undo import Replica, prepared, steps_of
 from tests.state.twin import image
 
 LOCK, OTHER, THIRD = [lock_name(0, each) for each in (b"l", b"o", b"t")]
@@ -68,7 +68,7 @@ def test_only_may_grow_operations_increase_memory(seed: int) -> None:
     """A new operation that adds data must join `MAY_GROW`, or it would bypass the limit."""
     rng, replica = random.Random(seed), Replica()
     table, memory = replica.table, replica.table.memory
-    commands = Commands(rng, table, scripts_in(Path(__file__).parent), [])
+    commands = Commands(rng, table, scripts_in(Path(__file__).parents[1]), [])
     outcomes: Counter[bool] = Counter()
     for step in range(3_000):
         if step % 100 == 0:

@@ -6,8 +6,8 @@ import pytest
 
 from resplock import levels, limits
 from resplock import operations as ops
-from tests.state.test_expiry_backlog import OVERDUE_MS, owner_of, waiter, with_linked_locks
-from tests.state.test_waiting import A, B, State, client
+from tests.state.locks.test_expiry_backlog import OVERDUE_MS, owner_of, waiter, with_linked_locks
+from tests.state.locks.test_waiting import A, B, State, client
 
 REPLACE_VALUE = b"""
 if redis.call('get', KEYS[1]) ~= 'me' then return 0 end

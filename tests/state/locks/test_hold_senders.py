@@ -21,7 +21,7 @@ from resplock.operations import (
     pack_sender,
 )
 from resplock.state import queries, snapshots
-from tests.state.test_waiting import A, State, wait
+from tests.state.locks.test_waiting import A, State, wait
 from tests.state.twin import image
 
 ONE, TWO = pack_sender(b"ops", b"one", "h:1"), pack_sender(b"default", b"", "h:2")

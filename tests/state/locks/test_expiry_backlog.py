@@ -18,8 +18,8 @@ from resplock.operations import (
     Watch,
 )
 from resplock.types import lock_name
+from tests.state.locks.test_waiting import A, B, C, State, client
 from tests.state.string_model import TAKE
-from tests.state.test_waiting import A, B, C, State, client
 
 D, HELD = lock_name(0, b"d"), lock_name(0, b"held")
 OVERDUE_MS = 200

@@ -9,7 +9,7 @@ import pytest
 
 from resplock import levels
 from tests.resp.real_redis import RealRedis
-from tests.state.test_strings_redis import Ours
+from tests.state.data_types.test_strings_redis import Ours
 
 KEYS = ["a", "b"]
 MEMBERS = ["m", "n", "o", "", "12", "z"]

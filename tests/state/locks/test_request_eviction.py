@@ -11,7 +11,7 @@ from resplock import operations as ops
 from resplock.state import snapshots
 from resplock.state.table import LockTable
 from resplock.types import lock_name
-from tests.state.test_waiting import A, State
+from tests.state.locks.test_waiting import A, State
 from tests.state.twin import image
 
 REENTRANT = ops.AcquireOptions(reentrant=True)

@@ -43,7 +43,7 @@ from resplock.operations import (
 )
 from resplock.state import queries, snapshots
 from resplock.types import NodeId
-from tests.state.test_waiting import A, B, State
+from tests.state.locks.test_waiting import A, B, State
 from tests.state.twin import image
 
 POOL = A

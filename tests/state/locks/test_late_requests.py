@@ -8,7 +8,7 @@ from resplock import levels, limits
 from resplock import operations as ops
 from resplock.state import snapshots
 from resplock.state.components.memory import OUT_OF_MEMORY
-from tests.state.test_waiting import A, B, State, client
+from tests.state.locks.test_waiting import A, B, State, client
 from tests.state.twin import image
 
 LIVE, DEAD = client(1), client(2, "n2")

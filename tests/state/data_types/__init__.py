@@ -1,0 +1,1 @@
+"""Redis's strings, collections and keyspace commands."""

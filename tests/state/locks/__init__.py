@@ -1,0 +1,1 @@
+"""The LOCK commands: holds, wait queues, cooldowns and retries."""

@@ -1,0 +1,1 @@
+"""Scripts, functions and transactions."""

@@ -1,0 +1,1 @@
+"""Snapshots, digests and durable formats."""
