@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from types import MappingProxyType
-from typing import Protocol, TypeAlias, final
+from typing import Final, Protocol, TypeAlias, final
 
-from resplock.limits import BATCH_BYTES_MAX
-from resplock.operations import Operation, Result, Senders
+from resplock.limits import BATCH_BYTES_MAX, BATCH_COMMANDS_MAX
+from resplock.operations import Busy, Operation, Result, Senders
+from resplock.raft.messages import PAYLOAD_BYTES_MAX
 from resplock.types import Index, NodeId, Term
 
 
@@ -36,6 +37,12 @@ FastPathRanges: TypeAlias = tuple[tuple[int, int], ...]
 client precedes. The leader may reject them without a log entry: see
 `resplock.node.requests.contended_fast_path`.
 """
+
+TOO_LARGE: Final = Busy(
+    f"the request does not fit into one log entry, which holds at most {BATCH_COMMANDS_MAX} commands "
+    f"and {PAYLOAD_BYTES_MAX} bytes"
+)
+"""The result of a share that exceeds the limits of an entry on its own."""
 
 _NO_REJECTIONS: Mapping[int, Result] = MappingProxyType({})
 
@@ -166,7 +173,7 @@ class Batch:
         """Return whether the batch has an operation of this type."""
         return any(type(operation) is kind for operation in self.operations)
 
-    def is_too_large(self, payload_bytes: int, commands_max: int) -> bool:
+    def should_split(self, payload_bytes: int, commands_max: int) -> bool:
         """Return whether the batch exceeds a limit and can be split. A single share is never split.
 
         payload_bytes: the size of the encoded operations.

@@ -19,7 +19,7 @@ from resplock.node.admin_requests import (
     TransferLeadership,
     with_leader,
 )
-from resplock.node.batches import Batch
+from resplock.node.batches import TOO_LARGE, Batch
 from resplock.node.cluster.admission import LEVEL_UNKNOWN, Admission
 from resplock.node.cluster.membership import PendingRequest
 from resplock.node.cluster.peers import PeerLink, PeerLinks, ReplyTimeout
@@ -42,6 +42,7 @@ from resplock.operations import (
     encode_batch,
 )
 from resplock.raft.core import RaftCore
+from resplock.raft.messages import PAYLOAD_BYTES_MAX
 from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId, Term, hash_slot
 
@@ -185,9 +186,13 @@ class Forwarder:
             self.pipeline.reply_in_order(batch, batch.merge_rejections(()))
             return
         payload_bytes = len(encode_batch(logged))
-        if batch.is_too_large(payload_bytes, limits.FORWARDED_COMMANDS_MAX):
+        if batch.should_split(payload_bytes, limits.FORWARDED_COMMANDS_MAX):
             for half in batch.split():
                 self._forward_batch(half, leader)
+            return
+        # The leader could not propose it. An oversized message would also close the link at each retry.
+        if payload_bytes > PAYLOAD_BYTES_MAX:
+            self.pipeline.reject(batch, TOO_LARGE)
             return
         serial = self._next_serial()
         # Ranges are positions in the whole batch, which would not match a message that omits commands.

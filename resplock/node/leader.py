@@ -10,7 +10,7 @@ from typing import assert_never, final
 
 from resplock import levels, limits
 from resplock.node.admin_requests import CheckConsistency, SkipCommand, with_leader
-from resplock.node.batches import Batch
+from resplock.node.batches import TOO_LARGE, Batch
 from resplock.node.clock import ReplicatedClock
 from resplock.node.cluster.admission import Admission
 from resplock.node.cluster.failure_detector import FailureDetector
@@ -35,6 +35,7 @@ from resplock.node.requests.forwarded_outcomes import origins_of
 from resplock.node.requests.senders import senders_of
 from resplock.operations import AddRejections, Busy, Operation, Release, SetUnixOffset, encode_batch
 from resplock.raft.core import RaftCore
+from resplock.raft.messages import PAYLOAD_BYTES_MAX
 from resplock.state.table import LockTable
 from resplock.types import TimestampMs
 
@@ -165,10 +166,15 @@ class Leader:
             origins = origins_of(batch)
         if core.configuration.level >= levels.RELEASE_0_4:
             batch.senders = senders_of(batch)
-        payload = encode_batch(logged if origins is None else [*logged, origins], batch.senders)
-        if batch.is_too_large(len(payload), limits.BATCH_COMMANDS_MAX):
+        # The limits apply to the entry's final content, which includes the list of forwarded batches.
+        content = logged if origins is None else [*logged, origins]
+        payload, commands = encode_batch(content, batch.senders), len(content)
+        if batch.should_split(len(payload), limits.BATCH_COMMANDS_MAX - (commands - len(logged))):
             for half in batch.split():
                 self.propose(half, stamp_ms)
+            return
+        if commands > limits.BATCH_COMMANDS_MAX or len(payload) > PAYLOAD_BYTES_MAX:
+            self.pipeline.reject(batch, TOO_LARGE)
             return
         self._proposed_ms = stamp_ms
         # With few clients, it is faster to send the entry immediately to only enough followers for a quorum.
@@ -180,7 +186,7 @@ class Leader:
         # only now, because each half of a split batch needs its own.
         if origins is not None:
             batch.add(None, [origins])
-        entry = core.propose(payload, len(batch.operations) - len(batch.rejections), stamp_ms)
+        entry = core.propose(payload, commands, stamp_ms)
         if entry is None:
             self.pipeline.reject(batch, Busy("too many bytes are waiting to be committed"))
             return

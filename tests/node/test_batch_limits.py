@@ -1,0 +1,58 @@
+"""Log entries and forwarded messages just below, at and above their count and byte limits."""
+
+from __future__ import annotations
+
+import pytest
+
+from resplock import levels, limits
+from resplock.node.messages import ForwardCommands, Results
+from resplock.operations import Busy, Exec, Granted, SetString
+from resplock.raft.messages import PAYLOAD_BYTES_MAX
+from tests.node.servers import Caller, Trio, acquire, led_by_n1, name
+
+
+@pytest.fixture
+def trio() -> Trio:
+    trio = led_by_n1(level=levels.NEWEST)
+    trio.pass_time(100)
+    return trio
+
+
+@pytest.mark.parametrize("excess", [-2, -1, 0, 1, limits.BATCH_COMMANDS_MAX])
+def test_entry_of_forwarded_commands_has_room_for_origins(trio: Trio, excess: int) -> None:
+    commands = [acquire(f"{each}") for each in range(limits.BATCH_COMMANDS_MAX + excess)]
+    callers = []
+    for number, start in enumerate(range(0, len(commands), 128)):
+        callers.append(Caller())
+        trio[f"n{2 + number % 2}"].node.submit(callers[-1], commands[start : start + 128])
+    before = len(trio["n1"].entries)
+    trio.settle()
+    results = [type(result) for caller in callers for result in caller.take()]
+    assert results == [Granted] * len(commands)
+    sizes = [entry.last - entry.first + 1 for entry in trio["n1"].entries[before:]]
+    assert max(sizes) <= limits.BATCH_COMMANDS_MAX
+    assert (len(sizes) == 1) == (excess < 0)
+
+
+def test_valid_forwarded_message_that_fits_no_entry_is_rejected(trio: Trio) -> None:
+    leader = trio["n1"]
+    commands = [acquire("a")] * limits.BATCH_COMMANDS_MAX
+    leader.node.receive(trio["n2"].id, ForwardCommands(leader.node.core.term, 7, commands))
+    leader.turn()
+    [reply] = [message for _, message in leader.node_outbox if isinstance(message, Results)]
+    assert [type(result) for result in reply.packed] == [Busy] * len(commands)
+
+
+@pytest.mark.parametrize("id", ["n1", "n2"])
+@pytest.mark.parametrize("size", [PAYLOAD_BYTES_MAX, limits.PEER_COMMANDS_BYTES_MAX])
+def test_command_that_fits_no_entry_fails_alone(trio: Trio, id: str, size: int) -> None:
+    step = SetString(name("large"), bytes(limits.ARGUMENT_BYTES_MAX))
+    before, large, after = Caller(), Caller(), Caller()
+    trio[id].node.submit(before, [acquire("a")])
+    trio[id].node.submit(large, [Exec((step,) * (size // limits.ARGUMENT_BYTES_MAX + 1))])
+    trio[id].node.submit(after, [acquire("b")])
+    trio.settle()
+    [error] = large.take()
+    assert isinstance(error, Busy)
+    assert "log entry" in error.reason
+    assert [type(result) for result in before.take() + after.take()] == [Granted, Granted]
