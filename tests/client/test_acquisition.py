@@ -81,7 +81,7 @@ class TestNonBlockingAcquire:
         assert runtime.sent[:3] == [f"{TRY} r1"] * 3
 
     def test_retry_delays_grow_exponentially(self) -> None:
-        runtime, _ = attempt(*[NO_LEADER] * 8, granted(), blocking=False)
+        runtime, _ = attempt(*[NO_LEADER] * 8, granted(), renewed(), blocking=False)
         assert runtime.slept == [0.02, 0.04, 0.08, 0.16, 0.32, 0.64, 1.0, 1.0]
 
     def test_persistent_error_is_raised_after_retry_timeout(self) -> None:

@@ -9,7 +9,7 @@ import pytest
 from redis.exceptions import NoPermissionError
 
 from resplock.client.protocol.commands import MultiTarget
-from tests.client.fakes import DISCONNECTED, FakeLock, FakeRuntime, granted
+from tests.client.fakes import DISCONNECTED, FakeLock, FakeRuntime, granted, renewed
 from tests.client.programs import Program
 from tests.framework.process import ServerProcess
 from tests.framework.waiting import eventually
@@ -25,6 +25,8 @@ class Holder:
         self.calls: list[int] = []
 
     def _reply(self, args: Any) -> Any:
+        if args[0] == "LOCK.RENEW":
+            return renewed()
         count = self.counts.pop(0) if args[0] == "LOCK.GET" else 0
         return count if isinstance(count, Exception) else {"waiter_count": count}
 

@@ -10,7 +10,7 @@ import redis
 
 import resplock
 from resplock.client.protocol.options import parse_options
-from tests.client.fakes import FakeLock, FakeRuntime, granted
+from tests.client.fakes import FakeLock, FakeRuntime, granted, renewed
 
 
 def sent(**options: Any) -> str:
@@ -94,7 +94,7 @@ def test_timedelta_is_accepted_for_every_duration() -> None:
 
 
 def test_methods_accept_a_timedelta() -> None:
-    runtime = FakeRuntime(granted(), otherwise={})
+    runtime = FakeRuntime(granted(), otherwise=renewed())
     lock = FakeLock(runtime)
     lock.acquire(blocking_timeout=timedelta(seconds=3))
     lock.extend(timedelta(minutes=2), replace_ttl=True)

@@ -32,7 +32,15 @@ from redis.exceptions import LockError, MovedError, TimeoutError
 from resplock import limits
 from resplock.client.protocol import abandoned
 from resplock.client.protocol.abandoned import Cancellation
-from resplock.client.protocol.commands import AnyTarget, Fields, fields, release, renew, text
+from resplock.client.protocol.commands import (
+    AnyTarget,
+    Fields,
+    check_renewal,
+    parse_acquire,
+    release,
+    renew,
+    text,
+)
 from resplock.client.protocol.effects import (
     PATIENCE_S,
     REPLY_TIMEOUT_S,
@@ -321,7 +329,7 @@ class Acquisition:
         while True:
             started_at = self._clock()
             try:
-                reply = yield from self._send_once(started_at)
+                parsed = parse_acquire((yield from self._send_once(started_at)))
             except COMMAND_ERRORS as error:
                 backoff = backoff or self._new_backoff()
                 self._may_have_executed |= classify(error) is ErrorKind.IN_DOUBT
@@ -336,7 +344,6 @@ class Acquisition:
                 self._may_have_executed = True
                 raise
             else:
-                parsed = fields(reply)
                 # A reply settles the request. Only a grant leaves anything to clean up.
                 self._in_doubt = self._may_have_executed = parsed["status"] == "granted"
                 return parsed
@@ -449,13 +456,14 @@ class Acquisition:
             try:
                 for name, own in attempts.items():
                     args = renew(name, self._token, version, ttl_ms)
-                    yield Send(
+                    reply = yield Send(
                         args,
                         self._patience_s,
                         priority=Priority.HOLDER,
                         deadline=self._give_up_at,
                         attempts=own,
                     )
+                    check_renewal(reply, version)
             except COMMAND_ERRORS as error:
                 if classify(error) is ErrorKind.HOLD_GONE:
                     return None

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple, Union
 
+from redis.exceptions import ConnectionError
+
 from resplock.client.protocol.effects import Args
 
 Name = Union[str, bytes]
@@ -85,6 +87,32 @@ def fields(reply: Any) -> Fields:
     if type(status := found.get("status")) is bytes:
         found["status"] = status.decode()
     return found
+
+
+def parse_acquire(reply: Any) -> Fields:
+    """Convert the reply to an acquire. Raises ConnectionError (an unknown outcome) if it is malformed."""
+    found = _fields_or_empty(reply)
+    status, version = found.get("status"), found.get("version")
+    has_token = type(version) is int and version > 0
+    if status == "granted" and has_token and type(found.get("waiters")) is int:
+        return found
+    if status in ("held", "timeout") or (status == "lost" and type(version) is int):
+        return found
+    raise ConnectionError(f"unexpected reply to LOCK.ACQUIRE: {reply!r:.100}")
+
+
+def check_renewal(reply: Any, version: int) -> None:
+    """Raise ConnectionError (an unknown outcome) unless the reply confirms this fencing token."""
+    found = _fields_or_empty(reply)
+    if found.get("version") != version or type(found.get("ttl_ms")) is not int:
+        raise ConnectionError(f"unexpected reply to LOCK.RENEW: {reply!r:.100}")
+
+
+def _fields_or_empty(reply: Any) -> Fields:
+    try:
+        return fields(reply)
+    except (TypeError, ValueError):
+        return {}
 
 
 def parse_lock_info(reply: Any) -> Fields:

@@ -14,7 +14,7 @@ from typing import Any, Protocol
 
 from redis.exceptions import LockNotOwnedError, ResponseError
 
-from resplock.client.protocol.commands import AnyTarget, Name, release, renew
+from resplock.client.protocol.commands import AnyTarget, Name, check_renewal, release, renew
 from resplock.client.protocol.effects import (
     PATIENCE_S,
     REPLY_TIMEOUT_S,
@@ -146,9 +146,10 @@ class HoldRules:
             args = (*renew(name, hold.token, hold.version, ttl_ms), *options)
             own = attempts.setdefault(args, Attempts())
             try:
-                yield Send(
+                reply = yield Send(
                     args, timeout_s, priority=Priority.RENEWAL, deadline=hold.deadline, attempts=own
                 )
+                check_renewal(reply, hold.version)
                 # The reply may belong to an earlier send, and the TTL counts from that one.
                 starts_at = min(starts_at, own.sent_at or sent_at)
             except COMMAND_ERRORS as error:

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 from redis import ResponseError
 from redis.asyncio import BlockingConnectionPool
-from redis.exceptions import MaxConnectionsError
+from redis.exceptions import ConnectionError, MaxConnectionsError
 
 from resplock.client.process import PerProcess, process_key, raise_if_forked
 from resplock.client.protocol.effects import clock
@@ -25,13 +25,22 @@ if sys.version_info >= (3, 11):
 else:  # async_timeout is a dependency of redis-py
     from async_timeout import timeout as timeout_after
 
-__all__ = ["AsyncPlatform", "start_task", "timeout_after"]
+__all__ = ["AsyncPlatform", "read_response", "start_task", "timeout_after"]
 
 Result = TypeVar("Result")
 
 _READ_TIMEOUT_S = 3600.0
 """Overrides the client's socket timeout on a connection that may be silent for long."""
 _CANCEL_AGAIN_S = 0.05
+
+
+async def read_response(connection: Any, **options: Any) -> Any:
+    """Read a message. Before version 8.2, redis-py returns None if the socket has failed with ETIMEDOUT."""
+    reader = connection._reader
+    message = await connection.read_response(**options)
+    if message is None and (error := reader.exception()) is not None:
+        raise ConnectionError(f"error while reading from the server: {error}")
+    return message
 
 
 class AsyncSignal:
@@ -92,7 +101,8 @@ class _AsyncReceiver:
         while True:
             try:
                 # If redis-py disconnected, the next write would open a connection without ASYNCWAIT.
-                message = await connection.read_response(
+                message = await read_response(
+                    connection,
                     disable_decoding=True,
                     timeout=_READ_TIMEOUT_S,
                     disconnect_on_error=False,
@@ -177,7 +187,7 @@ class AsyncPlatform:
         # redis-py returns None on a timeout, and a timer may fire slightly early. Mistaking a late nil for
         # a timeout only costs a retry.
         timed_out_at = clock() + timeout_s * 0.9 - 0.002
-        reply = await connection.read_response(timeout=timeout_s, disconnect_on_error=False)
+        reply = await read_response(connection, timeout=timeout_s, disconnect_on_error=False)
         return NO_REPLY if reply is None and clock() > timed_out_at else reply
 
     async def disconnect(self, connection: Any) -> None:

@@ -28,7 +28,12 @@ from resplock.client.protocol.effects import (
 )
 from resplock.client.protocol.hold import Hold, LostBase
 from resplock.client.protocol.options import Duration, to_seconds_or_none
-from resplock.client.runtime.async_platform import AsyncPlatform, start_task, timeout_after
+from resplock.client.runtime.async_platform import (
+    AsyncPlatform,
+    read_response,
+    start_task,
+    timeout_after,
+)
 from resplock.client.runtime.cancellation import cancelable, cancellation_count, raise_if_canceled
 from resplock.client.runtime.connectors import (
     AsyncConnector,
@@ -248,8 +253,12 @@ class PushConnection:
         if args:
             await self._connection.send_command(*args)
         raise_if_canceled(cancellations)
-        return await self._connection.read_response(
-            disable_decoding=True, timeout=timeout_s, disconnect_on_error=False, push_request=True
+        return await read_response(
+            self._connection,
+            disable_decoding=True,
+            timeout=timeout_s,
+            disconnect_on_error=False,
+            push_request=True,
         )
 
     async def close(self, error: Exception | None = None) -> None:
