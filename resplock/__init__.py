@@ -17,7 +17,7 @@ gets its reply, and carries an increasing fencing token. The packages, from the 
     acl/          Redis ACL rules and permission checks                        pure
     operations/   the request and answer types that resp and state share       pure
 
-All packages share types.py, errors.py, levels.py, limits.py, glob.py, key_patterns.py and addresses.py.
+All packages share types.py, errors.py, levels.py, limits/, glob.py, key_patterns.py and addresses.py.
 streams.py writes to stdout and stderr without blocking or raising. cluster_status.py aggregates the nodes'
 status replies.
 compiled.py selects the compiled (mypyc) or the pure-Python build, and build.py identifies the running build.
@@ -27,7 +27,7 @@ package's `__init__.py` lists its modules.
 The path of a LOCK.ACQUIRE on the leader:
 
     server/clients/connection.py  reads the bytes from the socket
-    resp/parser.py                splits them into commands, enforcing limits.py
+    resp/parser.py                splits them into commands, enforcing the size limits
     resp/commands/                declares LOCK.ACQUIRE, and binds its arguments to an Acquire
     node/leader.py                batches the commands of one event-loop turn into a log entry
     raft/core.py                  returns a Ready: what to persist, and what to send before and after

@@ -18,5 +18,5 @@ Pure and deterministic. All writes go through `table.LockTable.apply`, and all r
     containers/  general-purpose data structures
 
 Code in this package must not use clocks, randomness, floats, hash() or id(), and must not iterate over an
-unsorted set. Every limit that `apply` reads is a constant of the log format (see `resplock.limits`).
+unsorted set. Every limit that `apply` reads is a constant of the log format (see `limits.replicated`).
 """

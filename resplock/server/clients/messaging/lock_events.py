@@ -15,7 +15,7 @@ built for each event:
     prefixes    the key prefixes that a pattern may match
     owners      the owners that clients watch with LOCK.WATCH
 
-limits.py limits the events that are published per turn, and the queue of events for later turns. `PubSub` has
+The node limits the events that are published per turn, and the queue of events for later turns. `PubSub` has
 further limits.
 """
 

@@ -7,7 +7,7 @@ together reach each subscriber in one write.
 The cluster has a single shard, so messages that the server generates also reach SSUBSCRIBE subscribers of the
 channel. As in Redis, shard subscriptions are counted separately.
 
-limits.py limits the subscriptions and patterns per connection, and the distinct channels and patterns per
+The node limits the subscriptions and patterns per connection, and the distinct channels and patterns per
 node. `Connection.push` disconnects a subscriber that does not read its messages.
 """
 
