@@ -13,7 +13,8 @@
 #   make format            Format the code and apply safe lint fixes.
 #   make test              Run the fast tests. Needs no compiler, root or system packages.
 #   make test-all          Run the full suite on the compiled build.
-#   make test-rare         Run the tests that repeat others or seldom fail.
+#   make test-slow         Run the tests that are too slow for CI.
+#   make test-rare         The same as `make test-slow`.
 #   make test-checkers     Test the checkers: every simulator mutant, and a cross-check with porcupine.
 #   make test-update       Upgrade compiled 0.3.0 nodes as docs/upgrading.md describes.
 #   make test-access       Revoke access on real nodes in every state, with every login method and source of users.
@@ -126,41 +127,41 @@ console: $(CONSOLE_READY)
 
 # Tests start hundreds of processes, so enable the bytecode cache even if the environment disables it.
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n auto --dist worksteal
-FAST_TESTS = -m "not rare and not needs_redis" $(shell grep '^[a-z-]' tests/fast.txt)
+SERIAL_PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n 0
+FAST_TESTS = --tier=fast
 
 test: $(if $(ARGS),test-tools,$(TEST_READY))
 	@$(PYTEST) $(or $(ARGS),$(FAST_TESTS))
 
 test-all: test-tools $(COMPILED)
-	$(PYTEST) -m "not rare" $(ARGS)
+	$(PYTEST) --tier=fast,standard $(ARGS)
 
 test-tools: $(DEV_READY)
 	@scripts/fetch-redis || echo "make: the tests that need these tools will fail"
 	@{ command -v strace && command -v ip; } >/dev/null || scripts/apt-install strace iproute2 || true
 	@{ command -v spin && command -v gcc; } >/dev/null || scripts/apt-install spin gcc libc6-dev || true
 
-test-rare: $(DEV_READY) $(COMPILED)
-	@scripts/fetch-redis
-	$(BIN)/python -m pytest -n auto --dist worksteal -m rare $(ARGS)
+test-slow test-rare: test-tools $(COMPILED)
+	$(PYTEST) --tier=slow $(ARGS)
 
 test-checkers: $(DEV_READY) $(COMPILED)
-	RESPLOCK_THOROUGH=1 $(BIN)/python -m pytest -n auto --dist worksteal tests/sim/test_mutants.py \
+	$(PYTEST) --tier=all tests/sim/test_mutants.py \
 		tests/e2e/checkers/test_checker_agreement.py tests/safety/test_mutants.py tests/safety/test_workload_histories.py $(ARGS)
 
 test-update: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis
 	$(BIN)/python -m tests.releases.compiled_release 0.3.0
-	$(BIN)/python -m pytest -n 0 tests/e2e/upgrades/update_from_030.py $(ARGS)
+	$(SERIAL_PYTEST) --tier=upgrade $(ARGS)
 
 test-access: $(DEV_READY) $(COMPILED)
-	RESPLOCK_THOROUGH=1 $(PYTEST) tests/e2e/security/matrix $(ARGS)
+	$(PYTEST) --tier=all tests/e2e/security/matrix $(ARGS)
 
 test-history: $(DEV_READY) $(COMPILED)
-	$(BIN)/python -m pytest -n 0 -rP tests/history/full_campaign.py tests/history/java_libraries.py $(ARGS)
+	$(SERIAL_PYTEST) -rP --tier=history $(ARGS)
 
 test-deployments: $(DEV_READY)
 	@command -v python3-config >/dev/null || scripts/apt-install gcc libc6-dev python3-dev || true
-	$(BIN)/python -m pytest -n 0 -o python_files='check_*.py' tests/deployments $(ARGS)
+	$(SERIAL_PYTEST) --tier=all tests/deployments $(ARGS)
 
 test-pythons: $(DEV_READY)
 	$(BIN)/python -m tests.deployments.python_versions -n 3 $(ARGS)
@@ -168,7 +169,7 @@ test-pythons: $(DEV_READY)
 drills: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis
 	@{ command -v systemd && command -v ip && command -v mkfs.ext4; } >/dev/null || scripts/apt-install systemd iproute2 e2fsprogs
-	$(BIN)/python -m pytest -n 0 -o python_files='drill_*.py test_*.py' tests/drills $(ARGS)
+	$(SERIAL_PYTEST) --tier=all tests/drills $(ARGS)
 
 check: $(DEV_READY)
 	$(BIN)/ruff format --check .
@@ -187,7 +188,7 @@ check-go: $(DEV_READY)
 	sdk/go/check $(ARGS)
 
 check-chart: $(DEV_READY)
-	helm=$$(scripts/fetch-kubernetes) && PATH=$$helm:$$PATH $(PYTEST) tests/kubernetes/check_chart.py $(ARGS)
+	helm=$$(scripts/fetch-kubernetes) && PATH=$$helm:$$PATH $(PYTEST) --tier=chart $(ARGS)
 
 chart: $(RUN_READY)
 	helm=$$(scripts/fetch-kubernetes) && PATH=$$helm:$$PATH $(BIN)/python -m tests.kubernetes.chart
@@ -218,7 +219,7 @@ explore: $(DEV_READY) $(COMPILED)
 
 spec: $(DEV_READY)
 	@{ command -v spin && command -v gcc; } >/dev/null || scripts/apt-install spin gcc libc6-dev
-	RESPLOCK_THOROUGH=1 $(BIN)/python -m pytest -n 0 -q -s --timeout 0 tests/spec $(ARGS)
+	RESPLOCK_THOROUGH=1 $(SERIAL_PYTEST) -q -s --timeout 0 tests/spec $(ARGS)
 
 safety: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis || true
@@ -230,10 +231,10 @@ compat: $(DEV_READY) $(COMPILED)
 	$(if $(ARGS),,$(MAKE) recipes conformance)
 
 recipes: $(DEV_READY) $(COMPILED)
-	$(BIN)/python -m pytest -n 0 -o python_files='recipe_*.py' tests/recipes $(ARGS)
+	$(SERIAL_PYTEST) --tier=recipes $(ARGS)
 
 conformance: $(DEV_READY) $(COMPILED)
-	$(BIN)/python -m pytest -n 0 tests/conformance/conformance_clients.py tests/conformance/conformance_faults.py $(ARGS)
+	$(SERIAL_PYTEST) --tier=conformance $(ARGS)
 
 redis-suites: $(DEV_READY)
 	$(BIN)/python -m tests.compat.redis_suites $(ARGS)
@@ -244,7 +245,7 @@ packages: $(DEV_READY) $(OPTIMIZED)
 test-packages: packages
 	@scripts/fetch-redis
 	$(PYTEST) tests/differential tests/test_compiled.py
-	RESPLOCK_THOROUGH=1 $(BIN)/python -m pytest -n 0 tests/packages/test_*.py tests/packages/real_builds.py
+	$(SERIAL_PYTEST) --tier=all tests/packages
 	@scripts/test-packages
 
 BENCHMARKS := $(addprefix bench-,figures deployed contention release scaling far layouts failover stability waiting extras history)

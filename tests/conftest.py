@@ -21,20 +21,12 @@ settings.register_profile(
 settings.register_profile("thorough", settings.get_profile("default"), max_examples=20_000)
 settings.load_profile("default")
 
-_REDIS_FIXTURES = {"redis", "real_redis", "redis_with_keys", "oracle"}
+pytest_plugins = ["tests.framework.tiers", "tests.framework.timing"]
 
 
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
     """Use one more worker than there are cores, because many tests wait for an election or a process."""
     return len(os.sched_getaffinity(0)) + 1
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark the tests that use a fixture which starts redis-server."""
-    for item in items:
-        if _REDIS_FIXTURES & set(getattr(item, "fixturenames", ())):
-            item.add_marker(pytest.mark.needs_redis)
 
 
 @pytest.fixture(scope="module")

@@ -38,7 +38,7 @@ the models.
 """
 
 
-@pytest.mark.rare
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("suite", SUITES.values(), ids=SUITES)
 def test_compiled_build_passes_unit_tests(suite: tuple[str, ...]) -> None:

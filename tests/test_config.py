@@ -18,6 +18,8 @@ from resplock.cli.serve import serve
 from resplock.config import Settings, resolve_settings
 from resplock.errors import ConfigError
 
+pytestmark = pytest.mark.fast
+
 THREE = "n1=10.0.0.1:7379,n2=10.0.0.2:7379@9000,n3=[::1]:7379"
 
 

@@ -17,6 +17,8 @@ from resplock.cli import main
 from resplock.resp.commands import find_by_full_name
 from resplock.resp.commands.server_commands import MUTABLE_PARAMETERS
 
+pytestmark = pytest.mark.fast
+
 ROOT = Path(__file__).parents[1]
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), *ROOT.glob("tests/**/*.md")])
 LINK = re.compile(r"(?<!!)\[(?:[^\]\\]|\\.)*\]\(([^)\s]+)\)")

@@ -11,6 +11,8 @@ import pytest
 
 from resplock import installation
 
+pytestmark = pytest.mark.fast
+
 ROOT = Path(__file__).parent.parent
 METADATA = """Name: resplock
 Requires-Dist: click>=8.1

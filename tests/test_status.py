@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from resplock.cli.status import table
 from resplock.cluster_status import ClusterStatus, NodeStatuses, StatusUnavailable
+
+pytestmark = pytest.mark.fast
 
 MEMBERS = [
     {"id": f"n{number}", "address": f"10.0.0.{number}:7379", "is_voter": 1} for number in (1, 2, 3)

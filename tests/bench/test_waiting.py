@@ -25,7 +25,7 @@ from bench.waiting import (
     run_lockbench,
 )
 
-pytestmark = pytest.mark.rare
+pytestmark = pytest.mark.slow
 
 
 def value_of(lines: list[Measurement], what: str) -> float:

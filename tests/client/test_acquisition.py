@@ -29,6 +29,8 @@ from tests.client.fakes import (
     renewed,
 )
 
+pytestmark = pytest.mark.fast
+
 TRY = "LOCK.ACQUIRE lock me TTL 30000 REQUEST"
 WAIT = "LOCK.ACQUIRE lock me TTL 30000 WAIT"
 CANCEL = "LOCK.CANCEL lock me REQUEST"

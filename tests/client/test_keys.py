@@ -20,6 +20,8 @@ import pytest
 
 from resplock.client.decorator.keys import compile_key
 
+pytestmark = pytest.mark.fast
+
 
 class Order:
     id = 7

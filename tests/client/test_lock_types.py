@@ -17,7 +17,7 @@ from tests.framework.process import ServerProcess
 from tests.framework.waiting import DEADLINE_S, eventually
 from tests.framework.wire import by_field
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.fast, pytest.mark.e2e]
 
 
 class TestSemaphore:

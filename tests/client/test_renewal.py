@@ -29,6 +29,8 @@ from tests.client.fakes import (
     renewed,
 )
 
+pytestmark = pytest.mark.fast
+
 RELEASE = f"LOCK.RELEASE lock me VERSION {VERSION}"
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.conformance import benchmark
 
-pytestmark = [pytest.mark.e2e, pytest.mark.rare, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 def test_benchmark_reports_connections_cpu_and_memory() -> None:

@@ -10,6 +10,8 @@ import pytest
 
 from tests.framework import forking, process
 
+pytest_plugins = ["tests.framework.tiers", "tests.framework.timing"]
+
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--server-python", required=True, help="the interpreter that runs the servers")

@@ -11,6 +11,6 @@ machines that each have their own systemd, file system and address. site.py runs
 ACL users and accepts only TLS. The applications in programs.py detect a lock that is granted twice or lost,
 and record all errors.
 
-`make drills` runs all drills, and `make test-all` runs those in test_*.py. Operator drills need root and
+`make drills` runs all drills, and `make test-all` runs a few short ones. Operator drills need root and
 systemd.
 """

@@ -1,4 +1,4 @@
-"""A short disk drill, on very small file systems. drill_disk.py has the full one."""
+"""A short disk drill, on very small file systems. test_disk_full.py has the full one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A short memory drill, with a small `maxmemory`. drill_memory.py has the full one."""
+"""A short memory drill, with a small `maxmemory`. test_memory_full.py has the full one."""
 
 from __future__ import annotations
 

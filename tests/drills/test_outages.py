@@ -1,4 +1,4 @@
-"""Nodes are killed while clients modify every data type. drill_outages.py is the long version."""
+"""Nodes are killed while clients modify every data type. test_outages_full.py is the long version."""
 
 from __future__ import annotations
 

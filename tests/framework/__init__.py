@@ -39,4 +39,9 @@ Checks:
     histories         records histories of commands under load, and checks their linearizability
     beliefs           checks that no two clients believe that they hold conflicting locks
     belief_reader     derives those beliefs from commands and replies
+
+pytest plugins:
+
+    tiers             puts each test in one tier, and adds `--tier`
+    timing            runs the tests that measure wall-clock time alone
 """

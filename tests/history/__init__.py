@@ -9,5 +9,5 @@ campaign.py    the sequence of activities, faults and questions
 service.py     a program with a default client, which freezes while it holds a lock
 pauses.py      runs such services on a busy cluster, and compares the overlaps with their journals
 mutants.py     incorrect servers that the checker must detect
-java_libraries.py  late attempts and shortened TTLs of ShedLock and Redisson
+test_java_libraries.py  late attempts and shortened TTLs of ShedLock and Redisson
 """

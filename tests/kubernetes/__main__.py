@@ -16,7 +16,7 @@ HERE = Path(__file__).parent
 _PYTEST = (
     *(sys.executable, "-m", "pytest", "-x", "-v", "-s", "--timeout=3600"),
     *("-n", "4", "--dist=loadfile"),  # the modules mostly wait, each in its own namespace
-    *("-o", "python_files=drill_*.py", "-o", f"testpaths={HERE}"),
+    *("--tier=kubernetes", "-o", f"testpaths={HERE}"),
 )
 
 

@@ -1,4 +1,4 @@
-"""The drill's checker. drill_recovery.py also runs it against a broken installation."""
+"""The drill's checker. test_recovery.py also runs it against a broken installation."""
 
 from __future__ import annotations
 

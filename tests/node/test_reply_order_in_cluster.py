@@ -120,7 +120,7 @@ def test_redirect_does_not_overtake_rejection_behind_lost_disconnect():
     check_walk(steps, redirects=True)
 
 
-@pytest.mark.rare
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("redirects", [False, True])
 def test_replies_match_commands_in_random_walks(redirects):

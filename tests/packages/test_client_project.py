@@ -9,7 +9,7 @@ import pytest
 
 from tests.packages.machine import ROOT, Machine, commit, copy_sources
 
-pytestmark = [pytest.mark.rare, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 APPLICATION_TEST = """
 import importlib.util, resplock

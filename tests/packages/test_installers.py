@@ -1,12 +1,11 @@
 """pip, pipx and uv install the build that was asked for, and the commands that resplock suggests work.
 
-The compiled build is cut down to one small module. `make test-packages` tests every installer and source.
+The compiled build is cut down to one small module.
 """
 
 from __future__ import annotations
 
 import json
-import os
 import re
 import socket
 import subprocess
@@ -19,7 +18,7 @@ import pytest
 from tests.framework.process import ServerProcess
 from tests.packages.machine import Machine, commit, copy_sources
 
-pytestmark = [pytest.mark.rare, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.packages, pytest.mark.timeout(1200)]
 
 INSTALLERS = {
     "pip": "pip install",
@@ -34,14 +33,7 @@ SOURCES = {
     "commit": ("'resplock @ {url}@{commit}'", "'resplock @ {url}@{commit}#subdirectory=compiled'"),
 }
 """The arguments that select the pure-Python and the compiled build. pip caches the wheel of a commit."""
-IS_THOROUGH = bool(os.environ.get("RESPLOCK_THOROUGH"))
-thorough = pytest.mark.skipif(not IS_THOROUGH, reason="`make test-packages` runs it")
-CASES = [
-    (installer, source)
-    for installer in INSTALLERS
-    for source in SOURCES
-    if IS_THOROUGH or (installer, source) == ("pip", "commit")
-]
+CASES = [(installer, source) for installer in INSTALLERS for source in SOURCES]
 CUT_DOWN = """
 GROUPS = {{"trial": ("glob.py",)}}
 with open({counter!r}, "a") as counter:
@@ -51,10 +43,8 @@ if __name__ =="""
 
 
 @pytest.fixture(scope="module")
-def tools(tmp_path_factory: pytest.TempPathFactory) -> Path | None:
-    """The directory of the latest pipx and uv, if any test needs them."""
-    if not IS_THOROUGH:
-        return None
+def tools(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The directory of the latest pipx and uv."""
     venv = tmp_path_factory.mktemp("tools")
     subprocess.run([sys.executable, "-m", "venv", venv], check=True)
     subprocess.run([venv / "bin" / "pip", "install", "-q", "pipx", "uv"], check=True)
@@ -68,7 +58,7 @@ def installer() -> str:
 
 
 @pytest.fixture
-def machine(tmp_path: Path, tools: Path | None, installer: str) -> Machine:
+def machine(tmp_path: Path, tools: Path, installer: str) -> Machine:
     machine = Machine(tmp_path, tools=tools)
     machine.env["PIPX_DEFAULT_BACKEND"] = "uv" if installer == "pipx-uv" else "pip"
     return machine
@@ -143,14 +133,12 @@ def test_installer_switches_between_pure_and_compiled_builds(
 
     machine.run(plain)
     assert machine.build().endswith("pure Python")
-    if IS_THOROUGH:
-        machine.run(compiled)
-        assert machine.build().endswith("compiled")
-        assert compilations() - before <= 2 * builds_max
+    machine.run(compiled)
+    assert machine.build().endswith("compiled")
+    assert compilations() - before <= 2 * builds_max
     assert machine.run(f"git -C {clone} status --porcelain") == ""
 
 
-@thorough
 @pytest.mark.parametrize("installer", INSTALLERS)
 def test_suggested_commands_upgrade_client_package_to_console(
     installer: str, machine: Machine, clone: Path
@@ -169,7 +157,6 @@ def test_suggested_commands_upgrade_client_package_to_console(
         assert "cannot listen" in machine.attempt(console).stdout
 
 
-@thorough
 @pytest.mark.parametrize("directory", ["", "compiled"])
 def test_uv_rebuilds_a_clone_after_a_commit(directory: str, machine: Machine, clone: Path) -> None:
     commit(clone)
@@ -180,7 +167,6 @@ def test_uv_rebuilds_a_clone_after_a_commit(directory: str, machine: Machine, cl
     assert machine.build() == f"commit {revision[:7]}, {build}"
 
 
-@thorough
 def test_sdist_contains_both_builds(machine: Machine, clone: Path) -> None:
     revision = commit(clone)
     machine.run(f"uv build --sdist --out-dir dist {clone} && pip install dist/*.tar.gz")
@@ -189,7 +175,6 @@ def test_sdist_contains_both_builds(machine: Machine, clone: Path) -> None:
     assert machine.build() == f"commit {revision[:7]}, compiled"
 
 
-@thorough
 def test_compiled_build_fails_on_type_error_or_editable(machine: Machine, clone: Path) -> None:
     (clone / "resplock" / "glob.py").write_text("count: int = 'text'\n")
     for arguments, message in (("", "glob.py:1: error"), ("--editable", "cannot be editable")):

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.packages.machine import ROOT
-from tests.packages.real_builds import VERSIONS
+from tests.packages.test_real_builds import VERSIONS
 
 UNSUPPORTED = {
     "too old": "sys.version_info = (3, 10, 0)",

@@ -8,7 +8,7 @@
     dapr.go       uses Dapr's lock component
     provider.go   a Terraform provider that creates test resources
 
-recipe_languages.py tests the programs in examples/ for other languages.
+test_languages.py tests the programs in examples/ for other languages.
 
 `make recipes` and `make compat` run these tests. They use the installed tools, or else fetch them from
 package registries and conda-forge. If a tool is unavailable, its recipe is skipped with a reason.

@@ -17,6 +17,8 @@ from resplock.resp.oversized import Oversized
 from resplock.resp.parser import ARGC_BY_HEADER, Parser, take_canonical
 from tests.resp.test_parser import Commands, array, bytewise, parse, take_all
 
+pytestmark = pytest.mark.standard
+
 
 class ExactParser(Parser):
     """The reference parser, with all fast paths disabled."""

@@ -1,12 +1,11 @@
 """The campaign detects real servers with a bug, and accepts the correct server under the same faults.
 
-By default, each mutant meets only the one fault that exposes it. With RESPLOCK_THOROUGH=1, as
-in `make test-checkers`, each also has to fail the shortest run of the command line.
+Each mutant meets the one fault that exposes it. In `make test-checkers`, each also has to fail the shortest
+run of the command line.
 """
 
 from __future__ import annotations
 
-import os
 import re
 import subprocess
 import sys
@@ -24,7 +23,7 @@ from tests.safety.resplock_nodes import ResplockNodes
 from tests.safety.results import Round, SystemResult
 from tests.safety.rounds import NODE_IDS, RoundRunner
 
-pytestmark = [pytest.mark.e2e, pytest.mark.rare, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(600)]
 
 FIRST_ROUND = next(faults.plans(seed=1))
 ANY_FAULT = Fault("pause", "follower", 12.0)
@@ -86,13 +85,12 @@ def test_first_round_on_correct_server_passes_and_covers_every_workload(tmp_path
     assert list(tmp_path.rglob(disks.IMAGE_NAME)) == []
 
 
-if os.environ.get("RESPLOCK_THOROUGH"):
-
-    @pytest.mark.parametrize("mutant", MUTANTS)
-    def test_shortest_campaign_with_mutant_exits_with_status_1(mutant: str, tmp_path: Path) -> None:
-        require_faults(FIRST_ROUND._replace(faults=EXPOSED_BY[mutant][:1]))
-        options = f"--mutant={mutant}", "--minutes=0.01", f"--output={tmp_path}"
-        words = [sys.executable, "-m", "tests.safety", *options]
-        done = subprocess.run(words, cwd=Path(__file__).parents[2], capture_output=True, text=True)
-        assert done.returncode == verdict.VIOLATION, done.stdout + done.stderr
-        assert re.search(EXPOSED_BY[mutant][1], done.stdout), done.stdout
+@pytest.mark.checkers
+@pytest.mark.parametrize("mutant", MUTANTS)
+def test_shortest_campaign_with_mutant_exits_with_status_1(mutant: str, tmp_path: Path) -> None:
+    require_faults(FIRST_ROUND._replace(faults=EXPOSED_BY[mutant][:1]))
+    options = f"--mutant={mutant}", "--minutes=0.01", f"--output={tmp_path}"
+    words = [sys.executable, "-m", "tests.safety", *options]
+    done = subprocess.run(words, cwd=Path(__file__).parents[2], capture_output=True, text=True)
+    assert done.returncode == verdict.VIOLATION, done.stdout + done.stderr
+    assert re.search(EXPOSED_BY[mutant][1], done.stdout), done.stdout

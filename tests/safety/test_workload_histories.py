@@ -1,11 +1,10 @@
 """The checkers on short histories of lock types, retries, queues and string keys.
 
-With RESPLOCK_THOROUGH=1, as in `make test-checkers`, porcupine must reach each verdict too.
+In `make test-checkers`, porcupine must reach each verdict too.
 """
 
 from __future__ import annotations
 
-import os
 from dataclasses import replace
 from math import inf
 from typing import Any
@@ -17,8 +16,7 @@ from tests.safety import checking
 
 pytestmark = pytest.mark.timeout(400)  # Go may have to fetch and compile porcupine first
 
-USES_PORCUPINE = bool(os.environ.get("RESPLOCK_THOROUGH"))
-REJECTED = "porcupine and the built-in checker" if USES_PORCUPINE else "the built-in checker"
+REJECTED = "the built-in checker"
 TWICE = "a retry was executed twice"
 
 
@@ -32,14 +30,19 @@ def grant(invoked: float, owner: str, token: int, **fields: Any) -> Command:
     return at(invoked, owner, "ACQUIRE", "granted", token, **fields)
 
 
-def violations(commands: list[Command]) -> list[str]:
+@pytest.fixture(params=["built-in", pytest.param("porcupine", marks=pytest.mark.checkers)])
+def uses_porcupine(request: pytest.FixtureRequest) -> bool:
+    return request.param == "porcupine"
+
+
+def violations(commands: list[Command], uses_porcupine: bool) -> list[str]:
     """Check the commands, each on its own connection, and return the prefix of each violation."""
     commands = [replace(each, connection=number) for number, each in enumerate(commands)]
     history = History({}, commands, {}, is_complete=False)
-    result = checking.check(history, uses_porcupine=USES_PORCUPINE)
+    result = checking.check(history, uses_porcupine=uses_porcupine)
     assert not result.undecided
     if not result.violations:
-        assert (result.accepted_by_built_in, result.accepted_by_porcupine) == (1, USES_PORCUPINE)
+        assert (result.accepted_by_built_in, result.accepted_by_porcupine) == (1, uses_porcupine)
     return [each.partition(":")[0] for each in result.violations]
 
 
@@ -112,11 +115,13 @@ INVALID = {
 
 
 @pytest.mark.parametrize("name", VALID)
-def test_valid_history_is_accepted(name: str) -> None:
-    assert violations(VALID[name]) == []
+def test_valid_history_is_accepted(name: str, uses_porcupine: bool) -> None:
+    assert violations(VALID[name], uses_porcupine) == []
 
 
 @pytest.mark.parametrize("name", INVALID)
-def test_invalid_history_is_rejected(name: str) -> None:
+def test_invalid_history_is_rejected(name: str, uses_porcupine: bool) -> None:
     commands, expected = INVALID[name]
-    assert violations(commands) == [expected]
+    if uses_porcupine and expected == REJECTED:
+        expected = f"porcupine and {REJECTED}"
+    assert violations(commands, uses_porcupine) == [expected]

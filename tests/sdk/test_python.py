@@ -11,7 +11,7 @@ from tests.framework.process import ServerProcess
 from tests.packages.machine import ROOT, Machine, commit, copy_sources
 from tests.sdk.readme import block
 
-pytestmark = [pytest.mark.rare, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 README = ROOT / "client" / "README.md"
 PYPROJECT = """

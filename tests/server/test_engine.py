@@ -30,6 +30,8 @@ from tests.framework.waiting import eventually
 from tests.node.servers import Server
 from tests.server.fakes import FakeLoop
 
+pytestmark = pytest.mark.fast
+
 NAME = lock_name(0, b"a")
 
 

@@ -37,6 +37,8 @@ from tests.sim.simulation import Simulation
 from tests.sim.workloads.acquire_options import wait_us
 from tests.state.string_model import RELEASE
 
+pytestmark = pytest.mark.fast
+
 A, B = lock_name(0, b"a"), lock_name(0, b"b")
 
 

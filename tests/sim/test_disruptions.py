@@ -15,6 +15,8 @@ from tests.sim.knobs import Knobs
 from tests.sim.mutants.mutation import QUEUES
 from tests.sim.simulation import Simulation
 
+pytestmark = pytest.mark.fast
+
 DISRUPTIONS = {"flap": 300 * MS, "election": 700 * MS, "partition": 2 * S, "transfer": 1 * S}
 
 

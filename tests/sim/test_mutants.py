@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import os
 import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -15,8 +14,8 @@ from tests.sim.mutants.search import find, recorded_seeds
 from tests.sim.simulation import Simulation
 
 MUTANTS_MIN = 150
-SLICES = 1 if os.environ.get("RESPLOCK_THOROUGH") else 8
-"""Of so many mutants, one is tried here. `make test-checkers` tries all."""
+SLICES = 8
+"""CI runs one in this many mutants. `make test-checkers` runs all."""
 CAUGHT = recorded_seeds()
 
 
@@ -30,9 +29,11 @@ def _worlds() -> Iterator[tuple[str, int, int]]:
         yield last, CAUGHT[last].seed, CAUGHT[last].at_us
 
 
-def some(names: Iterable[str]) -> list[str]:
-    """Select a slice by a hash of each name, so that adding a mutant does not change the others."""
-    return [name for name in names if zlib.crc32(name.encode()) % SLICES == 0]
+def sliced(name: str, *values: int) -> object:
+    """Choose the tier by a hash of each name, so that adding a mutant does not change the others."""
+    return pytest.param(
+        name, *values, marks=pytest.mark.checkers if zlib.crc32(name.encode()) % SLICES else ()
+    )
 
 
 def test_every_mutant_has_seed_and_docstring() -> None:
@@ -41,7 +42,7 @@ def test_every_mutant_has_seed_and_docstring() -> None:
     assert all(mutant.patch.__doc__ for mutant in MUTANTS.values())
 
 
-@pytest.mark.parametrize("name", some(MUTANTS))
+@pytest.mark.parametrize("name", [sliced(name) for name in MUTANTS])
 def test_mutant_is_detected_by_recorded_seed(name: str) -> None:
     caught = find(name)
     assert caught, f"nobody noticed: {MUTANTS[name].patch.__doc__}"
@@ -49,9 +50,7 @@ def test_mutant_is_detected_by_recorded_seed(name: str) -> None:
         assert own_error not in caught.violation, "the code has changed, and the bug has not"
 
 
-@pytest.mark.parametrize(
-    ("name", "seed", "until_us"), [each for each in _worlds() if some(each[:1])]
-)
+@pytest.mark.parametrize(("name", "seed", "until_us"), [sliced(*each) for each in _worlds()])
 def test_recorded_seed_passes_without_mutant(name: str, seed: int, until_us: int) -> None:
     assert Simulation(seed, knobs=knobs_for(name, seed)).run(until_us).violation == ""
 

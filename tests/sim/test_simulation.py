@@ -40,6 +40,7 @@ SLICE = (1, 2, 3, 4, 6, 7, 8, 10, 12, 70560)
 of another one's lock."""
 
 
+@pytest.mark.fast
 @pytest.mark.parametrize("seed", SLICE)
 def test_seed_violates_no_invariant(seed: int) -> None:
     report = simulate(seed)
@@ -53,7 +54,7 @@ def test_script_may_get_busy_after_backlog_of_scripts_that_fail_to_compile() -> 
     assert simulate(466342179862).violation == ""
 
 
-@pytest.mark.rare
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_waiter_may_get_in_doubt_from_node_that_catches_up_through_tiny_window() -> None:
     """A wiped node gets 1,600 bytes per tick, and is still 1,000 log indexes behind after 30 seconds."""
@@ -105,12 +106,12 @@ def test_script_load_may_get_busy_after_backlog_of_scripts() -> None:
     assert Simulation(121738618925).run(11 * S).violation == ""
 
 
-@pytest.mark.rare
+@pytest.mark.slow
 def test_operator_trusts_diverged_node_that_is_left_as_only_voter() -> None:
     assert simulate(121738618680).violation == ""
 
 
-@pytest.mark.rare
+@pytest.mark.slow
 def test_resync_follows_catch_up_of_slow_replica() -> None:
     assert simulate(121738618893).violation == ""
 

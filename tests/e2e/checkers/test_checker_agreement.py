@@ -7,7 +7,6 @@ every test with faults; see `cluster_load`.
 
 from __future__ import annotations
 
-import os
 import random
 import shutil
 from collections.abc import Callable, Iterator
@@ -43,7 +42,7 @@ def outsider() -> Judge:
     return porcupine.check
 
 
-@pytest.fixture(params=["ours", "porcupine"] if os.environ.get("RESPLOCK_THOROUGH") else ["ours"])
+@pytest.fixture(params=["ours", pytest.param("porcupine", marks=pytest.mark.checkers)])
 def judge(request: pytest.FixtureRequest) -> Judge:
     return check if request.param == "ours" else request.getfixturevalue("outsider")
 
@@ -117,7 +116,7 @@ def test_history_with_injected_violation_is_rejected(judge: Judge, fault: str) -
         judge(PLANTED[fault])
 
 
-@pytest.mark.rare
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_checkers_agree_on_forged_replies(outsider: Judge, seed: int) -> None:
     found = simulated(seed)

@@ -71,8 +71,8 @@ def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
     "series",
     [
         "3.9",
-        pytest.param("3.10", marks=pytest.mark.rare),
-        pytest.param(f"3.{sys.version_info.minor}", marks=pytest.mark.rare),
+        pytest.param("3.10", marks=pytest.mark.slow),
+        pytest.param(f"3.{sys.version_info.minor}", marks=pytest.mark.slow),
     ],
 )
 def test_client_package_works_without_server_package(

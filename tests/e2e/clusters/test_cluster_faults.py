@@ -37,6 +37,7 @@ def trial(cluster: Cluster) -> Trial:
     return Trial(cluster, random.Random(SEED))
 
 
+@pytest.mark.fast
 class TestKill9:
     def test_grants_resume_after_leader_is_killed(self, cluster: Cluster, trial: Trial) -> None:
         with trial.load() as load:

@@ -85,7 +85,7 @@ def transfer(cluster: Cluster, id: str) -> bool:
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
-    "priorities", [(0, 1, 0), pytest.param((1, 2, 1), marks=pytest.mark.rare)], ids=str
+    "priorities", [(0, 1, 0), pytest.param((1, 2, 1), marks=pytest.mark.slow)], ids=str
 )
 def test_leadership_moves_under_load_without_errors(
     make_cluster: MakeCluster, priorities: tuple[int, int, int]
@@ -155,7 +155,7 @@ def net() -> Iterator[network.Network]:
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize(
     "old",
-    [None, *(pytest.param(id, marks=pytest.mark.rare) for id in ("n1", "n2", "n3"))],
+    [None, *(pytest.param(id, marks=pytest.mark.slow) for id in ("n1", "n2", "n3"))],
     ids=["same-release", "old-target", "old-leader", "old-follower"],
 )
 def test_transfer_waits_until_target_reaches_every_voter(

@@ -409,7 +409,7 @@ def _assert_overlap_is_drawn(page: Page) -> None:
 
 
 @pytest.mark.timeout(180)
-@pytest.mark.parametrize("release", [None, pytest.param("0.5.0", marks=pytest.mark.rare)])
+@pytest.mark.parametrize("release", [None, pytest.param("0.5.0", marks=pytest.mark.slow)])
 def test_incidents_page_and_search_lead_to_overlap(
     make_server: MakeServer, tmp_path: Path, page: Page, release: str | None
 ) -> None:

@@ -154,7 +154,7 @@ def client_hello(context: ssl.SSLContext) -> bytes:
     return outgoing.read()
 
 
-@pytest.mark.rare
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_2000_concurrent_handshakes_cause_no_election(
     make_cluster: MakeCluster, tls_ports: dict[str, int], client: Connect

@@ -27,7 +27,7 @@ from tests.node.servers import Caller
 from tests.server.clients.test_affected_keys import Teams
 from tests.server.fakes import FakeServer, ask
 
-pytestmark = pytest.mark.rare
+pytestmark = pytest.mark.slow
 
 SCRIPT = "redis.call('set',KEYS[1],1);redis.call('set',ARGV[1],1)"
 SHA = sha1(SCRIPT.encode()).hexdigest()

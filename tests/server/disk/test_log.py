@@ -35,6 +35,8 @@ from tests.server.disk.tools import (
     take_snapshot,
 )
 
+pytestmark = pytest.mark.fast
+
 
 @pytest.fixture
 def path(tmp_path: Path) -> Path:

@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from resplock.raft.entries import Entry, EntryKind, HardState
 from resplock.server.disk import records, snapshot_files
 from resplock.server.disk.datadir import DataDirectory, encode_identity
@@ -14,6 +16,8 @@ from resplock.server.disk.vote_and_mark import (
     encode_vote,
 )
 from tests.server.disk.tools import NODE, meta_at, take_snapshot
+
+pytestmark = pytest.mark.fast
 
 
 def test_entry_format_1() -> None:

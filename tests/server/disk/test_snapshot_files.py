@@ -12,6 +12,8 @@ from resplock.server.disk import snapshot_files
 from resplock.server.disk.snapshot_files import SnapshotWriter
 from tests.server.disk.tools import flip, meta_at, take_snapshot
 
+pytestmark = pytest.mark.fast
+
 CHUNKS = [b"first", b"x" * 1000, b"\0", b"last" * 50]
 
 

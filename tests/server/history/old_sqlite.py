@@ -1,6 +1,6 @@
 """Detect SQL that SQLite 3.26 lacks, on any newer SQLite.
 
-tests/packages/real_builds.py runs the history's tests on the real library.
+tests/packages/test_real_builds.py runs the history's tests on the real library.
 """
 
 from __future__ import annotations

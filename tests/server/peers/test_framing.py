@@ -12,6 +12,8 @@ from hypothesis import strategies as st
 from resplock.raft.messages import PeerError
 from resplock.server.peers.framing import FrameDecoder, frame
 
+pytestmark = pytest.mark.fast
+
 payloads = st.lists(st.binary(min_size=1, max_size=200), max_size=20)
 
 

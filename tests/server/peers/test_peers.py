@@ -18,6 +18,8 @@ from resplock.server.peers import links
 from resplock.server.peers.handshake import ConnectionKind
 from tests.server.peers.nodes import Node, eventually, nodes, on_uvloop
 
+pytestmark = pytest.mark.fast
+
 
 @on_uvloop
 async def test_members_link_and_exchange_messages() -> None:

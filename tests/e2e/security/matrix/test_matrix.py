@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 from functools import cache
 from itertools import combinations
@@ -37,9 +36,11 @@ IMPOSSIBLE_PAIRS = {
         for value in (Login.DEFAULT, Login.ANONYMOUS, Source.SETTING, Source.FIRST_FILE)
     ],
 }
-IS_THOROUGH = bool(os.environ.get("RESPLOCK_THOROUGH"))
 CONTROL_CASES = [each.case for each in MUTANTS.values()]
-CASES = list(dict.fromkeys([*PAIRWISE, *CONTROL_CASES])) if IS_THOROUGH else SLICE
+CASES = [
+    pytest.param(case, marks=() if case in SLICE else pytest.mark.access)
+    for case in dict.fromkeys([*SLICE, *PAIRWISE, *CONTROL_CASES])
+]
 
 Run = Callable[..., list[str]]
 
@@ -75,7 +76,7 @@ def test_revocation_holds(run: Run, case: Case) -> None:
     assert run(case) == []
 
 
-@pytest.mark.rare
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MUTANTS)
 def test_matrix_detects_mutant(run: Run, name: str) -> None:
     mutant = MUTANTS[name]

@@ -1,0 +1,41 @@
+"""Locks never block other greenlets, whenever gevent or eventlet patches the standard library."""
+
+from __future__ import annotations
+
+import itertools
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.compat.fetching import fetch
+from tests.deployments.servers import GREENLETS
+from tests.framework.process import ServerProcess, environment
+
+pytestmark = [
+    pytest.mark.deployments,
+    pytest.mark.e2e,
+    pytest.mark.timeout(600),  # the first run downloads the libraries
+]
+
+
+@pytest.mark.parametrize(
+    ("library", "moment"),
+    [
+        *itertools.product(["gevent", "eventlet"], ["before_import", "after_import", "after_use"]),
+        ("gevent", "while_held"),  # eventlet's primitives cannot be shared with a native thread
+    ],
+)
+def test_locks_work_after_patch(server: ServerProcess, library: str, moment: str) -> None:
+    program = Path(__file__).parent / "app" / "greenlets.py"
+    result = subprocess.run(
+        [sys.executable, program, library, moment, str(server.port)],
+        env=environment({"PYTHONPATH": str(fetch(GREENLETS).packages)}),
+        capture_output=True,
+        text=True,
+        timeout=90,
+    )
+    sys.stderr.write(result.stderr)  # pytest shows it if the test fails
+    assert result.returncode == 0
+    assert "Traceback" not in result.stderr
