@@ -24,14 +24,22 @@ from pathlib import Path
 from subprocess import PIPE
 from typing import Any, Self, TypeAlias
 
-from bench.cluster import RaftCluster, resplock_of
-from bench.dataset import COMPILED_CLUSTER, COMPILED_SINGLE, REDIS, Dataset
-from bench.etcd import Etcdbench
-from bench.lockbench import REDIS_PY, REDISSON, Lockbench, parse_point, parse_points, parse_result
-from bench.peer import ExternalServer, parse_peer
+from bench.clients.lockbench import (
+    REDIS_PY,
+    REDISSON,
+    Lockbench,
+    parse_point,
+    parse_points,
+    parse_result,
+)
+from bench.output.dataset import COMPILED_CLUSTER, COMPILED_SINGLE, REDIS, Dataset
+from bench.output.report import POINTS, Point, Report, Run, ratios_of
+from bench.output.terminal import progress, report_failures
 from bench.publish import DATA
-from bench.report import POINTS, Point, Report, Run, ratios_of
-from bench.servers import (
+from bench.systems.cluster import RaftCluster, resplock_of
+from bench.systems.etcd import Etcdbench
+from bench.systems.peer import ExternalServer, parse_peer
+from bench.systems.servers import (
     BenchError,
     Redis,
     Server,
@@ -39,7 +47,6 @@ from bench.servers import (
     data_parent,
     report_header,
 )
-from bench.terminal import progress, report_failures
 
 Measured: TypeAlias = Server | RaftCluster[Any] | ExternalServer
 SETTLE_S = 1.1

@@ -22,13 +22,14 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
-from bench import dataset, figures, publish
+from bench import figures, publish
+from bench.clients.lockbench import OFFICIAL_CLIENTS, REDIS_PY, parse_points
 from bench.compare import SETTLE_S, Measured, RunningLoad, take_turns
-from bench.dataset import Dataset
-from bench.lockbench import OFFICIAL_CLIENTS, REDIS_PY, parse_points
-from bench.report import Point, Run
-from bench.security import Security
-from bench.servers import SPARE_FILES, BenchError, benchmark, data_parent, raise_file_limit
+from bench.output import dataset
+from bench.output.dataset import Dataset
+from bench.output.report import Point, Run
+from bench.systems.security import Security
+from bench.systems.servers import SPARE_FILES, BenchError, benchmark, data_parent, raise_file_limit
 
 WORKLOADS: dict[str, tuple[str, ...]] = {
     dataset.REDIS: REDIS_PY,

@@ -36,8 +36,9 @@ from typing import NamedTuple
 
 import redis
 
-from bench.report import confidence_interval
-from bench.servers import (
+from bench.output.report import confidence_interval
+from bench.output.terminal import progress
+from bench.systems.servers import (
     BenchError,
     Redis,
     Resplock,
@@ -47,7 +48,6 @@ from bench.servers import (
     report_header,
     stop_on_sigterm,
 )
-from bench.terminal import progress
 from resplock.cli.certs import DevCertificates
 from resplock.cli.dev_certificates import make_certificates
 

@@ -31,11 +31,11 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from bench.client import Client, checked, encode
-from bench.cluster import Cluster, Member, RaftCluster
-from bench.load import GRANTED, Load, Workload, longest_gap
-from bench.servers import BenchError, benchmark, data_parent, report_header
-from bench.terminal import bar, percentile, progress, report_failures
+from bench.clients.client import Client, checked, encode
+from bench.clients.load import GRANTED, Load, Workload, longest_gap
+from bench.output.terminal import bar, percentile, progress, report_failures
+from bench.systems.cluster import Cluster, Member, RaftCluster
+from bench.systems.servers import BenchError, benchmark, data_parent, report_header
 
 LOAD_BEFORE_S = (0.2, 0.7)
 """The range of the load duration before the fault. It is random so that the fault can occur at any point

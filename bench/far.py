@@ -15,12 +15,12 @@ import subprocess
 import sys
 from pathlib import Path
 
-from bench.cluster import Cluster, Node
-from bench.lockbench import Lockbench, parse_points, parse_result
-from bench.report import Point
-from bench.servers import BenchError, benchmark, data_parent, report_header
-from bench.slow_links import SlowLinks
-from bench.terminal import progress
+from bench.clients.lockbench import Lockbench, parse_points, parse_result
+from bench.output.report import Point
+from bench.output.terminal import progress
+from bench.systems.cluster import Cluster, Node
+from bench.systems.servers import BenchError, benchmark, data_parent, report_header
+from bench.systems.slow_links import SlowLinks
 
 NODES = 3
 

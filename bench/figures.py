@@ -28,16 +28,19 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from bench import dataset, etcd, publish, redisraft
-from bench.cluster import RaftCluster, resplock_of
+from bench import publish
+from bench.clients.load import Load, Workload
+from bench.clients.lockbench import REDIS_PY, Lockbench, parse_points
 from bench.compare import SETTLE_S, measure, measure_point
-from bench.dataset import FAULTS, Dataset, Failover
 from bench.failover import Rounds, scenarios
-from bench.load import Load, Workload
-from bench.lockbench import REDIS_PY, Lockbench, parse_points
-from bench.report import POINTS, Point, Run
-from bench.security import Security
-from bench.servers import (
+from bench.output import dataset
+from bench.output.dataset import FAULTS, Dataset, Failover
+from bench.output.report import POINTS, Point, Run
+from bench.output.terminal import progress
+from bench.systems import etcd, redisraft
+from bench.systems.cluster import RaftCluster, resplock_of
+from bench.systems.security import Security
+from bench.systems.servers import (
     CHECKOUT,
     PURE_PYTHON,
     BenchError,
@@ -47,7 +50,6 @@ from bench.servers import (
     file_system,
     stop_on_sigterm,
 )
-from bench.terminal import progress
 from resplock.limits import ELECTION_TIMEOUT_MS_DEFAULT
 
 NODES = 3

@@ -14,8 +14,8 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from bench.results import Measurement, run
-from bench.servers import ROOT, Resplock, data_parent, output_of, report_header
+from bench.output.results import Measurement, run
+from bench.systems.servers import ROOT, Resplock, data_parent, output_of, report_header
 
 SOURCE = ROOT / "bench" / "gobench"
 METRICS = (("cycles_per_s", "lock cycles", "/s"), ("cpu_us", "CPU time per cycle", "us"))

@@ -23,9 +23,9 @@ from typing import Any
 
 import redis
 
-from bench.report import confidence_interval
-from bench.servers import BenchError, Resplock, benchmark, data_parent, report_header
-from bench.terminal import progress
+from bench.output.report import confidence_interval
+from bench.output.terminal import progress
+from bench.systems.servers import BenchError, Resplock, benchmark, data_parent, report_header
 from resplock.server.history import ranking
 from resplock.server.history.store import DAY_MS, HOUR_MS, ZONE_MS, Store
 from resplock.state.journal.records import LOST, MINUTE_MS, RANKING, RELEASED, WAITS

@@ -13,11 +13,11 @@ import sys
 import time
 from pathlib import Path
 
-from bench.client import Client
-from bench.cluster import CONVERGENCE_DEADLINE_S, Cluster, Node
+from bench.clients.client import Client
 from bench.far import NamespacedNode
-from bench.servers import BenchError, benchmark, data_parent, report_header
-from bench.slow_links import SlowLinks
+from bench.systems.cluster import CONVERGENCE_DEADLINE_S, Cluster, Node
+from bench.systems.servers import BenchError, benchmark, data_parent, report_header
+from bench.systems.slow_links import SlowLinks
 
 LAYOUTS = {
     "two sites 10 ms apart, tiebreaker n3 at 80 ms": {(1, 2): 10, (1, 3): 80, (2, 3): 80},

@@ -23,9 +23,9 @@ import redis.asyncio.lock
 import redis.lock
 
 import resplock
-from bench.results import Measurement, run
-from bench.servers import Resplock, data_parent, report_header
-from bench.terminal import progress
+from bench.output.results import Measurement, run
+from bench.output.terminal import progress
+from bench.systems.servers import Resplock, data_parent, report_header
 
 TTL_S = 30.0
 RATIO_MAX = 1.4

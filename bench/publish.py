@@ -14,10 +14,10 @@ import textwrap
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from bench import chart, dataset
-from bench.dataset import FAULTS, Dataset
-from bench.report import ratios_of
-from bench.servers import ROOT, BenchError
+from bench.output import chart, dataset
+from bench.output.dataset import FAULTS, Dataset
+from bench.output.report import ratios_of
+from bench.systems.servers import ROOT, BenchError
 
 DATA = ROOT / "docs" / "figures.json"
 DEPLOYED_DATA = ROOT / "docs" / "figures-deployed.json"

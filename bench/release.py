@@ -24,13 +24,14 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
-from bench.cluster import resplock_of
+from bench.clients.lockbench import OFFICIAL_CLIENTS, REDIS_PY, Lockbench, parse_points
 from bench.compare import SETTLE_S, Measured, RunningLoad
-from bench.lockbench import OFFICIAL_CLIENTS, REDIS_PY, Lockbench, parse_points
+from bench.output.report import POINTS, Point, Run, confidence_interval
+from bench.output.terminal import progress, report_failures
 from bench.publish import table
-from bench.report import POINTS, Point, Run, confidence_interval
-from bench.security import Security
-from bench.servers import (
+from bench.systems.cluster import resplock_of
+from bench.systems.security import Security
+from bench.systems.servers import (
     CHECKOUT,
     ROOT,
     BenchError,
@@ -39,7 +40,6 @@ from bench.servers import (
     data_parent,
     report_header,
 )
-from bench.terminal import progress, report_failures
 
 Pair = tuple[Run, Run]
 """The runs of the release and of the checkout."""

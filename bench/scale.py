@@ -4,7 +4,7 @@
                  traffic, during a snapshot, during more commands, and during full garbage collections
     restart      time from restarting the killed server until PING and LOCK.GET reply correctly
     connections  memory per idle connection, on a separate server
-    costs        CPU time and bytes written; see bench.costs
+    costs        CPU time and bytes written; see bench.measurements.costs
 
 Requires the repository's .venv. `make scale` runs this benchmark.
 """
@@ -22,12 +22,13 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from bench import startup_profile
-from bench.client import Client, ErrorReply, encode
-from bench.costs import measure_costs
-from bench.probe_runner import Probe
-from bench.results import Measurement, run
-from bench.servers import (
+from bench.clients.client import Client, ErrorReply, encode
+from bench.clients.probe_runner import Probe
+from bench.launchers import startup_profile
+from bench.measurements.costs import measure_costs
+from bench.output.results import Measurement, run
+from bench.output.terminal import progress
+from bench.systems.servers import (
     SPARE_FILES,
     BenchError,
     Build,
@@ -37,7 +38,6 @@ from bench.servers import (
     raise_file_limit,
     report_header,
 )
-from bench.terminal import progress
 
 LOCKS = 1_000_000
 MEMORY_MB_MAX = 525.0
@@ -52,8 +52,8 @@ COLLECTIONS = 5
 SAMPLES = 1000
 SNAPSHOT_DEADLINE_S = 120.0
 REPLY_TIMEOUT_S = 60.0
-FORCED_GC = Build(module="bench.collecting")
-PROFILED = Build(module="bench.startup_profile")
+FORCED_GC = Build(module="bench.launchers.collecting")
+PROFILED = Build(module="bench.launchers.startup_profile")
 
 
 def scale_factor(options: argparse.Namespace) -> float:

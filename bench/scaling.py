@@ -20,13 +20,13 @@ from contextlib import ExitStack
 from itertools import product
 from subprocess import PIPE
 
-from bench.cluster import Cluster
+from bench.clients.lockbench import REDIS_PY, Lockbench, parse_result
 from bench.compare import SETTLE_S
-from bench.lockbench import REDIS_PY, Lockbench, parse_result
+from bench.output.report import Point
+from bench.output.terminal import progress
 from bench.publish import table
-from bench.report import Point
-from bench.servers import CHECKOUT, BenchError, benchmark, data_parent, report_header
-from bench.terminal import progress
+from bench.systems.cluster import Cluster
+from bench.systems.servers import CHECKOUT, BenchError, benchmark, data_parent, report_header
 
 CLUSTER_SIZES = (3, 5)
 PLACEMENTS = {"Leader": slice(0, 1), "Followers": slice(1, None), "All nodes": slice(None)}

@@ -18,11 +18,11 @@ import time
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from bench.cluster import Cluster
-from bench.lockbench import Lockbench, parse_point, parse_result
-from bench.report import Point
-from bench.servers import benchmark, data_parent, report_header
-from bench.terminal import bar, progress
+from bench.clients.lockbench import Lockbench, parse_point, parse_result
+from bench.output.report import Point
+from bench.output.terminal import bar, progress
+from bench.systems.cluster import Cluster
+from bench.systems.servers import benchmark, data_parent, report_header
 
 WATCH_S = 1.0
 WARMUP_S = 1.0

@@ -13,10 +13,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-from bench.cluster import resplock_of
-from bench.lockbench import OFFICIAL_CLIENTS, REDIS_PY, REDISSON, Lockbench, parse_result
-from bench.report import Point
-from bench.servers import BenchError, Build, benchmark, data_parent
+from bench.clients.lockbench import OFFICIAL_CLIENTS, REDIS_PY, REDISSON, Lockbench, parse_result
+from bench.output.report import Point
+from bench.systems.cluster import resplock_of
+from bench.systems.servers import BenchError, Build, benchmark, data_parent
 
 NODES = 3
 POINTS = (Point(1), Point(64), Point(16, 16))

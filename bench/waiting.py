@@ -35,18 +35,24 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
 
-from bench.client import Client
-from bench.cluster import Cluster, Node
-from bench.elements import measure_elements
-from bench.large import measure_large
-from bench.lockbench import REDIS_PY, SHARED_NAMES, Lockbench, parse_result
-from bench.probe_runner import Probe
-from bench.report import Point
-from bench.results import Measurement, run
-from bench.servers import SPARE_FILES, BenchError, data_parent, raise_file_limit, report_header
-from bench.subscribers import listening
-from bench.terminal import bar, percentile, progress
-from bench.waiters import Handover, Waiters
+from bench.clients.client import Client
+from bench.clients.lockbench import REDIS_PY, SHARED_NAMES, Lockbench, parse_result
+from bench.clients.probe_runner import Probe
+from bench.clients.subscribers import listening
+from bench.clients.waiters import Handover, Waiters
+from bench.measurements.elements import measure_elements
+from bench.measurements.large import measure_large
+from bench.output.report import Point
+from bench.output.results import Measurement, run
+from bench.output.terminal import bar, percentile, progress
+from bench.systems.cluster import Cluster, Node
+from bench.systems.servers import (
+    SPARE_FILES,
+    BenchError,
+    data_parent,
+    raise_file_limit,
+    report_header,
+)
 
 WAITERS_MAX = 10_000
 """The maximum length of a lock's queue."""

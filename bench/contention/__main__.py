@@ -11,15 +11,15 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from bench import contention
-from bench.cluster import Cluster, RaftCluster
 from bench.contention import drivers
 from bench.contention.metrics import Metrics, metrics_of
-from bench.etcd import EtcdCluster
 from bench.figures import NODES, existing_file
+from bench.output.terminal import progress
 from bench.publish import table
-from bench.security import Security
-from bench.servers import BenchError, Redis, Server, benchmark, data_parent, report_header
-from bench.terminal import progress
+from bench.systems.cluster import Cluster, RaftCluster
+from bench.systems.etcd import EtcdCluster
+from bench.systems.security import Security
+from bench.systems.servers import BenchError, Redis, Server, benchmark, data_parent, report_header
 
 HEADER = [
     "Lock",

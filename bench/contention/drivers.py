@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from bench.contention.metrics import Grant
-from bench.security import KEY_PREFIX, PASSWORD, USER
-from bench.servers import ROOT, Server, find_program, output_of
+from bench.systems.security import KEY_PREFIX, PASSWORD, USER
+from bench.systems.servers import ROOT, Server, find_program, output_of
 
 SOURCES = Path(__file__).parent
 BUILD = ROOT / "build" / "contention"

@@ -6,7 +6,7 @@ from collections import Counter
 from itertools import pairwise
 from typing import NamedTuple
 
-from bench.servers import BenchError
+from bench.systems.servers import BenchError
 
 
 class Grant(NamedTuple):

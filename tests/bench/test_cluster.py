@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from bench.cluster import Status, agreed_leader, converged_leader, status_of
-from bench.redisraft import RedisRaftCluster
-from bench.servers import BenchError, Resplock, free_port
+from bench.systems.cluster import Status, agreed_leader, converged_leader, status_of
+from bench.systems.redisraft import RedisRaftCluster
+from bench.systems.servers import BenchError, Resplock, free_port
 
 
 class TestLeader:
@@ -54,7 +54,7 @@ class TestLeader:
 
 
 def test_free_port_never_repeats(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("bench.servers.PORTS", range(20_000, 20_040))
+    monkeypatch.setattr("bench.systems.servers.PORTS", range(20_000, 20_040))
     ports = [free_port() for _ in range(14)]  # client and peer ports of seven nodes
     assert len(set(ports)) == 14
 

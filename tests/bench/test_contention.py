@@ -3,7 +3,7 @@
 import pytest
 
 from bench.contention.metrics import Grant, Metrics, metrics_of
-from bench.servers import BenchError
+from bench.systems.servers import BenchError
 
 
 def test_alternating_waiters_are_fair() -> None:

@@ -6,9 +6,9 @@ from typing import Any
 import hiredis
 import pytest
 
-from bench.cluster import Node
+from bench.clients.load import Grant, longest_gap, outcome_of
 from bench.failover import Limit, Result, replies, times
-from bench.load import Grant, longest_gap, outcome_of
+from bench.systems.cluster import Node
 
 
 class TestGap:

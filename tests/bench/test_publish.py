@@ -8,11 +8,12 @@ from xml.etree import ElementTree
 
 import pytest
 
-from bench import chart, compare, deployed, figures, publish, release, scaling
-from bench.dataset import COMPILED_CLUSTER, ETCD, REDIS, REDISRAFT, Dataset, Failover
-from bench.lockbench import REDIS_PY, REDISSON
-from bench.report import Point, Run, confidence_interval
-from bench.servers import PURE_PYTHON, BenchError
+from bench import compare, deployed, figures, publish, release, scaling
+from bench.clients.lockbench import REDIS_PY, REDISSON
+from bench.output import chart
+from bench.output.dataset import COMPILED_CLUSTER, ETCD, REDIS, REDISRAFT, Dataset, Failover
+from bench.output.report import Point, Run, confidence_interval
+from bench.systems.servers import PURE_PYTHON, BenchError
 
 SVG = "{http://www.w3.org/2000/svg}"
 SCRIPT_RUNS = [Run(REDIS, "64", 800, 1, 2, [20]), Run(COMPILED_CLUSTER, "64", 320, 3, 4, [9, 9, 9])]
@@ -122,8 +123,8 @@ def test_docs_match_the_published_results() -> None:
 
 def test_missing_systems_are_skipped(results: Dataset, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(figures, "Lockbench", lambda _: None)
-    monkeypatch.setattr("bench.servers.Build.is_compiled", lambda _: False)
-    monkeypatch.setattr("bench.servers.Build.version", lambda _: "resplock 1")
+    monkeypatch.setattr("bench.systems.servers.Build.is_compiled", lambda _: False)
+    monkeypatch.setattr("bench.systems.servers.Build.version", lambda _: "resplock 1")
     results.skipped.clear()
     options = argparse.Namespace(etcd=None, redisraft_module=Path("x.so"), redisraft_server=None)
     systems = figures.find_systems(options, results)

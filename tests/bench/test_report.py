@@ -4,10 +4,10 @@ from argparse import ArgumentTypeError
 
 import pytest
 
-from bench.lockbench import parse_point, parse_points, parse_result
-from bench.peer import parse_peer
-from bench.report import POINTS, Point, Report, Run
-from bench.servers import BenchError
+from bench.clients.lockbench import parse_point, parse_points, parse_result
+from bench.output.report import POINTS, Point, Report, Run
+from bench.systems.peer import parse_peer
+from bench.systems.servers import BenchError
 
 BOUNDS = {
     1: dict(zip(POINTS, (0.6, 0.75, 0.75, 0.75, 0.7), strict=True)),

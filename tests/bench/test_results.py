@@ -4,7 +4,7 @@ import argparse
 
 import pytest
 
-from bench.results import Measurement, format_measurement, run
+from bench.output.results import Measurement, format_measurement, run
 
 
 class TestLine:

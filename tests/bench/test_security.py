@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from bench.clients.lockbench import OFFICIAL_CLIENTS, REDIS_PY, REDISSON, Lockbench
 from bench.compare import measure
-from bench.lockbench import OFFICIAL_CLIENTS, REDIS_PY, REDISSON, Lockbench
-from bench.report import Point
-from bench.security import Security
-from bench.servers import Resplock
+from bench.output.report import Point
+from bench.systems.security import Security
+from bench.systems.servers import Resplock
 
 pytestmark = [
     pytest.mark.e2e,

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from bench.terminal import bar, percentile
+from bench.output.terminal import bar, percentile
 
 
 class TestPercentile:

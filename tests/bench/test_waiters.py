@@ -9,8 +9,8 @@ from typing import Any
 import hiredis
 import pytest
 
-from bench.servers import BenchError
-from bench.waiters import Waiters
+from bench.clients.waiters import Waiters
+from bench.systems.servers import BenchError
 
 
 def as_reply(fields: dict[str, Any]) -> bytes:
@@ -93,7 +93,7 @@ class TestWaiters:
     def test_release_waking_no_waiter_is_detected(self, monkeypatch: pytest.MonkeyPatch) -> None:
         with waiters_of(FakeNode(wakes=0), 3) as waiters:
             waiters.enqueue_all()
-            monkeypatch.setattr("bench.waiters.DEADLINE_S", 0.05)
+            monkeypatch.setattr("bench.clients.waiters.DEADLINE_S", 0.05)
             with pytest.raises(BenchError, match="no waiter was granted"):
                 waiters.hand_over_once(0.02)
 

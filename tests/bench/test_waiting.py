@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 
 from bench import waiting
-from bench.client import Client
-from bench.cluster import Cluster
-from bench.lockbench import SHARED_NAMES, Lockbench
-from bench.report import Point
-from bench.results import Measurement
-from bench.servers import BenchError
-from bench.subscribers import listening
-from bench.waiters import Handover
+from bench.clients.client import Client
+from bench.clients.lockbench import SHARED_NAMES, Lockbench
+from bench.clients.subscribers import listening
+from bench.clients.waiters import Handover
+from bench.output.report import Point
+from bench.output.results import Measurement
+from bench.systems.cluster import Cluster
+from bench.systems.servers import BenchError
 from bench.waiting import (
     cost_percent,
     latency_lines,

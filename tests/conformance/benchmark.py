@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
-from bench.results import Measurement, run
-from bench.servers import CHECKOUT, BenchError, cpu_s_of, memory_mb_of
+from bench.output.results import Measurement, run
+from bench.systems.servers import CHECKOUT, BenchError, cpu_s_of, memory_mb_of
 from resplock import limits
 from tests.compat.fetching import CannotFetch
 from tests.conformance import servers

@@ -1,6 +1,6 @@
 """The harnesses that all suites share. Extend one of these before you write another.
 
-All server processes derive from `bench.process.Process`, which the benchmarks use too.
+All server processes derive from `bench.systems.process.Process`, which the benchmarks use too.
 
 Servers:
 

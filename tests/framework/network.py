@@ -21,8 +21,8 @@ from itertools import permutations
 from pathlib import Path
 from typing import TextIO
 
-from bench import namespaces
-from bench.namespaces import ip
+from bench.systems import namespaces
+from bench.systems.namespaces import ip
 
 SUBNETS = range(256)
 """The values of N in 198.18.N.0/24, part of the range that RFC 2544 reserves for network tests."""

@@ -17,7 +17,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any
 
-from bench.process import Process
+from bench.systems.process import Process
 from tests.framework.forking import ForkedProcess
 from tests.framework.waiting import DEADLINE_S, now_ms
 from tests.framework.wire import Wire

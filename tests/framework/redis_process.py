@@ -8,7 +8,7 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from bench.process import Process
+from bench.systems.process import Process
 from tests.framework.tools import find_tool
 
 

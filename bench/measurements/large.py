@@ -10,12 +10,12 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator
 
-from bench.client import Client, encode
-from bench.cluster import Cluster
-from bench.probe_runner import Probe
-from bench.results import Measurement
-from bench.subscribers import listening
-from bench.terminal import progress
+from bench.clients.client import Client, encode
+from bench.clients.probe_runner import Probe
+from bench.clients.subscribers import listening
+from bench.output.results import Measurement
+from bench.output.terminal import progress
+from bench.systems.cluster import Cluster
 
 PING_MS_MAX = 75.0
 _TTL_MS = 3_600_000

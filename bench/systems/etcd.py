@@ -16,12 +16,12 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Self
 
-from bench.cluster import STATUS_TIMEOUT_S, Member, RaftCluster, Status
-from bench.load import GRANTED, Grant
-from bench.peer import ExternalServer
-from bench.report import Point
-from bench.security import KEY_PREFIX, PASSWORD, USER, Security
-from bench.servers import (
+from bench.clients.load import GRANTED, Grant
+from bench.output.report import Point
+from bench.systems.cluster import STATUS_TIMEOUT_S, Member, RaftCluster, Status
+from bench.systems.peer import ExternalServer
+from bench.systems.security import KEY_PREFIX, PASSWORD, USER, Security
+from bench.systems.servers import (
     ROOT,
     START_DEADLINE_S,
     BenchError,

@@ -1,6 +1,6 @@
 """Run `resplock`, and print the cost of each phase of its startup. `bench.scale --profile` uses this.
 
-usage: python -m bench.startup_profile serve ...
+usage: python -m bench.launchers.startup_profile serve ...
 
 How to read the profile: user time that grows from one part of the snapshot to the next indicates a
 superlinear step or cache misses. System time is mostly page faults. Wall time beyond the sum of both was

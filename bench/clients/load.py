@@ -16,8 +16,8 @@ from typing import Any, NamedTuple, Protocol
 
 import hiredis
 
-from bench.client import encode
-from bench.cluster import Member
+from bench.clients.client import encode
+from bench.systems.cluster import Member
 
 TTL_MS = 30_000
 RETRY_S = 0.002

@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from functools import partial
 from typing import TypeAlias
 
-from bench.client import Client, encode
-from bench.cluster import Cluster
-from bench.large import measure_stalls
-from bench.results import Measurement
+from bench.clients.client import Client, encode
+from bench.measurements.large import measure_stalls
+from bench.output.results import Measurement
+from bench.systems.cluster import Cluster
 
 Commands: TypeAlias = list[tuple[str, ...]]
 

@@ -6,7 +6,7 @@ starts when it reads a line from stdin, and prints one line of JSON at the end.
 To avoid coordinated omission, a PING that was due while an earlier one was pending counts from its
 due time. Otherwise, a 50 ms stall would appear as a single slow PING among thousands of fast ones.
 
-usage: python -m bench.probe PORT
+usage: python -m bench.clients.probe PORT
 """
 
 from __future__ import annotations

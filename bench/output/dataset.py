@@ -9,7 +9,7 @@ from typing import Self
 
 import msgspec
 
-from bench.report import Run
+from bench.output.report import Run
 
 REDIS = "Redis, 1 node"
 COMPILED_SINGLE = "resplock, 1 node"

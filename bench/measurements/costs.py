@@ -11,9 +11,9 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from bench.client import Client, encode
-from bench.results import Measurement
-from bench.servers import Server
+from bench.clients.client import Client, encode
+from bench.output.results import Measurement
+from bench.systems.servers import Server
 
 IDLE_S = 20.0
 HOLDS = 10_000

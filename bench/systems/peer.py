@@ -10,8 +10,8 @@ import argparse
 import socket
 from typing import Self
 
-from bench.client import Client
-from bench.servers import BenchError, cpu_s_of
+from bench.clients.client import Client
+from bench.systems.servers import BenchError, cpu_s_of
 
 CONNECT_TIMEOUT_S = 5.0
 

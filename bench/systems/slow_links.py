@@ -22,9 +22,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Self
 
-from bench import namespaces
-from bench.namespaces import ip
-from bench.servers import BenchError
+from bench.systems import namespaces
+from bench.systems.namespaces import ip
+from bench.systems.servers import BenchError
 
 _NETWORK = "198.18.0"
 """A subnet of the range that RFC 2544 reserves for benchmarks. It exists only inside the namespaces."""

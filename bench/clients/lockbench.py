@@ -11,10 +11,10 @@ from typing import Any
 
 from redis.lock import Lock
 
-from bench.peer import ExternalServer
-from bench.report import Point
-from bench.security import KEY_PREFIX, Security
-from bench.servers import ROOT, BenchError, Server, find_program
+from bench.output.report import Point
+from bench.systems.peer import ExternalServer
+from bench.systems.security import KEY_PREFIX, Security
+from bench.systems.servers import ROOT, BenchError, Server, find_program
 from resplock.state.redis import native_hashes
 
 SHARED_NAMES = 8
@@ -38,7 +38,7 @@ class Lockbench:
         self._binary = ROOT / "bench" / ("lockbench-tls" if security else "lockbench")
         self._flags = security.client_flags() if security else []
         self._numbers = itertools.count(1)
-        source = ROOT / "bench" / "lockbench.c"
+        source = ROOT / "bench" / "clients" / "lockbench.c"
         if self._binary.exists() and self._binary.stat().st_mtime >= source.stat().st_mtime:
             return
         compiler = find_program(

@@ -14,7 +14,7 @@
 // all_cycles includes the warm-up, so the server's CPU time for the whole run can be divided by it.
 // longest_gap_us is the longest time without a reply on any connection, excluding the warm-up.
 //
-// build:  gcc -O2 -o lockbench lockbench.c [-DWITH_TLS -lssl -lcrypto]      (bench.lockbench does this automatically)
+// build:  gcc -O2 -o lockbench lockbench.c [-DWITH_TLS -lssl -lcrypto]      (bench.clients.lockbench does this automatically)
 // usage:  lockbench -p 7379 -c 64 -P 1 -d 4 -w 1 -m resplock [-h 127.0.0.1] [-k PREFIX] [-s] [-S SCRIPT] [-T SCRIPT]
 //         -s: all cycles contend for the same 8 locks. Rejected acquires count as refusals, not errors.
 //         -p can be repeated, to spread the connections over several nodes.

@@ -8,8 +8,8 @@ import sys
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from bench.servers import BenchError, stop_on_sigterm
-from bench.terminal import report_failures
+from bench.output.terminal import report_failures
+from bench.systems.servers import BenchError, stop_on_sigterm
 
 
 class Measurement(NamedTuple):

@@ -9,7 +9,7 @@ from typing import Any
 
 import hiredis
 
-from bench.servers import BenchError
+from bench.systems.servers import BenchError
 
 HOLD_BATCH = 500
 """The number of acquires that `Client.hold` sends per batch."""

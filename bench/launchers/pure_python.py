@@ -1,6 +1,6 @@
 """Run the pure-Python build of `resplock`, even if the checkout has a current compiled build.
 
-usage: python -m bench.pure_python serve ...
+usage: python -m bench.launchers.pure_python serve ...
 """
 
 from __future__ import annotations

@@ -9,9 +9,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Generic, NamedTuple, Self, TypeVar
 
-from bench.client import Client
-from bench.security import Security
-from bench.servers import CHECKOUT, BenchError, Build, Resplock, Server, free_port
+from bench.clients.client import Client
+from bench.systems.security import Security
+from bench.systems.servers import CHECKOUT, BenchError, Build, Resplock, Server, free_port
 
 STATUS_TIMEOUT_S = 2.0
 CONVERGENCE_DEADLINE_S = 60.0

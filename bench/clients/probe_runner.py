@@ -1,4 +1,4 @@
-"""Run the latency probe, `bench.probe`, as a subprocess during a measurement."""
+"""Run the latency probe, `bench.clients.probe`, as a subprocess during a measurement."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import sys
 from types import TracebackType
 from typing import NamedTuple, Self
 
-from bench.servers import ROOT, BenchError, Server
+from bench.systems.servers import ROOT, BenchError, Server
 
 
 class PingStats(NamedTuple):
@@ -36,7 +36,7 @@ class Probe:
 
     def __enter__(self) -> Self:
         self._process = subprocess.Popen(
-            [sys.executable, "-m", "bench.probe", str(self._server.port)],
+            [sys.executable, "-m", "bench.clients.probe", str(self._server.port)],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,

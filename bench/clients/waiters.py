@@ -14,9 +14,9 @@ from typing import Any, NamedTuple
 
 import hiredis
 
-from bench.client import Client, checked, encode
-from bench.cluster import Node
-from bench.servers import BenchError
+from bench.clients.client import Client, checked, encode
+from bench.systems.cluster import Node
+from bench.systems.servers import BenchError
 
 TTL_MS = 3_600_000
 WAIT_MS = 600_000

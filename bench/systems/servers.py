@@ -21,10 +21,10 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple, Self
 
-from bench.process import Process
-from bench.security import PASSWORD, Security
+from bench.systems.process import Process
+from bench.systems.security import PASSWORD, Security
 
-ROOT = Path(__file__).parent.parent
+ROOT = Path(__file__).parents[2]
 PORTS = range(20_000, 22_700)
 """The client ports. They and the peer ports (10,000 higher) are below the kernel's ephemeral range, so an
 outgoing connection cannot take a server's port before the server listens on it."""
@@ -236,7 +236,7 @@ class Build(NamedTuple):
 
 
 CHECKOUT = Build()
-PURE_PYTHON = Build(module="bench.pure_python")
+PURE_PYTHON = Build(module="bench.launchers.pure_python")
 
 
 class Resplock(Server):

@@ -8,8 +8,8 @@ import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
-from bench.client import Client
-from bench.servers import BenchError, Server
+from bench.clients.client import Client
+from bench.systems.servers import BenchError, Server
 
 READ_BYTES = 1 << 18
 

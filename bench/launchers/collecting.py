@@ -2,7 +2,7 @@
 
 A full collection may not occur naturally for hours, so bench.scale forces one to measure the pause.
 
-usage: python -m bench.collecting serve ...
+usage: python -m bench.launchers.collecting serve ...
 """
 
 from __future__ import annotations

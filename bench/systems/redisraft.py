@@ -5,8 +5,8 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
-from bench.client import Client
-from bench.cluster import (
+from bench.clients.client import Client
+from bench.systems.cluster import (
     CONVERGENCE_DEADLINE_S,
     POLL_S,
     STATUS_TIMEOUT_S,
@@ -14,8 +14,8 @@ from bench.cluster import (
     RaftCluster,
     Status,
 )
-from bench.security import PASSWORD
-from bench.servers import BenchError, free_port, output_of
+from bench.systems.security import PASSWORD
+from bench.systems.servers import BenchError, free_port, output_of
 
 ELECTION_TIMEOUT_MS = 1000
 """RedisRaft's default."""

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from html import escape
 from typing import NamedTuple
 
-from bench.dataset import FAULTS, Dataset
+from bench.output.dataset import FAULTS, Dataset
 
 TITLE = "Lock throughput, latency and failover time of resplock and other systems"
 PREFERRED_POINTS = ("64", "256")

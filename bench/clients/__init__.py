@@ -1,0 +1,1 @@
+"""The clients and load generators that drive the systems under test."""

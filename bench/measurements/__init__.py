@@ -1,0 +1,1 @@
+"""Groups of measurements that are part of a larger benchmark."""

@@ -1,0 +1,1 @@
+"""The systems under test: their processes, clusters, certificates and networks."""
