@@ -21,6 +21,7 @@
 #   make test-history      Compare the lock history with the journals of real clients, while nodes fail.
 #   make test-deployments  Run the Python client inside uWSGI, gunicorn, uvicorn, Celery and multiprocessing.
 #   make test-pythons      Run the Python client's tests on Python 3.9, 3.10 and 3.14.
+#   make test-old-clients  Run earlier releases' public-API client tests against today's clients.
 #   make test-kubernetes   Follow docs/kubernetes.md on a real, private Kubernetes, with clients. Needs root.
 #   make sim               Run 200 simulator seeds, starting at a random seed, and 100 with the real Python client.
 #   make sim-client        Run the Python client in the simulator, with each fault at each point of short scripts.
@@ -162,6 +163,9 @@ test-history: $(DEV_READY) $(COMPILED)
 test-deployments: $(DEV_READY)
 	@command -v python3-config >/dev/null || scripts/apt-install gcc libc6-dev python3-dev || true
 	$(SERIAL_PYTEST) --tier=all tests/deployments $(ARGS)
+
+test-old-clients: $(DEV_READY) $(COMPILED)
+	$(SERIAL_PYTEST) --tier=old_clients $(ARGS)
 
 test-pythons: $(DEV_READY)
 	$(BIN)/python -m tests.deployments.python_versions -n 3 $(ARGS)

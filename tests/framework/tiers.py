@@ -30,6 +30,7 @@ TIERS = {
     "drills": "drills",
     "history": "test-history",
     "kubernetes": "test-kubernetes",
+    "old_clients": "test-old-clients",
     "packages": "test-packages",
     "recipes": "recipes",
     "upgrade": "test-update",
