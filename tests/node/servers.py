@@ -36,6 +36,7 @@ from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.table import LockTable
 from resplock.types import Index, LockName, NodeId, lock_name
 from tests.raft.memory import MemoryLog
+from tests.state.harness import new_table
 
 TICK_MS = 10
 """The interval between ticks."""
@@ -96,15 +97,15 @@ class Server(TurnIO):
         """Whether each turn applies as little as possible."""
         self.incarnation = config.pop("incarnation", 1)
         self.release = config.pop("release", __version__)
-        self.level = config.pop("level", levels.FIRST)
-        """The cluster's initial feature level."""
+        self.level = config.pop("level", self.settings.newest_level if voters else levels.FIRST)
+        """The cluster's initial feature level. A node without a configuration learns it from the log."""
         self.config = RaftConfig(id=self.id, **config)
         self.start()
 
     def start(self) -> None:
         """Recover from the disk, as at process startup."""
         meta = self.log.snapshot
-        table = restore(iter(self.chunks)) if meta.index else LockTable()
+        table = restore(iter(self.chunks)) if meta.index else new_table(self.level)
         table.raise_level(max(table.feature_level, self.level))
         core = RaftCore(
             self.config,
@@ -184,7 +185,7 @@ class Server(TurnIO):
     def rebuild(self) -> None:
         """Rebuild the state machine synchronously."""
         meta = self.log.snapshot
-        table = restore(iter(self.chunks)) if meta.index else LockTable()
+        table = restore(iter(self.chunks)) if meta.index else new_table(self.level)
         table.raise_level(max(table.feature_level, self.level))
         rebuilding = self.node.recovery.start_rebuild(table, meta.index)
         assert rebuilding.work(lambda: False)

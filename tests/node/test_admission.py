@@ -48,7 +48,7 @@ def ask(trio: Trio, at: str, *operations: Operation) -> list[Result]:
 @pytest.mark.parametrize("at", ["n1", "n2"])
 @pytest.mark.parametrize("refused", [IFNE, Exec((SetString(KEY, b"7"), IFNE))])
 def test_only_command_above_feature_level_is_rejected(at: str, refused: Operation) -> None:
-    trio = led_by_n1(upgrade_after_ms=-1)
+    trio = led_by_n1(level=levels.FIRST, upgrade_after_ms=-1)
     first, second, third = ask(trio, at, SetString(KEY, b"1"), refused, LoggedQuery(GetString(KEY)))
     assert isinstance(second, CommandError)
     assert str(second).startswith(f"SET with IFEQ or IFNE needs feature level {levels.RELEASE_0_3}")
@@ -70,7 +70,7 @@ def test_atleast_is_rejected_below_level_14(at: str) -> None:
 
 def test_leader_rejects_forwarded_command_above_feature_level() -> None:
     """Release 0.3.0 forwards commands without checking the level."""
-    trio = led_by_n1()
+    trio = led_by_n1(level=levels.FIRST)
     follower = trio["n2"]
     forward = ForwardCommands(trio["n1"].node.core.term, 1, [SetString(KEY, b"1"), IFNE])
     trio["n1"].node.receive(follower.id, forward)
@@ -82,7 +82,7 @@ def test_leader_rejects_forwarded_command_above_feature_level() -> None:
 
 @pytest.mark.parametrize("at", ["n1", "n2"])
 def test_command_is_admitted_at_its_feature_level(at: str) -> None:
-    trio = led_by_n1(level=levels.NEWEST)
+    trio = led_by_n1()
     assert ask(trio, at, IFNE, LoggedQuery(GetString(KEY))) == [Done(), Bulk(b"x")]
 
 
@@ -188,7 +188,7 @@ def test_leader_rejects_too_new_command_from_empty_follower() -> None:
 
 
 def test_lock_acquired_through_empty_follower_records_client() -> None:
-    trio = led_by_n1(level=levels.NEWEST)
+    trio = led_by_n1()
     empty_follower(trio, levels.NEWEST, "0.5.0")
     caller = Caller()
     caller.sender = pack_sender(b"default", b"worker", "10.0.0.1:1")

@@ -21,6 +21,7 @@ from resplock.operations import (
     NoLeader,
     Number,
     Operation,
+    RecordOrigins,
     Released,
     Result,
     ScriptLoad,
@@ -67,8 +68,10 @@ def elect_behind_n1(trio: Trio) -> Server:
 
 
 def logged(server: Server) -> list[Operation]:
-    """Return every command in the log except AddRejections."""
-    return [each for each in server.commands() if not isinstance(each, AddRejections)]
+    """Return every command in the log except the leader's own bookkeeping."""
+    return [
+        each for each in server.commands() if not isinstance(each, AddRejections | RecordOrigins)
+    ]
 
 
 def is_logged(server: Server, operation: Operation) -> bool:

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from resplock import levels
 from resplock.node import NodeSettings
 from resplock.node.forwarder import Forwarder
 from resplock.node.requests.forwarded_outcomes import OVERTAKEN
@@ -248,7 +249,7 @@ def test_origins_are_not_recorded_for_local_commands(trio: Trio) -> None:
 
 
 def test_origins_are_not_recorded_at_first_level() -> None:
-    trio = Trio()
+    trio = Trio(level=levels.FIRST)
     trio.elect("n1")
     trio.pass_time(100)
     ask(trio["n2"], acquire("a"))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from resplock import limits
+from resplock import levels, limits
 from resplock.node.admin_requests import AddServer, RemoveServer, TransferLeadership
 from resplock.node.messages import ForwardCommands, NotProposed, Results, encode
 from resplock.operations import (
@@ -24,6 +24,7 @@ from resplock.operations import (
     LoggedQuery,
     Moved,
     NoLeader,
+    RecordOrigins,
     Released,
     Watch,
 )
@@ -33,6 +34,7 @@ from tests.node.servers import (
     Server,
     Trio,
     acquire,
+    led_by_n1,
     lose_leadership,
     member_of,
     name,
@@ -149,7 +151,7 @@ def test_late_not_proposed_from_old_leader_is_ignored(trio: Trio) -> None:
     lose_leadership(trio, trio["n1"])
     trio.elect("n3")
     trio.pass_time(200)
-    assert old.take() == [InDoubt()]
+    assert result_types(old) == ["Granted"]
     follower.node.submit(new, [acquire("b")])
     follower.turn()
     follower.node.receive(NodeId("n1"), NotProposed(forwarded.serial))
@@ -193,7 +195,8 @@ def test_overwritten_commands_are_retried_in_order(trio: Trio) -> None:
     trio.elect("n2")
     trio.pass_time(200)
     assert result_types(caller) == ["Granted", "Released", "Granted"]
-    assert trio["n2"].commands()[-3:] == [acquire("a"), release("a"), acquire("b")]
+    logged = [each for each in trio["n2"].commands() if not isinstance(each, RecordOrigins)]
+    assert logged[-3:] == [acquire("a"), release("a"), acquire("b")]
 
 
 def test_returned_commands_fail_once_without_leader(trio: Trio) -> None:
@@ -249,7 +252,8 @@ def test_command_forwarded_in_old_term_is_not_proposed(trio: Trio) -> None:
     assert trio["n1"].commands().count(acquire("a")) == 1, "only when it was asked again"
 
 
-def test_broken_link_leaves_writes_in_doubt_and_retries_reads(trio: Trio) -> None:
+def test_broken_link_leaves_writes_in_doubt_and_retries_reads() -> None:
+    trio = led_by_n1(level=levels.FIRST)  # at later levels, the log reveals the outcome
     writer, reader = Caller(), Caller()
     trio["n2"].node.submit(writer, [acquire("a")])
     trio["n2"].node.submit_query(reader, CheckFencingToken(name("a"), 1))
@@ -266,6 +270,7 @@ def test_broken_link_leaves_writes_in_doubt_and_retries_reads(trio: Trio) -> Non
 def test_replies_for_earlier_link_are_dropped(trio: Trio) -> None:
     trio["n2"].node.submit(Caller(), [acquire("a")])
     trio["n2"].turn()
+    [(_, forwarded)] = trio["n2"].node_outbox
     trio.deliver_all()
     trio.unlink(trio["n2"])
     trio["n2"].incarnation += 1
@@ -273,14 +278,15 @@ def test_replies_for_earlier_link_are_dropped(trio: Trio) -> None:
     for _ in range(20):
         for server in trio.servers.values():
             server.turn()
-        assert not trio["n1"].node_outbox
+        assert forwarded.serial not in [reply.serial for _, reply in trio["n1"].node_outbox]
         trio.deliver_all()
     assert acquire("a") in trio["n1"].commands()
     assert trio["n1"].node.unresolved == 0
 
 
-def test_lost_replies_time_out(trio: Trio) -> None:
+def test_lost_replies_time_out() -> None:
     """The remote end of the link broke before the request arrived, and this node did not notice."""
+    trio = led_by_n1(level=levels.FIRST)  # at later levels, the log reveals the outcome
     writer, reader, operator, follower = Caller(), Caller(), Caller(), trio["n2"]
     follower.node.submit(writer, [acquire("a")])
     follower.node.submit_query(reader, CheckFencingToken(name("a"), 1))
@@ -365,7 +371,8 @@ def forwards(server: Server) -> list[ForwardCommands]:
     return [message for _, message in server.node_outbox if isinstance(message, ForwardCommands)]
 
 
-def test_command_to_silent_leader_is_in_doubt_after_election(trio: Trio) -> None:
+def test_command_to_silent_leader_is_in_doubt_after_election() -> None:
+    trio = led_by_n1(level=levels.FIRST)  # at later levels, the log reveals the outcome
     caller, later = Caller(), Caller()
     trio["n2"].node.submit(caller, [acquire("a")])
     trio["n2"].turn()
@@ -419,7 +426,8 @@ def test_follower_elected_leader_keeps_client_order(trio: Trio) -> None:
     trio.isolated = {"n1"}
     trio["n2"].node.submit(caller, [acquire("b")])
     trio.pass_time(3 * 500)
-    assert result_types(caller) == ["InDoubt", "Granted"]
+    first, second = caller.take()
+    assert first.version < second.version
 
 
 def test_requests_without_link_to_leader_get_no_leader(trio: Trio) -> None:
@@ -520,7 +528,8 @@ def test_admin_requests_are_not_redirected() -> None:
     assert operator.take() == [Done()]
 
 
-def test_proposal_counters_track_outcomes(trio: Trio) -> None:
+def test_proposal_counters_track_outcomes() -> None:
+    trio = led_by_n1(level=levels.FIRST)  # at later levels, the log reveals the outcome
     follower = trio["n2"].node
     before = follower.proposals.added
     follower.submit(Caller(), [acquire("a"), release("a")])

@@ -1,4 +1,7 @@
-"""The first fencing token of a cluster that was formed with `--initial-token clock`."""
+"""The first fencing token of a cluster that was formed with `--initial-token clock`.
+
+A new cluster starts at the first feature level.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ def tokens(caller: Caller) -> list[int]:
 
 
 def test_early_command_waits_for_floor_although_member_is_down() -> None:
-    trio, caller = Trio(), Caller()
+    trio, caller = Trio(level=levels.FIRST), Caller()
     trio.unlink(trio["n3"])
     trio.isolated = {"n3"}
     for server in trio.servers.values():
@@ -31,7 +34,7 @@ def test_early_command_waits_for_floor_although_member_is_down() -> None:
 
 def test_floor_waits_for_commands_sent_to_previous_leader() -> None:
     """The pipeline cannot match an entry to a batch that is behind one of another view."""
-    trio, caller = Trio(), Caller()
+    trio, caller = Trio(level=levels.FIRST), Caller()
     for server in trio.servers.values():
         server.node.has_clock_tokens = True
     trio["n1"].node.readiness.set(NotReadySource.FORMATION, NotReadyReason("forming", "", ""))
@@ -50,7 +53,7 @@ def test_floor_waits_for_commands_sent_to_previous_leader() -> None:
 
 
 def test_new_cluster_reaches_newest_level_when_last_member_connects() -> None:
-    trio = Trio(upgrade_after_ms=-1)
+    trio = Trio(level=levels.FIRST, upgrade_after_ms=-1)
     trio.unlink(trio["n3"])
     trio.isolated = {"n3"}
     for server in trio.servers.values():
@@ -66,7 +69,7 @@ def test_new_cluster_reaches_newest_level_when_last_member_connects() -> None:
 
 
 def test_restart_does_not_raise_floor_again() -> None:
-    server = Server()
+    server = Server(level=levels.FIRST)
     for _ in range(2):
         server.start()
         server.node.has_clock_tokens = True
@@ -75,7 +78,7 @@ def test_restart_does_not_raise_floor_again() -> None:
 
 
 def test_absurd_clock_leaves_room_below_largest_token() -> None:
-    server, caller = Server(), Caller()
+    server, caller = Server(level=levels.FIRST), Caller()
     server.node.has_clock_tokens, server.unix_ms = True, 10**14
     server.node.submit(caller, [acquire("a")])
     server.lead().pass_time(200)

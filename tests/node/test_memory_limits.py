@@ -59,7 +59,7 @@ def request(trio: Trio, admin_request: AdminRequest) -> None:
 
 
 def test_default_limits_leave_the_first_fencing_tokens_unchanged() -> None:
-    with_limits, without = cluster(), led_by_n1(level=levels.NEWEST)
+    with_limits, without = cluster(), led_by_n1()
     [first], [second] = (submit(each, "n2", acquire("a")) for each in (with_limits, without))
     assert isinstance(first, Granted)
     assert first == second

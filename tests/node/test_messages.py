@@ -96,8 +96,8 @@ from resplock.operations import (
 from resplock.raft.entries import Member
 from resplock.raft.messages import PeerError
 from resplock.state import queries
-from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId, TimestampMs, UnixMs
+from tests.state.harness import new_table
 
 A = LockName(b"\0a")
 N4 = NodeId("n4")
@@ -501,7 +501,7 @@ WITH_LONG_REPLIES: list[Operation] = [
 @pytest.mark.parametrize("operation", WITH_LONG_REPLIES)
 def test_forwarded_replies_fit_peer_message_limit(operation: Operation) -> None:
     """Including KEEPALIVE replies, which may repeat every name in the request."""
-    table = LockTable()
+    table = new_table()
     table.apply(1, 1, [ops.SetString(LONGEST_KEY, LONGEST_VALUE)])
     outcomes = table.apply(2, 1, [operation] * limits.FORWARDED_COMMANDS_MAX)
     answers = messages.encode(Results(limits.INTEGER_MAX, messages.pack(outcomes)))
@@ -517,7 +517,7 @@ def test_forwarded_replies_fit_peer_message_limit(operation: Operation) -> None:
 
 
 def test_break_and_getdel_replies_fit_peer_message_limit() -> None:
-    table = LockTable()
+    table = new_table()
     names = [LockName(b"\0%d" % number) for number in range(limits.FORWARDED_COMMANDS_MAX)]
     table.apply(1, 1, [ops.SetString(name, LONGEST_VALUE) for name in names])
     outcomes = table.apply(5_000, 1, [Break(name) for name in names[:1000]])
@@ -531,7 +531,7 @@ def test_forwarded_queries_and_replies_fit_peer_message_limit() -> None:
     names = tuple([LONGEST_KEY] * (limits.COMMAND_BYTES_MAX // limits.KEY_BYTES_MAX))
     longest = ForwardQueries(5, 9, [ops.MGet(names)] * limits.READS_FORWARDED_MAX)
     assert len(messages.encode(longest)) <= limits.PEER_COMMANDS_BYTES_MAX
-    table = LockTable()
+    table = new_table()
     keys = limits.VALUES_BYTES_MAX // 2_000
     table.apply(
         1,

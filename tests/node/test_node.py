@@ -36,7 +36,6 @@ from resplock.operations import (
 )
 from resplock.raft.entries import EntryKind
 from resplock.raft.ready import Ready
-from resplock.state.table import LockTable
 from resplock.types import Index
 from tests.node.servers import (
     TICK_MS,
@@ -50,6 +49,7 @@ from tests.node.servers import (
     name,
     release,
 )
+from tests.state.harness import new_table
 
 
 @pytest.fixture
@@ -799,7 +799,7 @@ def test_snapshot_ignores_later_writes_and_restores_with_log(server: Server) -> 
 
 def image_of_copy(server: Server) -> list[bytes]:
     """The table's image without freezing it: made by replaying the log."""
-    table = LockTable()
+    table = new_table()
     for entry in server.entries:
         run = decode_batch(entry.payload) if entry.kind is EntryKind.BATCH else []
         table.apply(Index(entry.first), entry.stamp_ms, run)

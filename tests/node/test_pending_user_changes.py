@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.node.pending_user_changes import LoggedUsers
 from resplock.operations import AclDelUser, AclSetUser, Operation, SetString, User
 from resplock.state.users import Users
@@ -26,7 +26,7 @@ FILLER: list[Operation] = [SetString(name("k"), b"v" * 200)] * 1000
 
 @pytest.mark.parametrize("entries", [0, limits.APPLY_LAG_MAX // len(FILLER) + 2])
 def test_restarted_node_finds_users_that_it_had_applied(entries: int) -> None:
-    server = Server(level=levels.NEWEST).lead()
+    server = Server().lead()
     server.do(set_password("first"))
     server.snapshot()
     for _ in range(entries):
@@ -41,7 +41,7 @@ def test_restarted_node_finds_users_that_it_had_applied(entries: int) -> None:
 
 
 def test_truncated_change_is_forgotten() -> None:
-    trio = led_by_n1(level=levels.NEWEST)
+    trio = led_by_n1()
     deposed, logged = trio["n1"], LoggedUsers(trio["n1"].node.core)
     trio.isolated = {"n1"}
     deposed.node.submit(Caller(), [set_password("uncommitted")])

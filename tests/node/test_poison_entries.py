@@ -315,7 +315,7 @@ def test_skip_waits_for_feature_level_14(bug: Bug) -> None:
 
 
 def test_single_node_skips_failing_command(bug: Bug) -> None:
-    server = Server(level=levels.NEWEST)
+    server = Server()
     bug.servers = {"n1": server}
     server.lead()
     caller = Caller()

@@ -36,9 +36,9 @@ from resplock.operations import (
 from resplock.raft.core import RaftCore
 from resplock.raft.messages import PAYLOAD_BYTES_MAX
 from resplock.raft.ready import ReadState
-from resplock.state.table import LockTable
 from resplock.types import Index, TimestampMs
 from tests.node.servers import Caller, Server, acquire, name
+from tests.state.harness import new_table
 
 
 class FakeClient:
@@ -69,7 +69,7 @@ class Fixture:
         self.core: RaftCore = Server().lead().node.core
         self.reads = Reads()
         self.answers: Replies = []
-        self.table = LockTable()
+        self.table = new_table()
         self.last_index = 0
         self.apply(0, acquire("a", ttl_ms=100), acquire("b", ttl_ms=0))
 

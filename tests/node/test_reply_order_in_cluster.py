@@ -10,7 +10,6 @@ from itertools import count, product
 
 import pytest
 
-from resplock import levels
 from resplock.node.forwarder import _slot_of
 from resplock.operations import AclSetUser, GetLock, Granted, InDoubt, LockInfo, Moved, User
 from tests.node.servers import Caller, acquire, led_by_n1, name
@@ -25,7 +24,7 @@ class Cluster:
     """Three nodes. On n2, one client pipelines queries and another acquires, all for distinct keys."""
 
     def __init__(self, redirects):
-        self.trio = led_by_n1(level=levels.NEWEST, redirects=redirects)
+        self.trio = led_by_n1(redirects=redirects)
         self.server = self.trio["n2"]
         self.reader, self.writer = Caller(), Caller()
         self.queries, self.commands = [], []

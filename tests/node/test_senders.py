@@ -25,7 +25,7 @@ def last_senders(server: Server) -> Senders | None:
 
 
 def test_entry_records_senders_of_its_commands() -> None:
-    trio = led_by_n1(level=levels.NEWEST)
+    trio = led_by_n1()
     trio["n1"].node.submit(caller(b"one"), [acquire("a")])
     trio["n1"].node.submit(caller(b"two"), [acquire("b"), release("b")])
     trio.settle()
@@ -33,7 +33,7 @@ def test_entry_records_senders_of_its_commands() -> None:
 
 
 def test_senders_are_forwarded_with_commands() -> None:
-    trio = led_by_n1(level=levels.NEWEST)
+    trio = led_by_n1()
     trio["n2"].node.submit(caller(b"one"), [acquire("a"), release("a")])
     trio["n2"].node.submit(caller(b"two"), [acquire("b")])
     trio.pass_time(100)
@@ -46,7 +46,7 @@ def test_senders_are_forwarded_with_commands() -> None:
 
 def test_counts_are_omitted_for_one_command_per_sender() -> None:
     """For local and forwarded commands alike."""
-    leader = led_by_n1(level=levels.NEWEST)["n1"]
+    leader = led_by_n1()["n1"]
     two = Senders((b"one", b"two"))
     forwarded = ForwardCommands(leader.node.core.term, 9, [acquire("a"), acquire("b")], senders=two)
     leader.node.receive(NodeId("n2"), forwarded)
@@ -57,7 +57,7 @@ def test_counts_are_omitted_for_one_command_per_sender() -> None:
 
 def test_entry_with_only_release_records_no_sender() -> None:
     """A release creates no hold."""
-    trio = led_by_n1(level=levels.NEWEST)
+    trio = led_by_n1()
     for each in (acquire("a"), release("a")):
         trio["n1"].node.submit(caller(b"one"), [each])
         trio.settle()
@@ -66,7 +66,7 @@ def test_entry_with_only_release_records_no_sender() -> None:
 
 def test_senders_with_wrong_counts_are_dropped() -> None:
     """Otherwise every node would use the wrong counts when it applies the entry."""
-    trio = led_by_n1(level=levels.NEWEST)
+    trio = led_by_n1()
     leader = trio["n1"]
     wrong = Senders((b"one", b"two"), (1, 1_000))
     term = leader.node.core.term

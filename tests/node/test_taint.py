@@ -9,7 +9,6 @@ from resplock.node.admin_requests import SkipCommand
 from resplock.operations import Done, GetString, NoLeader, SetString
 from resplock.raft.entries import EntryKind, skipped_range_of
 from resplock.state.snapshots import restore
-from resplock.state.table import LockTable
 from tests.node.servers import Caller, Server, Trio, name
 from tests.node.test_consistency_check import pass_until
 from tests.node.test_poison_entries import (
@@ -24,6 +23,7 @@ from tests.node.test_poison_entries import (
     skips,
     trio_with,
 )
+from tests.state.harness import new_table
 
 at_both_levels = pytest.mark.parametrize("level", [levels.RELEASE_0_4, levels.RELEASE_0_5])
 
@@ -219,7 +219,7 @@ def test_tainted_snapshot_that_is_finished_late_is_replaced(bug: Bug) -> None:
 
 def test_rebuild_from_old_snapshot_is_dropped(bug: Bug, monkeypatch: pytest.MonkeyPatch) -> None:
     """The newer snapshot lets the core forget SKIP entries that a replay from the older one needs."""
-    server = Server(level=levels.NEWEST)
+    server = Server()
     bug.servers = {"n1": server}
     server.lead()
     server.node.submit(Caller(), [POISON])
@@ -228,7 +228,7 @@ def test_rebuild_from_old_snapshot_is_dropped(bug: Bug, monkeypatch: pytest.Monk
     monkeypatch.setattr(server, "rebuild", lambda: None)
     server.do(WORSE)
     server.node.snapshots.on_taken(meta, 1)
-    rebuilding = server.node.recovery.start_rebuild(LockTable(), 0)
+    rebuilding = server.node.recovery.start_rebuild(new_table(), 0)
     assert rebuilding.work(lambda: False)
     assert not server.node.finish_rebuild(rebuilding)
     assert server.node.recovery.needs_rebuild

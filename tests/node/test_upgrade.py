@@ -146,7 +146,7 @@ def test_level_survives_restart_snapshot_removal_and_election() -> None:
 
 
 def test_new_single_node_cluster_starts_at_newest_level() -> None:
-    server = Server(upgrade_after_ms=0, newest_level=NEW)
+    server = Server(level=OLD, upgrade_after_ms=0, newest_level=NEW)
     server.node.member_seen(member_of("n1"))  # as the runtime does
     server.lead()
     server.turn()
@@ -156,7 +156,7 @@ def test_new_single_node_cluster_starts_at_newest_level() -> None:
 
 def new_mixed_cluster(leader: str, wait_ms: int) -> Trio:
     """Return a cluster that n1 and n2, which run 0.6.0, have just formed with n3, which runs 0.5.0."""
-    trio = Trio(newest_level=levels.RELEASE_0_6, upgrade_after_ms=wait_ms)
+    trio = Trio(level=OLD, newest_level=levels.RELEASE_0_6, upgrade_after_ms=wait_ms)
     trio.update("n3", levels.RELEASE_0_5)
     for server in trio.servers.values():
         server.node.upgrade.skip_delay()  # as the runtime does

@@ -10,7 +10,6 @@ from collections.abc import Sequence
 
 import pytest
 
-from resplock import levels
 from resplock.node.messages import AclOutdated, ForwardCommands, NodeMessage, NotProposed
 from resplock.operations import (
     AclDelUser,
@@ -32,7 +31,6 @@ from tests.node.servers import (
     Server,
     Trio,
     acquire,
-    led_by_n1,
     lose_leadership,
     name,
     release,
@@ -40,11 +38,6 @@ from tests.node.servers import (
 
 WITHDRAWN = Busy("the user's ACL rules changed while the command was queued")
 N1, N2, N3 = NodeId("n1"), NodeId("n2"), NodeId("n3")
-
-
-@pytest.fixture
-def trio() -> Trio:
-    return led_by_n1(level=levels.RELEASE_0_3)
 
 
 def change_acl(trio: Trio, *names: bytes, at: str = "n1") -> None:

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.node import leader as leader_module
 from resplock.operations import AclDelUser, AclSetUser, GetLock, Operation, User
 from tests.node.servers import Caller, Server, Trio, acquire, led_by_n1, name
@@ -22,7 +22,7 @@ BACKLOG = 6
 
 @pytest.fixture
 def trio(monkeypatch: pytest.MonkeyPatch) -> Trio:
-    trio = led_by_n1(level=levels.NEWEST, committed_bytes_max=1)
+    trio = led_by_n1(committed_bytes_max=1)
     change_acl(trio, b"ann", b"bob")
     monkeypatch.setattr(limits, "APPLIED_PER_TURN", 1)
     monkeypatch.setattr(limits, "BATCH_COMMANDS_TARGET", 1)

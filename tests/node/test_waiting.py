@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from resplock import limits
+from resplock import levels, limits
 from resplock.node.messages import Results
 from resplock.operations import (
     AcquireOptions,
@@ -33,6 +33,7 @@ from tests.node.servers import (
     Trio,
     acquire,
     image,
+    led_by_n1,
     lose_leadership,
     name,
     release,
@@ -246,8 +247,9 @@ def test_local_handoff_does_not_announce_commit(trio: Trio) -> None:
     assert trio["n2"].node.core.commit_index < trio["n1"].node.core.commit_index
 
 
-def test_wait_may_end_before_blocked_reply_arrives(trio: Trio) -> None:
+def test_wait_may_end_before_blocked_reply_arrives() -> None:
     """The Blocked reply is late, because Raft messages do not queue behind forwarded ones."""
+    trio = led_by_n1(level=levels.FIRST)  # at later levels, the log reveals the outcome
     do(trio, "n1", acquire("a"))
     leader, follower = trio["n1"], trio["n2"]
     waiter = Waiter(follower, "you").wait()
@@ -302,7 +304,8 @@ def test_queue_survives_leader_change(trio: Trio) -> None:
     assert third.answer is None
 
 
-def test_forwarded_wait_is_in_doubt_if_link_breaks(trio: Trio) -> None:
+def test_forwarded_wait_is_in_doubt_if_link_breaks() -> None:
+    trio = led_by_n1(level=levels.FIRST)  # at later levels, the log reveals the outcome
     do(trio, "n1", acquire("a"))
     waiter = Waiter(trio["n2"], "you").wait()
     trio["n2"].turn()

@@ -16,7 +16,7 @@ from tests.sim.knobs import Knobs
 from tests.sim.mutants.memory_limits import oom_command_is_not_rolled_back
 from tests.sim.simulation import Simulation
 from tests.sim.test_checkers import A, B, Log
-from tests.state.locks.test_waiting import C
+from tests.state.harness import C
 from tests.state.string_model import TAKE
 
 COMMANDS = [

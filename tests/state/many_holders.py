@@ -40,6 +40,7 @@ from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.snapshots.digests import TableDigest
 from resplock.state.table import LockTable
 from resplock.types import NodeId, lock_name
+from tests.state.harness import new_table
 
 KEY, OTHER = lock_name(0, b"key"), lock_name(0, b"other")
 HOUR_MS = 3_600_000
@@ -69,11 +70,10 @@ def acquire(number: int, ttl_ms: int = HOUR_MS, request: bytes = b"", **options:
 
 
 class Run:
-    """A table at the feature level of 0.4.0, and the position in its log."""
+    """A table, and the position in its log."""
 
-    def __init__(self) -> None:
-        self.table = LockTable()
-        self.table.raise_level(levels.RELEASE_0_4)
+    def __init__(self, level: int = levels.NEWEST) -> None:
+        self.table = new_table(level)
         self.index = 1
 
     def apply(self, operations: Sequence[Operation], elapsed_ms: int = 1) -> list[Answer]:
@@ -204,7 +204,6 @@ def _end_delays(run: Run, versions: list[int]) -> None:
 
 def _limiting_a_rate(run: Run, count: int) -> Work:
     """One owner leaves all the cooldown holds."""
-    run.table.raise_level(levels.NEWEST)
     cycle = [acquire(0, at_least_ms=HOUR_MS, **KINDS["limit"]), Release(KEY, owner(0))]
     return lambda: run.each(cycle * count)
 
@@ -333,7 +332,7 @@ def random_trace(
 
     upgrade_at: the entry from which the newest feature level applies.
     """
-    rng, run = random.Random(seed), Run()
+    rng, run = random.Random(seed), Run(levels.RELEASE_0_4)
     kind = [{"shared": True}, {"limit": owners}, {"limit": owners, "wants_slot": True}][seed % 3]
     versions = [0] * owners
     for entry in range(entries):

@@ -225,7 +225,7 @@ class Model:
     holds: list[ModelHold] = field(default_factory=list)
     places: list[ModelPlace] = field(default_factory=list)
     delays: dict[LockName, int] = field(default_factory=dict)
-    level: int = levels.FIRST
+    level: int = levels.NEWEST
     """The feature level whose rules apply."""
     spent: list[SpentHold] = field(default_factory=list)
     freed: list[tuple[LockName, int]] = field(default_factory=list)

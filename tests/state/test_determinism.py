@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 from resplock.operations import Granted, WaitEnded, encode_batch
-from resplock.state.table import LockTable
+from tests.state.harness import new_table
 from tests.state.twin import STEPS, Chance, image
 
 ROOT = Path(__file__).parents[2]
@@ -18,7 +18,7 @@ ROOT = Path(__file__).parents[2]
 
 def digest(seed: int) -> str:
     """Return a digest of the replies, events and final state of a run of random entries."""
-    rng, table, seen = random.Random(seed), LockTable(), hashlib.sha256()
+    rng, table, seen = random.Random(seed), new_table(), hashlib.sha256()
     table.collects_events = True
     chance, index, stamp = Chance(rng), 1, 1
     untold: list[WaitEnded] = []
@@ -53,7 +53,7 @@ def test_results_do_not_depend_on_hash_seed() -> None:
 
 
 def test_collecting_events_does_not_change_replicated_state() -> None:
-    tables = [LockTable(), LockTable()]
+    tables = [new_table(), new_table()]
     tables[1].collects_events = True
     rng = random.Random(3)
     chance, index, stamp = Chance(rng), 1, 1

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import get_args
 
 from resplock.operations import LoggedQuery, Operation
-from resplock.state.table import LockTable
+from tests.state.harness import new_table
 
 
 def test_every_operation_has_a_handler() -> None:
-    handled = {LoggedQuery, *LockTable().handlers}
+    handled = {LoggedQuery, *new_table().handlers}
     missing = {kind.__name__ for kind in set(get_args(Operation)) - handled}
     assert not missing, "add them in resplock/state/table.py, to LockTable.handlers"

@@ -10,8 +10,8 @@ from resplock.key_patterns import pattern_hash, pattern_of
 from resplock.state.journal.journal import Journal
 from resplock.state.journal.sampling import BURST
 from resplock.state.journal.waits import POLLERS_MAX
-from resplock.state.table import LockTable
 from resplock.types import lock_name
+from tests.state.harness import new_table
 from tests.state.scripts import test_native
 from tests.state.scripts.test_native import TAKES, hash_steps, outcome_of, steps
 
@@ -20,11 +20,9 @@ NAME = lock_name(0, b"orders/42")
 
 def run(*entries):
     """Apply (time, operation) pairs with and without a journal, and return the journal."""
-    table, plain = LockTable(), LockTable()
+    table, plain = new_table(), new_table()
     journal = Journal(table)
     journal.is_leader = True
-    table.raise_level(levels.NEWEST)
-    plain.raise_level(levels.NEWEST)
     for index, (at_ms, operation) in enumerate(entries, 1):
         assert table.apply(index, at_ms, [operation]) == plain.apply(index, at_ms, [operation])
     return journal
@@ -73,8 +71,8 @@ def test_journal_changes_no_result_even_if_it_fails(seed, is_broken, monkeypatch
     expected = outcome_of(sequence, levels.NEWEST)
     journals = []
 
-    def table_with_journal():
-        table = LockTable()
+    def table_with_journal(level):
+        table = new_table(level)
         journals.append(Journal(table))
         journals[0].is_leader = True
         if is_broken:
@@ -82,7 +80,7 @@ def test_journal_changes_no_result_even_if_it_fails(seed, is_broken, monkeypatch
             journals[0].losses.by_lock = journals[0].losses.successors = 1
         return table
 
-    monkeypatch.setattr(test_native, "LockTable", table_with_journal)
+    monkeypatch.setattr(test_native, "new_table", table_with_journal)
     assert outcome_of(sequence, levels.NEWEST) == expected
     assert (journals[0].error is not None) == is_broken
 
@@ -98,7 +96,7 @@ def test_lost_holds_take_bounded_memory():
 
 def test_pollers_take_bounded_memory():
     journal = run((1000, ops.Acquire(NAME, b"holder", 0)))
-    table = LockTable()
+    table = new_table()
     for number in range(POLLERS_MAX + 7):
         journal.rejected(table, NAME, b"%d" % number, None)
     assert len(journal.waits.pollers[NAME]) == POLLERS_MAX
@@ -119,15 +117,14 @@ def test_pattern_hashes_are_equal_iff_patterns_are():
 @pytest.mark.parametrize(("level", "refusals"), [(levels.RELEASE_0_4, 0), (levels.RELEASE_0_5, 1)])
 @pytest.mark.parametrize("source", [TAKES, b"local interpreted = 1; " + TAKES])
 def test_redissons_rejections_are_counted_from_level_15(level, refusals, source):
-    table = LockTable()
-    table.raise_level(level)
+    table = new_table(level)
     attempts = [ops.Eval(source, (NAME,), (b"9000", holder)) for holder in (b"a", b"a", b"b")]
     table.apply(1, 1000, attempts)
     assert table.totals.refusals == refusals
 
 
 def test_failed_entry_leaves_no_record():
-    table, rebuilt = LockTable(), LockTable()
+    table, rebuilt = new_table(), new_table()
     journal = Journal(table)
     for each in (table, rebuilt):
         each.apply(1, 1000, [ops.Acquire(NAME, b"a", 500)])

@@ -31,8 +31,8 @@ from resplock.operations import (
 from resplock.state.containers import run_sort
 from resplock.state.containers.multimap import MultiMap
 from resplock.state.containers.timers import Timers
-from resplock.state.table import LockTable
 from resplock.types import LockName, hash_slot, lock_name
+from tests.state.harness import new_table
 
 A, B = lock_name(0, b"a"), lock_name(0, b"b")
 
@@ -161,7 +161,7 @@ def test_expirations_per_entry_are_limited(
 ) -> None:
     """Holds over the limit expire in later entries, but no command sees an overdue hold."""
     monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 3)
-    table = LockTable()
+    table = new_table()
     names = [lock_name(0, b"k%02d" % i) for i in range(10)]
     table.apply(1, 1, [Acquire(name, b"me", 5) for name in names])
     last = names[-1]
@@ -178,7 +178,7 @@ def test_expirations_per_entry_are_limited(
 
 def test_holds_expire_in_deadline_order(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 1)
-    table = LockTable()
+    table = new_table()
     table.apply(1, 1, [Acquire(A, b"me", 9), Acquire(B, b"me", 5)])
     table.apply(3, 50, [])
     assert [name for name, _ in table.locks] == [A]
@@ -186,7 +186,7 @@ def test_holds_expire_in_deadline_order(monkeypatch: pytest.MonkeyPatch) -> None
 
 def test_expire_overdue_expires_only_named_locks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 0)
-    table = LockTable()
+    table = new_table()
     table.apply(1, 1, [Acquire(A, b"me", 5), Acquire(B, b"me", 5)])
     assert table.is_overdue(A, 6)
     assert not table.is_overdue(A, 5)
@@ -195,7 +195,7 @@ def test_expire_overdue_expires_only_named_locks(monkeypatch: pytest.MonkeyPatch
 
 
 def test_table_reports_pending_and_due_deadlines() -> None:
-    table = LockTable()
+    table = new_table()
     assert not table.has_deadlines
     table.apply(1, 1, [Acquire(A, b"me", 0)])
     assert not table.has_deadlines
@@ -213,7 +213,7 @@ def acquire(request: bytes, name: LockName = A, owner: bytes = b"me") -> Operati
 
 
 def test_repeated_request_returns_cached_grant_without_renewing() -> None:
-    table = LockTable()
+    table = new_table()
     (first,) = table.apply(1, 1, [acquire(b"r1")])
     (again,) = table.apply(2, 500, [acquire(b"r1")])
     assert again == first == Granted(1, 1000)
@@ -222,7 +222,7 @@ def test_repeated_request_returns_cached_grant_without_renewing() -> None:
 
 
 def test_repeated_request_returns_cached_rejection() -> None:
-    table = LockTable()
+    table = new_table()
     table.apply(1, 1, [Acquire(A, b"you", 1000)])
     (refused,) = table.apply(2, 1, [acquire(b"r1")])
     table.apply(3, 2, [Release(A, b"you")])
@@ -232,7 +232,7 @@ def test_repeated_request_returns_cached_rejection() -> None:
 
 
 def test_repeated_request_for_ended_grant_returns_lost() -> None:
-    table = LockTable()
+    table = new_table()
     table.apply(1, 1, [acquire(b"r1"), Release(A, b"me")])
     assert table.apply(3, 2, [acquire(b"r1")]) == [Lost(1)]
     table.apply(4, 2, [acquire(b"r2")])
@@ -240,7 +240,7 @@ def test_repeated_request_for_ended_grant_returns_lost() -> None:
 
 
 def test_request_ids_are_scoped_to_owner() -> None:
-    table = LockTable()
+    table = new_table()
     table.apply(1, 1, [acquire(b"r", A, b"1:x"), acquire(b"xr", B, b"1:")])
     assert table.apply(3, 1, [acquire(b"r", A, b"1:x"), acquire(b"xr", B, b"1:")]) == [
         Granted(1, 1000),
@@ -250,7 +250,7 @@ def test_request_ids_are_scoped_to_owner() -> None:
 
 def test_request_id_reused_for_another_lock_is_rejected() -> None:
     """The grant of one lock must never be reported for another lock, which may have a different holder."""
-    table = LockTable()
+    table = new_table()
     table.apply(1, 1, [acquire(b"r1", A), Acquire(B, b"you", 1000)])
     (refused,) = table.apply(3, 2, [acquire(b"r1", B)])
     assert isinstance(refused, Rejected)
@@ -259,7 +259,7 @@ def test_request_id_reused_for_another_lock_is_rejected() -> None:
 
 
 def test_cached_replies_expire() -> None:
-    table = LockTable()
+    table = new_table()
     table.apply(1, 1, [acquire(b"r1"), Release(A, b"me")])
     table.apply(3, limits.REPLY_CACHE_TTL_MS, [])
     assert len(table.reply_cache) == 1
@@ -268,8 +268,8 @@ def test_cached_replies_expire() -> None:
     assert table.apply(4, table.clock_ms, [acquire(b"r1")]) == [Granted(4, 1000)]
 
 
-def test_cached_replies_per_owner_are_limited() -> None:
-    table = LockTable()
+def test_cached_replies_per_owner_are_limited_below_level_17() -> None:
+    table = new_table(levels.RELEASE_0_6)
     for number in range(limits.REQUESTS_PER_OWNER + 5):
         table.apply(number + 1, number + 1, [acquire(b"r%d" % number)])
     table.apply(1000, 1000, [acquire(b"r", A, b"you")])
@@ -280,7 +280,7 @@ def test_cached_replies_per_owner_are_limited() -> None:
 
 def test_full_reply_cache_evicts_oldest(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "REQUESTS_MAX", 3)
-    table = LockTable()
+    table = new_table()
     table.apply(1, 1, [acquire(b"r", A, b"%d" % number) for number in range(5)])
     remembered = [table.reply_cache.get(b"%d" % number, b"r") is not None for number in range(5)]
     assert remembered == [False, False, True, True, True]
@@ -288,7 +288,7 @@ def test_full_reply_cache_evicts_oldest(monkeypatch: pytest.MonkeyPatch) -> None
 
 def test_duplicate_request_after_release_does_not_reacquire() -> None:
     """Otherwise the duplicate, from a node that was slow to forward it, would create an orphaned hold."""
-    table = LockTable()
+    table = new_table()
     table.apply(1, 1, [acquire(b"r"), Release(A, b"me", 1)])
     assert table.apply(3, 2, [acquire(b"r")]) == [Lost(1)]
     assert not len(table.locks)
@@ -298,7 +298,7 @@ def test_duplicate_request_after_release_does_not_reacquire() -> None:
 
 
 def test_renewal_sets_exact_expiry_and_keeps_version() -> None:
-    table = LockTable()
+    table = new_table()
     table.apply(1, 1, [Acquire(A, b"me", 1000)])
     assert table.apply(2, 100, [Renew(A, b"me", 0, 50)]) == [Renewed(1, 50)]
     table.apply(3, 149, [])
@@ -308,7 +308,7 @@ def test_renewal_sets_exact_expiry_and_keeps_version() -> None:
 
 
 def test_keepalive_renews_holds_and_reports_lost_ones() -> None:
-    table = LockTable()
+    table = new_table()
     table.apply(1, 1, [Acquire(A, b"me", 100), Acquire(B, b"me", 10)])
     (kept,) = table.apply(3, 50, [KeepAlive(b"me", 500, ((A, 1), (B, 2)))])
     assert kept == KeepAliveResult(1, (B,))
@@ -329,8 +329,7 @@ class Counted(bytes):
 def test_keepalive_of_many_holds_yields_often(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(run_sort, "RUN_LENGTH", 20)
     monkeypatch.setattr(limits, "KEEPALIVE_HOLDS_PER_YIELD", 20)
-    table = LockTable()
-    table.feature_level = levels.NEWEST
+    table = new_table()
     names = [LockName(Counted(lock_name(0, b"%d" % number))) for number in range(1000)]
     table.apply(1, 1, [Acquire(name, b"me", 1000) for name in names])
     answers: list[Answer] = []
@@ -347,8 +346,7 @@ def test_keepalive_of_many_holds_yields_often(monkeypatch: pytest.MonkeyPatch) -
 
 
 def test_incremental_apply_yields_after_each_expensive_command() -> None:
-    table = LockTable()
-    table.feature_level = levels.NEWEST
+    table = new_table()
     scores = tuple([(float(number), b"%d" % number) for number in range(100)])
     large: list[Operation] = [ZAdd(A, scores), ZRemRangeByRank(A, 0, 98), ZRemRangeByRank(A, 0, 0)]
     light: list[Operation] = [Acquire(B, b"me", 100), Release(B, b"me", 0)]

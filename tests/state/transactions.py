@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from resplock import limits
+from resplock import levels, limits
 from resplock.operations import (
     Acquire,
     AcquireAll,
@@ -34,7 +34,9 @@ from resplock.operations import (
 )
 from resplock.state import queries, snapshots
 from resplock.state.table import LockTable
+from resplock.state.undo import BufferedHoldTimes
 from resplock.types import LockName, lock_name
+from tests.state.harness import new_table
 from tests.state.twin import NAMES, OWNERS, STEPS, TTLS, Chance, image
 
 CHANGES = ("acquired", "released", "expired", "renewed", "broken", "deleted")
@@ -44,8 +46,8 @@ CHANGES = ("acquired", "released", "expired", "renewed", "broken", "deleted")
 class Run:
     """A state machine with its current log index and clock."""
 
-    def __init__(self) -> None:
-        self.table = LockTable()
+    def __init__(self, level: int = levels.NEWEST) -> None:
+        self.table = new_table(level)
         self.table.collects_events = True
         self.index = 1
         self.stamp_ms = 1000
@@ -121,13 +123,14 @@ class Steps:
         return command
 
 
-def compare_with_single_steps(seed: int, transactions: int = 25) -> None:
+def compare_with_single_steps(seed: int, level: int, transactions: int = 25) -> None:
     """Check that a transaction has the same results and effects as its commands run one by one."""
     rng = random.Random(seed)
-    steps, together, apart = Steps(rng), Run(), Run()
+    steps, together, apart = Steps(rng), Run(level), Run(level)
     for _ in range(transactions):
         stamp_ms = together.stamp_ms + rng.choice(STEPS)
-        if rng.random() < 0.3:
+        # From 0.6.0 on, a transaction defers its handoffs; test_deferred_handoffs.py covers that.
+        if rng.random() < 0.3 and level < levels.RELEASE_0_6:
             together.enqueue(name := rng.choice(NAMES), owner := rng.choice(OWNERS))
             apart.enqueue(name, owner)
         transaction = tuple(steps.step() for _ in range(rng.randint(0, 6)))
@@ -141,12 +144,18 @@ def one_by_one(run: Run, steps: tuple[Operation, ...], index: int, stamp_ms: int
     """Return the results of applying each step as an entry with the transaction's index and timestamp."""
     table, answers = run.table, []
     table.apply(index, stamp_ms, [])
+    hold_times = BufferedHoldTimes(table.hold_times)
+    if table.feature_level >= levels.RELEASE_0_3:
+        table.hold_times = hold_times  # retry advice ignores the transaction's own releases
     for step in steps:
         if isinstance(step, LoggedQuery):
             answer = queries.evaluate(table, step.query, stamp_ms)
             answers.append(BackoffResult(answer) if isinstance(answer, BackoffAdvice) else answer)
         else:
             answers += table.apply(index, stamp_ms, [step])
+    table.hold_times = hold_times.inner
+    for sample in hold_times.observed:
+        table.hold_times.observe(*sample)
     run.index, run.stamp_ms = index + 1, stamp_ms
     return answers
 

@@ -48,6 +48,7 @@ from resplock.state.components.records import DEFAULT_TERMS, FREE_LOCK
 from resplock.state.snapshots import TableSnapshot
 from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId, lock_name
+from tests.state.harness import new_table
 from tests.state.model import NO_ADVICE, SOME, Edge, Model, mode_of
 
 
@@ -90,9 +91,8 @@ def numbers_of(first: int, outcomes: Sequence[Answer]) -> dict[int, tuple[int, .
 class Twin:
     """Applies entries to both. Raises AssertionError as soon as they differ."""
 
-    def __init__(self, level: int = levels.FIRST) -> None:
-        self.table, self.model = LockTable(), Model(level=level)
-        self.table.raise_level(level)
+    def __init__(self, level: int = levels.NEWEST) -> None:
+        self.table, self.model = new_table(level), Model(level=level)
         self.table.collects_events = True
         self.index, self.stamp = 1, 1
         self.owed: set[int] = set()
@@ -391,7 +391,7 @@ class Chance:
 
 
 def compare(
-    seed: int, steps: int = 60, restored_every: int = 12, level: int = levels.FIRST
+    seed: int, steps: int = 60, restored_every: int = 12, level: int = levels.NEWEST
 ) -> None:
     """Run random entries on both, with snapshots and restores in between."""
     rng = random.Random(seed)

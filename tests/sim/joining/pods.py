@@ -85,7 +85,12 @@ class Pod:
         """The ID of the cluster that has claimed this node, if any."""
         self._is_restored = False
         self.server = Server(
-            (), self.id, uuid=self.me.uuid, snapshot_entries=40, takes_snapshots=True
+            (),
+            self.id,
+            uuid=self.me.uuid,
+            snapshot_entries=40,
+            takes_snapshots=True,
+            level=levels.FIRST,  # as in a new cluster
         )
 
     def restore(self, meta: SnapshotMeta, chunks: list[bytes]) -> None:

@@ -51,8 +51,8 @@ from resplock.operations import (
 )
 from resplock.state import queries
 from resplock.state.snapshots import TableSnapshot, restore
-from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId, lock_name
+from tests.state.harness import new_table
 from tests.state.twin import image
 
 A, B, C = lock_name(0, b"a"), lock_name(0, b"b"), lock_name(0, b"c")
@@ -63,8 +63,7 @@ class State:
     """A lock table that advances its own log index and clock, and can claim offered items."""
 
     def __init__(self, level: int = levels.NEWEST) -> None:
-        self.table = LockTable()
-        self.table.raise_level(level)
+        self.table = new_table(level)
         self.index, self.now = 1, 1
         self.offered: list[int] = []
         self._ended: list[WaitEnded] = []

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from resplock import levels
 from resplock import operations as ops
 from resplock.resp.commands import find
 from resplock.state.journal.journal import ELEMENTS_MAX, Journal
 from resplock.state.snapshots import TableSnapshot
-from resplock.state.table import LockTable
 from resplock.types import lock_name
+from tests.state.harness import new_table
 
 MEMBERS = 500
 
@@ -26,8 +25,7 @@ def test_spop_reports_bounded_number_of_members_to_history(
     removed: int, is_transaction: bool
 ) -> None:
     """Reporting an element to the history costs more than removing it."""
-    table = LockTable()
-    table.raise_level(levels.NEWEST)
+    table = new_table()
     journal = Journal(table)
     table.apply(1, 1000, [bind("SADD set " + " ".join(map(str, range(MEMBERS))))])
     operation = bind(f"SPOP set {removed}")
@@ -41,8 +39,7 @@ def test_spop_reports_bounded_number_of_members_to_history(
 
 def test_snapshot_of_plain_lock_stays_below_100_bytes() -> None:
     """The duration of a snapshot follows its size, so a new field in every hold slows it down."""
-    table, locks = LockTable(), 2000
-    table.raise_level(levels.NEWEST)
+    table, locks = new_table(), 2000
     table.adjust_unix_time(1_800_000_000_000)
     names = [lock_name(0, b"lk:%06d" % number) for number in range(locks)]
     senders = ops.Senders((ops.pack_sender(b"default", b"", "127.0.0.1:50000"),), (locks,))

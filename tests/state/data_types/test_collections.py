@@ -52,8 +52,8 @@ from resplock.operations import (
 from resplock.resp.commands import find
 from resplock.state import queries
 from resplock.state.snapshots import TableSnapshot, restore
-from resplock.state.table import LockTable
 from resplock.types import LockName, lock_name
+from tests.state.harness import new_table
 from tests.state.twin import image
 
 A, B = lock_name(0, b"a"), lock_name(0, b"b")
@@ -63,8 +63,7 @@ class State:
     """A lock table, and the log index and clock of its next entry."""
 
     def __init__(self, level: int = levels.NEWEST) -> None:
-        self.table = LockTable()
-        self.table.raise_level(level)
+        self.table = new_table(level)
         self.table.collects_events = True
         self.index, self.now = 1, 1
 

@@ -12,7 +12,6 @@ from typing import Any
 import hiredis
 import pytest
 
-from resplock import levels
 from resplock.errors import CommandError
 from resplock.operations import Eval, Exec, ExecResult, LoggedQuery, Query, ScriptReply
 from resplock.redis.data_types import GRAMMARS
@@ -44,7 +43,6 @@ class Both:
 
     def __init__(self, real: RealRedis) -> None:
         self.ours, self.real = Ours(), real
-        self.ours.table.raise_level(levels.NEWEST)
         real.ask("FLUSHALL")
 
     def alone(self, words: list[str]) -> tuple[Any, Any]:

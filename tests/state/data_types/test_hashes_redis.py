@@ -56,7 +56,6 @@ def comparable(words: list[str], reply: Any) -> Any:
 @pytest.mark.parametrize("seed", range(4))
 def test_random_hash_and_set_commands_match_redis(seed: int, real_redis: RealRedis) -> None:
     rng, ours = random.Random(seed), Ours()
-    ours.table.raise_level(levels.NEWEST)
     real_redis.ask("FLUSHALL")
     log = []
     for _ in range(1500):
@@ -71,7 +70,6 @@ def test_random_hash_and_set_commands_match_redis(seed: int, real_redis: RealRed
 @pytest.mark.parametrize("increment", ["HINCRBY", "HINCRBYFLOAT"])
 def test_incrementing_empty_field_matches_redis(increment: str, real_redis: RealRedis) -> None:
     ours = Ours()
-    ours.table.raise_level(levels.RELEASE_0_5)
     real_redis.ask("FLUSHALL")
     for words in (
         ["HSET", "k", "empty", ""],
@@ -88,7 +86,6 @@ def test_incrementing_empty_field_matches_redis(increment: str, real_redis: Real
 @pytest.mark.parametrize("increment", ["HINCRBY", "HINCRBYFLOAT"])
 @pytest.mark.parametrize("level", [levels.RELEASE_0_3, levels.RELEASE_0_4])
 def test_empty_field_increments_from_zero_below_level_15(increment: str, level: int) -> None:
-    ours = Ours()
-    ours.table.raise_level(level)
+    ours = Ours(level)
     ours.ask(["HSET", "k", "empty", ""])
     assert int(ours.ask([increment, "k", "empty", "5"])) == 5

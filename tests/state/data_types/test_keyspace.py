@@ -34,8 +34,8 @@ from resplock.operations import (
 )
 from resplock.state import queries
 from resplock.state.components import sorted_slots
-from resplock.state.table import LockTable
 from resplock.types import LockName, lock_name
+from tests.state.harness import new_table
 from tests.state.large_slots import index_small_slots
 
 SHARED = AcquireOptions(shared=True)
@@ -47,7 +47,7 @@ class Keyspace:
     """A table, and the log that it applies."""
 
     def __init__(self, *keys: bytes) -> None:
-        self.table = LockTable()
+        self.table = new_table()
         self.table.collects_events = True
         self.index = 1
         self.now_ms = 1_000

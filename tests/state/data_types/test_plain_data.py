@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from resplock import levels
 from resplock.operations import (
     Acquire,
     AcquireOptions,
@@ -22,6 +21,7 @@ from resplock.operations import (
 from resplock.state import queries
 from resplock.state.table import LockTable
 from resplock.types import LockName, lock_name
+from tests.state.harness import new_table
 
 NOW = 1_800_000_000_000.0
 HOLDER = b"285475da-9152-4c83-822a-67ee2f116a79:52"
@@ -35,8 +35,7 @@ LIMITER = HSet(name_of(b"rate"), (b"rate", b"5", b"interval", b"1000", b"type", 
 
 
 def table_after(*operations: Operation) -> LockTable:
-    table = LockTable()
-    table.raise_level(levels.NEWEST)
+    table = new_table()
     table.apply(1, 1, operations)
     return table
 

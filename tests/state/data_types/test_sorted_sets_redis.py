@@ -7,7 +7,6 @@ from collections.abc import Callable
 
 import pytest
 
-from resplock import levels
 from tests.resp.real_redis import RealRedis
 from tests.state.data_types.test_strings_redis import Ours
 
@@ -101,7 +100,6 @@ def test_random_sorted_set_and_list_commands_match_redis(
     draw: Callable[[random.Random], list[str]], seed: int, real_redis: RealRedis
 ) -> None:
     rng, ours = random.Random(seed), Ours()
-    ours.table.raise_level(levels.NEWEST)
     real_redis.ask("FLUSHALL")
     log: list[str] = []
     for _ in range(1500):

@@ -15,6 +15,7 @@ from resplock.state.components import sorted_slots
 from resplock.state.containers.slotmap import SlotMap
 from resplock.state.table import LockTable
 from resplock.types import LockName, hash_slot, lock_name
+from tests.state.harness import new_table
 from tests.state.large_slots import index_small_slots
 
 both_commands = pytest.mark.parametrize("command", ["SCAN", "LOCK.LIST"])
@@ -33,8 +34,7 @@ def release(table: LockTable, names: list[LockName]) -> None:
 
 
 def table_with(names: list[LockName], level: int = levels.NEWEST) -> LockTable:
-    table = LockTable()
-    table.raise_level(level)
+    table = new_table(level)
     acquire(table, names)
     return table
 

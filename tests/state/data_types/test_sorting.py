@@ -21,8 +21,8 @@ from resplock.operations import (
     SortRo,
     Values,
 )
-from resplock.state.table import LockTable
 from resplock.types import lock_name
+from tests.state.harness import new_table
 
 A = lock_name(0, b"a")
 
@@ -31,8 +31,7 @@ class Log:
     """A lock table at some feature level, and its log."""
 
     def __init__(self, level: int = levels.NEWEST) -> None:
-        self.table = LockTable()
-        self.table.raise_level(level)
+        self.table = new_table(level)
         self.index = 1
 
     def run(self, *operations: Operation, at_ms: int = 1) -> list[Answer]:

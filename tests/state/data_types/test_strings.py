@@ -56,8 +56,8 @@ from resplock.redis.strings import GRAMMARS
 from resplock.state import queries, snapshots
 from resplock.state.components.records import Hold
 from resplock.state.redis import strings
-from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId
+from tests.state.harness import new_table
 from tests.state.twin import image
 
 K, L = LockName(b"\0k"), LockName(b"\0l")
@@ -71,7 +71,7 @@ class Strings:
     """A lock table with a clock that the tests advance, and the events that it emitted."""
 
     def __init__(self) -> None:
-        self.table = LockTable()
+        self.table = new_table()
         self.table.collects_events = True
         self.index = 1
         self.now_ms = 1_000

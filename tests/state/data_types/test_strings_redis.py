@@ -13,6 +13,7 @@ from typing import Any
 import hiredis
 import pytest
 
+from resplock import levels
 from resplock.errors import CommandError
 from resplock.operations import Query, SetUnixOffset
 from resplock.redis.strings import GRAMMARS
@@ -20,8 +21,8 @@ from resplock.resp.binder import LocalCall
 from resplock.resp.commands import find
 from resplock.resp.replies import encode_error, encode_result
 from resplock.state import queries
-from resplock.state.table import LockTable
 from tests.resp.real_redis import RealRedis, parsed
+from tests.state.harness import new_table
 
 TOLERANCE_MS = 500
 KEYS = ["a", "b", "c"]
@@ -36,8 +37,8 @@ TIME_UNIT_MS = {"TTL": 1000, "PTTL": 1, "EXPIRETIME": 1000, "PEXPIRETIME": 1}
 class Ours:
     """A lock table that takes Redis commands."""
 
-    def __init__(self) -> None:
-        self.table = LockTable()
+    def __init__(self, level: int = levels.NEWEST) -> None:
+        self.table = new_table(level)
         self.index = 1
         self._began = time.monotonic()
         self.table.apply(self.index, 1, [SetUnixOffset(int(time.time() * 1000) - 1)])

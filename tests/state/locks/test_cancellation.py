@@ -13,19 +13,12 @@ from resplock.state import snapshots
 from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.state.locks.cancellation import CANCELLED, REQUEST_REUSED
 from resplock.types import NodeId
-from tests.state.locks.test_waiting import A, B, State, wait
+from tests.state.harness import A, B, State, wait
 from tests.state.twin import image
 
 REENTRANT = AcquireOptions(reentrant=True)
 ACQUIRE = Acquire(A, b"me", 600_000, b"r")
 CANCEL = Cancel(A, b"me", b"r")
-
-
-@pytest.fixture
-def state() -> State:
-    made = State()
-    made.table.raise_level(levels.RELEASE_0_6)
-    return made
 
 
 @pytest.mark.parametrize("acquire", [ACQUIRE, AcquireAll((B, A), b"me", 5, b"r")])
@@ -100,8 +93,7 @@ def test_cancel_with_request_of_another_lock_is_rejected(state: State) -> None:
 
 def test_grant_from_before_level_16_is_not_undone() -> None:
     """Its cached reply does not record whether the request created the hold."""
-    state = State()
-    state.table.raise_level(levels.RELEASE_0_5)
+    state = State(levels.RELEASE_0_5)
     state.run(Acquire(A, b"me"), ACQUIRE)
     state.table.raise_level(levels.RELEASE_0_6)
     assert state.run(CANCEL, ACQUIRE) == [Cancelled(0), CANCELLED]
@@ -147,27 +139,20 @@ def test_cancellations_at_memory_limit_never_use_release_reserve(state: State) -
     assert state.run(CANCEL) == [Cancelled(1)]
 
 
-@pytest.fixture
-def current() -> State:
-    made = State()
-    made.table.raise_level(levels.RELEASE_0_7)
-    return made
-
-
 @pytest.mark.parametrize("kinds", list(product([None, REENTRANT], repeat=3)))
 @pytest.mark.parametrize("order", list(permutations(range(3))))
 def test_cancellations_leave_count_of_remaining_acquires(
-    current: State, kinds: tuple[AcquireOptions | None, ...], order: tuple[int, ...]
+    state: State, kinds: tuple[AcquireOptions | None, ...], order: tuple[int, ...]
 ) -> None:
     acquires = {n: Acquire(A, b"me", 5_000, b"%d" % n, (), kind) for n, kind in enumerate(kinds)}
-    current.run(*acquires.values())
+    state.run(*acquires.values())
     for number in order:
-        current.table = snapshots.restore(iter(image(current.table)))
-        current.run(Cancel(A, b"me", acquires.pop(number).request))
+        state.table = snapshots.restore(iter(image(state.table)))
+        state.run(Cancel(A, b"me", acquires.pop(number).request))
         control = State()
         control.run(*acquires.values())
-        assert hold_count(current) == hold_count(control)
-    assert current.owner() is None
+        assert hold_count(state) == hold_count(control)
+    assert state.owner() is None
 
 
 def hold_count(state: State) -> int:
@@ -175,17 +160,17 @@ def hold_count(state: State) -> int:
     return 0 if lock is None else lock.holds[0].reentry_count
 
 
-def test_cancel_keeps_hold_of_acquire_that_is_no_longer_recorded(current: State) -> None:
+def test_cancel_keeps_hold_of_acquire_that_is_no_longer_recorded(state: State) -> None:
     requests = [b"%d" % number for number in range(limits.REACQUISITIONS_PER_HOLD)]
-    current.run(ACQUIRE, Acquire(A, b"me"), *[Acquire(A, b"me", 5_000, each) for each in requests])
-    current.run(CANCEL, *[Cancel(A, b"me", each) for each in requests])
-    assert current.owner() == b"me"
+    state.run(ACQUIRE, Acquire(A, b"me"), *[Acquire(A, b"me", 5_000, each) for each in requests])
+    state.run(CANCEL, *[Cancel(A, b"me", each) for each in requests])
+    assert state.owner() == b"me"
 
 
-def test_minimum_hold_time_applies_if_cancel_follows_release(current: State) -> None:
+def test_minimum_hold_time_applies_if_cancel_follows_release(state: State) -> None:
     options = ops.ExtendedOptions(reentrant=True, at_least_ms=9_000)
     acquires = [ops.AcquireExtended(A, b"me", 5_000, each, (), options) for each in (b"done", b"r")]
-    current.run(*acquires, ops.Release(A, b"me"), CANCEL)
-    assert current.owner() is None
-    assert isinstance(current.run(Acquire(A, b"you"), after=8_999)[0], ops.Held)
-    assert isinstance(current.run(Acquire(A, b"you"), after=1)[0], Granted)
+    state.run(*acquires, ops.Release(A, b"me"), CANCEL)
+    assert state.owner() is None
+    assert isinstance(state.run(Acquire(A, b"you"), after=8_999)[0], ops.Held)
+    assert isinstance(state.run(Acquire(A, b"you"), after=1)[0], Granted)

@@ -43,18 +43,11 @@ from resplock.operations import (
 )
 from resplock.state import queries, snapshots
 from resplock.types import NodeId
-from tests.state.locks.test_waiting import A, B, State
+from tests.state.harness import A, B, State
 from tests.state.twin import image
 
 POOL = A
 CLIENT = ClientId(NodeId("n1"), 1, 1)
-
-
-@pytest.fixture
-def state() -> State:
-    made = State()
-    made.table.raise_level(levels.RELEASE_0_4)
-    return made
 
 
 def at_least(owner: bytes, ms: int, ttl_ms: int = 10_000, **options: int) -> AcquireExtended:
@@ -201,8 +194,7 @@ def test_releasing_a_lost_hold_is_not_mistaken_for_a_repeated_release(
     level: int,
     expected: Answer,
 ) -> None:
-    state = State()
-    state.table.raise_level(level)
+    state = State(level)
     state.run(at_least(b"me", 60_000, **kind), Release(A, b"me"))
     options = ExtendedOptions(on_close=True, client=CLIENT, **kind, **terms)
     assert isinstance(state.run(AcquireExtended(A, b"me", 20, options=options))[0], Granted)
@@ -212,13 +204,11 @@ def test_releasing_a_lost_hold_is_not_mistaken_for_a_repeated_release(
 
 
 def test_releasing_a_lost_string_key_is_not_mistaken_for_a_repeated_release(state: State) -> None:
-    state.table.raise_level(levels.RELEASE_0_5)
     state.run(at_least(b"me", 500), Release(A, b"me"), SetString(A, b"me", 20))
     assert state.run(Release(A, b"me"), after=20) == [NotHeld(A)]
 
 
 def test_latest_release_of_each_owner_can_be_repeated(state: State) -> None:
-    state.table.raise_level(levels.RELEASE_0_5)
     for owner in (b"me", b"me", b"you"):
         state.run(at_least(owner, 500, limit=3), Release(A, owner))
     assert state.run(Release(A, b"me"), Release(A, b"you")) == [Released()] * 2
@@ -397,7 +387,7 @@ def test_snapshot_preserves_cooldowns_slots_and_waiters(state: State) -> None:
 
 
 def test_lock_delay_continues_across_feature_level_upgrade() -> None:
-    state = State()
+    state = State(levels.RELEASE_0_3)
     state.run(Acquire(A, b"me", 50, options=AcquireOptions(delay_ms=300)), after=1)
     state.run(after=60)
     state.table.raise_level(levels.RELEASE_0_4)

@@ -6,8 +6,8 @@ import pytest
 
 from resplock import levels, limits
 from resplock import operations as ops
+from tests.state.harness import A, B, State, client
 from tests.state.locks.test_expiry_backlog import OVERDUE_MS, owner_of, waiter, with_linked_locks
-from tests.state.locks.test_waiting import A, B, State, client
 
 REPLACE_VALUE = b"""
 if redis.call('get', KEYS[1]) ~= 'me' then return 0 end
@@ -29,8 +29,7 @@ ONE = ops.ScriptReply(b":1\r\n")
 
 def with_waiter(*names, level=levels.NEWEST):
     """Return a state in which "me" holds A, and "waiter" waits for these locks."""
-    state = State()
-    state.table.raise_level(level)
+    state = State(level)
     options = ops.AcquireOptions(wait_ms=60_000, client=client(1))
     waits = (
         waiter(b"waiter", names, 60_000, 1)
@@ -146,7 +145,6 @@ def test_del_after_lock_release_in_transaction_does_not_delete_grant():
 
 def test_each_release_in_transaction_names_another_new_holder():
     state = State()
-    state.table.raise_level(levels.NEWEST)
     options = ops.AcquireOptions(limit=3, blocking=False)
     state.run(*[ops.Acquire(A, owner, options=options) for owner in b"a b c x y".split()])
     [result] = state.run(ops.Exec(tuple(ops.Release(A, owner) for owner in b"a b c".split())))

@@ -19,6 +19,7 @@ from resplock.operations import (
 )
 from resplock.state.table import LockTable
 from resplock.types import NodeId, lock_name
+from tests.state.harness import new_table
 
 NAME = lock_name(0, b"jobs")
 CLIENT = ClientId(NodeId("n1"), 1, 1)
@@ -32,7 +33,7 @@ def apply(table: LockTable, index: int, operation: Operation) -> Answer:
 @pytest.mark.parametrize("ttl_ms", [0, 5000])
 def test_undelivered_immediate_grant_is_revoked(ttl_ms: int) -> None:
     """The client was willing to wait, the lock was free, and the connection broke before the reply."""
-    table = LockTable()
+    table = new_table()
     assert apply(table, 1, Acquire(NAME, b"a", ttl_ms, options=WAITING)) == Granted(1, ttl_ms)
     assert apply(table, 2, RevokeUndelivered((NAME,), b"a", 1)) == Done()
     assert table.locks.get(NAME) is None
@@ -41,7 +42,7 @@ def test_undelivered_immediate_grant_is_revoked(ttl_ms: int) -> None:
 
 def test_grant_is_not_revoked_after_keepalive() -> None:
     """The keepalive shows that the owner knows about the grant."""
-    table = LockTable()
+    table = new_table()
     apply(table, 1, Acquire(NAME, b"a", 5000, options=WAITING))
     apply(table, 2, KeepAlive(b"a"))
     apply(table, 3, RevokeUndelivered((NAME,), b"a", 1))
@@ -52,7 +53,7 @@ def test_grant_is_not_revoked_after_keepalive() -> None:
 
 
 def test_queued_grant_is_unconfirmed_until_owner_acts() -> None:
-    table, wait = LockTable(), Acquire(NAME, b"a", 5000, options=WAITING)
+    table, wait = new_table(), Acquire(NAME, b"a", 5000, options=WAITING)
     apply(table, 1, Acquire(NAME, b"other"))
     assert apply(table, 2, wait) == Blocked(2)
     assert table.unconfirmed_version(wait, 2) == 0

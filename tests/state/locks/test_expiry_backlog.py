@@ -18,7 +18,7 @@ from resplock.operations import (
     Watch,
 )
 from resplock.types import lock_name
-from tests.state.locks.test_waiting import A, B, C, State, client
+from tests.state.harness import A, B, C, State, client
 from tests.state.string_model import TAKE
 
 D, HELD = lock_name(0, b"d"), lock_name(0, b"held")
@@ -39,8 +39,7 @@ def fill_budget(state):
 
 def with_linked_locks(level):
     """Return a state in which a timeout on the free lock B grants the free lock A to "patient"."""
-    state = State()
-    state.table.raise_level(level)
+    state = State(level)
     fill_budget(state)
     state.run(
         Acquire(HELD, b"other", 0),
@@ -86,7 +85,6 @@ def test_msetnx_sees_grant_that_its_other_key_triggers():
 def test_timeout_that_grant_exposes_also_precedes_script():
     """The expiry of B grants A, which moves an overdue waiter to the front. Its timeout grants D."""
     state = State()
-    state.table.raise_level(levels.NEWEST)
     fill_budget(state)
     state.run(
         Acquire(B, b"other", 100),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.operations import (
     Acquire,
     AcquireOptions,
@@ -21,7 +21,7 @@ from resplock.operations import (
     pack_sender,
 )
 from resplock.state import queries, snapshots
-from tests.state.locks.test_waiting import A, State, wait
+from tests.state.harness import A, State, wait
 from tests.state.twin import image
 
 ONE, TWO = pack_sender(b"ops", b"one", "h:1"), pack_sender(b"default", b"", "h:2")
@@ -30,10 +30,6 @@ SHOWN = {ONE: (b"ops", b"one", b"h:1"), TWO: (b"default", None, b"h:2"), b"": (b
 
 class Signed(State):
     """A table whose commands have senders."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.table.raise_level(levels.RELEASE_0_4)
 
     def by(self, sender: bytes, *operations: Operation) -> None:
         senders = Senders((sender,), (len(operations),))

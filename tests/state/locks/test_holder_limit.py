@@ -20,7 +20,7 @@ from resplock.operations import (
 from resplock.state import snapshots
 from resplock.state.dry_run import DryRun
 from resplock.types import TimestampMs
-from tests.state.locks.test_waiting import A, B, State, wait
+from tests.state.harness import A, B, State, wait
 from tests.state.twin import image
 
 MAX_HOLDERS = 3
@@ -36,9 +36,8 @@ def acquire(owner: bytes, request: bytes = b"", **options: int) -> AcquireExtend
     return AcquireExtended(A, owner, 10_000, request, options=ExtendedOptions(**options))
 
 
-def lock_at_holder_limit(level: int = levels.RELEASE_0_5, **options: int) -> State:
-    state = State()
-    state.table.raise_level(level)
+def lock_at_holder_limit(level: int = levels.NEWEST, **options: int) -> State:
+    state = State(level)
     outcomes = state.run(*[acquire(b"h%d" % number, **options) for number in range(MAX_HOLDERS)])
     assert all(isinstance(each, Granted) for each in outcomes)
     return state

@@ -8,17 +8,10 @@ from resplock import levels, limits
 from resplock import operations as ops
 from resplock.state import snapshots
 from resplock.state.components.memory import OUT_OF_MEMORY
-from tests.state.locks.test_waiting import A, B, State, client
+from tests.state.harness import A, B, State, client
 from tests.state.twin import image
 
 LIVE, DEAD = client(1), client(2, "n2")
-
-
-@pytest.fixture
-def state() -> State:
-    made = State()
-    made.table.raise_level(levels.RELEASE_0_7)
-    return made
 
 
 def tied(connection: ops.ClientId, request: bytes = b"r1", **more: object) -> ops.Acquire:
@@ -45,8 +38,7 @@ def test_hold_lasts_until_every_copy_of_its_request_has_disconnected(state, orde
 
 def test_late_copy_takes_tie_below_level_17():
     """Nodes of 0.6.0 apply the entries this way."""
-    state = State()
-    state.table.raise_level(levels.RELEASE_0_6)
+    state = State(levels.RELEASE_0_6)
     state.run(tied(LIVE), tied(DEAD), close(DEAD))
     assert state.owner() is None
 
@@ -157,8 +149,7 @@ UNTIED = ops.Acquire(A, b"me", 5000)
     ("level", "owner"), [(levels.RELEASE_0_6, None), (levels.RELEASE_0_7, b"me")]
 )
 def test_abandoned_onclose_request_does_not_end_untied_hold(level, owner, is_late):
-    state = State()
-    state.table.raise_level(level)
+    state = State(level)
     commands = [(LIVE, UNTIED), (DEAD, tied(DEAD))]
     for connection, operation in commands if is_late else reversed(commands):
         assert isinstance(send(state, connection, operation), ops.Granted)
@@ -214,8 +205,7 @@ def test_holder_is_not_granted_slot_beyond_its_limit(level, answer):
             A, owner, options=ops.ExtendedOptions(limit=limit, wants_slot=True)
         )
 
-    state = State()
-    state.table.raise_level(level)
+    state = State(level)
     *_, lowest, beyond = state.run(slot(b"you", 3), slot(b"me", 3), slot(b"me", 2), slot(b"me", 1))
     assert lowest.semaphore_slot == 1
     assert isinstance(beyond, answer)

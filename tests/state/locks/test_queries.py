@@ -31,12 +31,13 @@ from resplock.operations import (
 from resplock.state import queries
 from resplock.state.table import LockTable
 from resplock.types import LockName, key_of, lock_name
+from tests.state.harness import new_table
 
 A = lock_name(0, b"a")
 
 
 def table_with(*names: LockName, ttl_ms: int = 30_000) -> LockTable:
-    table = LockTable()
+    table = new_table()
     table.apply(1, 1, [Acquire(name, b"me", ttl_ms) for name in names])
     return table
 
@@ -58,7 +59,7 @@ def listed(table: LockTable, **query: object) -> list[bytes]:
 
 
 def test_get_shows_unix_times_and_remaining_ttl() -> None:
-    table = LockTable()
+    table = new_table()
     table.apply(1, 100, [SetUnixOffset(1_700_000_000_000)])
     table.apply(2, 200, [Acquire(A, b"me", 5000, metadata=((b"host", b"x"),))])
     assert queries.evaluate(table, GetLock(A), 1200) == LockInfo(
@@ -78,7 +79,7 @@ def test_get_shows_unix_times_and_remaining_ttl() -> None:
 
 
 def test_get_of_a_free_lock_is_none() -> None:
-    assert queries.evaluate(LockTable(), GetLock(A), 1) is None
+    assert queries.evaluate(new_table(), GetLock(A), 1) is None
 
 
 def test_get_without_expiry_shows_zero_ttl() -> None:
@@ -96,7 +97,7 @@ def test_check_accepts_only_current_fencing_token() -> None:
 
 
 def test_backoff_of_free_lock_advises_immediate_retry() -> None:
-    assert queries.evaluate(LockTable(), GetBackoff(A), 1) == BackoffResult(
+    assert queries.evaluate(new_table(), GetBackoff(A), 1) == BackoffResult(
         BackoffAdvice(0, 50, 1000, 150, 20)
     )
 
@@ -110,7 +111,7 @@ def test_backoff_matches_advice_in_rejection() -> None:
 
 def test_retry_advice_follows_observed_hold_times() -> None:
     """Advice for a lock that is held for 5 ms is milliseconds, whatever its TTL."""
-    table = LockTable()
+    table = new_table()
     index, stamp = 1, 1
     for _ in range(50):
         table.apply(index, stamp, [Acquire(A, b"me", 30_000)])
@@ -131,7 +132,7 @@ def test_retry_advice_is_capped_by_remaining_ttl() -> None:
 
 
 def test_outlier_lock_gets_own_mean_hold_time() -> None:
-    table = LockTable()
+    table = new_table()
     slow = lock_name(0, b"slow")
     index, stamp = 1, 1
     for turn in range(40):
@@ -146,7 +147,7 @@ def test_outlier_lock_gets_own_mean_hold_time() -> None:
 
 def test_per_lock_mean_hold_times_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "MEAN_HOLD_TIMES_MAX", 3)
-    table = LockTable()
+    table = new_table()
     for turn in range(20):
         name = lock_name(0, b"%d" % turn)
         held_ms = 10 ** (turn % 6)
@@ -212,7 +213,7 @@ def test_list_returns_stable_locks_once_during_writes(count: int, rng: object) -
 
 
 def test_list_filters_by_name_owner_metadata_and_expiry() -> None:
-    table = LockTable()
+    table = new_table()
     table.apply(1, 1, [SetUnixOffset(1000)])
     a, b, c = (lock_name(0, key) for key in (b"job/1", b"job/2", b"other"))
     table.apply(
@@ -279,7 +280,7 @@ def test_list_page_ends_at_step_limit(
     names = [lock_name(0, b"k%02d" % i) for i in range(50)]
     assert {len(name) for name in names} == {4}
     owner, metadata = b"me-and-mine!", ((b"a", b"b"), (b"c", b"d"))
-    table = LockTable()
+    table = new_table()
     table.apply(1, 1, [Acquire(name, owner, metadata=metadata) for name in names])
     found = pages(table, count=1000, **query)
     assert len(found) == -(-50 // locks_per_page)
@@ -297,7 +298,7 @@ def test_list_rejects_malformed_cursor(cursor: bytes) -> None:
 
 def test_acquired_at_is_unchanged_by_new_unix_offset() -> None:
     """Downtime changes the offset between the replicated clock and Unix time."""
-    table = LockTable()
+    table = new_table()
     table.apply(1, 100, [SetUnixOffset(1_000_000), Acquire(A, b"me", 60_000)])
     table.apply(3, 200, [SetUnixOffset(9_000_000)])
     info = queries.evaluate(table, GetLock(A), 200)

@@ -9,7 +9,7 @@ from resplock import operations as ops
 from resplock.state import snapshots
 from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.types import NodeId, lock_name
-from tests.state.locks.test_waiting import A, State
+from tests.state.harness import A, State
 from tests.state.twin import image
 
 SHORT_MS, LONG_MS = 1_000, 600_000
@@ -31,7 +31,6 @@ def ttl_after(state: State, *operations: ops.Operation) -> int:
 @pytest.fixture(params=[None, ops.AcquireOptions(limit=2)], ids=["plain", "semaphore"])
 def state(request: pytest.FixtureRequest) -> State:
     made = State()
-    made.table.raise_level(levels.RELEASE_0_7)
     made.run(ops.Acquire(A, b"me", SHORT_MS, options=request.param))
     return made
 
@@ -68,7 +67,6 @@ def test_sequence_survives_acquire_and_ends_with_hold(state):
 
 def test_sequences_never_use_release_reserve():
     state, names = State(), [lock_name(0, b"%d" % number) for number in range(3_000)]
-    state.table.raise_level(levels.RELEASE_0_7)
     state.run(*(ops.Acquire(name, b"me", 0) for name in names))
     memory = state.table.memory
     memory.set_limits((ops.NodeMemoryLimit(NodeId("n1"), memory.used_bytes),))

@@ -11,7 +11,7 @@ from resplock import operations as ops
 from resplock.state import snapshots
 from resplock.state.table import LockTable
 from resplock.types import lock_name
-from tests.state.locks.test_waiting import A, State
+from tests.state.harness import A, State
 from tests.state.twin import image
 
 REENTRANT = ops.AcquireOptions(reentrant=True)
@@ -23,7 +23,6 @@ def state(monkeypatch: pytest.MonkeyPatch) -> State:
     monkeypatch.setattr(limits, "REQUESTS_MAX", CAPACITY)
     monkeypatch.setattr(limits, "REQUESTS_PER_LIGHT_USER", LIGHT)
     made = State()
-    made.table.raise_level(levels.RELEASE_0_7)
     return made
 
 
@@ -103,15 +102,13 @@ def test_requests_are_found_while_owner_gains_and_loses_replies(state):
             assert (found and (found.owner, found.request)) == (key if key in kept else None)
 
 
-@pytest.mark.parametrize("level", [levels.RELEASE_0_6, levels.RELEASE_0_7])
+@pytest.mark.parametrize("level", [levels.RELEASE_0_6, levels.NEWEST])
 def test_open_snapshot_ignores_later_upgrade_and_reply_changes(level):
-    state = State()
-    state.table = LockTable()
-    state.table.raise_level(level)
+    state = State(level)
     requests = [request(b"owner-%d" % (number % 150), number) for number in range(200)]
     state.run(*requests)
     expected, snapshot = image(state.table), snapshots.TableSnapshot(state.table)
-    state.table.raise_level(levels.RELEASE_0_7)
+    state.table.raise_level(levels.NEWEST)
     state.run(*[ops.Cancel(each.name, each.owner, each.request) for each in requests])
     state.table.reply_cache.evict_expired(state.now + limits.REPLY_CACHE_TTL_MS, 100)
     assert list(iter(snapshot.next_chunk, None)) == expected

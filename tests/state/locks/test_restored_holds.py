@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from resplock import levels
 from resplock import operations as ops
 from resplock.state import snapshots
-from tests.state.locks.test_waiting import A, B, State, client
+from tests.state.harness import A, B, State, client
 from tests.state.twin import image
 
 FLOOR = 1_000_000
@@ -17,7 +16,6 @@ REENTRANT = ops.AcquireOptions(reentrant=True)
 def restored(*operations: ops.Operation) -> State:
     """Return the state that `resplock restore` makes from a backup taken after these operations."""
     state = State()
-    state.table.raise_level(levels.NEWEST)
     state.run(*operations)
     state.table.mark_restored(FLOOR)
     state.table = snapshots.restore(iter(image(state.table)))

@@ -43,6 +43,7 @@ from resplock.state.snapshots import TableSnapshot
 from resplock.state.store import Store
 from resplock.state.table import LockTable
 from resplock.types import NodeId, TimestampMs
+from tests.state.harness import new_table
 from tests.state.twin import CLIENTS, NAMES, OWNERS, STEPS, Chance, Twin, compare, image
 
 A, B = NAMES[0], NAMES[2]
@@ -145,7 +146,7 @@ def test_table_matches_the_model_at_the_holder_limit(
 def test_reply_cache_eviction_matches_model(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     """Also after a snapshot restore."""
     monkeypatch.setattr(limits, "REQUESTS_MAX", 3)
-    compare(seed)
+    compare(seed, level=levels.FIRST)
 
 
 def test_grant_that_expires_immediately_hands_off_in_name_order() -> None:
@@ -170,13 +171,12 @@ def test_grant_that_expires_immediately_hands_off_in_name_order() -> None:
 @given(entries)
 def test_dry_run_matches_apply_and_changes_nothing(run: Entries) -> None:
     """A dry run may only give up on a rejected acquire if an expiry is due."""
-    _compare_trials(LockTable(), run)
+    _compare_trials(new_table(), run)
 
 
 @given(st.integers(0, 2**32))
 def test_dry_run_matches_apply_with_cooldowns_and_slots(seed: int) -> None:
-    rng, table = random.Random(seed), LockTable()
-    table.raise_level(levels.NEWEST)
+    rng, table = random.Random(seed), new_table()
     chance = Chance(rng, is_present=True)
     run = [(rng.choice(STEPS), [chance.command([]) for _ in range(3)]) for _ in range(10)]
     _compare_trials(table, run)
@@ -212,7 +212,7 @@ def _without_totals(chunks: list[bytes]) -> list[bytes]:
 
 @given(entries, st.integers(0, 25))
 def test_restored_table_behaves_like_original(run: Entries, cut: int) -> None:
-    table = LockTable()
+    table = new_table()
     copy: LockTable | None = None
     index, stamp = 1, 1
     for position, (elapsed, commands) in enumerate(run):
@@ -233,7 +233,7 @@ def test_restored_table_behaves_like_original(run: Entries, cut: int) -> None:
 
 @given(entries, entries)
 def test_snapshot_ignores_entries_applied_during_encoding(before: Entries, during: Entries) -> None:
-    table, twin = LockTable(), LockTable()
+    table, twin = new_table(), new_table()
     index, stamp = 1, 1
     for elapsed, commands in before:
         stamp += elapsed

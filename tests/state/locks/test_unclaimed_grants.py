@@ -45,7 +45,7 @@ from resplock.state import queries
 from resplock.state.dry_run import DryRun
 from resplock.state.redis import native_strings
 from resplock.types import TimestampMs
-from tests.state.locks.test_waiting import A, B, State, client, wait
+from tests.state.harness import A, B, State, client, wait
 
 TTL_MS = 60_000
 CLAIM_MS = limits.WAITER_GRACE_MS
@@ -59,10 +59,9 @@ def request(ttl_ms: int = TTL_MS, **options: int) -> AcquireExtended:
     return AcquireExtended(A, b"me", ttl_ms, b"r", options=waiting)
 
 
-def unclaimed(level: int = levels.RELEASE_0_5, ttl_ms: int = TTL_MS, **options: int) -> State:
+def unclaimed(level: int = levels.NEWEST, ttl_ms: int = TTL_MS, **options: int) -> State:
     """Return a table in which A was just granted to a waiter that has disconnected."""
-    state = State()
-    state.table.raise_level(level)
+    state = State(level)
     state.run(Acquire(A, b"first"), request(ttl_ms, **options), Disconnect((client(1),)))
     assert state.run(Release(A, b"first"))[0].promoted == b"me"
     state.ends()
@@ -145,7 +144,6 @@ def test_unclaimed_grant_ends_exactly_when_reported(ttl_ms: int, left_ms: int) -
 
 def test_undelivered_grant_reports_claim_deadline() -> None:
     state = State()
-    state.table.raise_level(levels.RELEASE_0_5)
     (granted,) = state.run(request())
     state.run(RevokeUndelivered((A,), b"me", granted.version, b"r"))
     assert pttl(state) == CLAIM_MS

@@ -9,7 +9,6 @@ from resplock.operations import (
     Acquire,
     AcquireAll,
     AcquireOptions,
-    Answer,
     BackoffAdvice,
     BackoffResult,
     Blocked,
@@ -28,6 +27,7 @@ from resplock.operations import (
     GetStats,
     Granted,
     Held,
+    HeldAtHolderLimit,
     KeepAlive,
     KeepAliveResult,
     ListLocks,
@@ -46,63 +46,12 @@ from resplock.operations import (
     Stats,
     TimedOut,
     Unblocked,
-    WaitEnded,
 )
 from resplock.state import queries, snapshots
-from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId, lock_name
+from tests.state.harness import A, B, C, State, client, enqueue, wait
 from tests.state.large_slots import index_small_slots
 from tests.state.twin import image
-
-A, B, C = lock_name(0, b"a"), lock_name(0, b"b"), lock_name(0, b"c")
-
-
-class State:
-    """A lock table that advances its own log index and clock."""
-
-    def __init__(self) -> None:
-        self.table = LockTable()
-        self.index, self.now = 1, 1
-        self.ended: list[WaitEnded] = []
-
-    def run(self, *operations: Operation, after: int = 0) -> list[Answer]:
-        self.now += after
-        outcomes = self.table.apply(self.index, self.now, list(operations))
-        self.index += len(operations) or 1
-        self.ended += self.table.take_ended_waits()
-        self.table.check()
-        return outcomes
-
-    def ends(self) -> list[tuple[int, Answer]]:
-        """Return the waits that ended since the last call, as (ticket, outcome)."""
-        ended, self.ended = self.ended, []
-        return [(end.ticket, end.outcome) for end in ended]
-
-    def owner(self, name: LockName = A) -> bytes | None:
-        info = queries.evaluate(self.table, GetLock(name), self.now)
-        assert info is None or isinstance(info, LockInfo)
-        return info and info.owner
-
-
-@pytest.fixture
-def state() -> State:
-    return State()
-
-
-def client(serial: int, node: str = "n1", life: int = 1) -> ClientId:
-    return ClientId(NodeId(node), life, serial)
-
-
-def wait(
-    owner: bytes, name: LockName = A, wait_ms: int = 60_000, request: bytes = b"", **more: object
-) -> Acquire:
-    options = AcquireOptions(wait_ms=wait_ms, **{"client": client(owner[-1]), **more})  # type: ignore[arg-type]
-    return Acquire(name, owner, 5_000, request, (), options)
-
-
-def enqueue(owner: bytes, name: LockName = A, lifetime_ms: int = 0) -> Acquire:
-    return Acquire(name, owner, 5_000, options=AcquireOptions(wait_ms=lifetime_ms, blocking=False))
-
 
 # --- queue order ----------------------------------------------------------------------------------
 
@@ -259,7 +208,7 @@ def test_reader_over_holder_limit_is_rejected(
 ) -> None:
     monkeypatch.setattr(limits, "HOLDERS_PER_LOCK", 2)
     reads = [Acquire(A, b"r%d" % n, options=AcquireOptions(shared=True)) for n in range(3)]
-    assert [type(outcome) for outcome in state.run(*reads)] == [Granted, Granted, Held]
+    assert [type(outcome) for outcome in state.run(*reads)] == [Granted, Granted, HeldAtHolderLimit]
 
 
 def test_onclose_hold_over_connection_limit_gets_busy(
@@ -272,14 +221,15 @@ def test_onclose_hold_over_connection_limit_gets_busy(
 
 
 def test_keepalive_hold_limit_applies_at_first_level_and_in_exec(
-    state: State, monkeypatch: pytest.MonkeyPatch
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    state = State(levels.FIRST)
     monkeypatch.setattr(limits, "KEEPALIVE_HOLDS_MAX", 1)
     state.run(Acquire(A, b"me", 10), Acquire(B, b"me", 10))
     (refused,) = state.run(KeepAlive(b"me", 5_000))
     assert isinstance(refused, Rejected)
     assert "the owner holds 2 locks" in refused.text
-    state.table.raise_level(levels.RELEASE_0_3)
+    state.table.raise_level(levels.NEWEST)
     assert state.run(KeepAlive(b"me", 5_000)) == [KeepAliveResult(2)]
     (within,) = state.run(Exec((KeepAlive(b"me", 5_000),)))
     assert within.results == (refused,)

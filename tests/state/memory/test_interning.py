@@ -12,6 +12,7 @@ from resplock.state.containers.interning import DEFAULT_CAPACITY, Interner
 from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.table import LockTable
 from resplock.types import LockName, lock_name
+from tests.state.harness import new_table
 
 TTL_MS = 12_345_678
 NAMES = [lock_name(0, b"lock-%d" % number) for number in range(3)]
@@ -25,7 +26,7 @@ def hold_of(table: LockTable, name: LockName) -> Hold:
 
 @pytest.mark.parametrize("is_restored", [False, True])
 def test_locks_of_one_owner_share_owner_and_ttl_objects(is_restored: bool) -> None:
-    table = LockTable()
+    table = new_table()
     for index, name in enumerate(NAMES, 1):
         owner, ttl_ms = bytes(bytearray(b"somebody")), int(str(TTL_MS))  # new objects
         table.apply(index, 1000, [Acquire(name, owner, ttl_ms)])
@@ -37,7 +38,7 @@ def test_locks_of_one_owner_share_owner_and_ttl_objects(is_restored: bool) -> No
 
 
 def test_alternating_ttls_keep_their_values_and_share_objects() -> None:
-    table, ttls_ms = LockTable(), [TTL_MS, 0, TTL_MS, TTL_MS + 1, TTL_MS + 1]
+    table, ttls_ms = new_table(), [TTL_MS, 0, TTL_MS, TTL_MS + 1, TTL_MS + 1]
     names = [lock_name(0, b"lock-%d" % number) for number in range(len(ttls_ms))]
     table.apply(
         1, 1000, [SetString(name, b"me", ttl) for name, ttl in zip(names, ttls_ms, strict=True)]
@@ -50,7 +51,7 @@ def test_alternating_ttls_keep_their_values_and_share_objects() -> None:
 
 
 def test_deleted_large_value_is_not_retained() -> None:
-    table, value = LockTable(), bytes(10_000)
+    table, value = new_table(), bytes(10_000)
     references = sys.getrefcount(value)
     table.apply(1, 1000, [SetString(NAMES[0], value), Del(NAMES[0])])
     assert sys.getrefcount(value) == references

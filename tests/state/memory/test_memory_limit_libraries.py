@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 import pytest
 from redis.lock import Lock
 
+from resplock import levels
 from resplock import operations as ops
 from resplock.resp.commands import find
 from resplock.state.components.memory import OUT_OF_MEMORY
@@ -237,8 +238,8 @@ LIBRARIES = {
 class Server(Replica):
     """A state machine that takes commands as words."""
 
-    def __init__(self) -> None:
-        super().__init__()
+    def __init__(self, level: int = levels.NEWEST) -> None:
+        super().__init__(level)
         self._numbers = count()
 
     def call(self, command: Command | list[Command], key: str = "lock") -> Any:

@@ -58,8 +58,7 @@ UNLOCKS = ("python-redis-lock", "Redisson RLock", "Redisson read lock", "Redisso
 
 def full_server(level: int = levels.NEWEST) -> Server:
     """Return a server at its limit, with jobs in several types of keys, and a lock of each library."""
-    server = Server()
-    server.table.feature_level = level
+    server = Server(level)
     for first in range(0, JOBS, 500):
         numbers = range(first, first + 500)
         server.succeed(("MSET", *(word for n in numbers for word in (f"job:{n}", "x"))))

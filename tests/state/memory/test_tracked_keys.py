@@ -22,8 +22,7 @@ def long_key(number: int) -> LockName:
 
 
 def limited(level: int, limit_bytes: int) -> Run:
-    run = Run()
-    run.table.raise_level(level)
+    run = Run(level)
     run.apply(ops.SetMemoryLimits((ops.NodeMemoryLimit(NodeId("n1"), limit_bytes),)))
     return run
 

@@ -11,7 +11,6 @@ from random import Random
 import hiredis
 import pytest
 
-from resplock import levels
 from tests.framework.redis_process import RedisProcess
 from tests.state.scripts.test_library_scripts import Servers, same
 
@@ -127,7 +126,6 @@ def test_collection_scripts_match_redis(scripts: list[str], redis: RedisProcess)
     replies = set()
     with redis.connect() as link:
         servers = Servers(link)
-        servers.table.raise_level(levels.NEWEST)
         for step in range(STEPS):
             script = chance.choice(scripts).encode()
             arguments = [chance.choice(OWNERS), b"%d" % (100 + 2 * step)]

@@ -38,6 +38,7 @@ from tests.state.data_types.test_elements_redis import (
     of_sorted_sets,
     of_sorting,
 )
+from tests.state.harness import new_table
 from tests.state.string_model import EXTEND, RELEASE, TAKE, TAKE_UNTIL
 from tests.state.twin import image
 
@@ -54,7 +55,7 @@ SOURCES = (RELEASE, EXTEND, TAKE, TAKE_UNTIL, LOOK, TRY, TRY_ALL)
 
 def known_table(*sources: bytes) -> LockTable:
     """Return a table in which `mine` has the value `me`, and `overdue` is due to expire."""
-    table = LockTable()
+    table = new_table()
     setup: list[Operation] = [
         *(ScriptLoad(source) for source in (*SOURCES, *sources)),
         SetString(MINE, b"me", 60_000),
@@ -219,8 +220,7 @@ def test_dry_run_propagates_attribute_error_when_patched(
 
 @pytest.mark.parametrize("level", [levels.FIRST, levels.RELEASE_0_4, levels.NEWEST])
 def test_dry_run_of_random_operation_gives_up_or_matches_apply(level: int) -> None:
-    table, rng = LockTable(), random.Random(7)
-    table.raise_level(level)
+    table, rng = new_table(level), random.Random(7)
     sources = [*scripts_in(TESTS / "script"), *scripts_in(TESTS / "state")]
     commands = Commands(rng, table, sources, ())
     trial = DryRun(table)
@@ -254,7 +254,6 @@ def test_dry_run_treats_publish_as_write() -> None:
     """Even without local subscribers: other nodes may have some."""
     source = b"return redis.call('publish', 'c', 'm')"
     table = known_table(source)
-    table.raise_level(levels.NEWEST)
     assert try_dry_run(table, by_sha(source, YOURS)) is None
 
 
@@ -262,8 +261,7 @@ def test_dry_run_treats_publish_as_write() -> None:
 def test_dry_run_of_collection_commands_matches_apply(
     draw: Callable[[random.Random], list[str]],
 ) -> None:
-    table, rng = LockTable(), random.Random(3)
-    table.raise_level(levels.NEWEST)
+    table, rng = new_table(), random.Random(3)
     trial, answered = DryRun(table), 0
     for index in range(1, 1_000):
         words = [rng.choice(KEYS) if word == "k" else word for word in draw(rng)]

@@ -6,8 +6,8 @@ import pytest
 
 from resplock import levels
 from resplock.operations import Del, Eval, IncrBy, Number, ScriptReply, SetString
-from resplock.state.table import LockTable
 from resplock.types import lock_name
+from tests.state.harness import new_table
 
 TAKE = b"""
 if redis.call('exists', KEYS[1]) == 1 and redis.call('hexists', KEYS[1], ARGV[1]) == 0 then
@@ -26,8 +26,7 @@ class Locks:
     def __init__(
         self, name: bytes = b"orders", token: bytes = b"{orders}", level: int = levels.NEWEST
     ) -> None:
-        self.table, self.index = LockTable(), 100
-        self.table.raise_level(level)
+        self.table, self.index = new_table(level), 100
         self.lock, self.token = lock_name(0, name), lock_name(0, b"redisson_lock_token:" + token)
 
     def apply(self, *operations):

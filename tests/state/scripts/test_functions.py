@@ -227,7 +227,6 @@ def test_library_with_too_many_or_long_names_is_rejected() -> None:
 def test_builtins_registered_as_functions_never_raise() -> None:
     """An exception in `apply` would stop every replica."""
     ours = Ours()
-    ours.table.raise_level(levels.NEWEST)
     names = [
         name if type(value) is Function else f"{name}.{field.decode()}"
         for name, value in GLOBALS.items()
@@ -245,8 +244,10 @@ def test_builtins_registered_as_functions_never_raise() -> None:
 
 
 def test_function_errors_on_undeclared_key_and_shared_lock() -> None:
-    ours = Ours()
+    ours = Ours(levels.FIRST)
     ours.ask("FUNCTION", "LOAD", library("l", registers("f", "return redis.call('GET', args[1])")))
     assert "did not declare in KEYS" in str(ours.ask("FCALL", "f", "1", "a", "b"))
+    ours.table.raise_level(levels.NEWEST)
+    assert ours.ask("FCALL", "f", "1", "a", "b") is None
     ours.apply(Acquire(lock_name(0, b"a"), b"me", options=AcquireOptions(shared=True)))
     assert "WRONGTYPE" in str(ours.ask("FCALL", "f", "1", "a", "a"))

@@ -18,10 +18,10 @@ from redis.lock import Lock
 
 from resplock.operations import Eval, Operation, ScriptLoad, ScriptReply, SetString
 from resplock.script import script_sha1
-from resplock.state.table import LockTable
 from resplock.types import lock_name
 from tests.framework.redis_process import RedisProcess
 from tests.script import test_lock_library_scripts as library
+from tests.state.harness import new_table
 
 OWNERS = (b"me", b"you")
 KEYS = (b"a", b"b", b"c")
@@ -282,7 +282,7 @@ class Servers:
         self.link, self.reader = link, hiredis.Reader()
         self.ask(b"FLUSHALL")
         seconds, us = self.ask(b"TIME")
-        self.table = LockTable()
+        self.table = new_table()
         self.table.unix_offset_ms = int(seconds) * 1000 + int(us) // 1000 - 1000
         self.index = 1
 

@@ -38,8 +38,8 @@ from resplock.state.redis.native import NATIVE_BY_SHAPE
 from resplock.state.redis.native_hashes import NATIVE_SCRIPTS as HASH_LOCKS
 from resplock.state.redis.native_strings import NATIVE_SCRIPTS as STRING_LOCKS
 from resplock.state.snapshots import TableSnapshot
-from resplock.state.table import LockTable
 from resplock.types import TimestampMs, lock_name
+from tests.state.harness import new_table
 
 K, OTHER = lock_name(0, b"k"), lock_name(1, b"k")
 REDIS_PY = [Lock.LUA_RELEASE_SCRIPT, Lock.LUA_EXTEND_SCRIPT, Lock.LUA_REACQUIRE_SCRIPT]
@@ -131,8 +131,7 @@ def _hash_operation(chance: Random) -> Operation:
 def outcome_of(
     sequence: Steps, level: int
 ) -> tuple[list[list[Answer]], list[list[LockEvent]], list[bytes]]:
-    table = LockTable()
-    table.feature_level = level
+    table = new_table(level)
     table.collects_events = True
     index, stamp_ms = 1, 1000
     outcomes, events = [], []
@@ -145,8 +144,9 @@ def outcome_of(
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_native_string_scripts_match_interpreter(seed: int) -> None:
-    assert_equal(steps(seed))
+@pytest.mark.parametrize("level", [levels.FIRST, levels.NEWEST])
+def test_native_string_scripts_match_interpreter(seed: int, level: int) -> None:
+    assert_equal(steps(seed), level)
 
 
 @pytest.mark.parametrize("seed", range(60))
@@ -217,7 +217,7 @@ def test_restricted_user_with_extra_keys_is_interpreted_when_patched() -> None:
     assert run.called
 
 
-def assert_equal(sequence: Steps, level: int = levels.FIRST) -> None:
+def assert_equal(sequence: Steps, level: int = levels.NEWEST) -> None:
     with patch.object(scripts, "NATIVE_BY_SHAPE", {}):
         interpreted = outcome_of(sequence, level)
     assert outcome_of(sequence, level) == interpreted
@@ -268,7 +268,7 @@ def test_script_with_different_behavior_is_not_recognized(source: str) -> None:
 
 
 def test_native_release_grants_lock_to_waiter() -> None:
-    table = LockTable()
+    table = new_table()
     table.apply(1, 1000, [SetString(K, b"me")])
     table.apply(
         2, 1000, [Acquire(K, b"you", 900, options=AcquireOptions(wait_ms=500, blocking=True))]
@@ -280,8 +280,7 @@ def test_native_release_grants_lock_to_waiter() -> None:
 @pytest.mark.parametrize("seed", range(20))
 def test_dry_run_of_native_script_matches_apply(seed: int) -> None:
     """The leader dry-runs scripts that are likely to be rejected before it logs them."""
-    table = LockTable()
-    table.feature_level = levels.NEWEST
+    table = new_table()
     trial = DryRun(table)
     index, stamp_ms, answered = 1, 1000, 0
     for later_ms, operations in hash_steps(seed):

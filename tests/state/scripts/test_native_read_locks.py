@@ -21,8 +21,8 @@ from resplock.operations import (
 )
 from resplock.state.dry_run import DryRun
 from resplock.state.redis import native_read_locks, scripts
-from resplock.state.table import LockTable
 from resplock.types import LockName, TimestampMs, lock_name
+from tests.state.harness import new_table
 from tests.state.scripts.test_native import TTLS, Steps, assert_equal
 
 LOCK, CHANNEL, TIMES, LATCH = (lock_name(0, each) for each in (b"rw", b"c", b"{rw}", b"latch"))
@@ -93,8 +93,7 @@ def test_native_read_lock_release_matches_interpreter(seed: int) -> None:
 
 def test_common_releases_bypass_interpreter() -> None:
     """Otherwise the comparison above would prove little."""
-    table, ran = LockTable(), list[bytes]()
-    table.raise_level(levels.NEWEST)
+    table, ran = new_table(), list[bytes]()
     readers = [b"%d" % number for number in range(200)]
     table.apply(1, 1, [take(reader) for reader in readers])
     with patch.object(scripts, "ScriptContext", side_effect=AssertionError("the interpreter runs")):
@@ -109,8 +108,7 @@ def test_common_releases_bypass_interpreter() -> None:
 
 @pytest.mark.parametrize("seed", range(10))
 def test_dry_run_of_native_release_matches_apply(seed: int) -> None:
-    table = LockTable()
-    table.raise_level(levels.NEWEST)
+    table = new_table()
     trial, stamp_ms = DryRun(table), 1000
     for index, (later_ms, operations) in enumerate(steps(seed), 1):
         stamp_ms += later_ms

@@ -11,6 +11,7 @@ from resplock.script import script_sha1
 from resplock.state.components.script_cache import ScriptCache
 from resplock.state.snapshots.codec import restore
 from resplock.state.table import LockTable
+from tests.state.harness import new_table
 from tests.state.twin import image
 
 A, B = b"return 1", b"return 2"
@@ -35,8 +36,7 @@ def test_repeated_get_moves_script_to_end_after_any_other_change() -> None:
 
 
 def table_at(level: int) -> LockTable:
-    table = LockTable()
-    table.raise_level(level)
+    table = new_table(level)
     return table
 
 
@@ -53,7 +53,7 @@ def flood(padding: int, first: int = 0) -> list[bytes]:
 
 
 @pytest.mark.parametrize("padding", [0, 16_000])
-@pytest.mark.parametrize("level", [levels.RELEASE_0_6, levels.RELEASE_0_7])
+@pytest.mark.parametrize("level", [levels.RELEASE_0_6, levels.NEWEST])
 def test_load_flood_evicts_only_scripts_of_its_user_from_level_17(level: int, padding: int) -> None:
     table, sources = table_at(level), flood(padding)
     send(table, b"light", ScriptLoad(A), Eval(B))

@@ -7,8 +7,8 @@ import pytest
 from resplock import levels
 from resplock.operations import Del, Eval, ScriptReply, SetString, SetUnixOffset
 from resplock.state.snapshots import TableSnapshot, restore
-from resplock.state.table import LockTable
 from resplock.types import lock_name
+from tests.state.harness import new_table
 
 HOUR_MS = 3_600_000
 START_MS = 1_700_000_000_000
@@ -25,8 +25,7 @@ class Run:
     """A table, and the clock that its entries carry."""
 
     def __init__(self, level: int = levels.NEWEST) -> None:
-        self.table, self.index, self.clock_ms = LockTable(), 0, 1_000
-        self.table.raise_level(level)
+        self.table, self.index, self.clock_ms = new_table(level), 0, 1_000
         self.apply(SetUnixOffset(START_MS))
 
     def apply(self, operation):

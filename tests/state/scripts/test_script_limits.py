@@ -25,8 +25,8 @@ from resplock.operations import (
     StrLen,
     ZAdd,
 )
-from resplock.state.table import LockTable
 from resplock.types import LockName, lock_name
+from tests.state.harness import new_table
 from tests.state.scripts.test_collection_scripts import FAIR as FAIR_SCRIPTS
 
 FAIR = FAIR_SCRIPTS[0].encode()
@@ -37,8 +37,7 @@ class Replica:
     """A table, and the next index of its log."""
 
     def __init__(self, level: int = levels.NEWEST) -> None:
-        self.table = LockTable()
-        self.table.raise_level(level)
+        self.table = new_table(level)
         self.index = 1
 
     def apply(self, *operations: Operation) -> list[Any]:

@@ -25,6 +25,7 @@ from resplock.state.queries import evaluate
 from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.table import LockTable
 from resplock.types import lock_name
+from tests.state.harness import new_table
 
 K = lock_name(0, b"k")
 RELEASE = (
@@ -37,7 +38,7 @@ class Replica:
     """A table, and the index of its next entry."""
 
     def __init__(self, table: LockTable | None = None) -> None:
-        self.table = table or LockTable()
+        self.table = table or new_table()
         self.index = 1
 
     def apply(self, *operations: object, stamp_ms: int = 1000) -> list[object]:
@@ -79,13 +80,7 @@ def test_script_does_not_see_expired_hold() -> None:
 @pytest.mark.parametrize(
     ("source", "reply"),
     [
-        (b"return redis.call('GET', 'other')",
-         b"-ERR Script attempted to access a key that it did not declare in KEYS"),
-        (b"return redis.call('DEL', KEYS[1], 'other')",
-         b"-ERR Script attempted to access a key that it did not declare in KEYS"),
         (b"return redis.call('NOTHING')", b"-ERR Unknown Redis command called from script"),
-        (b"return redis.call('hset', KEYS[1], 'f', 'v')",
-         b"-ERR resplock has no hashes: no HSET, see docs/reference.md"),
         (b"return redis.call('EVAL', 'return 1', 0)",
          b"-ERR This Redis command is not allowed from script"),
         (b"return redis.call('GET')", b"-ERR Wrong number of args calling Redis command from script"),
@@ -99,6 +94,23 @@ def test_script_does_not_see_expired_hold() -> None:
 )  # fmt: skip
 def test_invalid_script_returns_error_and_writes_nothing(source: bytes, reply: bytes) -> None:
     replica = Replica()
+    assert replica.run(source).startswith(reply)
+    assert replica.table.locks.get(K) is None
+
+
+@pytest.mark.parametrize(
+    ("source", "reply"),
+    [
+        (b"return redis.call('GET', 'other')",
+         b"-ERR Script attempted to access a key that it did not declare in KEYS"),
+        (b"return redis.call('DEL', KEYS[1], 'other')",
+         b"-ERR Script attempted to access a key that it did not declare in KEYS"),
+        (b"return redis.call('hset', KEYS[1], 'f', 'v')",
+         b"-ERR resplock has no hashes: no HSET, see docs/reference.md"),
+    ],
+)  # fmt: skip
+def test_first_level_rejects_undeclared_keys_and_hashes(source: bytes, reply: bytes) -> None:
+    replica = Replica(new_table(levels.FIRST))
     assert replica.run(source).startswith(reply)
     assert replica.table.locks.get(K) is None
 
@@ -144,12 +156,19 @@ def test_function_can_run_two_commands_per_key() -> None:
 
 
 @pytest.mark.parametrize("call", ["'APPEND', KEYS[1], 'x'", "'SETRANGE', KEYS[1], i % 9, i"])
-def test_bytes_rewritten_by_script_are_limited(call: str) -> None:
+@pytest.mark.parametrize(
+    ("level", "error"),
+    [
+        (levels.FIRST, b"rewrites more than 4194304 bytes"),
+        (levels.NEWEST, b"takes more than 20150 steps"),
+    ],
+)
+def test_bytes_rewritten_by_script_are_limited(call: str, level: int, error: bytes) -> None:
     """Each call takes 50 microseconds, however little it adds."""
-    replica = Replica()
+    replica = Replica(new_table(level))
     replica.apply(SetString(K, b"v" * 60_000))
     reply = replica.run(b"for i = 1, 100 do redis.pcall(%b) end" % call.encode())
-    assert reply.startswith(b"-ERR the script rewrites more than 4194304 bytes")
+    assert reply.startswith(b"-ERR the script " + error)
 
 
 def test_get_on_shared_lock_returns_wrongtype() -> None:
@@ -204,12 +223,11 @@ def test_script_cache_evicts_least_recently_used() -> None:
 
 
 @pytest.mark.parametrize(("padding", "count"), [(0, 1_100), (16_000, 40)])
-@pytest.mark.parametrize("level", [levels.RELEASE_0_5, levels.RELEASE_0_6])
+@pytest.mark.parametrize("level", [levels.RELEASE_0_5, levels.RELEASE_0_6, levels.NEWEST])
 def test_single_use_scripts_do_not_evict_loaded_script_from_level_16(
     level: int, padding: int, count: int
 ) -> None:
-    replica = Replica()
-    replica.table.raise_level(level)
+    replica = Replica(new_table(level))
     sources = [b"return %d%b" % (number, b" " * padding) for number in range(2 * count)]
     for source in sources[:count]:
         replica.run(source)
@@ -222,10 +240,9 @@ def test_single_use_scripts_do_not_evict_loaded_script_from_level_16(
     assert restore(iter(chunks(replica.table))).scripts.sources() == scripts.sources()
 
 
-@pytest.mark.parametrize("level", [levels.RELEASE_0_5, levels.RELEASE_0_6])
+@pytest.mark.parametrize("level", [levels.RELEASE_0_5, levels.RELEASE_0_6, levels.NEWEST])
 def test_native_unlock_runs_after_slow_scripts_from_level_16(level: int) -> None:
-    replica = Replica()
-    replica.table.raise_level(level)
+    replica = Replica(new_table(level))
     replica.apply(ScriptLoad(RELEASE), Eval(b"redis.call('SET', KEYS[1], 'me')", (K,)))
     unlock = Eval(script_sha1(RELEASE), (K,), (b"me",), by_sha=True)
     *slow, unlocked, last = replica.apply(
@@ -259,7 +276,7 @@ def test_scripts_in_one_entry_share_step_budget() -> None:
 
 def test_writes_before_step_limit_persist_at_first_level() -> None:
     source = b"redis.call('SET', KEYS[1], 'v') while true do end"
-    replicas = [Replica(), Replica()]
+    replicas = [Replica(new_table(levels.FIRST)), Replica(new_table(levels.FIRST))]
     assert len({replica.run(source) for replica in replicas}) == 1
     assert len({tuple(chunks(replica.table)) for replica in replicas}) == 1
     lock = replicas[0].table.locks.get(K)
@@ -304,5 +321,8 @@ def test_error_line_numbers_count_shebang() -> None:
 def test_compiling_counts_against_entry_step_budget() -> None:
     """Rejected scripts are charged too, so an endless stream of them cannot stall other clients for long."""
     wrong = [Eval(b"return (%d" % at, (K,)) for at in range(25)]
-    outcomes = Replica().apply(*wrong)
+    outcomes = Replica(new_table(levels.RELEASE_0_5)).apply(*wrong)
     assert [isinstance(each, Busy) for each in outcomes] == [False] * 20 + [True] * 5
+    # Since 0.6.0, the cost depends on the length.
+    assert not isinstance(Replica().apply(*wrong)[-1], Busy)
+    assert isinstance(Replica().apply(*[Eval(b"return {" + b"1," * 500, (K,))] * 25)[-1], Busy)

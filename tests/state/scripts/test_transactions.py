@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from resplock import limits
+from resplock import levels, limits
 from resplock.operations import (
     Acquire,
     AcquireOptions,
@@ -51,8 +51,9 @@ ENDS_MS = 10**12
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_transaction_matches_steps_run_one_by_one(seed: int) -> None:
-    compare_with_single_steps(seed)
+@pytest.mark.parametrize("level", [levels.FIRST, levels.NEWEST])
+def test_transaction_matches_steps_run_one_by_one(seed: int, level: int) -> None:
+    compare_with_single_steps(seed, level)
 
 
 @pytest.mark.parametrize("seed", range(30))
@@ -221,8 +222,8 @@ def test_queries_in_transaction_see_earlier_steps() -> None:
 # --- limits ---------------------------------------------------------------------------------------
 
 
-def test_steps_after_reply_byte_limit_are_not_run() -> None:
-    run = Run()
+def test_steps_after_reply_byte_limit_are_not_run_at_first_level() -> None:
+    run = Run(levels.FIRST)
     run.apply(SetString(A, b"x" * 65_536))
     results = run.execute((), *[LoggedQuery(GetString(A))] * 80).results
     answered = [result for result in results if isinstance(result, Bulk)]
@@ -231,8 +232,8 @@ def test_steps_after_reply_byte_limit_are_not_run() -> None:
     assert "not run" in results[-1].text
 
 
-def test_steps_after_work_limit_are_rejected() -> None:
-    run = Run()
+def test_steps_after_work_limit_are_rejected_at_first_level() -> None:
+    run = Run(levels.FIRST)
     run.apply(*(Acquire(lock_name(1, b"%d" % n), b"me") for n in range(2000)))
     results = run.execute((), *[KeepAlive(b"me")] * 12, SetString(A, b"v")).results
     kept = sum(not isinstance(result, Rejected) for result in results)

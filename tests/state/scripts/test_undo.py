@@ -44,6 +44,7 @@ from resplock.operations import (
 from resplock.script import script_sha1
 from resplock.state.table import LockTable
 from resplock.types import lock_name
+from tests.state.harness import new_table
 from tests.state.transactions import Steps
 from tests.state.twin import NAMES, Chance, image
 
@@ -56,9 +57,8 @@ FOREVER = b" while true do end"
 class Replica:
     """A table that keeps events, and the next index of its log."""
 
-    def __init__(self) -> None:
-        self.table = LockTable()
-        self.table.raise_level(levels.NEWEST)
+    def __init__(self, level: int = levels.NEWEST) -> None:
+        self.table = new_table(level)
         self.table.collects_events = True
         self.index = 1
         self.stamp_ms = 1_000

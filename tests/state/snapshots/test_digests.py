@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.operations import Operation
 from resplock.resp.commands import find
 from resplock.state.components.records import Element, Hold, Lock, TotalsRecord
@@ -17,6 +17,7 @@ from resplock.state.snapshots.digests import BUCKETS, TableDigest, canonical_for
 from resplock.state.table import LockTable
 from resplock.types import LockName, lock_name
 from tests.releases.commands import Commands
+from tests.state.harness import new_table
 from tests.state.twin import image
 
 
@@ -33,8 +34,7 @@ def digests_of(table: LockTable) -> object:
 
 
 def table_of(*lines: str) -> LockTable:
-    table = LockTable()
-    table.raise_level(levels.NEWEST)
+    table = new_table()
     for index, line in enumerate(lines, 1):
         run(table, line, index)
     return table
@@ -68,8 +68,7 @@ def test_digest_survives_snapshot_restore(table: LockTable) -> None:
 
 def test_digest_of_random_state_survives_snapshot_restore() -> None:
     for seed in range(8):
-        rng, table = random.Random(seed), LockTable()
-        table.raise_level(levels.NEWEST)
+        rng, table = random.Random(seed), new_table()
         commands, index = Commands(rng, table, [], []), 1
         for _ in range(200):
             drawn: list[Operation] = [commands.draw() for _ in range(3)]

@@ -116,6 +116,7 @@ from resplock.operations import (
 from resplock.state import snapshots
 from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId
+from tests.state.harness import new_table
 from tests.state.twin import image
 
 ORDERS = LockName(b"\0orders/42")
@@ -231,7 +232,7 @@ OPERATIONS: list[Operation] = [
 
 def table() -> LockTable:
     """Return a table that has something in every kind of chunk."""
-    made = LockTable()
+    made = new_table(levels.FIRST)
     made.apply(1, 5, [SetUnixOffset(1_700_000_000_000)])
     made.apply(2, 5, [Acquire(ORDERS, b"worker-a", 30_000, b"req-1", HOST)])
     made.apply(3, 900, [Acquire(B, b"me", 0), Acquire(LockName(b"\0c"), b"me", 10)])

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.operations import Acquire, SetString
 from resplock.resp.commands import find
 from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.table import LockTable
 from resplock.types import lock_name
+from tests.state.harness import new_table
 from tests.state.twin import image
 
 LONG = 128 * 1024
@@ -24,7 +25,7 @@ def chunks_of(table: LockTable) -> list[bytes]:
 
 
 def test_long_values_are_spread_over_small_chunks() -> None:
-    table = LockTable()
+    table = new_table()
     value = b"x" * limits.ARGUMENT_BYTES_MAX
     table.apply(1, 1000, [SetString(lock_name(0, b"%d" % key), value) for key in range(300)])
     chunks = chunks_of(table)
@@ -33,7 +34,7 @@ def test_long_values_are_spread_over_small_chunks() -> None:
 
 
 def test_large_hash_slot_is_split_into_chunks() -> None:
-    table = LockTable()
+    table = new_table()
     names = [lock_name(0, b"{tag}%d" % key) for key in range(10_000)]
     table.apply(1, 1000, [Acquire(name, b"me", 30_000, b"%b" % name) for name in names])
     chunks = chunks_of(table)
@@ -42,7 +43,7 @@ def test_large_hash_slot_is_split_into_chunks() -> None:
 
 
 def test_mean_hold_times_with_long_names_are_split_into_chunks() -> None:
-    table = LockTable()
+    table = new_table()
     for key in range(500):
         table.hold_times.by_lock[lock_name(0, b"%d" % key + b"x" * 1000)] = key
     assert max(map(len, chunks_of(table))) < LONG
@@ -52,8 +53,7 @@ class LargeCollections:
     """A table with keys of each collection type that are larger than a chunk."""
 
     def __init__(self) -> None:
-        self.table = LockTable()
-        self.table.raise_level(levels.NEWEST)
+        self.table = new_table()
         self.index = 1
         self.change("x" * 40_000)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.operations import (
     AclDelUser,
     AclSetUser,
@@ -20,6 +20,7 @@ from resplock.state import snapshots
 from resplock.state.snapshots.digests import TableDigest
 from resplock.state.table import LockTable
 from tests.node.servers import image
+from tests.state.harness import new_table
 
 ANN, BOB = User(b"ann", passwords=("1", "2")), User(b"bob")
 
@@ -29,8 +30,7 @@ def file(revision: int, *users: User) -> LoadUsersFile:
 
 
 def table_after(*operations: Operation) -> LockTable:
-    table = LockTable()
-    table.raise_level(levels.RELEASE_0_6)
+    table = new_table()
     for operation in operations:
         apply(table, operation)
     return table
