@@ -244,8 +244,9 @@ PER_NODE = (
         "ignore_cluster",
         REPLICATION,
         metavar="ID",
-        help="With --auto-join, start even though listed nodes serve the cluster with this ID. Nodes of that "
-        "cluster stop serving, so set it on all nodes. RAFT.HEALTH on a waiting node shows the ID.",
+        help="With --auto-join, give up the cluster with this ID. Set it on all nodes: that cluster's nodes "
+        "stop serving, and the others then resume with higher fencing tokens. "
+        "RAFT.HEALTH on a waiting node shows the ID.",
     ),
     setting(
         "join",

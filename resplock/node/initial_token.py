@@ -1,8 +1,9 @@
-"""Starts the fencing tokens of a new cluster from the wall clock (`--initial-token clock`).
+"""Raises fencing tokens to the wall clock, so that they exceed those of an earlier cluster.
 
-Pure, and runs on the leader. The start is a log entry, so the nodes agree on it whatever their clocks say.
+Pure, and runs on the leader. A new cluster does this with `--initial-token clock`, and a revived one with
+`--ignore-cluster`. The floor is a log entry, so the nodes agree on it whatever their clocks say.
 
-Invariant: in such a cluster, no leader proposes a client's command before it has applied that entry.
+Invariant: a leader proposes no client's command while its last token is below its `Node.token_floor`.
 """
 
 from __future__ import annotations
@@ -15,20 +16,27 @@ from resplock.raft import configurations
 from resplock.types import TimestampMs
 
 
-def propose_floor(leader: Leader, stamp_ms: TimestampMs, unix_ms: int) -> None:
-    """Take the next step toward the first token. Call this instead of proposing the backlog."""
+def clock_token(unix_ms: int) -> int:
+    """Return the fencing token that corresponds to a wall-clock time: Unix time in microseconds."""
+    return min(unix_ms * 1000, limits.CLOCK_TOKEN_MAX)
+
+
+def propose_floor(leader: Leader, stamp_ms: TimestampMs, floor: int, *, has_granted: bool) -> None:
+    """Take the next step toward tokens above `floor`. Call this instead of proposing the backlog.
+
+    has_granted: whether the cluster has issued tokens before.
+    """
     core = leader.core
     if not core.has_applied_committed or core.last_index > core.commit_index:
         return  # the log may already contain the step
     if core.configuration.level < levels.RELEASE_0_6:
-        # All initial members support this level, so there is no need to wait until they are connected.
+        # Both settings need this level on all members, so there is no need to wait until they are connected.
         core.propose_configuration(
             configurations.with_level(core.configuration, levels.RELEASE_0_6)
         )
     # Like any batch, it must wait until the commands that were sent to a previous leader are resolved.
     elif leader.backlog.can_dispatch():
         batch = Batch()
-        # The floor is Unix time in microseconds. It is at least 1, because a last token of 0 means that this
-        # step is still to be done.
-        batch.add(None, [RaiseTokenFloor(min(max(unix_ms * 1000, 1), limits.CLOCK_TOKEN_MAX))])
+        is_revival = has_granted and core.configuration.level >= levels.RELEASE_0_8
+        batch.add(None, [RaiseTokenFloor(floor, is_revival)])
         leader.propose(batch, stamp_ms)

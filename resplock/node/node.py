@@ -23,7 +23,7 @@ from resplock.node.cluster.reachability import PROBE_SERIAL_MIN
 from resplock.node.cluster.readiness import NotReadyReason, Readiness
 from resplock.node.cluster.upgrade import Upgrade
 from resplock.node.forwarder import Forwarder
-from resplock.node.initial_token import propose_floor
+from resplock.node.initial_token import clock_token, propose_floor
 from resplock.node.leader import Leader
 from resplock.node.memory_limits import MemoryLimitTracker
 from resplock.node.messages import (
@@ -110,8 +110,10 @@ class Node:
         self.settings = settings
         self.incarnation = incarnation
         self.readiness = Readiness()
-        self.has_clock_tokens = False
-        """Whether the cluster was formed with `--initial-token clock`. Set it before the node can lead."""
+        self.token_floor = 0
+        """While the last fencing token is below this one, the node as leader first raises the tokens to the
+        wall clock; see `initial_token`. Set it before the node can lead.
+        """
         self._is_caught_up = False
         self._committed_at_start = 0
         """The first reliable commit index that a leader reported after startup; 0 until then."""
@@ -443,9 +445,10 @@ class Node:
         leader.process_admin_requests(now_ms)
         if self.is_loading or self.not_ready_reason is not None or self.core.is_degraded:
             self.backlog.enforce_limit()
-        elif self._awaits_token_floor:
+        elif self.awaits_token_floor:
             self.backlog.enforce_limit()
-            propose_floor(leader, stamp_ms, unix_ms)
+            floor = max(clock_token(unix_ms), self.token_floor)
+            propose_floor(leader, stamp_ms, floor, has_granted=self.table.last_version > 0)
         elif replacement is None:  # new state may have other users: `on_acl_change` must run first
             if self.memory_limits.is_due:
                 self.memory_limits.submit_if_changed(self.table.memory)
@@ -718,9 +721,9 @@ class Node:
         return self._now_ms - since_ms >= limits.NODE_GONE_MS
 
     @property
-    def _awaits_token_floor(self) -> bool:
-        """Whether fencing tokens must start from the wall clock, and that start is not applied yet."""
-        return self.has_clock_tokens and self.table.last_version == 0
+    def awaits_token_floor(self) -> bool:
+        """Whether fencing tokens must rise to the wall clock, and that entry is not applied yet."""
+        return self.table.last_version < self.token_floor
 
     @property
     def _can_serve(self) -> bool:
@@ -728,7 +731,7 @@ class Node:
         if self.not_ready_reason is not None:
             return False
         if self.core.is_leader:
-            return not (self.is_loading or self.core.is_degraded or self._awaits_token_floor)
+            return not (self.is_loading or self.core.is_degraded or self.awaits_token_floor)
         return self._forwarder.can_forward
 
     @property

@@ -123,6 +123,8 @@ class RaiseTokenFloor(msgspec.Struct, frozen=True, gc=False, array_like=True, ta
     """Make all later fencing tokens exceed `floor`."""
 
     floor: Annotated[int, Meta(ge=1, le=limits.CLOCK_TOKEN_MAX)]
+    is_revival: Annotated[bool, Since(levels.RELEASE_0_8, "--ignore-cluster")] = False
+    """Whether another cluster has served since the existing holds were granted, as with a restored backup."""
 
 
 InternalOperation: TypeAlias = (

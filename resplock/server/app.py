@@ -37,6 +37,7 @@ from resplock.server.clients.access_control.enforcement import Enforcement
 from resplock.server.clients.access_control.users_marker import UsersMarker
 from resplock.server.clients.messaging.leader_events import LeaderEvents
 from resplock.server.clients.registry import Clients
+from resplock.server.clocks import unix_ms
 from resplock.server.datadir_watcher import DataDirectoryWatcher
 from resplock.server.departures import Departures
 from resplock.server.disk import snapshot_files
@@ -463,7 +464,7 @@ class Server:
         stored = self._provenance.current
         self._auto_join.rivals.load(cluster.cluster_id, stored.rivalry)
         self._auto_join.start(
-            cluster.cluster_id, was_verified=stored.is_verified, is_restart=is_restart
+            cluster.cluster_id, unix_ms(), was_verified=stored.is_verified, is_restart=is_restart
         )
 
     async def _join_automatically(self, auto_join: AutoJoin, engine: Engine) -> None:
@@ -495,8 +496,8 @@ class Server:
     ) -> None:
         """Check whether another cluster claims this standalone node, that is, lists it as a member.
 
-        A new data directory may be the replacement for a lost one. In that case, if other machines can reach
-        this node, give them time to connect before any lock is granted.
+        A new data directory may be the replacement for a lost one, and an ignored cluster may still serve. In
+        these cases, if other machines can reach this node, give them time to connect before any grant.
         """
         provenance = self._provenance.current
         conflicts = MembershipConflictDetector(
@@ -507,7 +508,9 @@ class Server:
         else:
             peers.on_foreign_cluster = conflicts.on_handshake
             conflicts.load()
-            if provenance.awaits_claims and self._settings.host not in _LOOPBACK_HOSTS:
+            if (
+                provenance.awaits_claims or rivals.ignored_id
+            ) and self._settings.host not in _LOOPBACK_HOSTS:
                 with contextlib.suppress(TimeoutError):
                     # The members of such a cluster redial at least this often.
                     async with asyncio.timeout(limits.PEER_BACKOFF_MS_MAX / 1000):

@@ -759,6 +759,8 @@ class LockTable(Store):
 
     def raise_token_floor(self, operation: ops.RaiseTokenFloor, index: int) -> ops.Done:
         self.last_version = max(self.last_version, operation.floor)
+        if operation.is_revival:
+            self.mark_restored(self.last_version)
         return _DONE
 
     def add_rejections(self, operation: ops.AddRejections, index: int) -> ops.Done:

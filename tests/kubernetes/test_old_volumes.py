@@ -42,7 +42,7 @@ def test_override_returns_to_old_cluster(release: Release, workload: Workload) -
     site = release.site
     advice = release.wait_for_report(1, "--ignore-cluster")
     (cluster_id,) = set(re.findall(r"--ignore-cluster[ =]([0-9a-f]{32}[\w-]*)", advice))
-    # The old cluster continues with its own, lower tokens, which the store would reject.
+    # The old cluster lacks the locks that the workload holds.
     site.run("kubectl delete pods --selector app=resplock-workload --now")
     release.start_upgrade(settings=release.values["settings"] | {"ignore-cluster": cluster_id})
     site.run("kubectl delete pvc/data-resplock-0 --wait=false")

@@ -21,7 +21,7 @@ def test_early_command_waits_for_floor_although_member_is_down() -> None:
     trio.unlink(trio["n3"])
     trio.isolated = {"n3"}
     for server in trio.servers.values():
-        server.node.has_clock_tokens = True
+        server.node.token_floor = 1
     trio["n2"].unix_ms += 5_000
     trio["n1"].node.submit(caller, [acquire("a")])
     trio.elect("n1")
@@ -36,7 +36,7 @@ def test_floor_waits_for_commands_sent_to_previous_leader() -> None:
     """The pipeline cannot match an entry to a batch that is behind one of another view."""
     trio, caller = Trio(level=levels.FIRST), Caller()
     for server in trio.servers.values():
-        server.node.has_clock_tokens = True
+        server.node.token_floor = 1
     trio["n1"].node.readiness.set(NotReadySource.FORMATION, NotReadyReason("forming", "", ""))
     trio.elect("n1")
     trio.pass_time(100)
@@ -57,7 +57,7 @@ def test_new_cluster_reaches_newest_level_when_last_member_connects() -> None:
     trio.unlink(trio["n3"])
     trio.isolated = {"n3"}
     for server in trio.servers.values():
-        server.node.has_clock_tokens = True
+        server.node.token_floor = 1
         server.node.upgrade.skip_delay()  # as the runtime does
     trio.elect("n1")
     trio.pass_time(200)
@@ -72,14 +72,14 @@ def test_restart_does_not_raise_floor_again() -> None:
     server = Server(level=levels.FIRST)
     for _ in range(2):
         server.start()
-        server.node.has_clock_tokens = True
+        server.node.token_floor = 1
         server.lead().pass_time(200)
     assert sum(isinstance(each, RaiseTokenFloor) for each in server.commands()) == 1
 
 
 def test_absurd_clock_leaves_room_below_largest_token() -> None:
     server, caller = Server(level=levels.FIRST), Caller()
-    server.node.has_clock_tokens, server.unix_ms = True, 10**14
+    server.node.token_floor, server.unix_ms = 1, 10**14
     server.node.submit(caller, [acquire("a")])
     server.lead().pass_time(200)
     assert tokens(caller) == [CLOCK_TOKEN_MAX + 1]

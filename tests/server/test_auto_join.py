@@ -42,7 +42,7 @@ def start(server: Server, stored: list[bool], *, is_enabled: bool = True) -> Aut
     rivals = RivalCheck(server.node, lambda _: None)
     rivals.load("c", Rivalry())
     auto_join = AutoJoin(server.node, N1, LISTED, stored.append, rivals, is_enabled=is_enabled)
-    auto_join.start("c", was_verified=stored[-1])
+    auto_join.start("c", server.unix_ms, was_verified=stored[-1])
     return auto_join
 
 
@@ -150,8 +150,33 @@ class TestRivals:
         ("ignored_id", "waits"), [("other", False), ("third", True), ("c", True)]
     )
     def test_ignore_cluster_overrides_only_that_rival(self, ignored_id: str, waits: bool) -> None:
-        n3 = reply(N3, "other", service=handshake.ServiceReport(True, True, False, 1))
-        assert self.waits(self.restart(ignored_id, Rivalry("other")), reply(N2), n3) == waits
+        assert self.waits(self.restart(ignored_id, Rivalry("other")), reply(N2), reply(N3)) == waits
+
+    @pytest.mark.parametrize("is_serving", [True, False])
+    def test_ignored_cluster_is_rival_until_it_has_yielded(self, is_serving: bool) -> None:
+        rivals, service = self.restart("other"), handshake.ServiceReport(is_serving, quorum=1)
+        assert self.waits(rivals, reply(N2), reply(N3, "other", service=service))
+        assert all(self.waits(rivals, reply(N2)) for _ in range(5)), "it may only be partitioned"
+        yielded = self.restart(ignored_id="c").report()
+        assert not self.waits(rivals, reply(N2), reply(N3, "other", service=yielded))
+
+    def test_ignored_cluster_does_not_displace_another_rival(self) -> None:
+        rivals, service = self.restart("other", Rivalry("third")), handshake.ServiceReport(True)
+        assert self.waits(rivals, reply(N2), reply(N3, "other", service=service))
+        assert self.waits(rivals, reply(N2), reply(N3))
+
+    def test_ignored_rival_is_remembered_until_tokens_have_risen(self) -> None:
+        server, stored = Server().lead(), [Rivalry("other")]
+        server.node.token_floor = 1_000
+        rivals = RivalCheck(server.node, stored.append, "other")
+        rivals.load("c", stored[-1])
+        rivals.begin()
+        assert not self.waits(rivals, reply(N2), reply(N3))
+        rivals.poll()
+        assert (stored[-1].rival_id, rivals.report().has_served) == ("other", False)
+        server.pass_time(200)
+        rivals.poll()
+        assert (stored[-1].rival_id, rivals.report().has_served) == ("", True)
 
     def test_ignore_cluster_needs_auto_join(self) -> None:
         with pytest.raises(ConfigError, match="--auto-join"):

@@ -16,8 +16,15 @@ from resplock.node.cluster.readiness import Readiness
 from resplock.raft.entries import Member
 from resplock.server.membership.membership_conflict import MembershipConflictDetector
 from resplock.server.membership.provenance import Origin
+from resplock.server.membership.rivals import RivalCheck
 from resplock.server.peers import Hello, Identity, Unreachable
-from resplock.server.peers.handshake import ConnectionKind, WireMember, to_wire_member
+from resplock.server.peers.handshake import (
+    ConnectionKind,
+    JoinReport,
+    ServiceReport,
+    WireMember,
+    to_wire_member,
+)
 from resplock.types import NodeId
 
 ME = Member(NodeId("n2"), "new", "10.0.0.2:7379", "10.0.0.2:17379")
@@ -41,9 +48,8 @@ class Standalone:
         self._answer = probe_reply
         peers: Any = SimpleNamespace(identity=Identity(ME, 1, "mine"), probe=self._probe)
         self.confirmations: list[Hello] = []
-        self.rivals: Any = SimpleNamespace(
-            ignored_id="", is_waiting=False, on_claim=self.confirmations.append
-        )
+        self.rivals = RivalCheck(self.node, lambda _: None)
+        self.rivals.on_claim = self.confirmations.append
         self.claims = MembershipConflictDetector(
             directory, self.node, peers, origin, self.rivals, pytest.fail
         )
@@ -105,14 +111,16 @@ async def test_restored_or_multi_node_cluster_ignores_claim(tmp_path: Path) -> N
     assert lone.probed == []
 
 
-async def test_claim_by_ignored_cluster_is_dropped(tmp_path: Path) -> None:
-    claimant = probe_reply(members=(CALLER, LOST))
+@pytest.mark.parametrize("is_serving", [False, True])
+async def test_ignored_cluster_claims_only_if_it_serves(tmp_path: Path, is_serving: bool) -> None:
+    report = JoinReport(service=ServiceReport(is_serving))
+    claimant = replace(probe_reply(members=(CALLER, LOST)), join=report)
     assert await Standalone(tmp_path, claimant).hear() == "claimed"
     lone = Standalone(tmp_path, claimant)
     lone.rivals.ignored_id = "theirs"
     lone.claims.load()
-    assert await lone.hear() == ""
     assert os.listdir(tmp_path) == []
+    assert await lone.hear() == ("claimed" if is_serving else "")
 
 
 async def test_probes_of_callers_are_rate_limited(tmp_path: Path) -> None:

@@ -31,6 +31,7 @@ from collections.abc import Callable
 from resplock import levels
 from resplock.addresses import ClusterNode
 from resplock.node import Node, NotReadyReason, NotReadySource
+from resplock.node.initial_token import clock_token
 from resplock.raft import configurations
 from resplock.raft.configurations import blocked_ids, member_ids, tombstone
 from resplock.raft.entries import Configuration, Member
@@ -102,14 +103,20 @@ class AutoJoin:
         self._strangers: dict[str, str] = {}
         """The listed nodes that replied from another cluster in the last round, with that cluster's ID."""
 
-    def start(self, cluster_id: str, *, was_verified: bool, is_restart: bool = False) -> None:
+    def start(
+        self, cluster_id: str, unix_ms: int, *, was_verified: bool, is_restart: bool = False
+    ) -> None:
         """Start working in a cluster. Call this before the node serves clients or accepts links.
 
         was_verified: the last value that was passed to `persist_verified`; True if there is none.
         is_restart: whether the cluster comes from the data directory, and not from the other nodes' replies.
         """
         self.cluster_id = cluster_id
-        self._node.has_clock_tokens = has_clock_tokens(cluster_id)
+        if is_restart and self.rivals.ignored_id:
+            # The ignored cluster's tokens are behind the clock, but may be above this cluster's.
+            self._node.token_floor = clock_token(unix_ms)
+        elif has_clock_tokens(cluster_id):
+            self._node.token_floor = 1  # only the first token follows the clock
         if not self._is_enabled:
             # Omitting --auto-join is how an operator skips the verification.
             self._persist_verified(True)
@@ -329,7 +336,9 @@ class AutoJoin:
             "conflict",
             f"{me} is in cluster {self.cluster_id}, not in the cluster that includes {names} ({ids})",
             f"keep only one cluster: to keep the data of {me}, stop {names}, and start again with "
-            f"empty data directories; otherwise, do that with {me}, and do not restore it again",
+            f"empty data directories; otherwise, do that with {me}, and do not restore it again. If the "
+            f"other cluster is the newer one, keeping {me} also needs --ignore-cluster, which raises its "
+            "fencing tokens",
         )
 
     def _verifying(self, obstacle: Obstacle) -> NotReadyReason:

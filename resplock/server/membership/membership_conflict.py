@@ -10,7 +10,8 @@ With TLS, the probed server must present the same certificate as the sender. A c
 not valid for servers, therefore cannot halt a node, even by pointing it to another cluster.
 
 Two kinds of node are exempt: a restored node, whose old cluster may still exist, and a node that was started
-with --alone. A claim by the cluster that --ignore-cluster names is dropped.
+with --alone. A claim by the cluster that --ignore-cluster names is dropped at startup, and counts again only
+if that cluster still serves.
 """
 
 from __future__ import annotations
@@ -119,7 +120,7 @@ class MembershipConflictDetector:
         certificate: the sender's certificate, or None without TLS.
         """
         server = handshake.server
-        if not self._is_exempt and handshake.cluster_id not in ("", self._rivals.ignored_id):
+        if not self._is_exempt and handshake.cluster_id:
             self._schedule_check(
                 MembershipClaim(
                     handshake.cluster_id, server.id, server.client_address, server.peer_address
@@ -149,7 +150,7 @@ class MembershipConflictDetector:
             reply = await self._peers.probe(host, port, claim.node, certificate)
         except (Unreachable, ValueError):
             return  # no evidence either way; the claimant's next handshake starts another check
-        if reply.cluster_id != claim.cluster_id:
+        if reply.cluster_id != claim.cluster_id or self._rivals.ignores_claim(reply):
             return
         if confirms_claim(reply, self._peers.identity.member):
             self._accept(claim)
@@ -172,8 +173,8 @@ class MembershipConflictDetector:
             f"{claim.node} at {claim.client_address} lists {me.id} as a member of its cluster, whose "
             f"locks are not on this node: {me.id} may have lost its disk",
             f"stop {me.id}, empty its data directory, and start it with --join {claim.client_address}; "
-            "or, if this node has the correct data, start it with --alone (with Helm, set "
-            f"settings.ignore-cluster to {claim.cluster_id})",
+            "or, if this node has the correct data, start it with --alone (with Helm, stop that cluster, and "
+            f"set settings.ignore-cluster to {claim.cluster_id})",
         )
         self._node.readiness.set(NotReadySource.CLAIM, reason)
         self.confirmed.set()

@@ -9,13 +9,15 @@ One stray node must not stop the real cluster, which three exceptions ensure:
 - The check ends once it has passed, so a member that is running never stops.
 - A node does not wait if a peer has served its own cluster since that peer's start, as in a rolling restart.
 - A node that has *yielded* does not count toward a rival's quorum. It has seen another cluster serve, or it
-  was restored, and it has not served since.
+  was restored, and it has not served since; or --ignore-cluster names its own cluster.
 
 Invariants:
 
 - A node that waits has no links, so it neither votes nor claims another node.
 - Once a node has found a rival, only such a peer or --ignore-cluster ends its wait, even after a restart. A
   rival that is down or has lost its disks may still have issued higher fencing tokens.
+- --ignore-cluster overrides only the memory of a rival, never a rival that replies. The node remembers the
+  rival, and vouches for no peer, until its cluster's fencing tokens have been raised.
 """
 
 from __future__ import annotations
@@ -67,6 +69,8 @@ class RivalCheck:
         self._is_serving = False
         self._has_served = False
         self._rounds = 0
+        self._rival_nodes: set[str] = set()
+        """The IDs of the nodes that have replied to this process as part of a rival."""
         self.is_waiting = False
         """Whether the node has yet to pass the check. Until then, it must have no links."""
 
@@ -95,7 +99,7 @@ class RivalCheck:
             and core.leader_id is not None
             and not core.is_removed
         )
-        if self._is_serving:
+        if self._is_serving and not (self._stored.rival_id and self._node.awaits_token_floor):
             self._has_served = True
             self._store(Rivalry())
 
@@ -103,7 +107,8 @@ class RivalCheck:
         """Return this node's part of the reply to a probe."""
         core = self._node.core
         quorum = len(core.configuration.voters) // 2 + 1 if core.is_voter else 0
-        return ServiceReport(self._is_serving, self._has_served, self._stored.has_yielded, quorum)
+        has_yielded = self._stored.has_yielded or self._is_abandoned
+        return ServiceReport(self._is_serving, self._has_served, has_yielded, quorum)
 
     def vouches(self, reply: Hello | str) -> bool:
         """Return whether a reply shows that this node's cluster is in service, which ends the wait."""
@@ -123,18 +128,30 @@ class RivalCheck:
         if not self.is_waiting:
             return
         self._rounds += 1
-        is_complete = all(_is_conclusive(replies.get(node.id)) for node in others)
+        silent = {node.id for node in others if not _is_conclusive(replies.get(node.id))}
         rivals = serving or [id for id, hellos in clusters.items() if _has_quorum(hellos)]
         if any(map(self.vouches, replies.values())):
-            self._pass()
+            self._pass(Rivalry())
         elif rivals:
-            self._store(Rivalry(rivals[0], self._stored.has_yielded))
-            names = " and ".join(each.server.id for each in clusters[rivals[0]])
-            self._wait(self._conflict(f"includes {names}"))
+            self._wait_for(rivals[0], [each.server.id for each in clusters[rivals[0]]])
         elif self._stored.rival_id not in ("", self.ignored_id):
-            self._wait(self._conflict("was found earlier"))
-        elif is_complete or self._rounds >= ROUNDS_WITHOUT_REPLY:
-            self._pass()
+            self._wait(self._conflict(self._stored.rival_id, "was found earlier"))
+        elif missing := " and ".join(sorted(silent & self._rival_nodes)):
+            self._wait(self._conflict(self.ignored_id, f"may still be running on {missing}"))
+        elif not silent or self._rounds >= ROUNDS_WITHOUT_REPLY:
+            self._pass(Rivalry(self._stored.rival_id))
+
+    def _wait_for(self, rival_id: str, node_ids: Sequence[str]) -> None:
+        """Wait for a rival, of which these nodes have just replied."""
+        # The ignored cluster must not displace a rival that the operator has not given up.
+        if rival_id != self.ignored_id or not self._stored.rival_id:
+            self._store(Rivalry(rival_id, self._stored.has_yielded))
+        self._rival_nodes.update(node_ids)
+        self._wait(self._conflict(rival_id, f"includes {' and '.join(node_ids)}"))
+
+    def ignores_claim(self, reply: Hello) -> bool:
+        """Return whether a claimant belongs to the ignored cluster, and does not serve."""
+        return reply.cluster_id == self.ignored_id and not _service_of(reply).is_serving
 
     def on_claim(self, reply: Hello) -> None:
         """Handle the reply of a node whose cluster has claimed this one; see `membership_conflict`."""
@@ -155,14 +172,21 @@ class RivalCheck:
             reply = replies.get(node.id)
             if (
                 isinstance(reply, Hello)
-                and reply.cluster_id not in ("", self._cluster_id, self.ignored_id)
+                and reply.cluster_id not in ("", self._cluster_id)
                 and not _service_of(reply).has_yielded
             ):
                 clusters.setdefault(reply.cluster_id, []).append(reply)
         return clusters
 
-    def _conflict(self, evidence: str) -> NotReadyReason:
-        own, rival = self._cluster_id, self._stored.rival_id
+    def _conflict(self, rival: str, evidence: str) -> NotReadyReason:
+        if rival == self.ignored_id:
+            return NotReadyReason(
+                "conflict",
+                f"the ignored cluster, {rival}, {evidence}, and could grant the same locks",
+                f"restart its nodes with --ignore-cluster {rival}, or with empty data directories. If they "
+                "are permanently stopped, restart this node",
+            )
+        own = self._cluster_id
         return NotReadyReason(
             "conflict",
             f"no listed node serves this node's cluster, {own}, and another cluster, {rival}, "
@@ -176,8 +200,8 @@ class RivalCheck:
         self.is_waiting = True
         self._node.readiness.set(NotReadySource.RIVAL, reason)
 
-    def _pass(self) -> None:
-        self._store(Rivalry())
+    def _pass(self, remembered: Rivalry) -> None:
+        self._store(remembered)
         self.is_waiting = False
         self._node.readiness.set(NotReadySource.RIVAL, None)
 

@@ -93,7 +93,7 @@ def test_ignore_cluster_on_all_nodes_keeps_earlier_cluster(make_cluster: MakeClu
     """n1 restarts for the longer list, so it does not serve when the others find it."""
     site = make_site(make_cluster, is_secured=False)
     n1, n2, n3 = site.nodes
-    reinstall_with_one_node(site)
+    token = reinstall_with_one_node(site)
     n1.discard()
     site.list_first(3)
     n1.spawn()
@@ -109,9 +109,30 @@ def test_ignore_cluster_on_all_nodes_keeps_earlier_cluster(make_cluster: MakeClu
     site.wait_for(n1, "conflict", "which --ignore-cluster names")
     site.wait_until_serving(n2)
     assert site.call(n2, "LOCK.GET", "old") is not None
+    assert site.acquire(n2, "new") > token
     destroy(n1)
     n1.spawn()
     site.wait_for_voters(3)
+
+
+def test_earlier_cluster_waits_until_ignored_cluster_stops(make_cluster: MakeCluster) -> None:
+    """A StatefulSet restarts the highest IDs first."""
+    site = make_site(make_cluster, is_secured=True)
+    n1, n2, n3 = site.nodes
+    reinstall_with_one_node(site)
+    for node in site.nodes:
+        node.settings["RESPLOCK_IGNORE_CLUSTER"] = cluster_of(n1)
+    site.list_first(3)
+    spawn(n3, n2)
+    for node in (n2, n3):
+        site.wait_for(node, "conflict", "the ignored cluster")
+    site.assert_stays(n3, "conflict")
+    token = site.acquire(n1, "last")
+
+    restart(n1)
+    site.wait_until_serving(n2)
+    assert site.acquire(n2, "old") > token, "the holder of a revived lock gets a new token"
+    assert site.acquire(n2, "new") > token
 
 
 def test_cluster_restarts_beside_stray_nodes(make_cluster: MakeCluster, tmp_path: Path) -> None:

@@ -30,6 +30,7 @@ class JoiningChecker:
         self._restored: list[LockName] = []
         """The locks that the current cluster has from a backup, and that no client has acquired again."""
         self._retired: set[str] = set()
+        self._revived_id = ""
         self.last_token = 0
         self._members: dict[str, tuple[int, set[NodeId]]] = {}
         """By cluster: the index and the IDs of the newest committed configuration."""
@@ -48,6 +49,12 @@ class JoiningChecker:
     def expect_new_cluster(self, grants: dict[LockName, int]) -> None:
         """Allow one new cluster, which must have these locks."""
         self._successor_grants = dict(grants)
+
+    def expect_revival(self, cluster_id: str, grants: dict[LockName, int]) -> None:
+        """Allow an earlier cluster, which must have these locks, to replace the current one."""
+        self._retired.remove(cluster_id)
+        self._revived_id = cluster_id
+        self.expect_new_cluster(grants)
 
     def on_removal_requested(self, id: NodeId) -> None:
         self._removed[id] = set(self._members[self.cluster_id][1])
@@ -133,6 +140,8 @@ class JoiningChecker:
         return name
 
     def _check_no_survivor(self, pod: Pod, action: str) -> None:
+        if pod.cluster.cluster_id == self._revived_id:
+            return  # the operator empties the other volumes afterward
         for node in pod.listed:
             other = pod.network.pods[NodeId(node.id)]
             if other.server.log.last_index and other.cluster.cluster_id != pod.cluster.cluster_id:

@@ -106,7 +106,7 @@ def empty_node_takes_list_for_membership(patch: Patch) -> None:
 @mutant("J3", seed=1)
 def new_cluster_starts_tokens_at_one(patch: Patch) -> None:
     """The leader grants locks without raising the token floor, so a reinstall repeats tokens."""
-    patch.setattr(Node, "_awaits_token_floor", False)
+    patch.setattr(Node, "awaits_token_floor", False)
 
 
 @mutant("J3", seed=1)
@@ -202,6 +202,24 @@ def waiting_peer_vouches_for_its_cluster(patch: Patch) -> None:
 def stray_node_never_yields(patch: Patch) -> None:
     """A single node that has seen the real cluster serve still keeps it from restarting."""
     edit_source(patch, RivalCheck.finish_round, "has_yielded=True", "has_yielded=False")
+
+
+@mutant("J1", seed=10)
+def revived_cluster_serves_beside_ignored_one(patch: Patch) -> None:
+    """As in 0.7.0, the nodes that get --ignore-cluster first do not wait for the others."""
+    edit_source(patch, RivalCheck._other_clusters, 'not in ("",', 'not in ("", self.ignored_id,')
+
+
+@mutant("J3", seed=1)
+def revived_cluster_keeps_its_tokens(patch: Patch) -> None:
+    """As in 0.7.0, tokens continue below those of the ignored cluster."""
+    edit_source(patch, AutoJoin.start, "clock_token(unix_ms)", "1")
+
+
+@mutant("J3", seed=1)
+def revived_hold_keeps_its_token(patch: Patch) -> None:
+    """An owner that acquires a lock of the revived cluster again gets its old token."""
+    edit_source(patch, Node.start_turn, "self.table.last_version > 0", "False")
 
 
 if __name__ == "__main__":

@@ -177,24 +177,27 @@ class Pod:
         self._advertised = self.cluster.initial
         self.auto_join.rivals.load(self.cluster.cluster_id, self.rivalry)
         self.auto_join.start(
-            self.cluster.cluster_id, was_verified=self._is_verified, is_restart=is_restart
+            self.cluster.cluster_id,
+            self._unix_ms,
+            was_verified=self._is_verified,
+            is_restart=is_restart,
         )
         if self.server.node.core.is_sole_voter:
             self.server.node.member_seen(self.me)
-        self._set_claim(self.claimed_by)
+        self._set_claim("" if self.claimed_by == self.ignored_id else self.claimed_by)
 
     def on_dialed_by(self, other: Pod) -> None:
         """Check a member of another cluster, in place of the I/O in `MembershipConflictDetector`."""
         if self._is_restored or len(self.members) != 1 or not self.server.node.core.is_sole_voter:
             return
         reply = other.answer_probe(hello(self.identity, ConnectionKind.PROBE))
-        is_ignored = reply.cluster_id == self.auto_join.rivals.ignored_id
+        is_ignored = self.auto_join.rivals.ignores_claim(reply)
         if not is_ignored and membership_conflict.confirms_claim(reply, self.me):
             self._set_claim(self.claimed_by or reply.cluster_id)
             self.auto_join.rivals.on_claim(reply)
 
     def _set_claim(self, cluster_id: str) -> None:
-        self.claimed_by = "" if cluster_id == self.auto_join.rivals.ignored_id else cluster_id
+        self.claimed_by = cluster_id
         reason = NotReadyReason("claimed", f"by {cluster_id}", "") if self.claimed_by else None
         self.server.node.readiness.set(NotReadySource.CLAIM, reason)
 

@@ -92,6 +92,8 @@ class Deployment:
         self._restarted_beside_stray: list[Pod] = []
         self._resumed: set[str] = set()
         """The UUIDs of the volumes from an earlier cluster that did not notice the current one."""
+        self._is_reviving = False
+        """Whether the operator wants an earlier cluster back, and so keeps its volumes."""
         self._serial = 0
         self._backup: tuple[SnapshotMeta, list[bytes], dict[LockName, int]] | None = None
 
@@ -139,7 +141,9 @@ class Deployment:
 
     def _step(self) -> None:
         self.world.after(STEP, self._step)
-        self.network.slow_probes = 0.0 if self._is_healed else self._slow_probes
+        self.network.slow_probes = (
+            0.0 if self._is_healed or self._is_reviving else self._slow_probes
+        )
         if self.world.now % (4 * STEP) == 0:
             for pod in self._leaders():
                 self._serial += 1
@@ -225,7 +229,11 @@ class Deployment:
         self.world.after(exponential_delay(rng, self._fault_interval), self._inject_fault)
         kind = rng.choice(("kill", "kill", "pause", "partition", "volume", "volume", "outage"))
         duration = rng.randrange(100 * MS, 3 * S)
-        if self._is_healed or not (active := [pod for pod in self.pods if pod.is_running]):
+        if (
+            self._is_healed
+            or self._is_reviving
+            or not (active := [pod for pod in self.pods if pod.is_running])
+        ):
             return
         pod = rng.choice(active)
         if kind == "partition":
@@ -276,7 +284,7 @@ class Deployment:
         self.world.after(self._repair_rng.randrange(_REPAIR_INTERVAL), self._repair)
         for pod in self._wanted:
             cluster_id, rival_id = pod.cluster.cluster_id, pod.rivalry.rival_id or pod.claimed_by
-            if not cluster_id or pod is self._stray:
+            if not cluster_id or pod is self._stray or self._is_reviving:
                 continue
             if cluster_id != self._wanted_id:
                 # During a reinstall, any cluster will do that can still elect a leader.
@@ -293,6 +301,8 @@ class Deployment:
         tasks = [self._scale_up, self._scale_down, self._cycle] * 2
         tasks += [self._restore, self._restore, self._reinstall, self._downsize, self._add_stray]
         script = [self._reinstall, *(self.rng.choice(tasks) for _ in range(_TASKS)), self._finish]
+        if self.world.rng("revival").random() < 0.3:
+            script.append(self._revive)
         while script:
             try:
                 yield from script[0]()
@@ -458,6 +468,36 @@ class Deployment:
         size, self._size = self._size, self.rng.choice((1, self._size // 2))
         yield from self.rng.choice((self._reinstall, self._restore))()
         yield from self._scale_up(by=size - self._size)
+
+    def _revive(self) -> Script:
+        """Reinstall with fewer nodes, and return to the earlier cluster with --ignore-cluster."""
+        if self._size < 5:
+            yield from self._scale_up(by=5 - self._size)
+        yield 5 * S  # until every pod has the list
+        checker, pods = self.checker, self._wanted
+        earlier_id, grants = checker.cluster_id, dict(checker.grants)
+        self._is_reviving, self._size = True, self.rng.choice((1, 2))
+        for pod in self.pods:
+            self._delete_pod(pod, keeps_volume=pod in pods[self._size :])
+            pod.ignored_id = ""
+        self._replaced_id, self._restored = earlier_id, None
+        checker.expect_new_cluster({})
+        self._publish_list(self._size)
+        yield from self._await_new_cluster("forms a cluster")
+        self._size, ignored_id = len(pods), checker.cluster_id
+        for pod in pods:
+            pod.listed = listing(self._size)
+            pod.start()
+        yield 2 * S
+        self._note("revive")
+        checker.expect_revival(earlier_id, grants)
+        for pod in self.rng.choice((pods[::-1], self.rng.sample(pods, len(pods)))):
+            pod.ignored_id = ignored_id
+            self._restart(pod, 200 * MS)
+            yield self.rng.randrange(3 * S)
+        yield from self._wait(lambda: checker.cluster_id == earlier_id, "revives the cluster")
+        self._is_reviving, self._replaced_id = False, None
+        yield from self._finish()
 
     def _add_stray(self) -> Script:
         """Put a single-node cluster on one member's volume, and restart the others beside it."""
