@@ -18,6 +18,7 @@ from resplock.node.cluster.leader_priority import PriorityPolicy
 from resplock.node.cluster.membership import MembershipManager, PendingRequest
 from resplock.node.cluster.peers import PeerLink, PeerLinks, RemoteBatch, RemoteClient, RemoteReads
 from resplock.node.cluster.readiness import Readiness
+from resplock.node.cluster.removal_guard import RemovalGuard
 from resplock.node.cluster.upgrade import Upgrade
 from resplock.node.messages import (
     AclOutdated,
@@ -53,6 +54,7 @@ class Leader:
         "_proposed_ms",
         "_reads",
         "_recovery",
+        "_removal_guard",
         "_scanned_index",
         "_slow_commits",
         "announced_index",
@@ -89,8 +91,9 @@ class Leader:
         self._recovery = recovery
         self._priorities = priorities
         self.clock = ReplicatedClock()
+        self._removal_guard = RemovalGuard(core, recovery.divergence)
         self.membership_manager = MembershipManager(
-            core, upgrade, priorities, readiness, requests.replies
+            core, upgrade, priorities, readiness, self._removal_guard, requests.replies
         )
         self.failure_detector = FailureDetector(core.id, requests.incarnation)
         self._fast_path = ContendedFastPath(core, requests.pipeline, requests.reads, table)
@@ -350,6 +353,7 @@ class Leader:
         """Take over as the leader after an election, and start the replicated clock."""
         assert self.core.is_leader, "only the leader advances the replicated clock"
         self.clock.start(self.core.term, self.core.clock_ms, now_ms)
+        self._removal_guard.on_elected()
         # The previous leader may have committed user changes that this node does not know to be committed.
         self.backlog.acl_barrier = (
             self.core.term_start - 1 if self.has_unapplied_user_changes() else 0

@@ -291,7 +291,7 @@ def test_request_received_while_stepping_down_is_returned(trio: Trio) -> None:
     leader.turn()
     assert [type(message).__name__ for _, message in leader.node_outbox] == ["NotProposed"]
     trio.elect("n2")
-    trio.pass_time(200)
+    trio.pass_time(1_000)
     assert operator.take() == [Done()]
 
 

@@ -7,6 +7,7 @@ Pure. These modules decide which changes to ask of Raft; `resplock.raft` makes t
     reachability.py      which followers can reach each other
     readiness.py         the reasons why this node must not serve
     membership.py        adding, replacing and promoting members
+    removal_guard.py     keeping a quorum of consistent voters
     leader_priority.py   moving leadership to the voter with the highest priority
     upgrade.py           raising the feature level; upgrade_status.py reports its progress
     admission.py         rejecting commands that an older member could not apply

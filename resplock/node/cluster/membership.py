@@ -13,7 +13,7 @@ in this order of priority:
 - The feature level is raised once all members support a newer one (see `upgrade`).
 
 A leader that is not ready (see `readiness`) changes no member. Its cluster may be a second one, which new
-members would then serve.
+members would then serve. Every removal must also pass the `removal_guard`.
 
 Requests are idempotent, so after a leader change they are resubmitted to the new leader. The old leader
 replies to those that are already committed, because it may have removed itself and never hear from another
@@ -39,6 +39,7 @@ from resplock.node.admin_requests import (
 from resplock.node.batches import Client, Replies
 from resplock.node.cluster.leader_priority import PriorityPolicy
 from resplock.node.cluster.readiness import Readiness
+from resplock.node.cluster.removal_guard import RemovalGuard
 from resplock.node.cluster.upgrade import Upgrade
 from resplock.operations import Done
 from resplock.raft import configurations
@@ -85,6 +86,7 @@ class MembershipManager:
         "_core",
         "_priorities",
         "_readiness",
+        "_removal_guard",
         "_replies",
         "_requests",
         "_seen",
@@ -99,8 +101,10 @@ class MembershipManager:
         upgrade: Upgrade,
         priorities: PriorityPolicy,
         readiness: Readiness,
+        removal_guard: RemovalGuard,
         replies: Replies,
     ) -> None:
+        self._removal_guard = removal_guard
         self._priorities = priorities
         self._readiness = readiness
         self._core = core
@@ -240,6 +244,10 @@ class MembershipManager:
         assert target is not None
         if (reason := self._readiness.reason) is not None:
             return CommandError(f"the membership was not changed: {reason.message}")
+        if self._removal_guard.must_wait(target):
+            return None
+        if objection := self._removal_guard.objection(target):
+            return CommandError(f"the membership was not changed: {objection}")
         result = core.propose_configuration(target)
         pending.rejection = result if isinstance(result, ChangeRejection) else None
         if pending.rejection is None or pending.rejection in _RETRYABLE:
@@ -305,10 +313,10 @@ class MembershipManager:
         if self._suggestion is None:
             return
         base, target = self._suggestion
-        if base == self._core.configuration:
-            self._core.propose_configuration(self._with_own_addresses() or target)
-        else:
+        if base != self._core.configuration:
             self._suggestion = None
+        elif not (self._removal_guard.must_wait(target) or self._removal_guard.objection(target)):
+            self._core.propose_configuration(self._with_own_addresses() or target)
 
     def _promote(self) -> None:
         """Promote a learner that has caught up."""

@@ -13,7 +13,7 @@ node has one `Recovery`, and each caller uses one part of it:
 
     Node              receive, tick, check_consistency, on_peer_restarted, try_resume, run_barriers;
                       to replace the state: start_resync, on_peer_state_loaded, finish_rebuild, set_table
-    Leader            submit, step_down, barriers.next_ms
+    Leader            submit, divergence, step_down, barriers.next_ms
     Applier           on_apply_error, TaintedStateError
     SnapshotManager   needs_snapshot, may_take_snapshot, offer_snapshot, on_snapshot_*
     the runtime       take_resync_recipients, take_resynced_snapshot, may_send_snapshot, hasher.work;

@@ -12,6 +12,7 @@ from resplock import limits
 from resplock.node.admin_requests import CheckConsistency, SkipCommand
 from resplock.node.cluster.membership import PendingRequest
 from resplock.node.cluster.peers import PeerLink, PeerLinks
+from resplock.node.cluster.removal_guard import Divergence
 from resplock.node.cluster.upgrade import Upgrade
 from resplock.node.messages import (
     CheckVerdict,
@@ -140,6 +141,18 @@ class Recovery:
             self._resync_scheduler.submit_check(pending, request)
         else:
             self.skipper.submit(pending, request)
+
+    def divergence(self) -> Divergence:
+        """Return what this leader knows from its last check, and from the members' own reports."""
+        diverged = frozenset(self._resync_scheduler.reported_diverged)
+        if self.health.divergence_reason:
+            diverged |= {self._core.id}
+        result = self.checker.last
+        if result is None:
+            return Divergence(diverged, disputed=frozenset())
+        if result.is_conclusive:
+            return Divergence(diverged.union(result.diverged), disputed=frozenset())
+        return Divergence(diverged, disputed=frozenset(result.diverged))
 
     def step_down(self) -> list[PendingRequest]:
         """Reset after a loss of leadership, and return the pending operator requests."""

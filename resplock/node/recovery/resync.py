@@ -52,6 +52,7 @@ class ResyncScheduler:
         "_requests",
         "_state_health",
         "needs_snapshot",
+        "reported_diverged",
         "resyncing",
     )
 
@@ -76,6 +77,8 @@ class ResyncScheduler:
         """The diverged member that is being resynced."""
         self._degraded_ms: dict[NodeId, int] = {}
         """The local time at which each member last reported an unusable state."""
+        self.reported_diverged: set[NodeId] = set()
+        """The members that have reported a diverged state to this leader, and no recovery since."""
         self._requests: dict[NodeId, ResyncRequest] = {}
         """The resync requests that have not been served yet."""
         self._full_logs: dict[NodeId, int] = {}
@@ -90,6 +93,7 @@ class ResyncScheduler:
         self._last_result = self.resyncing = None
         self.needs_snapshot = False
         self._degraded_ms.clear()
+        self.reported_diverged.clear()
         self._requests.clear()
         self._full_logs.clear()
         self._awaiting_snapshot.clear()
@@ -183,6 +187,8 @@ class ResyncScheduler:
         core = self._core
         if message.term == core.term and (core.is_leader or id == core.leader_id):
             self._degraded_ms[id] = self._now_ms
+            if message.failure is None:
+                self.reported_diverged.add(id)
             self._requests[id] = message
             self._full_logs.pop(id, None)
             if message.is_log_full:
@@ -191,6 +197,7 @@ class ResyncScheduler:
     def on_member_recovered(self, id: NodeId) -> None:
         """Record that a member's state is usable again."""
         self._degraded_ms.pop(id, None)
+        self.reported_diverged.discard(id)
         self._requests.pop(id, None)
         self._full_logs.pop(id, None)
         self._awaiting_snapshot.discard(id)

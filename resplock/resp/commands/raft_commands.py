@@ -122,7 +122,8 @@ COMMANDS = (
         Removes a node from the cluster permanently. Its data directory cannot be used to rejoin.
 
         The command fails if too few of the remaining nodes respond, because the cluster would lose its
-        quorum. Remove permanently failed nodes first.
+        quorum. Remove permanently failed nodes first. It also fails if half or more of the remaining voters
+        are known to have diverged.
         * id: The node to remove. The reply is OK even if there is no such node.
         -> simple string: OK.
         Depends on the round-trip time between nodes.

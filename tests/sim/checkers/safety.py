@@ -170,6 +170,7 @@ class SafetyChecker:
             self._check_level(process, after)
         if max(before_index, core.term_start) > core.commit_index:
             raise Violation(f"{core.id} changes the membership too early, at {core.commit_index}")
+        self._check_removal(process, before, after)
         known = {member.uuid for member in before.voters}
         for member in after.voters:
             has = self._simulation.servers[member.uuid].disk.durable_index
@@ -177,6 +178,22 @@ class SafetyChecker:
                 raise Violation(f"{member.id} is promoted to voter with a log that ends at {has}")
             if member.uuid not in known:
                 self._check_promotion_lag(process, member.id, has)
+
+    def _check_removal(self, leader: Process, before: Configuration, after: Configuration) -> None:
+        """I90: check a removal against the corrupt replicas that the leader's last check has reported."""
+        result = leader.node.recovery.checker.last
+        corrupt = {
+            each.id
+            for each in self._simulation.processes()
+            if result and each.id in result.diverged and not canary.is_intact(each.node.table)
+        }
+        removed = {member.id for member in before.voters}
+        removed -= {member.id for member in after.voters + after.learners}
+        remaining = sorted(member.id for member in after.voters if member.id in corrupt)
+        if 2 * len(remaining) >= len(after.voters) and removed - set(result.diverged):
+            raise Violation(
+                f"I90: {leader.id} removes {min(removed)}, but {remaining} have diverged"
+            )
 
     def _check_promotion_lag(self, process: Process, id: NodeId, durable_index: int) -> None:
         """Check that a new voter is less than an election timeout behind what the leader has committed."""

@@ -418,6 +418,8 @@ class Operator:
         self._created = len(members)
         self._replaced = 0
         self._request_deadline = 0
+        self._must_repair = False
+        """Whether a removal was rejected because of diverged voters."""
         self.restarts_immediately = False
 
     def start(self) -> None:
@@ -496,7 +498,15 @@ class Operator:
             return
         configuration = leader.core.configuration
         request = self._next_change(configuration)
-        # The consistent voters were removed, which docs/cluster.md warns against. Only this state is left.
+        if self._must_repair:
+            self._must_repair = False
+            intact = [
+                each.id
+                for each in self._simulation.processes()
+                if each.core.is_voter and canary.is_intact(each.node.table)
+            ]
+            request = CheckConsistency(trusted=min(intact, default=leader.id))
+        # The consistent voters were removed before the leader knew of the divergence.
         if len(configuration.voters) == 1 and leader.node.recovery.health.divergence_reason:
             request = CheckConsistency(trusted=leader.id)
         if request is not None:
@@ -525,6 +535,7 @@ class Operator:
     def deliver(self, results: Sequence[Result]) -> None:
         """Handle the reply to a request."""
         self._request_deadline = 0
+        self._must_repair = "too few consistent voters" in str(results[0])
         self._world.note("op", f"gets the reply {results[0]!r}")
 
     def abort(self) -> None:

@@ -6,6 +6,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from resplock.node.cluster.removal_guard import RemovalGuard
 from resplock.node.node import Node
 from resplock.node.recovery.consistency_check import CheckResult, ConsistencyChecker
 from resplock.node.recovery.coordinator import Recovery
@@ -61,6 +62,12 @@ def unverified_copy_counts_in_consistency_check(patch: Patch) -> None:
         real(self, id, replace(digested, is_unverified_copy=False))
 
     patch.setattr(ConsistencyChecker, "on_digest", take)
+
+
+@mutant_with(**WORLD | {"compare_every_ms": 300, "faults": {"corrupt": 1 * S, "membership": 2 * S}})
+def removal_ignores_divergence(patch: Patch) -> None:
+    """I90: as in 0.7.0, a consistent voter is removed before a diverged one is repaired."""
+    patch.setattr(RemovalGuard, "objection", lambda *_: "")
 
 
 @mutant_with(**WORLD)
