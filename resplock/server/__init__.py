@@ -17,6 +17,7 @@ with `disk`. The reply returns through `clients`.
     reporting/   logging, the slow log, latencies and error counts
 
     client_ports     the plaintext and TLS client ports
+    client_service   connects the parts that serve clients
     topology         the cluster as clients see it: its leader and members
     health           whether the node can serve, and advice for the operator
     preflight        preflight checks for `serve --check`

@@ -12,7 +12,7 @@ import os
 import random
 import secrets
 import signal
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -32,10 +32,7 @@ from resplock.raft.entries import Configuration, HardState, Member
 from resplock.server.ack_watermarks import AckWatermarkStore
 from resplock.server.assertions import exit_on_failed_assertion
 from resplock.server.client_ports import ClientPorts, bind_ports
-from resplock.server.clients import acl_changes
-from resplock.server.clients.access_control.enforcement import Enforcement
-from resplock.server.clients.access_control.users_marker import UsersMarker
-from resplock.server.clients.messaging.leader_events import LeaderEvents
+from resplock.server.client_service import ClientService
 from resplock.server.clients.registry import Clients
 from resplock.server.clocks import unix_ms
 from resplock.server.datadir_watcher import DataDirectoryWatcher
@@ -46,7 +43,7 @@ from resplock.server.disk.budget import DiskBudget, size_warnings
 from resplock.server.disk.datadir import DataDirectory
 from resplock.server.disk.log import Log
 from resplock.server.engine import Engine
-from resplock.server.handlers import LocalHandlers, ServerContext
+from resplock.server.handlers import ServerContext
 from resplock.server.handlers.memory import resident_bytes
 from resplock.server.health import DataPaths
 from resplock.server.heap import collect_and_freeze, share_one_arena
@@ -70,8 +67,6 @@ from resplock.server.reload import Reloader
 from resplock.server.reporting import logs
 from resplock.server.tasks import raise_task_error
 from resplock.server.tls import TlsReloader
-from resplock.server.users_file import UsersFileWatcher
-from resplock.server.users_marker import open_users_marker
 from resplock.server.watchdog import Watchdog
 from resplock.state.snapshots import restore
 from resplock.state.table import LockTable
@@ -234,6 +229,55 @@ class Server:
         assert self._stopping is not None
         watchdog = Watchdog()
         gc.disable()  # until `_freeze_long_lived_objects`: recovery creates no garbage
+        engine = self._load_engine(peers, cluster, watchdog)
+        watermark_store = self._load_watermarks(engine)
+        auto_join, departures = self._start_membership(engine, cluster)
+        node = engine.node
+        history = self._open_history(node)
+        if node.core.is_sole_voter:
+            node.member_seen(self._identity.member)
+            await engine.elect_self()
+            await self._check_membership_conflict(node, peers, auto_join.rivals)
+        _freeze_long_lived_objects()
+
+        context = self._create_context(engine, ports.port, history, departures)
+        service = ClientService(context, self._directory.path, self._fail)
+        history.attach(engine, context.clients)
+        self._tls.watch()
+        await service.open(ports, self._stopping)
+        if self._monitor is not None:
+            self._monitor.mark_serving(context)
+        datadir_watcher = DataDirectoryWatcher(engine)
+
+        def poll() -> None:
+            datadir_watcher.poll()
+            auto_join.rivals.poll()
+            watermark_store.store_staleness()
+            service.poll()
+            history.poll()
+            settle_withheld_limit(node, self._budget)
+            self._persist_node_facts(node)
+
+        engine.on_tick = poll
+        ballast = BallastKeeper(self._directory.path, self._budget)
+        for part in (engine, context.clients, watchdog, watermark_store, ballast):
+            part.start()
+        try:
+            with self._membership_tasks(engine, auto_join, departures):
+                if cluster is None:
+                    await self._unless_stopped(self._form_cluster(engine, peers))
+                if not self._stopping.is_set():
+                    self._print_ready_message(context)
+                await self._stopping.wait()
+                await self._drain(context, ports, departures)
+        finally:
+            for running in (engine, context.clients, watchdog, history, ballast):
+                running.stop()
+            await engine.transfers.close()
+            await watermark_store.close()
+
+    def _load_engine(self, peers: Peers, cluster: ClusterFile | None, watchdog: Watchdog) -> Engine:
+        """Recover the node, and return the engine that will drive it."""
         node = self._load_node(cluster or ClusterFile(""))
         engine = Engine(
             node,
@@ -246,6 +290,11 @@ class Server:
         )
         engine.recovery.load(self._directory.path)
         set_limit(node, self._settings.maxmemory, self._budget)
+        return engine
+
+    def _load_watermarks(self, engine: Engine) -> AckWatermarkStore:
+        """Load what this node knows about stale disks. Raises StorageError if its own cannot recover."""
+        node, peers = engine.node, engine.peers
         watermark_store = AckWatermarkStore(self._directory.path, node.core, peers, self._fail)
         watermark_store.load()
         if node.core.is_sole_voter and node.core.has_stale_log:
@@ -257,6 +306,13 @@ class Server:
                 "or run `resplock restore` if the other nodes are lost."
             )
         engine.on_log_report = watermark_store.store_staleness
+        return watermark_store
+
+    def _start_membership(
+        self, engine: Engine, cluster: ClusterFile | None
+    ) -> tuple[AutoJoin, Departures]:
+        """Start replying to probes, and enter the cluster if it is known."""
+        node, peers = engine.node, engine.peers
         auto_join = self._auto_join = AutoJoin(
             node,
             self._identity.member,
@@ -274,129 +330,71 @@ class Server:
             if self._is_new(cluster):
                 node.upgrade.skip_delay()
             self._open_links(peers, engine)
-        history = self._open_history(node)
-        if node.core.is_sole_voter:
-            node.member_seen(self._identity.member)
-            await engine.elect_self()
-            await self._check_membership_conflict(node, peers, auto_join.rivals)
-        _freeze_long_lived_objects()
+        return auto_join, departures
 
-        clients = Clients(self._settings, engine)
-        marker = open_users_marker(self._directory.path)
-        users_file = self._open_users_file(engine, clients, marker)
+    def _create_context(
+        self, engine: Engine, port: int, history: History, departures: Departures
+    ) -> ServerContext:
+        """Collect the state that local commands, health checks and reloads use."""
         context = ServerContext(
             settings=self._settings,
-            clients=clients,
+            clients=Clients(self._settings, engine),
             engine=engine,
             shut_down=self._shut_down,
             run_id=secrets.token_hex(20),
             startup_memory_bytes=resident_bytes(),
-            port=ports.port,
-            peers=peers,
+            port=port,
+            peers=engine.peers,
             history=history.recorder,
             tls=self._tls,
-            users_file=users_file,
             paths=DataPaths(self._directory.path, bootstrap.find_quarantine(self._directory.path)),
             disk_budget=self._budget,
-            auto_join=auto_join,
+            auto_join=self._auto_join,
             departures=departures,
         )
         departures.poll_health = context.condition.poll
-        handlers = LocalHandlers(context)
-        clients.dispatcher.handle_local = handlers.handle
-        clients.dispatcher.handle_in_transaction = handlers.handle_in_transaction
-        engine.on_fanout = handlers.fanout.receive
-        update_clients = partial(acl_changes.apply_acl_changes, clients, node)
-        enforcement = Enforcement(
-            node, clients.auth, clients.startup_gate, marker, update_clients, self._fail
-        )
-        engine.on_users_changed = enforcement.on_users_changed
-        history.attach(engine, clients)
-        enforcement.start()
         self._reloader.context = context
-        clients.tls_address = context.tls_address
-        self._tls.watch()
-        await ports.open(clients)
-        if self._monitor is not None:
-            self._monitor.mark_serving(context)
-        engine.on_events, engine.on_events_lost = (
-            clients.lock_events.publish,
-            clients.lock_events.disconnect_subscribers,
-        )
-        leader_events = [LeaderEvents(context.view, clients.pubsub, is_tls=False)]
-        if self._settings.tls_port:
-            leader_events.append(LeaderEvents(context.tls_view, clients.pubsub, is_tls=True))
+        return context
 
-        datadir_watcher = DataDirectoryWatcher(engine)
-        ballast = BallastKeeper(self._directory.path, self._budget)
-
-        def poll() -> None:
-            datadir_watcher.poll()
-            auto_join.rivals.poll()
-            watermark_store.store_staleness()
-            for each in leader_events:
-                each.publish_changes()
-            if users_file is not None:
-                users_file.poll()
-            enforcement.poll()
-            context.condition.poll()
-            history.poll()
-            settle_withheld_limit(node, self._budget)
-            # During a membership change, either configuration may prevail, so count the larger one.
-            known = (node.applier.applied_configuration, node.core.configuration)
-            self._persist_voter_count(max(len(each.voters) for each in known))
-            # `now` counts the ticks since this start, so the previous run's lease promise has expired.
-            if node.core.now >= node.core.config.previous_promise_ticks:
-                self._expire_promise()
-
-        engine.on_tick = poll
-        engine.start()
-        clients.start()
-        watchdog.start()
-        watermark_store.start()
-        ballast.start()
+    @contextlib.contextmanager
+    def _membership_tasks(
+        self, engine: Engine, auto_join: AutoJoin, departures: Departures
+    ) -> Iterator[None]:
+        """Run --auto-join, --auto-remove and --stop-wait in the background."""
         rounds = asyncio.create_task(self._join_automatically(auto_join, engine))
         rounds.add_done_callback(raise_task_error)
         removals = asyncio.create_task(departures.remove_unlisted())
         removals.add_done_callback(raise_task_error)
         self._departures = departures
         try:
-            if cluster is None:
-                await self._unless_stopped(self._form_cluster(engine, peers))
-            if not self._stopping.is_set():
-                self._print_ready_message(context)
-            await self._stopping.wait()
-            logger.info("stopping")
-            departures.is_leaving = True
-            if self._monitor is not None:
-                self._monitor.mark_stopping()
-            await engine.transfer_leadership()
-            ports.close()
-            # Two election timeouts are how long a command waits for a leader.
-            await clients.drain(2 * node.settings.election_timeout_ms / 1000)
-            await engine.wait_for_disconnects()
+            yield
         finally:
             for task in filter(None, (rounds, removals, self._delayed_stop)):
                 task.cancel()
-            engine.stop()
-            clients.stop()
-            watchdog.stop()
-            history.stop()
-            ballast.stop()
-            await engine.transfers.close()
-            await watermark_store.close()
 
-    def _open_users_file(
-        self, engine: Engine, clients: Clients, marker: UsersMarker
-    ) -> UsersFileWatcher | None:
-        """Load the users file and start watching it, if one is configured."""
-        if self._settings.users_file is None:
-            return None
-        watcher = UsersFileWatcher(self._settings.users_file, engine, clients.auth, marker)
-        clients.startup_gate.users_file = watcher
-        assert self._stopping is not None
-        watcher.start(self._stopping)
-        return watcher
+    async def _drain(
+        self, context: ServerContext, ports: ClientPorts, departures: Departures
+    ) -> None:
+        """Transfer leadership, and let the commands in progress finish."""
+        logger.info("stopping")
+        departures.is_leaving = True
+        if self._monitor is not None:
+            self._monitor.mark_stopping()
+        engine = context.engine
+        await engine.transfer_leadership()
+        ports.close()
+        # Two election timeouts are how long a command waits for a leader.
+        await context.clients.drain(2 * engine.node.settings.election_timeout_ms / 1000)
+        await engine.wait_for_disconnects()
+
+    def _persist_node_facts(self, node: Node) -> None:
+        """Keep the voter count and the lease promise current for the next start."""
+        # During a membership change, either configuration may prevail, so count the larger one.
+        known = (node.applier.applied_configuration, node.core.configuration)
+        self._persist_voter_count(max(len(each.voters) for each in known))
+        # `now` counts the ticks since this start, so the previous run's lease promise has expired.
+        if node.core.now >= node.core.config.previous_promise_ticks:
+            self._expire_promise()
 
     def _open_history(self, node: Node) -> History:
         size_bytes = self._settings.history_max_size or self._budget.history_bytes
