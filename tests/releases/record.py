@@ -56,18 +56,9 @@ def load(version: str) -> Kept:
     return msgspec.msgpack.decode(lzma.decompress(path_of(version).read_bytes()), type=Kept)
 
 
-def ended_waits(table: Any) -> list[tuple[Any, ...]]:
-    """Return the waits that the last entry ended, as they are stored in a recording."""
-    return [
-        (end.ticket, end.client, end.outcome, end.names, end.owner, end.request)
-        if hasattr(end, "outcome")
-        else (end.ticket, end.client, None, (), b"", b"")  # a blocked pop that was offered an item
-        for end in table.take_ended_waits()
-    ]
-
-
 def record(seed: int, entries: int, tests: Path) -> Kept:
     """Apply random entries with the imported release. `tests` is that release's test directory."""
+    from driver import ended_waits  # beside this program
     from tests_releases_commands import Commands, scripts_in
 
     import resplock

@@ -11,24 +11,19 @@ from typing import Any
 
 import msgspec
 import pytest
-from msgspec.structs import replace
 
 from resplock import levels, limits
 from resplock.node.messages import pack
 from resplock.operations import (
     Answer,
-    ClientId,
-    ExecResult,
-    LockInfo,
-    LockPage,
     decode_batch,
     decode_batch_with_senders,
 )
 from resplock.state.snapshots import restore
 from resplock.state.table import LockTable
-from resplock.types import LockName
-from tests.releases import record
+from tests.releases import driver, record, recordings
 from tests.releases.checkout import LEVELS
+from tests.releases.recordings import EndedWait, as_answered_by
 from tests.state.twin import image
 
 UNUSED = ("SCRIPT_ELEMENTS_STEPS_MAX", "SCRIPT_SEARCHED_MAX", "SCRIPT_UNDECLARED_KEYS_MAX")
@@ -59,28 +54,10 @@ RENAMED = {
 }
 """The current values of limits that have been renamed, by their recorded names in lower case."""
 
-_End = tuple[int, ClientId | None, Answer | None, tuple[LockName, ...], bytes, bytes]
-
 
 @pytest.fixture(scope="module", params=LEVELS)
 def kept(request: pytest.FixtureRequest) -> Any:
     return request.param, record.load(request.param)
-
-
-def as_answered_by(version: str, outcome: Any) -> Any:
-    """Return a reply as that release gave it. Releases before 0.3.0 did not report the hold count."""
-    if version >= "0.3":
-        return outcome
-    match outcome:
-        case LockInfo():
-            return replace(outcome, holds=0)
-        case LockPage(locks=locks):
-            return replace(outcome, locks=tuple(as_answered_by(version, each) for each in locks))
-        case ExecResult(results=results) if results:
-            return replace(
-                outcome, results=tuple(as_answered_by(version, each) for each in results)
-            )
-    return outcome
 
 
 def test_released_log_yields_same_replies_and_state(kept: Any) -> None:
@@ -96,9 +73,18 @@ def test_released_log_yields_same_replies_and_state(kept: Any) -> None:
         expected = msgspec.msgpack.decode(entry.outcomes, type=list[Answer])
         for operation, outcome, before in zip(run, outcomes, expected, strict=True):
             assert outcome == before, f"at {entry.first}, of {operation}"
-        ended = record.ended_waits(table)
-        assert ended == msgspec.msgpack.decode(entry.ended, type=list[_End]), entry.first
+        ended = driver.ended_waits(table)
+        assert ended == msgspec.msgpack.decode(entry.ended, type=list[EndedWait]), entry.first
     assert image(table) == image(restore(iter(log.snapshot)))
+
+
+@pytest.mark.parametrize("version", LEVELS)
+@pytest.mark.parametrize("kind", ["scenarios", "walks"])
+def test_each_entry_has_same_effects_as_in_release(kind: str, version: str) -> None:
+    recorded = [each for each in recordings.load(kind) if each.version == version]
+    assert recorded, f"run `python -m tests.releases.recordings {kind}`"
+    differences = [text for each in recorded if (text := recordings.first_difference(each))]
+    assert not differences, "\n".join(differences[:5])
 
 
 @pytest.mark.parametrize("version", [each for each in LEVELS if each != "0.1.0"])
