@@ -1,29 +1,36 @@
-# Run
-#   make help              Show this list.
+# Everyday targets
 #   make run               Start a single node on 127.0.0.1:7379, with its data in ./data.
 #   make console           Start the web console for that node on http://127.0.0.1:7400.
 #   make compile           Build the mypyc extensions (two to three minutes, about 50% faster).
-#
-# Check
+#   make format            Format the code and apply safe lint fixes.
 #   make check             Check formatting, lint, types, import layers and the generated reference.
+#   make test              Run the fast tests. Needs no compiler, root or system packages.
+#   make test-all          Run the fast and the standard tests on the compiled build, as CI does.
+#   make sim               Run 200 simulator seeds, starting at a random seed, and 100 with the real Python client.
+#   make bench             Throughput of one node, compared with Redis with `appendfsync always`.
+#   make release-check     Run every gate of a release. Resumes after a failure. Needs root.
+#   make help              Show this list.
+#   make help-all          Also list the targets for long test campaigns, the SDKs, packages and benchmarks.
+#
+# ARGS is passed to the underlying command, as in: make test ARGS="tests/resp -k inline"
+# Every target creates .venv if it is missing, and updates it when pyproject.toml changes. Targets that need the
+# compiled build recompile first, if a source has changed and a C compiler is available.
+
+# Check
 #   make check-console     Format check and lint of the console's JavaScript and CSS (ARGS=--write fixes).
 #   make check-typescript  Format check, lint, type check and unit tests of the TypeScript SDK.
 #   make check-go          Format check, lint and race-detector tests of the Go SDK.
 #   make check-chart       Lint and render the Helm chart, and check that deploy/kubernetes.yaml is current.
-#   make format            Format the code and apply safe lint fixes.
-#   make test              Run the fast tests. Needs no compiler, root or system packages.
-#   make test-all          Run the full suite on the compiled build.
 #   make test-slow         Run the tests that are too slow for CI.
 #   make test-rare         The same as `make test-slow`.
 #   make test-checkers     Test the checkers: every simulator mutant, and a cross-check with porcupine.
-#   make test-update       Upgrade compiled 0.3.0 nodes as docs/upgrading.md describes.
+#   make test-update       Upgrade and roll back clusters of earlier releases, as docs/upgrading.md describes.
 #   make test-access       Revoke access on real nodes in every state, with every login method and source of users.
 #   make test-history      Compare the lock history with the journals of real clients, while nodes fail.
 #   make test-deployments  Run the Python client inside uWSGI, gunicorn, uvicorn, Celery and multiprocessing.
 #   make test-pythons      Run the Python client's tests on Python 3.9, 3.10 and 3.14.
 #   make test-old-clients  Run earlier releases' public-API client tests against today's clients.
 #   make test-kubernetes   Follow docs/kubernetes.md on a real, private Kubernetes, with clients. Needs root.
-#   make sim               Run 200 simulator seeds, starting at a random seed, and 100 with the real Python client.
 #   make sim-client        Run the Python client in the simulator, with each fault at each point of short scripts.
 #   make explore           Check every short sequence of commands and faults on the real state machine and Raft core.
 #   make spec              Check the models in spec/ with Spin at full bounds, and replay them on the real classes.
@@ -36,14 +43,14 @@
 #   make redis-suites      Run Redis's own tests of data types, ACLs, scripts and functions.
 #
 # Package
+#   make constraints       Pin the newest versions of the development dependencies in constraints.txt.
 #   make compile-release   Compile with profile-guided optimization, as for the packages and the image (ten minutes).
 #   make packages          Build the sdist, wheels and a Debian package in dist/.
 #   make chart             Generate deploy/kubernetes.yaml from the Helm chart, and copy the alerts into the chart.
 #   make test-packages     Install and test them, and test installs from source with pip, pipx and uv.
 #
 # Measure
-#   make bench             Throughput of one node, compared with Redis with `appendfsync always`.
-#   make bench-cluster     The same with three nodes.
+#   make bench-cluster     `make bench` with three nodes.
 #   make bench-figures     Compare with Redis, RedisRaft and etcd, and update docs/figures.md and the README's chart.
 #   make bench-deployed    The same systems with TLS, a password and the commands that real clients send.
 #   make bench-contention  One hot lock: handoffs, waits and fairness, compared with etcd, redis-py and Redisson.
@@ -63,10 +70,6 @@
 #   make bench-complexity  Each command's cost, compared with its documented complexity.
 #   make bench-memory      The memory estimate, compared with resident memory.
 #   make scale             Memory, pauses, restart time and idle connections at scale.
-#
-# ARGS is passed to the underlying command, as in: make test ARGS="tests/resp -k inline"
-# Every target creates .venv if it is missing, and updates it when pyproject.toml changes. Targets that need the
-# compiled build recompile first, if a source has changed and a C compiler is available.
 
 .PHONY: test-tools fetch-redis fetch-gcc fetch-openssl $(shell sed -n 's/^.   make \([a-z-]*\) .*/\1/p' Makefile) # the targets in the header
 .DEFAULT_GOAL := run
@@ -90,12 +93,12 @@ $(CONSOLE_READY): pyproject.toml $(VENV_CHANGED)
 	@scripts/make-venv compile,console
 	@touch $@ $(RUN_READY)
 
-$(TEST_READY): pyproject.toml $(VENV_CHANGED)
-	@scripts/make-venv test
+$(TEST_READY): pyproject.toml constraints.txt $(VENV_CHANGED)
+	@scripts/make-venv test constraints.txt
 	@touch $@
 
-$(DEV_READY): pyproject.toml $(VENV_CHANGED)
-	@scripts/make-venv dev
+$(DEV_READY): pyproject.toml constraints.txt $(VENV_CHANGED)
+	@scripts/make-venv dev constraints.txt
 	@touch $@ $(TEST_READY) $(RUN_READY) $(CONSOLE_READY)
 
 COMPILER_INPUTS := scripts/compile_modules.py scripts/machine_code.h $(shell find resplock -name '*.py')
@@ -114,6 +117,16 @@ $(OPTIMIZED): $(COMPILER_INPUTS) scripts/compile_release.py bench/training.py | 
 help:
 	@sed -n '/^$$/q; s/^# \{0,1\}//p' Makefile
 
+help-all:
+	@sed '/^\.PHONY/,$$d; s/^# \{0,1\}//' Makefile
+
+constraints: $(RUN_READY)
+	scripts/pin-dependencies
+
+release-check:
+	@$(if $(filter --list --help,$(ARGS)),,.ci/install)
+	@exec python3 -m scripts.gates release $(ARGS)
+
 compile: $(COMPILED)
 
 compile-release: $(OPTIMIZED)
@@ -129,10 +142,9 @@ console: $(CONSOLE_READY)
 # Tests start hundreds of processes, so enable the bytecode cache even if the environment disables it.
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n auto --dist worksteal
 SERIAL_PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n 0
-FAST_TESTS = --tier=fast
 
 test: $(if $(ARGS),test-tools,$(TEST_READY))
-	@$(PYTEST) $(or $(ARGS),$(FAST_TESTS))
+	@$(PYTEST) $(or $(ARGS),--tier=fast)
 
 test-all: test-tools $(COMPILED)
 	$(PYTEST) --tier=fast,standard $(ARGS)

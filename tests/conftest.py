@@ -21,7 +21,7 @@ settings.register_profile(
 settings.register_profile("thorough", settings.get_profile("default"), max_examples=20_000)
 settings.load_profile("default")
 
-pytest_plugins = ["tests.framework.tiers", "tests.framework.timing"]
+pytest_plugins = ["tests.framework.reporting", "tests.framework.tiers", "tests.framework.timing"]
 
 
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:

@@ -10,7 +10,7 @@ import pytest
 
 from tests.framework import forking, process
 
-pytest_plugins = ["tests.framework.tiers", "tests.framework.timing"]
+pytest_plugins = ["tests.framework.reporting", "tests.framework.tiers", "tests.framework.timing"]
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

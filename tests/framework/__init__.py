@@ -44,4 +44,5 @@ pytest plugins:
 
     tiers             puts each test in one tier, and adds `--tier`
     timing            runs the tests that measure wall-clock time alone
+    reporting         writes the JUnit reports that CI and the release check read
 """

@@ -13,10 +13,10 @@ from tests.kubernetes.chart import ROOT
 from tests.kubernetes.images import Builder
 
 HERE = Path(__file__).parent
-_PYTEST = (
+PYTEST = (
     *(sys.executable, "-m", "pytest", "-x", "-v", "-s", "--timeout=3600"),
     *("-n", "4", "--dist=loadfile"),  # the modules mostly wait, each in its own namespace
-    *("--tier=kubernetes", "-o", f"testpaths={HERE}"),
+    "--tier=kubernetes",
 )
 
 
@@ -40,7 +40,7 @@ def main() -> int:
         for archive in archives:
             Path(state, "images", archive.name).symlink_to(archive)
         print("starting Kubernetes", flush=True)
-        command = ("bash",) if options.shell else (*_PYTEST, *for_pytest)
+        command = ("bash",) if options.shell else (*PYTEST, *for_pytest)
         return subprocess.run([HERE / "cluster.sh", state, *command], cwd=ROOT).returncode
 
 

@@ -1,0 +1,1 @@
+"""Tests of test selection, CI and the release check."""
