@@ -4,12 +4,20 @@ I/O layer. A session is a pair of TCP streams, `RAFT` and `COMMANDS`, opened by 
 separate so that votes and appends never wait behind forwarded commands, and they always close together. Two
 nodes that know each other both dial, so a link has up to two sessions.
 
-A node sends through one session until it breaks, and prefers the session that it dialed. Messages sent
-between `link_up` and `link_down` therefore arrive in order, or their loss is detected: if a peer switches to
-the other session, it has lost the first one, which this side then closes too.
+Between `link_up` and `link_down`, a node sends through one session and receives through one. If either ends,
+it closes both sessions, and the dialers reconnect. It never falls back to the other session: frames carry no
+sequence number, so a receiver cannot tell a peer's next session from an abandoned one whose bytes arrive
+late.
 
-Invariants: events occur in the order `link_up`, received messages, `link_down`. When a session breaks, its
-link goes down, and a remaining session brings it back up.
+Invariants:
+
+- Events occur in the order `link_up`, received messages, `link_down`.
+- The messages of each stream are delivered in the order in which they were sent, also across reconnects. A
+  peer never returns to a session that it has left, so it is enough that each session through which this node
+  receives began after the first frame of the previous one. This also holds for peers before 0.8.0, which do
+  fall back.
+- If a request or its reply is lost, the requester gets a `link_down`: the end that notices the loss closes
+  the session that carried the request.
 """
 
 from __future__ import annotations
@@ -70,7 +78,6 @@ class Session:
             stream.set_frame_limit(limits.PEER_COMMANDS_BYTES_MAX)
             stream.on_frame = self._on_commands_frame
         if len(self.streams) == 2:
-            self.up = True
             self.link.session_up(self)
             for attached in self.streams.values():
                 attached.resume()
@@ -97,8 +104,8 @@ class Session:
 
     def _on_raft_frame(self, payload: Payload) -> None:
         link = self.link
-        if link.receiving is not self:
-            link.set_receiving(self)
+        if link.receiving is not self and not link.start_receiving(self):
+            return
         message = messages.decode(payload)
         if message.from_id != link.id:
             raise PeerError(f"{link.id} sent a message with the sender ID {message.from_id!r:.80}")
@@ -106,8 +113,8 @@ class Session:
 
     def _on_commands_frame(self, payload: Payload) -> None:
         link = self.link
-        if link.receiving is not self:
-            link.set_receiving(self)
+        if link.receiving is not self and not link.start_receiving(self):
+            return
         link.peers.events.node_message(link.id, link.peers.decode(payload))
 
 
@@ -123,13 +130,13 @@ class Link:
         self.sending: Session | None = None
         """The session through which this node sends; None while the link is down."""
         self.receiving: Session | None = None
-        """The session through which the peer last sent."""
+        """The session through which the peer sends; None until its first frame since `link_up`."""
+        self._fresh_dial_min = 0
+        """Dials with a lower number began before the first frame of the latest receiving session."""
         self.since_ms = 0
         """The time at which the link last came up or went down."""
         self.last_error = ""
         self._logged_ms = 0
-        self._is_confirmed = False
-        """Whether a handshake has completed since the link last went down."""
 
     @property
     def is_idle(self) -> bool:
@@ -145,9 +152,11 @@ class Link:
 
     def session_up(self, session: Session) -> None:
         """Handle a session whose two streams are both open."""
-        self.last_error = ""
-        self.peers.tls_ports[self.id] = session.peer_hello.tls_port
+        if self._may_be_abandoned(session):
+            session.end("the link broke during the handshake")
+            return
         peer_hello = session.peer_hello
+        self.peers.tls_ports[self.id] = peer_hello.tls_port
         self.peers.events.member_seen(peer_hello.member)
         if peer_hello.log is not None:
             self.peers.events.log_reported(peer_hello.server.uuid, peer_hello.log)
@@ -155,41 +164,42 @@ class Link:
             if other is not None and other.incarnation != session.incarnation:
                 other.end("the peer restarted")
         # The callbacks above may have ended the session.
-        if session.up and not session.ended.is_set():
-            if not self._is_confirmed:
-                self._log_connected(session)
+        if not session.ended.is_set():
+            session.up = True
+            self.last_error = ""
             if self.sending is None:
-                self._bring_up()
+                self._bring_up(session)
         if not session.dialed:
             self.peers.wake_dialer(self.id)
 
+    def _may_be_abandoned(self, session: Session) -> bool:
+        """Return whether a new session could deliver older frames than the link has already delivered.
+
+        An acceptor can send as soon as it has replied to the handshake, and that reply can be delayed.
+        """
+        if not session.dialed or session.number >= self._fresh_dial_min:
+            return False
+        # Beside the receiving session, it delivers nothing, and closes when that one does.
+        return self.receiving is None or self.receiving.incarnation != session.incarnation
+
     def session_ended(self, session: Session, reason: str) -> None:
-        """Handle a closed session. If it was up, take the link down and fall back to any other session."""
+        """Handle a closed session. If it was in use, take the link down."""
         if self.dialed is session:
             self.dialed = None
         if self.accepted is session:
             self.accepted = None
-        if self.sending is None or not session.up:
-            self.peers.discard_if_idle(self)
-            return
-        self.last_error = reason
-        self._is_confirmed = False
-        self.receiving = None
-        if self.sending is session:
-            self.sending = None
-        self.since_ms = now_ms()
-        self.peers.route(self)
-        self.warn("connection to peer lost", error=reason)
-        self.peers.events.link_down(self.id)
-        self._bring_up()
+        if session is self.sending or session is self.receiving:
+            self._take_down(reason)
         self.peers.discard_if_idle(self)
 
-    def set_receiving(self, session: Session) -> None:
-        """Record that the peer sends through this session, and end the session that it used before."""
-        before, self.receiving = self.receiving, session
-        if before is not None and before is not session:
-            before.end("the peer has switched to another connection")
-            self.receiving = session  # `session_ended` has just cleared it
+    def start_receiving(self, session: Session) -> bool:
+        """Handle the first frame of a session. Return whether to deliver it."""
+        if self.receiving is not None:
+            self._take_down("the peer has switched to another connection")
+            return False
+        self.receiving = session
+        self._fresh_dial_min = self.peers.next_session()
+        return True
 
     def end(self, reason: str) -> None:
         """Close all sessions."""
@@ -201,39 +211,31 @@ class Link:
         """Log a problem with this peer."""
         self.peers.warnings.warn_peer(kind, self.id, **fields)
 
-    def _log_connected(self, session: Session) -> None:
-        """Log the connection after a handshake, which proves that the peer is alive.
-
-        Falling back to the remaining session proves nothing: the sessions of a dead peer end one by one.
-        """
-        self._is_confirmed = True
-        timestamp_ms = now_ms()
-        if timestamp_ms - self._logged_ms >= _LOG_INTERVAL_MS:
-            self._logged_ms = timestamp_ms
+    def _bring_up(self, session: Session) -> None:
+        self.sending = session
+        self.since_ms = now_ms()
+        if self.since_ms - self._logged_ms >= _LOG_INTERVAL_MS:
+            self._logged_ms = self.since_ms
             logger.info(
                 "connected to peer",
                 peer=self.id,
                 address=session.streams[ConnectionKind.RAFT].address,
                 incarnation=session.incarnation,
             )
-
-    def _bring_up(self) -> None:
-        """Bring the link up if a session is up. Keep the current sending session, if there is one."""
-        if self.sending is None:
-            self.sending = next(
-                (
-                    session
-                    for session in (self.dialed, self.accepted)
-                    if session is not None and session.up
-                ),
-                None,
-            )
-        session = self.sending
-        if session is None:
-            return
-        self.since_ms = now_ms()
         self.peers.route(self)
         peer_hello = session.peer_hello
         self.peers.events.link_up(
             self.id, session.incarnation, peer_hello.level, peer_hello.release
         )
+
+    def _take_down(self, reason: str) -> None:
+        self.sending = self.receiving = None
+        for session in (self.dialed, self.accepted):
+            # A session that is not up yet is the start of the next link.
+            if session is not None and session.up:
+                session.end(reason)
+        self.last_error = reason
+        self.since_ms = now_ms()
+        self.peers.route(self)
+        self.warn("connection to peer lost", error=reason)
+        self.peers.events.link_down(self.id)

@@ -67,10 +67,7 @@ class PeerEvents(Protocol):
         """
 
     def link_down(self, peer_id: NodeId) -> None:
-        """Handle a link that has gone down. Any message sent since `link_up` may have been lost.
-
-        If the link has another session, `link_up` follows immediately.
-        """
+        """Handle a link that has gone down. Any message sent since `link_up` may have been lost."""
 
     def raft_message(self, message: Message) -> None:
         """Handle a Raft message. Its `from_id` is verified to be the peer that sent it."""
@@ -168,7 +165,7 @@ class Peers:
         """The tombstones (`id/uuid`) of removed servers, which are rejected."""
         self._level = levels.FIRST
         self._sessions = 0
-        """The number of the last session that this node has dialed."""
+        """The last number that `next_session` returned."""
         self._raft: dict[NodeId, Stream] = {}
         """The stream for Raft messages to each peer whose link is up; `_commands` has the other stream."""
         self._commands: dict[NodeId, Stream] = {}
@@ -384,7 +381,7 @@ class Peers:
             self._dialers[id].wake()
 
     def next_session(self) -> int:
-        """Return the number for a new dialed session."""
+        """Return a session number that exceeds those of all dials that have begun."""
         self._sessions += 1
         return self._sessions
 

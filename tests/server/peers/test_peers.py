@@ -160,7 +160,7 @@ async def test_live_peer_is_logged_as_reconnected_after_broken_session() -> None
         async with nodes("n1", "n2") as (one, two):
             await both_sessions(one, two)
             with capture_logs() as logs:
-                session = one.peers.link(two.id).dialed
+                session = one.peers.link(two.id).sending
                 assert session is not None
                 session.end("a test")
                 await both_sessions(one, two)

@@ -86,6 +86,8 @@ async def test_corrupt_tls_record_closes_link_which_recovers() -> None:
     """The node writes to the link in the same event-loop iteration in which the record arrives."""
     async with nodes(node("n1", "yes"), node("n2", "yes")) as (one, two):
         await one.linked(two)
+        assert one.forward(two, "in use")
+        await eventually(lambda: two.events_of("node"))
         session = one.peers.link(two.id).sending
         assert session is not None
         layer = session.streams[ConnectionKind.RAFT].transport
