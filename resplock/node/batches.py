@@ -32,6 +32,17 @@ class Client(Protocol):
         """Close the client, because its results cannot be delivered."""
 
 
+def wait_group_of(client: Client | None) -> Client | None:
+    """Return the connection of a client that stands for one of its pipelined waits, or None.
+
+    Such a client names the connection in its `wait_group` attribute. The waits of a group take effect in
+    order. One that has to queue gets `Blocked` before its result, so that the connection can run later
+    commands.
+    """
+    group: Client | None = getattr(client, "wait_group", None)
+    return group
+
+
 FastPathRanges: TypeAlias = tuple[tuple[int, int], ...]
 """Runs of one client's consecutive operations, as (position, count), that no unresolved command of the same
 client precedes. The leader may reject them without a log entry: see

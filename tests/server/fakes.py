@@ -31,6 +31,7 @@ from resplock.errors import CommandError
 from resplock.limits import OUTPUT_PAUSE_BYTES
 from resplock.node import Client, NodeSettings
 from resplock.node.admin_requests import AdminRequest
+from resplock.node.batches import wait_group_of
 from resplock.node.cluster.leader_priority import PriorityPolicy
 from resplock.node.cluster.peers import PeerLinks
 from resplock.node.cluster.upgrade import Upgrade
@@ -360,6 +361,8 @@ class FakeEngine:
                 answered += 1
                 if isinstance(result, Blocked):
                     self.blocked[result.ticket] = client
+                    if wait_group_of(client) is not None:
+                        results.append(result)
                 else:
                     results.append(result)
             if results:

@@ -1,9 +1,9 @@
 """Tracks local clients that are blocked in a lock's queue or in a blocking pop.
 
-Pure. An operation that must wait gets the result `Blocked`, which is never delivered. Its ticket is the
-operation's log index. The wait ends exactly once, when applying an entry produces a `WaitEnded` with the
-same ticket. Every replica applies that entry, and each node replies to its own clients, whichever node is the
-leader by then.
+Pure. An operation that must wait gets the result `Blocked`, which is delivered only to a pipelined wait (see
+`wait_group_of`). Its ticket is the operation's log index. The wait ends exactly once, when applying an entry
+produces a `WaitEnded` with the same ticket. Every replica applies that entry, and each node replies to its
+own clients, whichever node is the leader by then.
 
 - A follower may apply the `WaitEnded` before the leader's `Blocked` reply arrives. It keeps this "early end"
   until the reply arrives, or is known to be lost.
@@ -24,7 +24,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TypeAlias, final
 
-from resplock.node.batches import Batch, Client, Replies
+from resplock.node.batches import Batch, Client, Replies, wait_group_of
 from resplock.node.blocking.disconnects import Disconnects
 from resplock.node.cluster.peers import RemoteClient
 from resplock.operations import (
@@ -150,6 +150,8 @@ class Waiters:
                 outcome = self._start_wait(client, operation, result.ticket, is_applied)
                 if outcome is not None:
                     yield client, [outcome]
+                elif wait_group_of(client) is not None:
+                    yield client, share
             else:
                 if isinstance(result, BlockingPopResult):
                     self._on_immediate_pop(operation, result.ticket)

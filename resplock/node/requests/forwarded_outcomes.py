@@ -12,7 +12,7 @@ either of these happens:
 Commands that are in no entry by then had no effect. `resolve` either resubmits or rejects them.
 
 Invariants: a logged command is never resubmitted, and no command is resubmitted after a later command of the
-same client that may have taken effect.
+same client that may have taken effect. The pipelined waits of a connection count as one client.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from resplock.node.batches import Batch, Client
+from resplock.node.batches import Batch, Client, wait_group_of
 from resplock.node.cluster.peers import RemoteBatch
 from resplock.operations import BatchOrigin, Busy, InDoubt, RecordOrigins, Result
 
@@ -69,7 +69,7 @@ def resolve(batches: Sequence[Batch], later: Iterable[Batch]) -> list[Batch]:
 
     later: the batches that follow `batches` in the pipeline.
     """
-    ahead: set[Client | None] = {client for batch in later for client, _ in batch.clients}
+    ahead = {_ordered_as(client) for batch in later for client, _ in batch.clients}
     resolved: list[Batch] = []
     # Newest first, so that `ahead` has the clients whose later commands may have taken effect.
     for batch in reversed(batches):
@@ -83,9 +83,15 @@ def resolve(batches: Sequence[Batch], later: Iterable[Batch]) -> list[Batch]:
             resolved += reversed(_resolve_batch(batch, ahead))
         else:
             resolved.append(batch)
-            ahead.update(client for client, _ in batch.clients)
+            ahead.update(_ordered_as(client) for client, _ in batch.clients)
     resolved.reverse()
     return resolved
+
+
+def _ordered_as(client: Client | None) -> Client | None:
+    """Return the client whose order of commands applies to those of `client`."""
+    group = wait_group_of(client)
+    return client if group is None else group
 
 
 def _resolve_batch(batch: Batch, ahead: set[Client | None]) -> list[Batch]:
@@ -102,8 +108,8 @@ def _resolve_batch(batch: Batch, ahead: set[Client | None]) -> list[Batch]:
         has_effect = any(result is not OVERTAKEN for result in results[end - count : end])
         end -= count
         if has_effect:
-            ahead.add(client)
-        elif client not in ahead:
+            ahead.add(_ordered_as(client))
+        elif _ordered_as(client) not in ahead:
             to_resubmit.add(share)
     if len(to_resubmit) == len(batch.clients):
         batch.is_returned = True

@@ -4,18 +4,24 @@ I/O layer, but does no I/O. Each wait is an ordinary blocking acquire in the log
 ID, so it has the same queue position, deadlock check and cleanup after a disconnect. Only its reply differs:
 the connection replies WAITING immediately, and the result follows as a push message.
 
-Invariant: each wait gets exactly one push message, unless its connection has closed or was reset. In that
-case, a grant is handed back, as for a blocked connection.
+Invariants:
+
+- Each wait gets exactly one push message, unless its connection has closed or was reset. In that case, a
+  grant is handed back, as for a blocked connection.
+- A wait takes effect before the later commands of its connection. It is *in flight* until it is queued or has
+  its result. Meanwhile, the connection runs only further waits, which the node keeps in order, and commands
+  that do not depend on any lock.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Final, Protocol
+from typing import Final, Protocol, cast
 
 from resplock.errors import CommandError
 from resplock.limits import ASYNC_WAITS_PER_CLIENT
-from resplock.operations import Acquire, AcquireAll, Granted, Result
+from resplock.operations import Acquire, AcquireAll, Blocked, Granted, Result
+from resplock.resp.commands import Command, Flag, Route
 from resplock.resp.replies import encode
 from resplock.resp.values import Encoded, Push, SimpleString
 from resplock.server.clients.access_control.access import Access
@@ -26,6 +32,19 @@ from resplock.state.locks.grants import names_of
 _WAITING: Final = SimpleString("WAITING")
 _WAIT_BYTES: Final = 600
 """An estimate of the memory for one wait on this node, without its keys, owner and metadata."""
+
+
+def may_follow_wait(command: Command, argv: list[bytes]) -> bool:
+    """Return whether a command may run while earlier waits of its connection are in flight."""
+    if command.route is Route.LOCAL:
+        return Flag.FAST in command.flags  # such as PING and HELLO, which clients use as heartbeats
+    if command.name not in ("LOCK.ACQUIRE", "LOCK.MACQUIRE"):
+        return False
+    try:
+        options = cast("Acquire | AcquireAll", command.bind(argv, 0)).options
+    except CommandError:
+        return True  # it only gets this error
+    return options is not None and options.wait_ms > 0
 
 
 class WaitingConnection(Protocol):
@@ -42,6 +61,8 @@ class WaitingConnection(Protocol):
 
     @property
     def is_closed(self) -> bool: ...
+
+    def count_waits_in_flight(self, change: int) -> None: ...
 
     def detect_disconnect(self) -> None: ...
 
@@ -77,6 +98,7 @@ class AsyncWaits:
         self._pending.add(wait)
         self.memory_bytes += _size_of(operation)
         self.connection.output.reply(_WAITING)
+        self.connection.count_waits_in_flight(+1)
         self._engine.submit_waiting(wait, operation)
 
     def finish(self, wait: Wait, result: Result) -> None:
@@ -100,7 +122,7 @@ class AsyncWaits:
 class Wait:
     """The engine client of one wait. A `Client` may have only one blocking command at a time."""
 
-    __slots__ = ("_waits", "access", "operation", "sender")
+    __slots__ = ("_is_in_flight", "_waits", "access", "operation", "sender", "wait_group")
 
     def __init__(self, waits: AsyncWaits, operation: Acquire | AcquireAll) -> None:
         self._waits = waits
@@ -108,9 +130,16 @@ class Wait:
         self.access = waits.connection.access
         """Lets `acl_changes` reject the command if its user changes before it is proposed."""
         self.sender = waits.connection.sender
+        self.wait_group = waits.connection
+        """See `resplock.node.batches.wait_group_of`."""
+        self._is_in_flight = True
 
     def deliver(self, results: Sequence[Result]) -> None:
-        self._waits.finish(self, results[0])
+        if self._is_in_flight:
+            self._is_in_flight = False
+            self._waits.connection.count_waits_in_flight(-1)
+        if not isinstance(results[0], Blocked):
+            self._waits.finish(self, results[0])
 
     def abort(self) -> None:
         self._waits.connection.abort()

@@ -64,7 +64,7 @@ from resplock.resp.oversized import Oversized
 from resplock.resp.parser import Parser
 from resplock.resp.values import ErrorValue, Push
 from resplock.server.clients.access_control.access import Access
-from resplock.server.clients.async_waits import AsyncWaits
+from resplock.server.clients.async_waits import AsyncWaits, may_follow_wait
 from resplock.server.clients.attachments import Attachment
 from resplock.server.clients.fast_path import FastPath
 from resplock.server.clients.lifecycle import ConnectionState
@@ -141,9 +141,13 @@ class Connection(asyncio.Protocol):
         self.attachment = Attachment(engine)
         self.async_waits: AsyncWaits | None = None
         """The pending lock waits, after HELLO 3 ASYNCWAIT; otherwise None."""
+        self._waits_in_flight = 0
+        """The number of those waits that are neither queued nor finished, including any from before RESET."""
         self._transport: asyncio.Transport | None = None
         self._is_normal_mode = True
-        """False during MULTI, CLIENT REPLY SKIP, a RESP2 subscription, a pause or the startup wait."""
+        """False during MULTI, CLIENT REPLY SKIP, a RESP2 subscription, a pause or the startup wait, and while
+        waits are in flight.
+        """
         self._monitored = False  # this node has a MONITOR client
         self.is_fast_path_enabled = True
         """Whether `data_received` may take the fast path: `_is_normal_mode` and not `_monitored`."""
@@ -485,10 +489,12 @@ class Connection(asyncio.Protocol):
         return True
 
     def _is_delayed(self, command: Command, argv: list[bytes]) -> bool:
-        """Return whether a command must wait for CLIENT PAUSE to end or for this node to finish starting."""
+        """Return whether a command must wait for earlier lock waits, CLIENT PAUSE or this node's startup."""
         # A command with the wrong arity only gets an error, so it need not wait.
         if self._is_normal_mode or not command.matches_arity(argv):
             return False
+        if self._waits_in_flight and not may_follow_wait(command, argv):
+            return True
         registry = self._registry
         gate = registry.startup_gate
         # A certificate's login waits for the users, as AUTH does, and so does everything behind it.
@@ -746,6 +752,13 @@ class Connection(asyncio.Protocol):
         if self.async_waits is None:
             self.async_waits = AsyncWaits(self, self._engine)
 
+    def count_waits_in_flight(self, change: int) -> None:
+        """Add to the number of waits in flight. Once none is left, resume the commands behind them."""
+        self._waits_in_flight += change
+        self._update_mode()
+        if self._has_more and not self._waits_in_flight:
+            self.end_turn()
+
     def set_transaction(self, transaction: Transaction | None) -> None:
         """Start queuing commands in `transaction`, or stop queuing if it is None."""
         self.transaction = transaction
@@ -774,6 +787,7 @@ class Connection(asyncio.Protocol):
             not self.output.is_skipping
             and not self.in_subscriber_mode
             and self.transaction is None
+            and not self._waits_in_flight
             and not registry.pause
             and not registry.startup_gate
         )

@@ -9,7 +9,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from resplock import levels
-from resplock.operations import Granted, InDoubt
+from resplock.operations import Blocked, Granted, InDoubt, Result
 from resplock.server.clients import async_waits
 from resplock.server.clients import registry as clients_module
 from tests.server.clients.test_blocked_clients import ACQUIRE, GRANTED, PING, WAIT, Clock
@@ -113,3 +113,36 @@ def test_mode_needs_resp3_and_cancellation_by_request(line: str, level: int) -> 
     server.engine.raise_level(level)
     reply = str(call(server, server.connect(), f"{line} ASYNCWAIT"))
     assert reply.startswith("ERR ASYNCWAIT")
+
+
+@pytest.mark.parametrize("result", [Blocked(1), GRANTED, InDoubt()])
+@pytest.mark.parametrize(
+    "later",
+    [
+        b"LOCK.RELEASE a me",
+        b"LOCK.ACQUIRE a you",
+        b"LOCK.ACQUIRE a you ONCLOSE RELEASE",
+        b"LOCK.GET a",
+        b"LOCK.KEEPALIVE me",
+        b"EVAL return 1 a",
+        b"PUBLISH news acquired",
+        b"MULTI\r\nDEL a\r\nEXEC",
+        b"RESET\r\nDEL a",
+    ],
+)
+def test_later_command_runs_once_wait_is_queued_or_finished(
+    server: FakeServer, client: FakeClient, later: bytes, result: Result
+) -> None:
+    client.send(WAIT + later + b"\r\n")
+    server.loop.run()
+    assert len(server.engine.waiting) == 1
+    server.engine.deliver([result])
+    server.loop.run()
+    assert len(server.engine.waiting) == 1
+
+
+def test_waits_and_heartbeats_stay_pipelined(server: FakeServer, client: FakeClient) -> None:
+    client.send(WAIT + PING + WAIT + b"HELLO 3\r\n" + WAIT)
+    server.loop.run()
+    assert len(client.take()) == 5
+    assert len(server.engine.waiting) == 3
