@@ -57,6 +57,7 @@ class Forwarder:
     __slots__ = (
         "_admission",
         "_applied",
+        "_may_be_stalled",
         "_oldest_command",
         "_oldest_query",
         "_peers",
@@ -116,6 +117,8 @@ class Forwarder:
         """How many times the leader has sent commands back because this node's ACL rules were outdated."""
         self._required_acl_index = 0
         """The log index of the user change that this node must apply before it forwards again."""
+        self._may_be_stalled = False
+        """Whether a link has come up or commands were sent back since the last `_unblock_returned`."""
 
     @property
     def last_pending_serial(self) -> int:
@@ -148,6 +151,8 @@ class Forwarder:
                 self._confirm_own_removal()
         else:
             self._forward_requests(leader)
+            if self._may_be_stalled and self._has_current_acl:
+                self._unblock_returned(leader)
             if self._settings.redirects:
                 self.redirect(leader)
             else:
@@ -173,6 +178,20 @@ class Forwarder:
         self.reads.queued = []
         if self.backlog.batch.clients and self.backlog.can_dispatch():
             self._forward_batch(self.backlog.take_batch(), leader)
+
+    def _unblock_returned(self, leader: PeerLink) -> None:
+        """Forward a no-op if returned commands are waiting for an earlier batch, which may have been lost.
+
+        Only a later command reveals such a loss, but the backlog holds back all of its commands until the
+        returned ones are requeued. A no-op belongs to no client, so it may overtake them.
+        """
+        self._may_be_stalled = False
+        pipeline = self.pipeline
+        if pipeline and pipeline.is_returning and pipeline.view == self._view:
+            batch = Batch()
+            batch.acl_index = self.backlog.acl_index
+            batch.add(None, [RecordOrigins()])
+            self._forward_batch(batch, leader)
 
     def _forward_batch(self, batch: Batch, leader: PeerLink) -> None:
         """Forward a batch, and mark the commands that the leader may reject without a log entry."""
@@ -350,6 +369,7 @@ class Forwarder:
             # The leader rejects all further commands of the old round, so the resubmitted ones need a new
             # one.
             self._round += 1
+            self._may_be_stalled = True
 
     def link_up(self, peer: NodeId) -> None:
         """Resolve the commands that were forwarded to the leader over a previous link.
@@ -359,6 +379,7 @@ class Forwarder:
         """
         if self.pipeline and self.pipeline.view == (peer, self.core.term):
             self.backlog.batch.add(None, [RecordOrigins()])
+            self._may_be_stalled = True
 
     def link_down(self, peer: NodeId) -> None:
         """Stop waiting for replies over a broken link. Commands whose outcome the log will not show get
@@ -407,8 +428,8 @@ class Forwarder:
     def time_out_requests(self, now_ms: int) -> None:
         """Time out requests to the leader, because a reply can be lost even while the link is up.
 
-        A link has two connections, and messages sent on a broken one are lost. This node may notice the break
-        and retry a request while the peer still sends its reply on the broken connection.
+        A connection can stall without breaking. Also, a leader before 0.8.0 drops its pending replies when
+        either of a link's sessions ends, and keeps the other one open.
         """
         if self._oldest_command.is_overdue(self.pipeline.serial, now_ms):
             self.pipeline.mark_in_doubt()

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 import pytest
 
 from resplock.node.messages import AclOutdated, ForwardCommands, NodeMessage, NotProposed
+from resplock.node.replay import NO_OP
 from resplock.operations import (
     AclDelUser,
     AclSetUser,
@@ -426,7 +427,7 @@ def test_new_commands_do_not_overtake_returned_ones(trio: Trio) -> None:
     follower.node.receive(N1, AclOutdated(second.serial, 0))
     follower.node.submit(bob, [acquire("b")])
     follower.turn()
-    assert not follower.node_outbox
+    assert [message.operations for message in intercept(follower)] == [[NO_OP]]
     assert not follower.node.has_pending_work
     deliver([first], N2, trio["n1"])
     trio.settle()
