@@ -29,7 +29,7 @@ from resplock.node.cluster.peers import RemoteBatch, RemoteClient
 from resplock.node.replay import NO_OP
 from resplock.node.requests.idempotent_set import mark_repeatable
 from resplock.node.requests.pipeline import Pipeline
-from resplock.operations import Busy, ClientId, Operation, Result
+from resplock.operations import Busy, ClientId, Exec, Operation, Result
 from resplock.raft.core import RaftCore
 
 RULES_CHANGED: Final = Busy("the user's ACL rules changed while the command was queued")
@@ -205,6 +205,8 @@ class Backlog:
 
 def _client_of(operation: Operation) -> ClientId | None:
     """Return the client whose disconnect ends the operation's wait or hold, or None."""
+    if isinstance(operation, Exec):
+        return next((each for each in map(_client_of, operation.steps) if each is not None), None)
     # An acquire carries the client in its options, and a blocking pop carries it directly.
     source = getattr(operation, "options", None) or operation
     client: ClientId | None = getattr(source, "client", None)
