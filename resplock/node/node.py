@@ -182,7 +182,7 @@ class Node:
         """Submit an operation that may block.
 
         The operation must carry the client's `client_id`, and the client must submit nothing else until it
-        has the result.
+        has the result. A connection pipelines its waits as separate clients; see `wait_group_of`.
         """
         self.backlog.batch.add(client, [operation])
         self.backlog.batch.may_block = True
@@ -249,8 +249,11 @@ class Node:
         An acknowledgment counts only if the sender's UUID matches the configuration. A server whose data
         directory was wiped keeps its ID, but has lost the entries that it acknowledged.
         """
-        if type(message) in _ACK_TYPES and self._peers.has_uuid_mismatch(message.from_id):
-            return
+        if type(message) in _ACK_TYPES:
+            if self._leader.failure_detector.replaced:
+                self._leader.failure_detector.on_reply(message.from_id)
+            if self._peers.has_uuid_mismatch(message.from_id):
+                return
         self.core.step(message)
         if not self._committed_at_start and isinstance(message, Heartbeat):
             self._record_startup_commit(message)

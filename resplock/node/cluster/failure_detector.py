@@ -21,22 +21,40 @@ _SEARCH_EVERY_MS = 500
 class FailureDetector:
     """Tracks, on the leader, which node processes are gone."""
 
-    __slots__ = ("_exited", "_id", "_incarnation", "_missing_since_ms", "_next_search_ms")
+    __slots__ = (
+        "_exited",
+        "_id",
+        "_incarnation",
+        "_missing_since_ms",
+        "_next_search_ms",
+        "replaced",
+    )
 
     def __init__(self, id: NodeId, incarnation: int) -> None:
         """id, incarnation: identify this node and its process."""
         self._id = id
         self._incarnation = incarnation
+        self.replaced: dict[NodeId, int] = {}
+        """The previous incarnation of each node whose current one has connected, but not yet replied."""
         self._exited: dict[NodeId, int] = {}
-        """Each node's last incarnation that is known to have exited, because a newer one connected."""
+        """Each node's last incarnation that is known to have exited, because another one replied."""
         self._missing_since_ms: dict[tuple[NodeId, int], int] = {}
         """Since when each (node, incarnation) has been missing, or when its last `NodeGone` was proposed."""
         self._next_search_ms = 0
 
     def on_restart(self, node: NodeId, previous: int) -> None:
-        """Record that the incarnation `previous` of a node has exited, because a newer one connected."""
-        self._exited[node] = previous
-        self._missing_since_ms.pop((node, previous), None)
+        """Record that a node has connected with another incarnation than `previous`.
+
+        That does not show which of the two has exited: the handshake of a dead process can arrive late.
+        """
+        self.replaced[node] = previous
+
+    def on_reply(self, node: NodeId) -> None:
+        """Record that a node's connected incarnation has replied, so the one that it replaced has exited."""
+        previous = self.replaced.pop(node, None)
+        if previous is not None:
+            self._exited[node] = previous
+            self._missing_since_ms.pop((node, previous), None)
 
     def reset(self) -> None:
         """Forget how long nodes have been missing, because this node is no longer the leader."""
