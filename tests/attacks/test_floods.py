@@ -174,6 +174,7 @@ def test_keepalive_of_10_000_locks_does_not_stall_others(tmp_path: Path) -> None
                 assert link.read() == 10_000
 
 
+@pytest.mark.timing
 def test_shutdown_is_prompt_with_stalled_clients(tmp_path: Path) -> None:
     with Server(tmp_path) as server:
         for flood in (FLOODS["COMMAND"], FLOODS["large echoes"], b"*1\r\n$4\r\nPI"):

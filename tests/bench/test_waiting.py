@@ -89,6 +89,7 @@ def test_unexpected_rejections_fail_benchmark(cluster: Cluster) -> None:
         run_lockbench(command)
 
 
+@pytest.mark.timing
 def test_mass_expiry_benchmark_reports_delay_and_no_election(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

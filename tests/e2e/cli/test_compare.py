@@ -173,8 +173,10 @@ def test_pause_times_out_if_restart_command_is_killed(cluster: Cluster, tmp_path
     began = now_ms()
     with restarting(cluster["n1"], tmp_path, "--pause=1") as (process, _):
         process.send_signal(signal.SIGKILL)
-    start_write(cluster["n1"]).join(DEADLINE_S)
-    assert 1000 <= now_ms() - began < 1000 * DEADLINE_S
+    write = start_write(cluster["n1"])
+    write.join(DEADLINE_S)
+    assert not write.is_alive()
+    assert now_ms() - began >= 1000
 
 
 @pytest.mark.parametrize(

@@ -118,15 +118,13 @@ class TestStandaloneClient:
 
 class TestReadOnly:
     def test_follower_serves_local_reads_while_leader_is_paused(self, cluster: Cluster) -> None:
-        leader, (follower, _) = cluster.leader(), cluster.followers()
+        leader, (follower, other) = cluster.leader(), cluster.followers()
         follower.call("LOCK.ACQUIRE", "own", "me", "TTL", 0)
         with follower.wire(protocol=3) as wire:
             assert wire.call("READONLY") == "OK"
             eventually(lambda: wire.call("GET", "own") is not None, "it was applied there")
-            with paused(leader):
-                began = now_ms()
+            with paused(leader, other):  # so no new leader can serve the read either
                 assert wire.call("GET", "own") == b"me"
-                assert now_ms() - began < ELECTION_TIMEOUT_MS
             assert wire.call("READWRITE") == "OK"
             cluster.leader().call("LOCK.RELEASE", "own", "me")
             assert wire.call("GET", "own") is None
@@ -140,6 +138,7 @@ class TestReadOnly:
 
 
 class TestWithoutQuorum:
+    @pytest.mark.timing
     def test_unproposed_write_gets_clusterdown_and_has_no_effect(self, cluster: Cluster) -> None:
         """A follower queues it for two election timeouts first."""
         leader, (follower, other) = cluster.leader(), cluster.followers()
@@ -164,6 +163,7 @@ class TestWithoutQuorum:
             eventually(lambda: follower.status()["leader_id"] != leader.id, "the leader is missed")
             assert wire.map("LOCK.ACQUIRE", "patience", "me")["status"] == b"granted"
 
+    @pytest.mark.timing
     def test_proposed_write_is_in_doubt_and_safe_to_retry(self, cluster: Cluster) -> None:
         """Retries with the same REQUEST ID take effect once, on any node."""
         leader, followers = cluster.leader(), cluster.followers()

@@ -39,6 +39,7 @@ def trial(cluster: Cluster) -> Trial:
 
 @pytest.mark.fast
 class TestKill9:
+    @pytest.mark.timing
     def test_grants_resume_after_leader_is_killed(self, cluster: Cluster, trial: Trial) -> None:
         with trial.load() as load:
             load.run_until_replies(WARM_UP)
@@ -100,6 +101,7 @@ class TestKill9:
 class TestPause:
     """SIGSTOP: the process and its sockets exist, but it sends nothing."""
 
+    @pytest.mark.timing
     def test_paused_leader_is_replaced(self, cluster: Cluster, trial: Trial) -> None:
         with trial.load() as load:
             load.run_until_replies(WARM_UP)

@@ -292,6 +292,8 @@ def until_granted(wire: Wire, key: str) -> None:
     eventually(ask, f"{key} is granted")
 
 
+@pytest.mark.slow
+@pytest.mark.timing
 def test_push_on_follower_does_not_wait_for_heartbeat(make_cluster: MakeCluster) -> None:
     """Heartbeats are 500 ms apart here."""
     cluster = make_cluster(3, "--election-timeout-ms=5000").start()

@@ -67,6 +67,7 @@ LIST_LATE_MS = 20
 """A listing shows what the log says; the clock gets there with the next tick."""
 
 
+@pytest.mark.timing
 @pytest.mark.parametrize("read", SHOWS)
 def test_no_read_command_shows_expired_lock(server: ServerProcess, read: str) -> None:
     ttl_ms, key = 60, f"over/{read}"
@@ -81,6 +82,7 @@ def test_no_read_command_shows_expired_lock(server: ServerProcess, read: str) ->
             assert now_ms() - sent >= ttl_ms - 1
 
 
+@pytest.mark.timing
 def test_lock_expires_without_being_read(server: ServerProcess) -> None:
     """DBSIZE does not trigger expiry, so it shows the background expiry."""
     late_ms = []

@@ -154,6 +154,8 @@ class TestRequests:
 class TestTime:
     """Downtime never shortens a lock. Up to 5 s before a kill are not logged, and extend it too."""
 
+    @pytest.mark.slow
+    @pytest.mark.timing
     def test_ttl_resumes_from_last_logged_clock(self, make_server: MakeServer) -> None:
         server, ttl_ms = make_server().start(), 60_000
         with server.wire(protocol=3) as wire:

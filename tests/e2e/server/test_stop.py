@@ -117,6 +117,7 @@ def test_repeated_signals_still_exit_with_status_0(make_server: MakeServer) -> N
     assert server.wait() == 0
 
 
+@pytest.mark.timing
 def test_stalled_client_does_not_delay_stop(make_server: MakeServer) -> None:
     server = make_server().start()
     with server.wire() as wire:

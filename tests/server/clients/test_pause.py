@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import pytest
+
+from resplock.server.clients import pause
 from tests.server.fakes import FakeClient, FakeServer, array
 
 SET = array(b"SET", b"k", b"v")
@@ -43,7 +46,10 @@ def test_full_pause_delays_all_commands_except_unpause(server: FakeServer) -> No
     assert ask(server, client, b"SET", b"k", b"v") == [b"OK"]
 
 
-def test_longer_of_two_pauses_determines_timeout(server: FakeServer) -> None:
+def test_longer_of_two_pauses_determines_timeout(
+    server: FakeServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(pause, "now_ms", lambda: 1_000)
     client = server.connect()
     ask(server, client, b"CLIENT", b"PAUSE", b"60000", b"WRITE")
     ask(server, client, b"CLIENT", b"PAUSE", b"1", b"WRITE")
@@ -51,7 +57,7 @@ def test_longer_of_two_pauses_determines_timeout(server: FakeServer) -> None:
     assert settle(server, client) == []
     timers = [timer for timer in server.loop.timers if not timer.cancelled]
     [unpause] = [timer for timer in timers if timer.callback == server.clients.pause.end]
-    assert 59 < unpause.delay_s <= 60
+    assert unpause.delay_s == 60
     unpause.callback()
     assert settle(server, client) == [b"OK"]
 
