@@ -235,7 +235,7 @@ explore: $(DEV_READY) $(COMPILED)
 
 spec: $(DEV_READY)
 	@{ command -v spin && command -v gcc; } >/dev/null || scripts/apt-install spin gcc libc6-dev
-	RESPLOCK_THOROUGH=1 $(SERIAL_PYTEST) -q -s --timeout 0 tests/spec $(ARGS)
+	RESPLOCK_THOROUGH=1 $(SERIAL_PYTEST) -q -s --timeout 0 --tier=all tests/spec $(ARGS)
 
 safety: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis || true

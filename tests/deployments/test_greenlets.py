@@ -23,7 +23,9 @@ pytestmark = [
 @pytest.mark.parametrize(
     ("library", "moment"),
     [
-        *itertools.product(["gevent", "eventlet"], ["before_import", "after_import", "after_use"]),
+        *itertools.product(["gevent", "eventlet"], ["before_import", "after_import"]),
+        pytest.param("gevent", "after_use", marks=pytest.mark.standard),
+        ("eventlet", "after_use"),
         ("gevent", "while_held"),  # eventlet's primitives cannot be shared with a native thread
     ],
 )

@@ -30,6 +30,7 @@ TIERS = {
     "drills": "drills",
     "history": "test-history",
     "kubernetes": "test-kubernetes",
+    "models": "spec",
     "old_clients": "test-old-clients",
     "packages": "test-packages",
     "recipes": "recipes",
@@ -38,12 +39,18 @@ TIERS = {
 """Each tier's marker, and the make target that runs it."""
 DEFAULT_TIERS = frozenset({"fast", "standard", "slow"})
 """What runs without `--tier`. The other tiers take very long, or need the setup of their target."""
-THOROUGH_TIERS = frozenset({"access", "checkers", "packages"})
+THOROUGH_TIERS = frozenset({"access", "checkers", "models", "packages"})
 """What RESPLOCK_THOROUGH adds to the default."""
 
 _UNIT_TEST_DIRECTORIES = (
-    *("cli", "console", "node", "raft", "resp", "script", "state"),
-    *("server/clients", "server/handlers", "server/history"),
+    *("cli", "console", "limits", "node", "raft", "resp", "script", "state"),
+    *(
+        "server/clients",
+        "server/handlers",
+        "server/history",
+        "server/monitoring",
+        "server/reporting",
+    ),
 )
 _REDIS_FIXTURES = {"redis", "real_redis", "redis_with_keys", "oracle"}
 _MARKER = re.compile(rf"\bmark\.({'|'.join(TIERS)})\b")

@@ -27,6 +27,7 @@ from tests.releases.checkout import check_out
 
 LEVELS = {version: level for version, level in checkout.LEVELS.items() if level > levels.FIRST}
 """The releases whose nodes form a cluster with the current one, with their feature levels."""
+*EARLIER, PREVIOUS = LEVELS
 FIRST = "0.1.0"
 """Its data can be opened, but its nodes are refused."""
 WARM_UP = 100
@@ -48,7 +49,9 @@ def sources(tmp_path_factory: pytest.TempPathFactory) -> dict[str, dict[str, str
     }
 
 
-@pytest.fixture(params=LEVELS)
+@pytest.fixture(
+    params=[*(pytest.param(each, marks=pytest.mark.upgrade) for each in EARLIER), PREVIOUS]
+)
 def old(request: pytest.FixtureRequest) -> str:
     return request.param
 
