@@ -18,6 +18,7 @@ import java.util.List;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
+import java.util.function.Predicate;
 import java.util.regex.Pattern;
 import javax.net.ssl.SSLParameters;
 import javax.net.ssl.SSLSocket;
@@ -163,14 +164,14 @@ public final class Lock implements AutoCloseable {
     private long acquire() throws InterruptedException {
         while (true) {
             request = UUID.randomUUID();
-            List<?> reply = (List<?>) send(WAIT_REPLY_TIMEOUT_MS, NEVER, "LOCK.ACQUIRE",
+            Object reply = send(WAIT_REPLY_TIMEOUT_MS, NEVER, Lock::isAcquireReply, "LOCK.ACQUIRE",
                     "TTL", ttlMs, "WAIT", WAIT_MS, "REQUEST", request);
-            String status = new String((byte[]) reply.get(1));
+            Object status = field(reply, "status");
             if (status.equals("timeout")) { // each attempt restarts WAIT, so it never elapses
                 throw new JedisDataException("UNBLOCKED the wait for " + name + " was ended by CLIENT UNBLOCK");
             }
             if (status.equals("granted")) {
-                long grantedToken = (Long) reply.get(3);
+                long grantedToken = (Long) field(reply, "version");
                 try {
                     renew(grantedToken, NEVER); // the grant may be old, so it gives no deadline
                     return grantedToken;
@@ -196,7 +197,7 @@ public final class Lock implements AutoCloseable {
 
     private void trySend(long until, String command, Object... options) {
         try {
-            send(REPLY_TIMEOUT_MS, until, command, options);
+            send(REPLY_TIMEOUT_MS, until, reply -> true, command, options);
         } catch (RuntimeException | InterruptedException ignored) {
             // there was nothing to undo, or the queue position or the lock expires instead
         }
@@ -210,7 +211,7 @@ public final class Lock implements AutoCloseable {
                 Thread.sleep(loss == null ? ttlMs / 3 : NEVER);
                 try {
                     renew(token, deadline);
-                } catch (JedisException error) {
+                } catch (RuntimeException error) { // of any kind, or the lock would be released under the work
                     loss = new LostException(name, error);
                     deadline = 0;
                     holder.interrupt();
@@ -224,13 +225,14 @@ public final class Lock implements AutoCloseable {
     }
 
     private void renew(long token, long until) throws InterruptedException {
-        send(ttlMs / 6, until, "LOCK.RENEW", "VERSION", token, "TTL", ttlMs);
+        Predicate<Object> hasToken = reply -> field(reply, "version").equals(token);
+        send(ttlMs / 6, until, hasToken, "LOCK.RENEW", "VERSION", token, "TTL", ttlMs);
         deadline = sentAt + ttlMs * 98L / 100; // the server started the TTL later; 2% allows for clock drift
     }
 
     private void release(long token) throws InterruptedException {
         try {
-            send(REPLY_TIMEOUT_MS, nowMs() + RELEASE_TIMEOUT_MS, "LOCK.RELEASE", "VERSION", token);
+            send(REPLY_TIMEOUT_MS, nowMs() + RELEASE_TIMEOUT_MS, reply -> true, "LOCK.RELEASE", "VERSION", token);
         } catch (JedisDataException error) {
             if (!hasCode(error, LOCK_LOST)) {
                 throw error;
@@ -242,8 +244,9 @@ public final class Lock implements AutoCloseable {
         }
     }
 
-    /** Sends an idempotent command for this lock and owner to each node in turn, until one replies. */
-    private Object send(int timeoutMs, long until, String command, Object... options) throws InterruptedException {
+    /** Sends an idempotent command for this lock and owner to each node in turn, until one gives a well-formed reply. */
+    private Object send(int timeoutMs, long until, Predicate<Object> isWellFormed, String command, Object... options)
+            throws InterruptedException {
         List<String> args = new ArrayList<>(List.of(name, owner));
         Arrays.stream(options).forEach(option -> args.add(option.toString()));
         attempts = 0;
@@ -254,7 +257,11 @@ public final class Lock implements AutoCloseable {
                 }
                 sentAt = nowMs();
                 attempts++;
-                return call(limit(timeoutMs, until), command, args.toArray(String[]::new));
+                Object reply = call(limit(timeoutMs, until), command, args.toArray(String[]::new));
+                if (!isWellFormed.test(reply)) {
+                    throw new IOException("malformed reply to " + command);
+                }
+                return reply;
             } catch (JedisException | IOException error) {
                 if (error instanceof JedisDataException rejection && !hasCode(rejection, RETRYABLE)) {
                     throw rejection;
@@ -318,6 +325,22 @@ public final class Lock implements AutoCloseable {
         } catch (IOException ignored) {
             // the socket is no longer used
         }
+    }
+
+    private static boolean isAcquireReply(Object reply) {
+        return List.of("granted", "timeout", "lost").contains(field(reply, "status"))
+                && field(reply, "version") instanceof Long;
+    }
+
+    /** Returns a field of a RESP2 reply, with bytes as a string, or "" if there is no such field. */
+    private static Object field(Object reply, String name) {
+        List<?> items = reply instanceof List<?> list ? list : List.of();
+        for (int i = 0; i + 1 < items.size(); i += 2) {
+            if (items.get(i) instanceof byte[] key && name.equals(new String(key)) && items.get(i + 1) != null) {
+                return items.get(i + 1) instanceof byte[] text ? new String(text) : items.get(i + 1);
+            }
+        }
+        return "";
     }
 
     private static boolean hasCode(JedisDataException error, Pattern codes) {

@@ -145,7 +145,7 @@ func (a *acquisition) request(ctx context.Context, send func(context.Context, *r
 	r := &request{call: a.client.newCall(), id: rand.Text()}
 	lock := &Lock{client: a.client, name: a.name, owner: a.client.name + ":" + r.id, ttl: a.TTL}
 	r.args = slices.Concat([]string{"LOCK.ACQUIRE", a.name, lock.owner, "REQUEST", r.id}, a.args)
-	r.deadline = a.deadline
+	r.deadline, r.isWellFormed = a.deadline, a.isWellFormed
 	reply, err := send(ctx, r)
 	if err != nil {
 		if r.inDoubt {
@@ -181,11 +181,21 @@ func (a *acquisition) request(ctx context.Context, send func(context.Context, *r
 			}
 			err = errExpiredGrant // the renewal's reply took longer than the TTL
 		}
-	default:
-		err = fmt.Errorf("unexpected reply %v", reply)
 	}
 	a.client.cancel(a.name, lock.owner, r.id, nil)
 	return nil, err
+}
+
+// isWellFormed reports whether a reply has a known status and, if it is a grant, all that the caller relies on.
+func (a *acquisition) isWellFormed(reply any) bool {
+	switch field[string](reply, "status") {
+	case "held", "timeout", "lost":
+		return true
+	case "granted":
+		slot, hasSlot := field[any](reply, "slot").(int64)
+		return field[int64](reply, "version") > 0 && (!a.Slot || hasSlot && slot >= 0)
+	}
+	return false
 }
 
 // cancel withdraws a request that the server may have queued, may have granted, or may receive later.

@@ -143,7 +143,7 @@ func (c *Client) send(ctx context.Context, call *call, args ...string) (any, err
 		if o.conn == nil {
 			return nil, o.err
 		}
-		call.record(o)
+		call.record(&o)
 		// A rejected login says nothing about the copies on other connections.
 		if isFinal(o.err) && (!o.sentAt.IsZero() || len(d.unanswered) == 0) {
 			return o.reply, o.err

@@ -97,6 +97,8 @@ func (f *fakeNode) serve(socket net.Conn, replies script) {
 			}
 		case reply == "" && command[0] == "LOCK.ACQUIRE":
 			fmt.Fprint(socket, granted)
+		case reply == "" && command[0] == "LOCK.RENEW":
+			fmt.Fprintf(socket, "%%2\r\n+version\r\n:%s\r\n+ttl_ms\r\n:%s\r\n", command[4], command[6])
 		case reply == "":
 			fmt.Fprint(socket, ":1\r\n")
 		case reply != delayed:

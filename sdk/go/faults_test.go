@@ -237,3 +237,23 @@ func TestCloseEndsWaitsAndKeepsHeldLockUntilRelease(t *testing.T) {
 	ExpectError(t, lock.Release(), nil)
 	Eventually(t, "the connections to close", func() bool { return node.addOpen(0) == 0 })
 }
+
+func TestMalformedReplyDoesNotGrant(t *testing.T) {
+	const withSlot = "%3\r\n+status\r\n+granted\r\n+version\r\n:7\r\n+slot\r\n:1\r\n"
+	bothWays(t, func(t *testing.T, asyncWait []string) {
+		for _, reply := range []string{"_\r\n", "+OK\r\n", granted, strings.Replace(withSlot, ":7", "_", 1)} {
+			node := startFake(t, script{"ASYNCWAIT": asyncWait, "LOCK.ACQUIRE": {reply, held, reply, withSlot}})
+			lock := MustAcquire(t, clientOf(t, node), "k", &Options{TTL: time.Hour, Limit: 2, Slot: true})
+			Expect(t, "token and slot", []any{lock.Token(), lock.Slot()}, []any{int64(7), 1})
+			Expect(t, "repeated wait", waitsOf(node)[1], waitsOf(node)[0])
+		}
+	})
+}
+
+func TestMalformedReplyDoesNotRenew(t *testing.T) {
+	for _, reply := range []string{"_\r\n", "+OK\r\n", ":1\r\n", "%0\r\n", "%1\r\n+version\r\n:7\r\n"} {
+		node := startFake(t, script{"LOCK.RENEW": {reply, "-NOTHELD x\r\n"}})
+		lock := MustAcquire(t, clientOf(t, node), "k", longTTL)
+		ExpectCode(t, lock.renew(t.Context(), lock.newCall()), "NOTHELD")
+	}
+}

@@ -154,6 +154,7 @@ func (l *Lock) newCall() *call {
 }
 
 func (l *Lock) renew(ctx context.Context, call *call) error {
+	call.isWellFormed = func(reply any) bool { return field[int64](reply, "version") == l.token }
 	_, err := l.client.send(ctx, call, "LOCK.RENEW", l.name, l.owner, "VERSION", l.version(), "TTL", milliseconds(l.ttl))
 	if err == nil {
 		l.mu.Lock()

@@ -45,6 +45,7 @@ type call struct {
 	backoff      backoff
 	isUrgent     bool // a renewal or a release, which no other command of this client may hold up
 	onSend       func(*conn)
+	isWellFormed func(reply any) bool // nil if no lock depends on the reply
 
 	firstSentAt  time.Time
 	last         outcome // of the copy that ended last
@@ -66,8 +67,14 @@ func (c *call) recordSend(cn *conn, sentAt time.Time) {
 }
 
 // record notes how a copy has ended. It closes the connection if another node might do better.
-func (c *call) record(o outcome) {
-	c.last = o
+//
+// It turns a malformed reply into a connection failure: the command may or may not have been executed.
+func (c *call) record(o *outcome) {
+	if o.err == nil && c.isWellFormed != nil && !c.isWellFormed(o.reply) {
+		o.err = fmt.Errorf("%s: malformed reply %.100s", o.conn.address, fmt.Sprint(o.reply))
+		o.conn.close(o.err)
+	}
+	c.last = *o
 	_, isReply := o.err.(*ServerError)
 	if !o.sentAt.IsZero() && o.err != nil && (!isReply || hasCode(o.err, "INDOUBT")) {
 		c.inDoubt = true

@@ -27,7 +27,7 @@ func (a *acquisition) sendWaiting(ctx context.Context, r *request) (any, error) 
 			o = a.awaitReply(ctx, r)
 		}
 		if o.conn != nil {
-			r.record(o)
+			r.record(&o)
 			if r.waitConn == nil { // the wait had a connection of its own
 				waits.recycle(o.conn)
 			}
@@ -94,9 +94,10 @@ func (a *acquisition) awaitPush(ctx context.Context, r *request, w *waiter) outc
 		}
 	}
 	r.waitConn = cn
-	onReply := func(_ any, err error) {
-		if _, isRejected := err.(*ServerError); isRejected { // otherwise WAITING, or the connection's failure
-			w.deliver(nil, err)
+	onReply := func(reply any, err error) {
+		// The connection's failure arrives through cn.ctx.
+		if _, isRejected := err.(*ServerError); isRejected || err == nil && reply != "WAITING" {
+			w.deliver(reply, err)
 		}
 	}
 	sent, isSent := a.sendWait(r, cn, onReply)

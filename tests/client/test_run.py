@@ -334,8 +334,13 @@ class TestOnce:
 
     @pytest.mark.parametrize(
         ("reply", "failures", "expected_status"),
-        [(CLUSTERDOWN, 3, 0), (CLUSTERDOWN, math.inf, 125), (b"-NOPERM no\r\n", 1, 125)],
-        ids=["outage", "until the lock is lost", "rejected"],
+        [
+            (CLUSTERDOWN, 3, 0),
+            (CLUSTERDOWN, math.inf, 125),
+            (b"-NOPERM no\r\n", 1, 125),
+            (b"_\r\n", 1, 0),
+        ],
+        ids=["outage", "until the lock is lost", "rejected", "malformed"],
     )
     def test_job_does_not_run_if_check_after_grant_fails(
         self, server: ServerProcess, name: str, reply: bytes, failures: float, expected_status: int

@@ -55,16 +55,19 @@ class Trial:
         self.client = client
         self.servers = servers
         self.nodes = servers.nodes
-        tls = certificates.shared().server_context() if servers.is_secure else None
-        self.proxy = cleanup.enter_context(Proxy([node.port for node in self.nodes], tls))
         self.lock = f"lock-of-{client.name}"
         self.drivers: list[Driver] = []
         self._cleanup = cleanup
+        self.proxy = self.new_proxy()
         # Scenarios leave the last node running whenever they send commands.
         self.observer = self._connect(self.nodes[-1].port)
 
     def has(self, feature: Feature) -> bool:
         return feature not in self.client.lacks
+
+    def new_proxy(self) -> Proxy:
+        tls = certificates.shared().server_context() if self.servers.is_secure else None
+        return self._cleanup.enter_context(Proxy([node.port for node in self.nodes], tls))
 
     def driver(
         self,

@@ -48,6 +48,8 @@ class Fault(Enum):
     """The connection stalls before the command's reply, until the rule's `resumed` is set."""
     DUPLICATE = auto()
     """The message is forwarded, and the rule's `send_copy` delivers it again."""
+    REPLACE_COMMAND = auto()
+    """The server gets the rule's `substitute` instead, so the client gets a reply of the wrong form."""
 
 
 @dataclass
@@ -58,6 +60,7 @@ class Rule:
     once: bool
     freezes: bool = False
     """Whether a match also freezes all other connections."""
+    substitute: Sequence[str] = ()
     matches: list[Command] = field(default_factory=list)
     fired: threading.Event = field(default_factory=threading.Event)
     """Set when the fault takes effect, which for a reply is later than the match."""
@@ -93,8 +96,9 @@ class Proxy(socketserver.ThreadingTCPServer):
         ports: Sequence[int],
         tls: ssl.SSLContext | None = None,
         intercept: Intercept | None = None,
+        address: tuple[str, int] = ("127.0.0.1", 0),
     ) -> None:
-        super().__init__(("127.0.0.1", 0), socketserver.BaseRequestHandler)
+        super().__init__(address, socketserver.BaseRequestHandler)
         self.port: int = self.server_address[1]
         self.ports = ports
         self.latency_s = 0.0
@@ -136,6 +140,12 @@ class Proxy(socketserver.ThreadingTCPServer):
     ) -> Rule:
         """Apply the fault to later messages with this name or shape, unless an earlier rule applies."""
         rule = Rule(command, fault, once, freezes)
+        self._rules.append(rule)
+        return rule
+
+    def replace(self, command: str, substitute: Sequence[str], *, once: bool = False) -> Rule:
+        """Reply to later commands with this name or shape as the server replies to `substitute`."""
+        rule = Rule(command, Fault.REPLACE_COMMAND, once, substitute=substitute)
         self._rules.append(rule)
         return rule
 
@@ -265,6 +275,9 @@ class _Link:
                 self._apply_to_command(rule, command)
             if rule and rule.fault is Fault.DROP_COMMAND:
                 return
+            if rule and rule.fault is Fault.REPLACE_COMMAND:
+                encoded = wire.command(*rule.substitute)
+                rule.fired.set()
             self._forwarded.add(_name(command))
             self._unanswered.append(rule)
             if _name(command) in _HANDSHAKE:

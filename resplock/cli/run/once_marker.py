@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import redis
+
 from resplock.client.lock_base import DEFAULT_DEPENDENCIES
 from resplock.client.protocol.retries import send_with_retries
 from resplock.client.runtime.sync_runtime import SyncRuntime
@@ -32,11 +34,17 @@ class OnceMarker:
 
     def exists(self) -> bool:
         """Return whether the job has already succeeded. Raises redis-py's errors."""
-        return bool(self._execute("EXISTS", self._key))
+        reply = self._execute("EXISTS", self._key)
+        if reply not in (0, 1):
+            raise redis.ConnectionError(f"malformed reply to EXISTS: {reply!r:.100}")
+        return bool(reply)
 
     def write(self, version: int | None) -> None:
         """Record the job's success, with the lock's fencing token as the value. Raises redis-py's errors."""
-        self._execute("SET", self._key, version or 0, "NX", "PX", self._ttl_ms)
+        reply = self._execute("SET", self._key, version or 0, "NX", "PX", self._ttl_ms)
+        # Nil normally means that an earlier copy of the command has written the marker.
+        if reply != b"OK" and not self.exists():
+            raise redis.ConnectionError(f"malformed reply to SET: {reply!r:.100}")
 
     def _execute(self, *args: Any) -> Any:
         return self._runtime.run(

@@ -14,10 +14,10 @@ import { randomUUID } from "node:crypto";
 import { Call } from "./call.js";
 import type { Cancellations } from "./cancellations.js";
 import { hasCode, isLockGone, LockHeldError, UnavailableError } from "./errors.js";
-import { type Grant, localDeadline, renewal, renewalLimits } from "./lock.js";
+import { type Grant, localDeadline, renewal, renewalCall, renewalLimits } from "./lock.js";
 import type { Limits, Nodes } from "./nodes.js";
 import { acquireArguments, checkDuration, type LockOptions } from "./options.js";
-import type { Command } from "./resp.js";
+import { type Command, field } from "./resp.js";
 import { Interrupt, now } from "./time.js";
 import type { Waits } from "./waits.js";
 
@@ -53,6 +53,7 @@ export class Acquisition {
   #owner = "";
   readonly #ttlMs: number;
   readonly #arguments: Command;
+  readonly #needsSlot: boolean;
   readonly #waitMs: number;
   readonly #deadline: number;
   readonly #limits: Limits & { deadline: number };
@@ -73,6 +74,7 @@ export class Acquisition {
     this.#name = name;
     this.#ttlMs = Math.ceil(checkDuration("ttlMs", options.ttlMs ?? 30_000, 100));
     this.#arguments = acquireArguments(options);
+    this.#needsSlot = Boolean(options.slot);
     this.#waitMs = waitMs;
     this.#deadline = now() + waitMs;
     // An attempt that does not wait is still retried, for as long as the retry timeout allows.
@@ -151,7 +153,7 @@ export class Acquisition {
   /** The server remembers each request's reply, so every new attempt needs a new ID. */
   #newRequest(): Call {
     this.#requestId++;
-    this.#call = new Call(this.#interrupt);
+    this.#call = new Call(this.#interrupt, (reply) => isWellFormed(reply, this.#needsSlot));
     return this.#call;
   }
 
@@ -176,7 +178,7 @@ export class Acquisition {
   async #confirm(token: number, slot: number | undefined, sentAt: number): Promise<Grant | undefined> {
     const grant = { name: this.#name, owner: this.#owner, ttlMs: this.#ttlMs, token, slot, sentAt };
     if (now() - sentAt <= this.#ttlMs * CONFIRM_AFTER_FRACTION) return grant;
-    const call = new Call(this.#interrupt);
+    const call = renewalCall(grant, this.#interrupt);
     try {
       await this.#nodes.send(renewal(grant), call, { ...this.#limits, ...renewalLimits(this.#ttlMs) });
     } catch (error) {
@@ -187,6 +189,17 @@ export class Acquisition {
     await this.#cancel(); // the server may still have the lock
     return undefined;
   }
+}
+
+/** Whether a reply has a known status and, if it is a grant, all that the caller relies on. */
+function isWellFormed(reply: unknown, needsSlot: boolean): boolean {
+  const status = field(reply, "status");
+  if (status !== "granted") return status === "held" || status === "timeout" || status === "lost";
+  return isAtLeast(field(reply, "version"), 1) && (!needsSlot || isAtLeast(field(reply, "slot"), 0));
+}
+
+function isAtLeast(value: unknown, min: number): boolean {
+  return Number.isSafeInteger(value) && (value as number) >= min;
 }
 
 /** The clock is included because copies of a process, restored from one snapshot, draw the same UUIDs. */

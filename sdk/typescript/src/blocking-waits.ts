@@ -45,7 +45,7 @@ export class BlockingWaits {
       for (;;) {
         const route = this.#route;
         const next = await this.#open(route, call.interrupt, connection);
-        if (next instanceof Error) {
+        if (!(next instanceof Connection)) {
           await retries.pause(next, Infinity);
           continue;
         }

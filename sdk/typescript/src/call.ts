@@ -20,10 +20,14 @@ export class Call {
   /** The copies that were sent and not rejected. */
   #executions = 0;
   readonly #outstanding = new Map<Channel, Request>();
-  readonly #ended: { channel: Channel; result: unknown; sentAt: number }[] = [];
+  readonly #ended: { channel: Channel; outcome: Outcome; sentAt: number }[] = [];
   #wake: (() => void) | undefined;
 
-  constructor(readonly interrupt = new Interrupt()) {}
+  /** A reply that fails `isWellFormed` counts as a broken connection: the command may have been executed. */
+  constructor(
+    readonly interrupt = new Interrupt(),
+    readonly isWellFormed?: (reply: unknown) => boolean,
+  ) {}
 
   /** Whether a copy may have taken effect, or still may. An error reply to another does not change that. */
   get mayHaveExecuted(): boolean {
@@ -41,8 +45,8 @@ export class Call {
     this.interrupt.throwIfTriggered();
     if (this.#outstanding.has(channel)) return;
     let sentAt = Infinity;
-    const end = (result: unknown) => {
-      this.#ended.push({ channel, result, sentAt });
+    const end = (outcome: Outcome) => {
+      this.#ended.push({ channel, outcome, sentAt });
       this.#wake?.();
     };
     const request: Request = {
@@ -54,10 +58,19 @@ export class Call {
         return command();
       },
       onReply: (reply) => {
-        if (reply instanceof ServerError && reply.code !== "INDOUBT") this.#executions--;
-        end(reply);
+        if (reply instanceof ServerError) {
+          if (reply.code !== "INDOUBT") this.#executions--;
+          end({ failure: reply, channel });
+        } else if (this.isWellFormed?.(reply) === false) {
+          const failure = new Error(`malformed reply ${`${JSON.stringify(reply)}`.slice(0, 100)}`);
+          end({ failure, channel });
+          channel.close(failure);
+        } else {
+          end({ reply });
+        }
       },
-      onFailure: end,
+      // `instanceof Error` cannot tell a failure from a reply: under Jest, a socket's errors are not instances.
+      onFailure: (failure) => end({ failure, channel }),
     };
     this.#outstanding.set(channel, request);
     channel.submit(request);
@@ -84,13 +97,12 @@ export class Call {
     this.interrupt.throwIfTriggered();
     const ended = this.#ended.shift();
     if (!ended) return undefined;
-    const { channel, result, sentAt } = ended;
+    const { channel, outcome, sentAt } = ended;
     this.#outstanding.delete(channel);
     this.sentAt = sentAt;
-    if (!(result instanceof Error)) return { reply: result };
-    if (!isNodeFailure(result)) throw result;
-    this.failure = result;
-    return { failure: result, channel };
+    if (outcome.failure && !isNodeFailure(outcome.failure)) throw outcome.failure;
+    this.failure = outcome.failure ?? this.failure;
+    return outcome;
   }
 
   /** Withdraw the copies that have not been sent yet. A reply to another can still be used later. */

@@ -29,6 +29,7 @@ export interface Channel {
   submit(request: Request): void;
   /** Do not send the request, unless that has already happened. */
   withdraw(request: Request): void;
+  close(failure: Error): void;
 }
 
 export class Connection implements Channel {

@@ -9,7 +9,7 @@
 import { backoffMs, Call } from "./call.js";
 import { isLockGone, LockLostError } from "./errors.js";
 import type { Limits, Nodes } from "./nodes.js";
-import type { Command } from "./resp.js";
+import { type Command, field } from "./resp.js";
 import { Interrupt, now } from "./time.js";
 
 const MARGIN_FRACTION = 0.02;
@@ -58,6 +58,11 @@ export interface Grant {
 
 export function renewal({ name, owner, token, ttlMs }: Grant): Command {
   return ["LOCK.RENEW", name, owner, "VERSION", token, "TTL", ttlMs];
+}
+
+/** Return a call that only a reply with the grant's fencing token ends successfully. */
+export function renewalCall({ token }: Grant, interrupt: Interrupt): Call {
+  return new Call(interrupt, (reply) => field(reply, "version") === token);
 }
 
 export function renewalLimits(ttlMs: number): Limits {
@@ -196,7 +201,7 @@ export class HeldLock implements Lock {
   async #renew(): Promise<void> {
     const { ttlMs } = this.#grant;
     const limits = { ...renewalLimits(ttlMs), retryTimeoutMs: Infinity };
-    const call = new Call(this.#stopRenewal);
+    const call = renewalCall(this.#grant, this.#stopRenewal);
     this.#renewal = call;
     this.#setTimer(this.#deadline, () => this.#expire());
     while (this.#isHeld) {

@@ -15,6 +15,11 @@ export function encode(command: Command): string {
   return text;
 }
 
+/** Return a field of a reply, or undefined if the reply is not a map with that field. */
+export function field(reply: unknown, name: string): unknown {
+  return (reply as Record<string, unknown> | null | undefined)?.[name];
+}
+
 const INCOMPLETE = Symbol("incomplete");
 
 export class Decoder {

@@ -71,6 +71,10 @@ class WaitConnection implements Channel {
     this.connection.withdraw(inOrder);
   }
 
+  close(failure: Error): void {
+    this.connection.close(failure);
+  }
+
   /** Send a heartbeat, so that a hung node is detected, and keep the longest wait from timing out. */
   maintain(): void {
     const { connection } = this;

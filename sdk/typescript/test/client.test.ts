@@ -40,6 +40,7 @@ test("uncontended cycles send two commands each on one connection", async (t) =>
 
 test("options become arguments of LOCK.ACQUIRE", async (t) => {
   const { node, client } = await setUp(t);
+  node.script("LOCK.ACQUIRE", map({ status: "granted", version: 1, slot: 0 }));
   const options = { limit: 3, slot: true, priority: -1, delayMs: 5, atLeastMs: 6, metadata: { job: "x" } };
   await client.withLock("a", options, () => {});
   const words = (await node.received("LOCK.ACQUIRE")).slice(3).join(" ");
@@ -130,6 +131,33 @@ test("rejected client name is tolerated", async (t) => {
   node.script("CLIENT", "-NOPERM x\r\n");
   await client.withLock("a", () => {});
   assert.deepEqual(await node.received("CLIENT"), ["CLIENT", "SETNAME", "billing"]);
+});
+
+test("malformed reply does not grant", async (t) => {
+  const grant = map({ status: "granted", version: 7, slot: 1 });
+  for (const isOld of [false, true]) {
+    for (const reply of ["_\r\n", "+OK\r\n", GRANTED, map({ status: "granted", slot: 1 })]) {
+      const { node, client } = await setUp(t);
+      node.isOld = isOld;
+      node.script("LOCK.ACQUIRE", reply, rejection("held"), reply, grant);
+      const got = await client.withLock("a", { ...LONG, limit: 2, slot: true }, (l) => [l.token, l.slot]);
+      assert.deepEqual(got, [7, 1]);
+    }
+  }
+});
+
+test("malformed reply does not renew", async (t) => {
+  const advance = controlClock(t);
+  const oldGrant = () => {
+    advance(LONG.ttlMs / 2);
+    return map({ status: "granted", version: 1 });
+  };
+  for (const reply of ["_\r\n", "+OK\r\n", OK, map({}), map({ version: 7 })]) {
+    const { node, client } = await setUp(t);
+    node.script("LOCK.ACQUIRE", oldGrant, GRANTED);
+    node.script("LOCK.RENEW", reply, "-NOTHELD x\r\n");
+    assert.equal(await client.withLock("a", LONG, (lock) => lock.token), TOKEN);
+  }
 });
 
 // --- canceling

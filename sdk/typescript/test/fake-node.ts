@@ -18,6 +18,7 @@ export function map(fields: Record<string, string | number>): string {
 
 export const TOKEN = Number.MAX_SAFE_INTEGER;
 export const GRANTED = map({ status: "granted", version: TOKEN });
+export const RENEWED = map({ version: TOKEN });
 export const OK = ":1\r\n";
 
 export function rejection(status: "held" | "timeout", retryAfterMs = 40): string {
@@ -45,7 +46,10 @@ export class FakeNode {
   isHung = false;
   readonly sockets: Socket[] = [];
   readonly #commands: string[][] = [];
-  readonly #scripts = new Map<string, (Handler | string | null)[]>([["LOCK.ACQUIRE", [GRANTED]]]);
+  readonly #scripts = new Map<string, (Handler | string | null)[]>([
+    ["LOCK.ACQUIRE", [GRANTED]],
+    ["LOCK.RENEW", [(command) => map({ version: Number(option(command, "VERSION")) })]],
+  ]);
   readonly #events = new EventEmitter();
 
   static async start(t: TestContext): Promise<FakeNode> {

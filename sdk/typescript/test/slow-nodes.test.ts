@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Client } from "../src/index.js";
-import { delayed, FakeNode, GRANTED, map, OK, setUp, skewClock } from "./fake-node.js";
+import { delayed, FakeNode, GRANTED, map, RENEWED, setUp, skewClock } from "./fake-node.js";
 
 const LONG = { ttlMs: 600_000 };
 
@@ -13,7 +13,7 @@ test("late reply to a renewal counts, from the time that it was sent", async (t)
   const lock = await client.acquire("a", { ttlMs: 9_000 });
   await node.received("LOCK.RENEW", 2); // at 3 s, and on a second connection at 4.5 s
   const closed = new Promise((resolve) => node.sockets[0]?.on("close", resolve));
-  late.send(OK);
+  late.send(RENEWED);
   await closed;
   advance(4_500); // past the grant's deadline
   lock.throwIfLost();
@@ -70,7 +70,7 @@ test("grant whose first renewal is answered too late is canceled, and never retu
     return reply;
   };
   node.script("LOCK.ACQUIRE", late(map({ status: "granted", version: 1 })), GRANTED);
-  node.script("LOCK.RENEW", late(OK));
+  node.script("LOCK.RENEW", late(map({ version: 1 })));
   assert.notEqual(await client.withLock("a", LONG, (lock) => lock.token), 1);
   assert.equal(node.commands("LOCK.CANCEL").length, 1);
 });

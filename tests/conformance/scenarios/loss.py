@@ -143,6 +143,35 @@ def lost_replies(trial: Trial) -> None:
 
 
 @scenario()
+def malformed_grant(trial: Trial) -> None:
+    for substitute in (("GET", "missing"), ("PING",), ("EXISTS", "missing")):
+        rule = trial.proxy.replace("LOCK.ACQUIRE", substitute, once=True)
+    holder = hold(trial)
+    assert rule.matches
+    expect_held(trial, holder)
+    finish(holder)
+    trial.expect_free()
+
+
+@scenario()
+def malformed_renewal(trial: Trial) -> None:
+    other = (f"{trial.lock}/other", "other")
+    trial.send("LOCK.ACQUIRE", *other, "TTL", 0)
+    holders = []
+    for substitute in (("GET", "missing"), ("PING",), ("LOCK.RENEW", *other)):
+        proxy = trial.new_proxy()
+        # Without notifications, only the local deadline can reveal the loss.
+        for command in ("LOCK.WATCH", "LOCK.CHECK"):
+            proxy.replace(command, ("UNKNOWN",))
+        name = f"{trial.lock}/{substitute[0]}"
+        holder = hold(trial, trial.driver([proxy.port]), name=name, ttl_s=SHORT_TTL_S)
+        holders.append((holder, proxy.replace("LOCK.RENEW", substitute)))
+    for holder, rule in holders:
+        expect_loss(holder)
+        assert len(rule.matches) > 1, f"no retry after the reply to {rule.substitute}"
+
+
+@scenario()
 def renewal_races_release(trial: Trial) -> None:
     ttl_s = 18
     holder = hold(trial, ttl_s=ttl_s)
