@@ -938,7 +938,8 @@ class LockTable(Store):
         terms = hold.terms and confirmed(hold.terms)
         if sequence:
             terms = replace(terms or DEFAULT_TERMS, renewal_sequence=sequence)
-        after = renewed(hold, self.now, deadline_ms, ttl_ms, hold.metadata, terms, self.sender)
+        used = ties.used_by_sender(self, hold)
+        after = renewed(used, self.now, deadline_ms, ttl_ms, hold.metadata, terms, self.sender)
         self.put_hold(name, lock, hold, after)
         self.totals.renewals += 1
         self.add_event("renewed", name, hold.owner, hold.version)
@@ -946,7 +947,7 @@ class LockTable(Store):
 
     def renew_plain(self, slot: Slot, name: LockName, lock: Lock, ttl_ms: int) -> int:
         """Renew the hold of a plain lock. This is the fast path of `set_ttl`."""
-        hold = lock.holds[0]
+        hold = ties.used_by_sender(self, lock.holds[0])
         if ttl_ms == KEEP_TTL:
             ttl_ms = hold.ttl_ms
         deadline_ms = self.deadline_after(ttl_ms)

@@ -146,6 +146,8 @@ class ModelHold:
     """The acquires and releases that determine `count`, without the canceled ones."""
     connection: bytes = b""
     """The address of the last command that acquired or renewed it; empty if unknown."""
+    relying: set[bytes] = field(default_factory=set)
+    """The addresses of all such commands whose replies may have arrived, from RELEASE_0_8 on."""
     tied_by: bytes | None = None
     """The address of the acquire that last tied it, if that had a REQUEST ID."""
     is_kept: bool = False
@@ -589,9 +591,15 @@ class Model:
                 hold.client = hold.client or options.client
                 if options.client not in hold.clients():
                     hold.copies.append(options.client)
-            self.heard(hold, AcquireOptions())
-            hold.connection = self.connection() or hold.connection
+            self.used(hold, AcquireOptions())
         return answer.outcome
+
+    def used(self, hold: ModelHold, options: AcquireOptions) -> None:
+        """Note that the current command acquires or renews a hold."""
+        if self.level >= levels.RELEASE_0_8 and not hold.claim:
+            hold.relying |= {hold.connection, self.connection()}
+        self.heard(hold, options)
+        hold.connection = self.connection() or hold.connection
 
     def connection(self) -> bytes:
         """Return the address of the current command's client; empty if it is unknown."""
@@ -610,6 +618,7 @@ class Model:
             self.keep_if_tied_elsewhere(hold)
         elif operation.request and not hold.clients() and not hold.claim:
             hold.is_kept |= not b"" != hold.connection == self.connection()
+            hold.is_kept |= bool(hold.relying - {self.connection()})
         if options.on_close and not hold.is_kept:
             hold.tied_by = self.connection() if operation.request else None
         delay = options.delay_ms
@@ -962,8 +971,7 @@ class Model:
     def extend(self, hold: ModelHold, operation: Acquire | AcquireAll) -> None:
         options, ttl = operation.options or AcquireOptions(), operation.ttl_ms
         is_current = self.level >= levels.RELEASE_0_7
-        self.heard(hold, self.harmless_options(hold, operation) if is_current else options)
-        hold.connection = self.connection() or hold.connection
+        self.used(hold, self.harmless_options(hold, operation) if is_current else options)
         hold.count += options.reentrant
         hold.history.append(Use("reenter" if options.reentrant else "rely"))
         if self.level >= levels.RELEASE_0_7:
@@ -993,8 +1001,7 @@ class Model:
                 use.request = None
 
     def renew(self, hold: ModelHold, ttl: int) -> int:
-        self.heard(hold, AcquireOptions())
-        hold.connection = self.connection() or hold.connection
+        self.used(hold, AcquireOptions())
         self.tell("renewed", hold.name, hold.owner, hold.version)
         return self.set_ttl(hold, ttl)
 

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Annotated, TypeAlias
 
 import msgspec
 from msgspec import Meta
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from resplock import limits
 from resplock.limits import INTEGER_MAX, OWNER_BYTES_MAX, OWNER_QUOTED_BYTES_MAX
@@ -164,6 +164,11 @@ class Hold(msgspec.Struct, frozen=True, gc=False, array_like=True):
     sender: bytes = b""
 
     @property
+    def has_other_connections(self) -> bool:
+        """Always false, except in a `MultiConnectionHold`."""
+        return False
+
+    @property
     def ends_ms(self) -> int:
         """The earlier of the TTL deadline and the claim deadline; 0 if the hold has neither."""
         terms = self.terms
@@ -217,6 +222,21 @@ class Hold(msgspec.Struct, frozen=True, gc=False, array_like=True):
         return memory.hold_bytes(self)
 
 
+class MultiConnectionHold(Hold, frozen=True, gc=False, array_like=True):
+    """A hold that another connection than its sender's relies on; see `locks.ties`. Added in format 7.
+
+    A field of `Hold` would enlarge every lock, and one of `HoldTerms` would take the locks of connection
+    pools off the fast paths. This is also the decoding schema for a `Hold`, which leaves the field false.
+    """
+
+    has_other_connections: bool = False
+
+
+def with_other_connections(hold: Hold) -> Hold:
+    """Return a `Hold` as a `MultiConnectionHold`."""
+    return MultiConnectionHold(*(*astuple(hold), True))
+
+
 def new_hold(
     now: EntryTime,
     owner: bytes,
@@ -247,7 +267,7 @@ def renewed(
 
     sender: the renewing client, if its command names the owner.
     """
-    return Hold(
+    after = Hold(
         hold.owner,
         hold.version,
         deadline_ms,
@@ -259,6 +279,7 @@ def renewed(
         terms,
         sender or hold.sender,
     )
+    return after if type(hold) is Hold else with_other_connections(after)
 
 
 def with_oldest_element(hold: Hold, owner: bytes, version: int) -> Hold:
@@ -325,7 +346,7 @@ if TYPE_CHECKING:  # At run time, a long tuple is replaced by a `hold_index.Hold
     CooldownHolds: TypeAlias = Sequence[CooldownHold]
     SemaphoreSlots: TypeAlias = Sequence[int]
 else:  # The types that msgspec decodes.
-    Holds = tuple[Hold, ...]
+    Holds = tuple[MultiConnectionHold, ...]
     CooldownHolds = tuple[CooldownHold, ...]
     SemaphoreSlots = tuple[Natural, ...]
 

@@ -366,7 +366,8 @@ def _extended(store: Store, hold: Hold, operation: Acquisition) -> Hold:
         if operation.request:
             options = replace(options, delay_ms=_longest_delay_ms(hold, operation, ttl_ms))
     terms = renewed_terms(terms, options, counts_reentry=True)
-    return renewed(hold, store.now, deadline_ms, ttl_ms, metadata, terms, store.sender)
+    used = ties.used_by_sender(store, hold)
+    return renewed(used, store.now, deadline_ms, ttl_ms, metadata, terms, store.sender)
 
 
 def _longest_delay_ms(hold: Hold, operation: Acquisition, ttl_ms: int) -> int:
@@ -412,12 +413,15 @@ def reissue(
     if options.on_close:
         connection = ties.connection(store.sender) if operation.request else 0
         terms = replace(terms, client=options.client, request_connection=connection)
-    new = replace(
-        extended,
-        version=version,
-        acquired_ms=store.clock_ms,
-        acquired_at=store.now.unix_ms,
-        terms=terms_or_none(terms),
+    new = new_hold(
+        store.now,
+        hold.owner,
+        version,
+        extended.deadline_ms,
+        extended.ttl_ms,
+        extended.metadata,
+        terms_or_none(terms),
+        extended.sender,
     )
     store.reissue_hold(name, lock, hold, new)
     return _granted_reply(
@@ -470,10 +474,11 @@ def confirm_hold(store: Store, name: LockName, hold: Hold, options: AcquireOptio
         terms = renewed_terms(terms, options, counts_reentry=False)
     elif terms is not None:
         terms = confirmed(ties.after_repeat(terms, options, store.sender))
-    if terms != hold.terms or sender != hold.sender:
+    after = replace(ties.used_by_sender(store, hold), terms=terms, sender=sender)
+    if after != hold:
         lock = store.locks.get(name)
         assert lock is not None, "hold belongs to a nonexistent lock"
-        store.put_hold(name, lock, hold, replace(hold, terms=terms, sender=sender))
+        store.put_hold(name, lock, hold, after)
 
 
 def renewed_terms(

@@ -10,12 +10,18 @@ machine cannot tell it from a live command, so no command may simply take the ti
   without ONCLOSE RELEASE. Closing that connection would tell its client nothing. Whichever of the two comes
   first, the hold is left untied (`HoldTerms.is_kept`), and lasts for its TTL. The commands of one connection
   arrive in order, so they can still mix both kinds.
+- A hold stores only its latest sender. From RELEASE_0_8 on, it therefore also records whether any other
+  connection has acquired or renewed it (`Hold.has_other_connections`).
 
 A waiter from LOCK.ENQUEUE collects connections in the same way (`QueueEntry.copy_clients`), and passes them
 on to its hold. A blocked waiter needs none, because a command that loses its waiter gets an error.
 
-Invariant: a disconnect releases a hold only after every connection that was granted it with ONCLOSE RELEASE
-has closed.
+Invariants:
+
+- A disconnect releases a hold only after every connection that was granted it with ONCLOSE RELEASE has
+  closed.
+- From RELEASE_0_8 on, an acquire with REQUEST ties an untied hold only if no other connection has acquired or
+  renewed it. Every command that replaces a hold's sender calls `used_by_sender` first.
 """
 
 from __future__ import annotations
@@ -24,10 +30,18 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from resplock import limits
+from resplock import levels, limits
 from resplock.operations import AcquireOptions, Busy, ClientId
-from resplock.state.components.records import DEFAULT_TERMS, Hold, HoldTerms, Mode, QueueEntry
+from resplock.state.components.records import (
+    DEFAULT_TERMS,
+    Hold,
+    HoldTerms,
+    Mode,
+    QueueEntry,
+    with_other_connections,
+)
 from resplock.state.components.reply_cache import connection_key
+from resplock.state.store import Store
 
 TOO_MANY_TIES: Final = Busy(
     f"ONCLOSE RELEASE can tie a holder to {limits.ONCLOSE_CLIENTS_PER_HOLD} open connections, or to "
@@ -49,6 +63,24 @@ def _is_same(known: int, sender: bytes) -> bool:
     return known != _UNKNOWN_CONNECTION and known == connection(sender)
 
 
+def _is_relied_on_elsewhere(hold: Hold, sender: bytes) -> bool:
+    """Return whether a hold is untied, and another connection than `sender`'s may rely on it."""
+    terms = hold.terms
+    # No client has been told of an unclaimed grant, so none relies on it.
+    if terms is not None and (terms.clients or terms.claim_deadline_ms):
+        return False
+    return hold.has_other_connections or not _is_same(connection(hold.sender), sender)
+
+
+def used_by_sender(store: Store, hold: Hold) -> Hold:
+    """Return a hold that the current command acquires again or renews, before its sender is replaced."""
+    if hold.sender == store.sender or store.feature_level < levels.RELEASE_0_8:
+        return hold
+    if hold.has_other_connections or not _is_relied_on_elsewhere(hold, store.sender):
+        return hold
+    return with_other_connections(hold)
+
+
 def after_acquire(hold: Hold, options: AcquireOptions, request: bytes, sender: bytes) -> HoldTerms:
     """Return a hold's terms with the ties that it has after its owner's new acquire."""
     terms = hold.terms or DEFAULT_TERMS
@@ -56,13 +88,10 @@ def after_acquire(hold: Hold, options: AcquireOptions, request: bytes, sender: b
         return _after_untied_grant(terms, sender)
     if terms.is_kept:
         return terms
-    if (
-        not request
-    ):  # such a command cannot be retried or canceled safely, so it is taken at its word
+    # Such a command cannot be retried or canceled safely, so it is taken at its word.
+    if not request:
         return replace(moved(terms, options.client), request_connection=0)
-    # No client has been told of an unclaimed grant, so none relies on it.
-    is_untied = not terms.clients and not terms.claim_deadline_ms
-    if is_untied and not _is_same(connection(hold.sender), sender):
+    if _is_relied_on_elsewhere(hold, sender):
         return replace(terms, is_kept=True)
     return replace(moved(terms, options.client), request_connection=connection(sender))
 

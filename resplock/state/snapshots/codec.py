@@ -30,6 +30,7 @@ from resplock.state.components.records import (
     Hold,
     Lock,
     SnapshotHeader,
+    with_other_connections,
 )
 from resplock.state.containers.interning import Interner
 from resplock.state.containers.slotmap import FrozenView
@@ -59,7 +60,8 @@ from resplock.state.snapshots.frozen_table import FrozenTable
 from resplock.state.table import LockTable
 from resplock.types import LockName
 
-FORMAT = 6
+FORMAT = 7
+_FORMAT_0_7 = 6
 _FORMAT_0_6 = 5
 _FORMAT_0_5 = 4
 _FORMAT_0_4 = 3
@@ -156,8 +158,10 @@ class TableSnapshot:
 
 def _format_at(level: int) -> int:
     """Return the snapshot format version for a feature level."""
-    if level >= levels.RELEASE_0_7:
+    if level >= levels.RELEASE_0_8:
         return FORMAT
+    if level >= levels.RELEASE_0_7:
+        return _FORMAT_0_7
     if level >= levels.RELEASE_0_6:
         return _FORMAT_0_6
     if level >= levels.RELEASE_0_5:
@@ -346,7 +350,7 @@ def intern_lock(lock: Any, interner: Interner) -> Lock:
 
 
 def _intern_hold(hold: Any, interner: Interner) -> Any:
-    return Hold(
+    interned = Hold(
         interner.intern_owner(hold.owner),
         hold.version,
         hold.deadline_ms,
@@ -358,6 +362,7 @@ def _intern_hold(hold: Any, interner: Interner) -> Any:
         hold.terms,
         interner.intern(hold.sender),
     )
+    return with_other_connections(interned) if hold.has_other_connections else interned
 
 
 def _records(view: FrozenView[Record]) -> Iterator[tuple[LockName, Record]]:

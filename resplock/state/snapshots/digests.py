@@ -152,7 +152,7 @@ class TableDigest:
 
 def _lock_digest(name: LockName, lock: Lock) -> bytes:
     """Return the digest of a lock, with a fast path for plain locks."""
-    if lock.extra is None:
+    if lock.extra is None and type(lock.holds[0]) is Hold:
         hold = lock.holds[0]
         encoded = _encode(
             (

@@ -51,12 +51,7 @@ def former_connection_stays_open(patch: Patch) -> None:
 @mutant_with(**MIXED_OPTIONS)
 def abandoned_request_ties_untied_hold(patch: Patch) -> None:
     """I65: the disconnect of a late request's connection ends a hold that never asked for ONCLOSE."""
-    real = ties.after_acquire
-
-    def after_acquire(hold, options, request, sender):
-        return real(replace(hold, sender=sender), options, request, sender)
-
-    patch.setattr(ties, "after_acquire", after_acquire)
+    patch.setattr(ties, "_is_relied_on_elsewhere", lambda hold, sender: False)
 
 
 @mutant_with(**MIXED_OPTIONS)

@@ -8,6 +8,7 @@ from resplock import levels, limits
 from resplock import operations as ops
 from resplock.state import snapshots
 from resplock.state.components.memory import OUT_OF_MEMORY
+from resplock.state.snapshots.digests import TableDigest
 from tests.state.harness import A, B, State, client
 from tests.state.twin import image
 
@@ -157,6 +158,37 @@ def test_abandoned_onclose_request_does_not_end_untied_hold(level, owner, is_lat
     send(state, DEAD, tied(DEAD, b"another"))
     state.run(close(DEAD))
     assert state.owner() == owner
+
+
+FIRST = ops.Acquire(A, b"me", 5000, b"first")
+USES = [ops.Renew(A, b"me"), ops.Renew(A, b"me", sequence=1), ops.KeepAlive(b"me"), UNTIED, FIRST]
+
+
+@pytest.mark.parametrize("use", USES, ids=["renew", "sequence", "keepalive", "acquire", "repeat"])
+@pytest.mark.parametrize(("holder", "owner"), [(LIVE, b"me"), (DEAD, None)], ids=["other", "same"])
+def test_renewal_does_not_let_request_tie_another_connections_hold(state, use, holder, owner):
+    send(state, holder, FIRST)
+    for operation in (use, ops.Expire(A, 9000), use, tied(DEAD)):
+        send(state, DEAD, operation)
+        state.table = snapshots.restore(iter(image(state.table)))
+    state.run(close(DEAD))
+    assert state.owner() == owner
+
+
+def test_renewal_on_another_connection_keeps_lock_plain_but_changes_its_digest():
+    def after_renewal(holder: ops.ClientId) -> tuple[int, list[int]]:
+        state = State()
+        send(state, holder, UNTIED)
+        send(state, LIVE, ops.Renew(A, b"me"))
+        assert state.table.locks.get(A).extra is None
+        digest = TableDigest(state.table)
+        while digest.step():
+            pass
+        return state.table.memory.used_bytes, digest.buckets
+
+    (size, digest), (other_size, other_digest) = map(after_renewal, (LIVE, DEAD))
+    assert size == other_size
+    assert digest != other_digest
 
 
 @pytest.mark.parametrize("order", [1, -1])
