@@ -44,6 +44,7 @@ from resplock.state.components.records import (
     Lock,
     Mode,
     confirmed,
+    longer_time,
     plain_lock,
     renewed,
 )
@@ -78,6 +79,11 @@ _LOCK: Final = Lock
 
 def _no_op(_: ops.Operation, __: int) -> ops.Done:
     return _DONE
+
+
+def is_superseded(hold: Hold, sequence: int) -> bool:
+    """Return whether a renewal with this SEQUENCE (0 for none) may predate one that the owner relies on."""
+    return hold.terms is not None and hold.terms.renewal_sequence >= max(sequence, 1)
 
 
 class LockTable(Store):
@@ -657,8 +663,8 @@ class LockTable(Store):
         if hold.terms is None:
             if sequence and not self.memory.has_room_to_continue(TERMS_OVERHEAD):
                 return OUT_OF_MEMORY
-        elif hold.terms.renewal_sequence >= max(sequence, 1):
-            # This may be a copy from before an extension that the owner relies on.
+        elif self.feature_level < levels.RELEASE_0_8 and is_superseded(hold, sequence):
+            # Later levels leave this to `set_ttl`, which also covers LOCK.KEEPALIVE and the stored TTL.
             ttl_ms, sequence = self._ttl_without_shortening(hold, ttl_ms), 0
         ttl_ms = self.set_ttl(operation.name, lock, hold, ttl_ms, sequence)
         return ops.Renewed(hold.version, ttl_ms)
@@ -927,13 +933,18 @@ class LockTable(Store):
     def set_ttl(
         self, name: LockName, lock: Lock, hold: Hold, ttl_ms: int, sequence: int = 0
     ) -> int:
-        """Set a hold to expire `ttl_ms` from now, and return the TTL. KEEP_TTL reuses the hold's TTL.
+        """Set a hold to expire `ttl_ms` from now, and return its time left. KEEP_TTL reuses the hold's TTL.
 
-        sequence: the hold's new `renewal_sequence`, or 0 to keep the current one.
+        sequence: the renewal's SEQUENCE, or 0. A superseded renewal shortens neither the hold nor its stored
+        TTL, which renewals without TTL and the lock-delay of a semaphore slot use.
         """
         if ttl_ms == KEEP_TTL:
             ttl_ms = hold.ttl_ms
-        deadline_ms = self.deadline_after(ttl_ms)
+        left_ms = ttl_ms
+        if self.feature_level >= levels.RELEASE_0_8 and is_superseded(hold, sequence):
+            left_ms = self._ttl_without_shortening(hold, ttl_ms)
+            ttl_ms, sequence = longer_time(ttl_ms, hold.ttl_ms), 0
+        deadline_ms = self.deadline_after(left_ms)
         # A renewal shows that the owner knows of the grant, which clears any claim deadline.
         terms = hold.terms and confirmed(hold.terms)
         if sequence:
@@ -943,7 +954,7 @@ class LockTable(Store):
         self.put_hold(name, lock, hold, after)
         self.totals.renewals += 1
         self.add_event("renewed", name, hold.owner, hold.version)
-        return ttl_ms
+        return left_ms
 
     def renew_plain(self, slot: Slot, name: LockName, lock: Lock, ttl_ms: int) -> int:
         """Renew the hold of a plain lock. This is the fast path of `set_ttl`."""

@@ -150,6 +150,8 @@ class ModelHold:
     """The addresses of all such commands whose replies may have arrived, from RELEASE_0_8 on."""
     tied_by: bytes | None = None
     """The address of the acquire that last tied it, if that had a REQUEST ID."""
+    sequence: int = 0
+    """The highest SEQUENCE of its renewals."""
     is_kept: bool = False
     """Whether another connection relies on it without a tie."""
 
@@ -412,7 +414,7 @@ class Model:
                 hold = self.hold_for(operation)
                 if not isinstance(hold, ModelHold):
                     return hold
-                return Renewed(hold.version, self.renew(hold, operation.ttl_ms))
+                return Renewed(hold.version, self.renew(hold, operation))
             case KeepAlive():
                 return self.keep_alive(operation)
             case Break():
@@ -627,11 +629,18 @@ class Model:
         elif operation.request:
             before, asked = (ttl or limits.TTL_MS_DEFAULT for ttl in (hold.ttl, operation.ttl_ms))
             longest = max(hold.delay or before, delay or asked)
-            default = asked if self.is_extended_by(hold, operation.ttl_ms) else before
+            default = self.ttl_after(hold, operation) or limits.TTL_MS_DEFAULT
             delay = longest if hold.delay or delay or longest != default else 0
         return structs.replace(
             options, on_close=options.on_close and not hold.is_kept, delay_ms=delay
         )
+
+    def ttl_after(self, hold: ModelHold, operation: Acquire | AcquireAll) -> int:
+        """Return the TTL that renewals reuse after a holder's acquire."""
+        if not self.is_extended_by(hold, operation.ttl_ms):
+            return hold.ttl
+        may_be_late = operation.request and self.level >= levels.RELEASE_0_8  # I68
+        return longer(hold.ttl, operation.ttl_ms) if may_be_late else operation.ttl_ms
 
     def is_extended_by(self, hold: ModelHold, ttl: int) -> bool:
         return bool(hold.deadline) and (not ttl or self.now + ttl >= hold.deadline)
@@ -984,7 +993,7 @@ class Model:
             for use in hold.history:
                 use.request = use.request if use.request and use.request.adds else None
         if self.is_extended_by(hold, ttl):
-            self.set_ttl(hold, ttl)
+            hold.ttl, hold.deadline = self.ttl_after(hold, operation), ttl and self.now + ttl
         hold.metadata = operation.metadata or hold.metadata
         self.tell("renewed", hold.name, hold.owner, hold.version)
 
@@ -1000,10 +1009,18 @@ class Model:
             for use in hold.history[: recorded[1] + 1]:
                 use.request = None
 
-    def renew(self, hold: ModelHold, ttl: int) -> int:
+    def renew(self, hold: ModelHold, operation: Renew | KeepAlive) -> int:
         self.used(hold, AcquireOptions())
         self.tell("renewed", hold.name, hold.owner, hold.version)
-        return self.set_ttl(hold, ttl)
+        ttl = hold.ttl if operation.ttl_ms == KEEP_TTL else operation.ttl_ms
+        sequence, is_current = getattr(operation, "sequence", 0), self.level >= levels.RELEASE_0_8
+        is_ordered = hold.sequence and (is_current or isinstance(operation, Renew))
+        if not is_ordered or sequence > hold.sequence:
+            hold.sequence = sequence or hold.sequence
+            return self.set_ttl(hold, ttl)
+        kept, left = longer(hold.ttl, ttl), self.set_ttl(hold, longer(self.left(hold), ttl))
+        hold.ttl = kept if is_current else left  # I68
+        return left
 
     def set_ttl(self, hold: ModelHold, ttl: int) -> int:
         if ttl == KEEP_TTL:
@@ -1081,7 +1098,7 @@ class Model:
         for name in sorted({hold.name for hold in self.holds if hold.owner == operation.owner}):
             self.settle(name)
             if hold := self.hold_of(name, operation.owner):
-                self.renew(hold, operation.ttl_ms)
+                self.renew(hold, operation)
                 mine.append(hold)
         self.settle(*[name for name, _ in operation.versions])
         kept = {(hold.name, hold.version) for hold in self.holds if hold.owner == operation.owner}
@@ -1301,6 +1318,10 @@ def names_of(operation: Acquire | AcquireAll) -> tuple[LockName, ...]:
     if isinstance(operation, Acquire):
         return (operation.name,)
     return tuple(dict.fromkeys(operation.names))
+
+
+def longer(*ttls: int) -> int:
+    return 0 if 0 in ttls else max(ttls)
 
 
 def has_too_many(clients: list[ClientId], mode: str, options: AcquireOptions) -> bool:

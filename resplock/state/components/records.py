@@ -667,6 +667,11 @@ def earlier_deadline(one_ms: int, other_ms: int) -> int:
     return min(one_ms, other_ms) if one_ms and other_ms else one_ms or other_ms
 
 
+def longer_time(one_ms: int, other_ms: int) -> int:
+    """Return the longer of two TTLs, or the later of two deadlines, where 0 means never."""
+    return max(one_ms, other_ms) if one_ms and other_ms else 0
+
+
 class QueueEntry(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """A waiter: an owner's entry in the queue of one lock, or of several locks that it acquires atomically.
 

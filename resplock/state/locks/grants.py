@@ -40,6 +40,7 @@ from resplock.state.components.records import (
     Reacquisition,
     confirmed,
     hold_kind,
+    longer_time,
     mode_of,
     new_hold,
     next_free_slot,
@@ -358,6 +359,9 @@ def _extended(store: Store, hold: Hold, operation: Acquisition) -> Hold:
     # Keep the later deadline, where 0 means never.
     if deadline_ms and (not hold.deadline_ms or deadline_ms < hold.deadline_ms):
         ttl_ms, deadline_ms = hold.ttl_ms, hold.deadline_ms
+    if operation.request and store.feature_level >= levels.RELEASE_0_8:
+        # The request may have been abandoned, and the owner's renewals without TTL reuse this value.
+        ttl_ms = longer_time(ttl_ms, hold.ttl_ms)
     metadata = operation.metadata or hold.metadata
     terms = hold.terms
     if store.feature_level >= levels.RELEASE_0_7 and (terms is not None or options.on_close):

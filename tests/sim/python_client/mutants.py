@@ -107,7 +107,7 @@ def unanswered_confirmation_is_forgotten(patch: Patch) -> None:
 @mutant("lock", "copy-late:LOCK.RENEW:2")
 def renewal_without_sequence_shortens_extended_hold(patch: Patch) -> None:
     """The server orders only the renewals that have a SEQUENCE."""
-    edit_source(patch, LockTable._renew_slow_path, ">= max(sequence, 1)", ">= sequence > 0")
+    edit_source(patch, LockTable.set_ttl, "is_superseded(", "sequence and is_superseded(")
 
 
 @mutant("two-objects", "pause:after LOCK.RENEW:4")

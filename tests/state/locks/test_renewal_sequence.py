@@ -49,6 +49,38 @@ def test_earlier_renewal_still_extends(state, ttl_ms):
     assert ttl_after(state, renew(SHORT_MS, 5), renew(ttl_ms)) == ttl_ms
 
 
+def test_late_keepalive_does_not_undo_extension(state):
+    state.run(renew(LONG_MS, 5), ops.KeepAlive(b"me", SHORT_MS))
+    assert state.table.locks.get(A).holds[0].deadline_ms == state.now + LONG_MS
+
+
+@pytest.mark.parametrize("left_ms", [SHORT_MS // 2, 2 * SHORT_MS])
+@pytest.mark.parametrize(
+    "late", [renew(SHORT_MS), renew(SHORT_MS, 4), ops.KeepAlive(b"me", SHORT_MS)]
+)
+def test_late_renewal_does_not_lower_stored_ttl(state, late, left_ms):
+    state.run(renew(LONG_MS, 5))
+    state.run(late, after=LONG_MS - left_ms)
+    assert ttl_after(state, renew(ops.KEEP_TTL)) == LONG_MS
+
+
+@pytest.mark.parametrize(("request_id", "ttl_ms"), [(b"r", LONG_MS), (b"", SHORT_MS)])
+def test_request_does_not_lower_stored_ttl(request_id, ttl_ms):
+    state = State()
+    state.run(ops.Acquire(A, b"me", LONG_MS))
+    [late] = state.run(ops.Acquire(A, b"me", SHORT_MS, request_id), after=LONG_MS - 1)
+    assert late.ttl_ms == SHORT_MS
+    assert ttl_after(state, renew(ops.KEEP_TTL)) == ttl_ms
+
+
+def test_late_renewal_does_not_shorten_lock_delay_of_slot():
+    state, slot = State(), ops.ExtendedOptions(limit=1, wants_slot=True)
+    state.run(ops.AcquireExtended(A, b"me", SHORT_MS, options=slot), renew(LONG_MS, 5))
+    state.run(renew(SHORT_MS), after=LONG_MS - SHORT_MS)
+    [held] = state.run(ops.AcquireExtended(A, b"you", options=slot), after=SHORT_MS)
+    assert held.ttl_ms == LONG_MS
+
+
 def test_higher_sequence_shortens(state):
     assert ttl_after(state, renew(LONG_MS, 5), renew(SHORT_MS, 6)) == SHORT_MS
 
