@@ -233,6 +233,10 @@ class Store:
         """Return the `CachedReply.connection` for a request from this sender."""
         return connection_key(sender) if self.feature_level >= levels.RELEASE_0_7 else 0
 
+    def is_request_queued(self, owner: bytes, request: bytes) -> bool:
+        """Return whether a REQUEST ID belongs to a waiter, so that only the wait's end may cache a reply."""
+        return self.feature_level >= levels.RELEASE_0_8 and self.queues.has_request(owner, request)
+
     # --- mutations --------------------------------------------------------------------------------
 
     def savepoint(self) -> Savepoint | None:

@@ -50,7 +50,15 @@ from resplock.state.components.records import (
 )
 from resplock.state.containers.run_sort import IncrementalSort
 from resplock.state.locks import acquire, authorization, cancellation, disconnects, releases, ties
-from resplock.state.locks.grants import NO_OPTIONS, can_be_granted, confirm_hold, extend, names_of
+from resplock.state.locks.grants import (
+    NO_OPTIONS,
+    can_be_granted,
+    confirm_hold,
+    conflicting_options_error,
+    extend,
+    names_of,
+    slot_beyond_limit_error,
+)
 from resplock.state.locks.handoffs import promote_deferred
 from resplock.state.redis import (
     blocking_pops,
@@ -415,6 +423,7 @@ class LockTable(Store):
                 lock is not None
                 or operation.options is not None
                 or self.reply_cache.get(owner, request) is not None
+                or self.is_request_queued(owner, request)
             ):
                 return self.acquire_idempotently(operation, index)
             # A new request for a free lock, as from the official clients.
@@ -452,16 +461,22 @@ class LockTable(Store):
         Overdue waits end first, because one of them may belong to this ID and determine its reply.
         """
         owner, request, names = operation.owner, operation.request, names_of(operation)
-        acquire.expire_and_find_waiter(self, names, owner, index)
+        waiter = acquire.expire_and_find_waiter(self, names, owner, index)
         cached = self.reply_cache.get(owner, request)
         if cached is not None:
             return self.replay_cached_reply(cached, operation, index)
+        is_own_wait = waiter is not None and waiter.request == request
+        if not is_own_wait and self.is_request_queued(owner, request):
+            return cancellation.REQUEST_REUSED
         was_held = self.owners.has(owner, names[0])
         if operation.options is None and isinstance(operation, Acquire) and not was_held:
             outcome = self.acquire(replace(operation, request=b""), index)  # cannot queue
         else:
             outcome = acquire.acquire_or_queue(self, operation, index)
         if isinstance(outcome, NOT_FINAL):
+            return outcome
+        # A copy without WAIT is rejected, but leaves the waiter, whose outcome is the final reply.
+        if isinstance(outcome, (Held, ops.Rejected)) and self.is_request_queued(owner, request):
             return outcome
         # Removing a waiter may have granted the owner another lock under the same REQUEST ID.
         if self.reply_cache.get(owner, request) is None:
@@ -500,7 +515,7 @@ class LockTable(Store):
         """Return the cached reply to a repeated REQUEST ID.
 
         If the reply was a grant, claim the hold, or return `Lost` if the hold has ended. An ID that was used
-        for other locks is rejected, so that their grant cannot be mistaken for a grant of these locks.
+        for other locks or in another mode is rejected, so that its grant cannot be mistaken for this one.
 
         If only some locks of a LOCK.MACQUIRE are lost, the others stay held: this command may be a late copy,
         and the owner may be using them. A client that gets `Lost` releases them, or cancels the request.
@@ -510,7 +525,7 @@ class LockTable(Store):
             return outcome  # LOCK.CANCEL names only one of the locks of a LOCK.MACQUIRE
         if cached.names != names_of(operation):
             return cancellation.REQUEST_REUSED
-        if isinstance(outcome, _RELEASE_ANSWERS):
+        if isinstance(outcome, cancellation.RELEASE_ANSWERS):
             return _REQUEST_OF_OTHER_COMMAND
         if not isinstance(outcome, Granted):
             return outcome
@@ -522,6 +537,10 @@ class LockTable(Store):
                 return ops.Lost(outcome.version)
             lock = self.locks.get(name)
             assert lock is not None, "hold belongs to a nonexistent lock"
+            if self.feature_level >= levels.RELEASE_0_8:
+                error = conflicting_options_error(lock, hold, options)
+                if (error := error or slot_beyond_limit_error(hold, options)) is not None:
+                    return error
             if hold.terms is not None and ties.exceeds_limit(
                 hold.terms.clients, lock.mode, options
             ):
@@ -606,8 +625,12 @@ class LockTable(Store):
         name, owner, request = operation.name, operation.owner, operation.request
         cached = self.reply_cache.get(owner, request)
         if cached is not None:
-            is_copy = cached.name == name and isinstance(cached.outcome, _RELEASE_ANSWERS)
+            is_copy = cached.name == name and isinstance(
+                cached.outcome, cancellation.RELEASE_ANSWERS
+            )
             return cached.outcome if is_copy else _REQUEST_OF_OTHER_COMMAND
+        if self.is_request_queued(owner, request):
+            return _REQUEST_OF_OTHER_COMMAND
         has_room = cancellation.has_room_for_reply(self, name, owner, request)
         if not has_room:
             # A full cluster must be able to free its locks, and VERSION makes a last release safe to repeat.
@@ -617,7 +640,7 @@ class LockTable(Store):
             if hold is not None and hold.reentry_count > 1:
                 return OUT_OF_MEMORY
         outcome = self.release(replace(operation, request=b""), index)
-        if has_room and isinstance(outcome, _RELEASE_ANSWERS):
+        if has_room and isinstance(outcome, cancellation.RELEASE_ANSWERS):
             # By the time of a copy, the promoted owner may have lost the lock.
             reply = ops.Released(outcome.holds) if isinstance(outcome, ops.Released) else outcome
             self._cache_reply(owner, request, (name,), reply, index)
@@ -1015,8 +1038,6 @@ _REPLY_BUDGET_EXHAUSTED = ops.Busy(
     f"more than {limits.ANSWER_BYTES_PER_ENTRY} bytes of values are asked for at once"
 )
 _HOLD_NOT_FOUND: Final = (ops.NotHeld, ops.NotOwner, ops.Stale)
-_RELEASE_ANSWERS: Final = (ops.Released, *_HOLD_NOT_FOUND)
-"""The answers that are cached for a release. No acquire gets one of them."""
 _REQUEST_OF_OTHER_COMMAND: Final = ops.Rejected(
     "the owner has used this REQUEST for another command: each acquire and release needs its own ID"
 )

@@ -556,13 +556,16 @@ class Model:
     # --- asking ----------------------------------------------------------------------------------
 
     def ask_once(self, operation: Acquire | AcquireAll) -> Answer:
-        self.place_of(names_of(operation), operation.owner)
+        place = self.place_of(names_of(operation), operation.owner)
         answer = self.remembered.get((operation.owner, operation.request))
         if answer is None:
+            if (waiting := self.waiting_with(operation)) and place not in waiting:
+                return SOME
             holds_already = self.hold_of(names_of(operation)[0], operation.owner) is not None
             adds = not holds_already or (operation.options or AcquireOptions()).reentrant
             outcome = self.ask(operation)
             is_final = not isinstance(outcome, Blocked | Queued | QueueFull | Busy)
+            is_final = is_final and not self.waiting_with(operation)
             if is_final and (operation.owner, operation.request) not in self.remembered:
                 self.remember(
                     operation.owner, operation.request, names_of(operation), outcome, adds=adds
@@ -578,6 +581,8 @@ class Model:
         if any(hold is None or hold.version != answer.outcome.version for hold in holds):
             return Lost(answer.outcome.version)
         options = operation.options or AcquireOptions()
+        if self.level >= levels.RELEASE_0_8 and self.contradicts(answer.names, holds, options):
+            return SOME
         if any(has_too_many(hold.clients(), hold.mode, options) for hold in holds):
             return Busy("")
         for hold in holds:
@@ -595,6 +600,12 @@ class Model:
                     hold.copies.append(options.client)
             self.used(hold, AcquireOptions())
         return answer.outcome
+
+    def waiting_with(self, operation: Acquire | AcquireAll | Release | Cancel) -> list[ModelPlace]:
+        """I69: return the waiters to which a command's REQUEST ID belongs."""
+        places = self.places if self.level >= levels.RELEASE_0_8 else []
+        key = operation.owner, operation.request
+        return [each for each in places if (each.owner, each.request) == key]
 
     def used(self, hold: ModelHold, options: AcquireOptions) -> None:
         """Note that the current command acquires or renews a hold."""
@@ -690,10 +701,14 @@ class Model:
             return NotWaiting(name)
         before = self.remembered.get((owner, request))
         if before is None:
+            if self.waiting_with(operation):
+                return SOME
             self.remember(owner, request, (name,), Unblocked("cancelled"))
             return Cancelled(0)
         if name not in before.names:
             return SOME
+        if self.level >= levels.RELEASE_0_8 and isinstance(before.outcome, ReleaseAnswer):
+            return Cancelled(0)
         self.remembered[owner, request] = Remembered(
             before.at, before.names, Unblocked("cancelled"), False, before.connection
         )
@@ -1057,6 +1072,8 @@ class Model:
                 before.outcome, ReleaseAnswer
             )
             return before.outcome if is_copy else SOME
+        if self.waiting_with(operation):
+            return SOME
         outcome = self.release(operation)
         cached = Released(outcome.holds) if isinstance(outcome, Released) else outcome
         self.remember(operation.owner, operation.request, (operation.name,), cached)

@@ -11,7 +11,7 @@ Invariants (verified by `check`):
 
 - a waiter is in the queue of each of its locks exactly once, and is indexed there by its owner;
 - an owner has at most one waiter per queue;
-- the indexes by owner, by client and by deadline agree with the waiters.
+- the indexes by owner, by REQUEST ID, by client and by deadline agree with the waiters.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from resplock.limits import PRIORITY_MAX
 from resplock.operations import ClientId
 from resplock.state.components.memory import MemoryMeter, waiter_bytes
 from resplock.state.components.records import QueueEntry
+from resplock.state.components.reply_cache import request_key
 from resplock.state.containers.multimap import ClientMultiMap, MultiMap
 from resplock.state.containers.timers import Timers
 from resplock.types import LockName
@@ -116,7 +117,7 @@ def log_index_of(key: int) -> int:
 class WaitQueues:
     """All waiters, and the queue of each lock that has any."""
 
-    __slots__ = ("_by_lock", "_memory", "by_client", "by_owner", "entries", "timers")
+    __slots__ = ("_by_lock", "_by_request", "_memory", "by_client", "by_owner", "entries", "timers")
 
     def __init__(self, memory: MemoryMeter) -> None:
         self._memory = memory
@@ -124,6 +125,8 @@ class WaitQueues:
         """All waiters, keyed and ordered by log index."""
         self._by_lock: dict[LockName, WaitQueue] = {}
         self.by_owner: MultiMap[bytes, int] = MultiMap()
+        self._by_request: MultiMap[bytes, int] = MultiMap()
+        """By `request_key`. Only waiters from below feature level RELEASE_0_8 can share an ID."""
         self.by_client: ClientMultiMap[int] = ClientMultiMap()
         """Each client's waiters that are removed when its connection closes."""
         self.timers: Timers[int] = Timers(self.ends_ms)
@@ -179,17 +182,29 @@ class WaitQueues:
             self.entries = dict(sorted(self.entries.items()))
 
     def track(self, waiter: QueueEntry) -> None:
-        """Add a waiter to the memory estimate, the timers and the index by client."""
+        """Add a waiter to the memory estimate, the timers and the indexes by client and REQUEST ID."""
         self._memory.used_bytes += waiter_bytes(waiter)
         self.timers.add(waiter.index, waiter.ends_ms)
         for client in waiter.clients:
             self.by_client.add(client, waiter.index)
+        if waiter.request:
+            self._by_request.add(request_key(waiter.owner, waiter.request), waiter.index)
 
     def untrack(self, waiter: QueueEntry) -> None:
         self._memory.used_bytes -= waiter_bytes(waiter)
         self.timers.remove(waiter.index, waiter.ends_ms)
         for client in waiter.clients:
             self.by_client.remove(client, waiter.index)
+        if waiter.request:
+            self._by_request.remove(request_key(waiter.owner, waiter.request), waiter.index)
+
+    def has_request(self, owner: bytes, request: bytes) -> bool:
+        """Return whether one of an owner's waiters has this REQUEST ID."""
+        # Most owners have no waiter, which spares building the key.
+        return (
+            self.by_owner.count(owner) > 0
+            and self._by_request.count(request_key(owner, request)) > 0
+        )
 
     def front(self, name: LockName) -> QueueEntry | None:
         """Return the waiter at the head of a lock's queue, or None if the queue is empty."""
@@ -240,6 +255,7 @@ class WaitQueues:
         """Assert the invariants by recomputing all derived state. Slow; for tests only."""
         by_lock: dict[LockName, list[tuple[int, int, bytes]]] = {}
         by_owner: dict[bytes, list[int]] = {}
+        by_request: dict[bytes, list[int]] = {}
         by_client: dict[ClientId, list[int]] = {}
         for index, waiter in self.entries.items():
             assert index == waiter.index, "queue entry is stored under the wrong index"
@@ -249,6 +265,8 @@ class WaitQueues:
                 key = (-waiter.options.priority, index, waiter.owner)
                 by_lock.setdefault(name, []).append(key)
             by_owner.setdefault(waiter.owner, []).append(index)
+            if waiter.request:
+                by_request.setdefault(request_key(waiter.owner, waiter.request), []).append(index)
             for client in waiter.clients:
                 by_client.setdefault(client, []).append(index)
         assert by_lock.keys() == self._by_lock.keys(), (
@@ -264,6 +282,7 @@ class WaitQueues:
             )
             assert len(keys) == len(queue), "owner has two entries in one queue"
         _check_index(self.by_owner, by_owner)
+        _check_index(self._by_request, by_request)
         _check_index(self.by_client, by_client)
 
 

@@ -48,6 +48,8 @@ CANCELLED: Final = ops.Unblocked("cancelled")
 REQUEST_REUSED: Final = ops.Rejected(
     "this REQUEST was for another lock: each attempt needs an id of its own"
 )
+RELEASE_ANSWERS: Final = (ops.Released, ops.NotHeld, ops.NotOwner, ops.Stale)
+"""The answers that are cached for a release. No acquire gets one of them."""
 
 
 def cancel_request(store: Store, operation: ops.Cancel, index: int) -> ops.Cancelled | ops.Rejected:
@@ -59,9 +61,13 @@ def cancel_request(store: Store, operation: ops.Cancel, index: int) -> ops.Cance
         return ops.Cancelled(1)
     cached = store.reply_cache.get(owner, request)
     if cached is None:
+        if store.is_request_queued(owner, request):
+            return REQUEST_REUSED
         return _reject_in_advance(store, operation, index)
     if name not in cached.names:
         return REQUEST_REUSED
+    if store.feature_level >= levels.RELEASE_0_8 and isinstance(cached.outcome, RELEASE_ANSWERS):
+        return ops.Cancelled(0)  # a release cannot be undone, and its copies need its reply
     store.reply_cache.update(replace(cached, outcome=CANCELLED, is_revocable=False))
     granted = cached.outcome
     # A revocable request created the hold or raised its count. From RELEASE_0_7 on, any other request may

@@ -501,9 +501,10 @@ def test_deadlock_rejection_serves_waiters_behind(state: State) -> None:
 
 
 def test_deadlock_rejection_may_grant_same_request_on_other_lock(
-    state: State, monkeypatch: pytest.MonkeyPatch
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """One request ID is used for two locks; the first outcome is cached."""
+    """Below level 18, one request ID can wait for two locks; the first outcome is cached."""
+    state = State(levels.RELEASE_0_7)
     set_up_cycle(state, enqueue(b"o1", B))
     late = AcquireAll((B, C), b"late", options=AcquireOptions(wait_ms=10, client=client(9)))
     other = Acquire(C, b"o1", 5_000, b"r", (), AcquireOptions(blocking=False))
