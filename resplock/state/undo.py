@@ -84,8 +84,7 @@ class BufferedReplyCache(ReplyCache):
         is_revocable: bool = False,
         connection: int = 0,
     ) -> None:
-        # Until `flush`, `deadline_ms` holds the timestamp and `sequence` is 0. `ReplyCache.add` computes
-        # both.
+        # Until `flush`, `deadline_ms` holds the timestamp.
         self.buffered[request_key(owner, request)] = CachedReply(
             owner,
             request,
@@ -94,10 +93,13 @@ class BufferedReplyCache(ReplyCache):
             names[0],
             outcome,
             tuple(names[1:]),
-            0,
+            self.next_sequence(index),
             is_revocable,
             connection,
         )
+
+    def next_sequence(self, index: int) -> int:
+        return self.inner.next_sequence(index) + len(self.buffered)
 
     def update(self, cached: CachedReply) -> None:
         before = self.get(cached.owner, cached.request)

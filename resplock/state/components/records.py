@@ -72,11 +72,14 @@ class Reacquisition(msgspec.Struct, frozen=True, gc=False, array_like=True):
       The IDs themselves could make a lock too large for a snapshot chunk.
     - `found_count`: the reentrancy count that it found, without the acquisitions that were canceled since. At
       0, it has taken the place of the acquire that created the hold.
+    - `sequence`: the number of replies that were cached at `index` before it, which orders it among the
+      requests of a transaction. None below feature level RELEASE_0_8.
     """
 
     index: Natural
     request_crc: Natural
     found_count: Natural
+    sequence: Natural | None = None
 
 
 class HoldTerms(msgspec.Struct, frozen=True, gc=False, array_like=True):

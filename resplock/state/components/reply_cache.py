@@ -217,7 +217,7 @@ class ReplyCache:
     ) -> None:
         """Cache a reply, and evict another one if the per-owner or overall limit is exceeded."""
         deadline_ms = timestamp_ms + limits.REPLY_CACHE_TTL_MS
-        sequence = self._sequence + 1 if index == self._index else 0
+        sequence = self.next_sequence(index)
         cached = CachedReply(
             owner,
             request,
@@ -235,6 +235,10 @@ class ReplyCache:
             self._evict(self._by_owner.oldest(owner))
         if len(self.queue) > limits.REQUESTS_MAX:
             self._make_room()
+
+    def next_sequence(self, index: int) -> int:
+        """Return the `CachedReply.sequence` of the next reply that the command at `index` caches."""
+        return self._sequence + 1 if index == self._index else 0
 
     def _make_room(self) -> None:
         """Evict the heaviest user's oldest reply, or the oldest reply if there is no heavy user."""

@@ -34,6 +34,7 @@ from resplock.state.components.records import (
     DEFAULT_TERMS,
     CachedReply,
     HoldTerms,
+    Reacquisition,
     confirmed,
     terms_or_none,
 )
@@ -131,12 +132,19 @@ def _undo_grant(
     return is_undone
 
 
+def _precedes(record: Reacquisition, cached: CachedReply) -> bool:
+    """Return whether an acquire came before another request. The steps of a transaction share one index."""
+    if record.index != cached.index or record.sequence is None:
+        return record.index < cached.index
+    return record.sequence <= cached.sequence
+
+
 def _without_request(terms: HoldTerms, cached: CachedReply) -> HoldTerms:
     """Return the terms that a hold would have without a request. Their count is 0 if it would have ended."""
     # A record's `found_count` is the reentrancy count that its acquire found, less later cancellations. At 0,
     # the record owns an inherited acquisition.
     records, owns_acquisition = list(terms.reacquisitions), cached.is_revocable
-    first_later = len([each for each in records if each.index < cached.index])
+    first_later = len([each for each in records if _precedes(each, cached)])
     for position, each in enumerate(records):
         if each.index == cached.index and each.request_crc == crc32(cached.request):
             first_later, owns_acquisition = position, not records.pop(position).found_count

@@ -440,10 +440,13 @@ def _record_reacquisition(
     if not store.reply_cache.has_owner(hold.owner):
         return  # no earlier acquire can be canceled, so a plain lock stays plain
     terms = hold.terms or DEFAULT_TERMS
-    records = (*terms.reacquisitions, Reacquisition(index, crc32(request), terms.reentry_count))
+    is_ordered = store.feature_level >= levels.RELEASE_0_8
+    sequence = store.reply_cache.next_sequence(index) if is_ordered else None
+    record = Reacquisition(index, crc32(request), terms.reentry_count, sequence)
+    records = (*terms.reacquisitions, record)
     if len(records) > limits.REACQUISITIONS_PER_HOLD:
         # A record that has no ID and owns its acquisition absorbs the cancellation of any earlier request.
-        records = (Reacquisition(records[1].index, 0, 0), *records[2:])
+        records = (replace(records[1], request_crc=0, found_count=0), *records[2:])
     lock = store.locks.get(name)
     assert lock is not None, "hold belongs to a nonexistent lock"
     store.put_hold(name, lock, hold, replace(hold, terms=replace(terms, reacquisitions=records)))

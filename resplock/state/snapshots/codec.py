@@ -81,6 +81,7 @@ _CACHED_REPLY_FIELDS_0_6 = 9
 _HEADER_FIELDS_0_6 = 6
 _TERMS_FIELDS_0_6 = 9
 _WAITER_FIELDS_0_6 = 12
+_REACQUISITION_FIELDS_0_7 = 3
 _INTERNED_MAX = 65_536
 """The maximum number of interned values while a snapshot is being restored."""
 
@@ -138,6 +139,8 @@ class TableSnapshot:
         locks: Iterable[object] = _records(frozen.locks)
         if is_0_6:
             locks = map(_lock_in_0_3 if is_0_3 else _lock_in_0_6, locks)
+        elif frozen.feature_level < levels.RELEASE_0_8:
+            locks = map(_lock_in_0_7, locks)
         yield from _chunks(LocksChunk, locks)
         replies: Iterable[object] = chain.from_iterable(iter(frozen.cached_replies.next_slot, None))
         if frozen.feature_level < levels.RELEASE_0_6:
@@ -170,6 +173,20 @@ def _format_at(level: int) -> int:
 
 
 # --- encodings of older releases: omit the later fields, which have default values ----------------
+
+
+def _lock_in_0_7(record: Any) -> object:
+    name, lock = record
+    if lock.extra is None:  # a plain lock has no terms
+        return record
+    return name, replace(lock, holds=[_hold_in_0_7(hold) for hold in lock.holds])
+
+
+def _hold_in_0_7(hold: Any) -> object:
+    if hold.terms is None or not hold.terms.reacquisitions:
+        return hold
+    records = [astuple(each)[:_REACQUISITION_FIELDS_0_7] for each in hold.terms.reacquisitions]
+    return replace(hold, terms=replace(hold.terms, reacquisitions=records))
 
 
 def _cached_reply_in_0_6(record: Any) -> object:

@@ -174,3 +174,18 @@ def test_minimum_hold_time_applies_if_cancel_follows_release(state: State) -> No
     assert state.owner() is None
     assert isinstance(state.run(Acquire(A, b"you"), after=8_999)[0], ops.Held)
     assert isinstance(state.run(Acquire(A, b"you"), after=1)[0], Granted)
+
+
+@pytest.mark.parametrize("options", list(product([None, REENTRANT], repeat=3)))
+def test_acquires_of_transaction_are_canceled_like_single_ones(options: tuple) -> None:
+    acquires = [Acquire(A, b"me", 0, b"r%d" % at, (), each) for at, each in enumerate(options)]
+    for order in permutations(acquires):
+        cancels = [Cancel(A, b"me", each.request) for each in order]
+        expected = State().run(*acquires, *cancels)[3:]
+        [together] = State().run(ops.Exec((*acquires, *cancels)))
+        assert list(together.results[3:]) == expected
+        state = State()
+        state.run(ops.Exec(tuple(acquires)))
+        state.table = snapshots.restore(iter(image(state.table)))
+        assert state.run(*cancels) == expected
+        assert state.owner() is None
