@@ -83,6 +83,15 @@ class Request(NamedTuple):
     """The beliefs that its grant began or counted once more."""
 
 
+class Usage(NamedTuple):
+    """What a client knows of a hold, besides its belief."""
+
+    ttl_ms: float
+    """The least TTL that a renewal without TTL gives."""
+    connections: frozenset[Hashable]
+    """The connections on which the hold was granted or renewed."""
+
+
 class BeliefReader:
     """Follows the conversations of all clients, and raises `Violation` as `Beliefs` does."""
 
@@ -91,10 +100,12 @@ class BeliefReader:
         self.requests: dict[tuple[str, Hashable], Request] = {}
         self.asked: dict[tuple[str, str], Asked] = {}
         """By owner and key: the earliest request that the owner's hold may stem from."""
+        self.usages: dict[Hold, Usage] = {}
 
     def copy(self) -> BeliefReader:
         new = BeliefReader(self.beliefs.copy())
         new.requests, new.asked = self.requests.copy(), self.asked.copy()
+        new.usages = self.usages.copy()
         return new
 
     @property
@@ -160,7 +171,7 @@ class BeliefReader:
                 return
             request = request._replace(added=self._acquired(now_ms, call, fields, granted_ms))
         elif command.name in ("LOCK.RENEW", "LOCK.KEEPALIVE"):
-            self._renewed(now_ms, command, request.first_sent_ms, reply)
+            self._renewed(now_ms, call, request.first_sent_ms, reply)
         elif command.name == "SET" and reply == b"OK":
             ttl_ms = command.number("PX") or 1000 * command.number("EX") or NEVER
             asked = self.beliefs.asking(request.first_sent_ms)
@@ -185,9 +196,27 @@ class BeliefReader:
             if not self.may_hold(command.owner, key) or (command.owner, key) not in self.asked:
                 self.asked[command.owner, key] = self.beliefs.asking(now_ms)
             # A holder that asks for ONCLOSE RELEASE knows that the tie may exist, even if it gets no reply.
-            if _is_tied(command):
-                for hold in self.known_holds(command.owner, key):
+            for hold in self.known_holds(command.owner, key):
+                if self._may_tie(call, hold):
                     self.beliefs.tying(hold, call.connection)
+                if "REQUEST" not in command.options:  # its options apply again
+                    self._limit_ttl(hold, _ttl_ms(command))
+
+    def _may_tie(self, call: Call, hold: Hold) -> bool:
+        """An acquire with REQUEST does not tie a hold that another connection relies on without a tie."""
+        belief, usage = self.beliefs.held.get(hold), self.usages.get(hold)
+        if "REQUEST" in call.command.options and belief and usage:
+            if belief.terms.connection is None and usage.connections - {call.connection}:
+                return False
+        return _is_tied(call.command)
+
+    def _used(self, call: Call, hold: Hold, ttl_ms: float) -> None:
+        known = self.usages[hold].connections if hold in self.usages else frozenset()
+        self.usages[hold] = Usage(ttl_ms, known | {call.connection})
+
+    def _limit_ttl(self, hold: Hold, ttl_ms: float) -> None:
+        if (usage := self.usages.get(hold)) is not None:
+            self.usages[hold] = usage._replace(ttl_ms=min(usage.ttl_ms, ttl_ms))
 
     def _acquired(
         self, now_ms: float, call: Call, fields: Mapping[str, Any], granted_ms: float | None
@@ -211,9 +240,10 @@ class BeliefReader:
             if granted_ms is not None:
                 asked = asked._replace(at_ms=granted_ms)
             beliefs.released(hold._replace(token=0))  # the owner learns the token of its string key
-            beliefs.began(
-                now_ms, hold, asked, since_ms + (fields["ttl_ms"] or NEVER), _terms(call, fields)
-            )
+            terms = _terms(command, fields, call.connection if self._may_tie(call, hold) else None)
+            beliefs.began(now_ms, hold, asked, since_ms + (fields["ttl_ms"] or NEVER), terms)
+            usage = self.usages.get(hold)
+            self._used(call, hold, usage.ttl_ms if usage else _ttl_ms(command))
             if hold not in known or "REENTRANT" in command.options:
                 added.append(hold)
         return tuple(added)
@@ -246,11 +276,15 @@ class BeliefReader:
         if command.name == "LOCK.KEEPALIVE":  # it also renews the locks that it does not name
             keys = tuple({hold.key: None for hold in self.beliefs.held})
         for hold in self._named_holds(command._replace(keys=keys)):
+            self._limit_ttl(hold, command.number("TTL") or NEVER)
             if deadline_ms < self.beliefs.held[hold].deadline_ms:
                 self.beliefs.extended(now_ms, hold, deadline_ms)
 
-    def _renewed(self, now_ms: float, command: Command, sent_ms: float, reply: Any) -> None:
+    def _renewed(self, now_ms: float, call: Call, sent_ms: float, reply: Any) -> None:
+        command = call.command
         for hold in self._named_holds(command):
+            usage = self.usages.get(hold)
+            ttl_ms = _ttl_ms(command) if "TTL" in command.options else usage.ttl_ms if usage else 0
             if isinstance(reply, Exception):
                 if str(reply).startswith(("NOTHELD", "NOTOWNER", "STALE")):
                     self.beliefs.lost(hold)
@@ -258,10 +292,12 @@ class BeliefReader:
                 fields = _fields(reply)
                 if hold.token in (0, fields["version"]):
                     self.beliefs.extended(now_ms, hold, sent_ms + (fields["ttl_ms"] or NEVER))
+                    self._used(call, hold, ttl_ms)
             elif hold.key in map(_text, reply):
                 self.beliefs.lost(hold)
-            elif "TTL" in command.options:  # the reply to LOCK.KEEPALIVE has no TTL
-                self.beliefs.extended(now_ms, hold, sent_ms + (command.number("TTL") or NEVER))
+            elif ttl_ms:  # the reply to LOCK.KEEPALIVE has no TTL
+                self.beliefs.extended(now_ms, hold, sent_ms + ttl_ms)
+                self._used(call, hold, ttl_ms)
 
     def _excuse(self, now_ms: float, command: Command) -> None:
         """Handle the commands that end a lock regardless of its owner."""
@@ -287,8 +323,12 @@ def _is_tied(command: Command) -> bool:
     return command.options.get("ONCLOSE", "").upper() == "RELEASE"
 
 
-def _terms(call: Call, fields: Mapping[str, Any]) -> Terms:
-    command, options = call.command, call.command.options
+def _ttl_ms(command: Command) -> float:
+    return command.number("TTL", 30_000) or NEVER
+
+
+def _terms(command: Command, fields: Mapping[str, Any], tie: Hashable | None) -> Terms:
+    options = command.options
     mode = (
         Mode.SHARED
         if "SHARED" in options
@@ -304,7 +344,7 @@ def _terms(call: Call, fields: Mapping[str, Any]) -> Terms:
         "REENTRANT" in options,
         command.number("DELAY") or (command.number("TTL", 30_000) if "SLOT" in options else 0),
         command.number("ATLEAST"),
-        call.connection if _is_tied(command) else None,
+        tie,
     )
 
 

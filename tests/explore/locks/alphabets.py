@@ -4,6 +4,10 @@
                    canceled; `b` competes
     mixed/A,B      the same, but some of `a`'s requests have A, and others have B
     compound/A+B   the options meet scripts, transactions and Redis commands
+    releases/A     `a` acquires with option A, and its releases with REQUEST are lost, stalled and repeated
+    renewals/C     the same faults for command C, while `a` changes its TTL with SEQUENCE
+    ids/C          other commands reuse the ID of request C
+    canceled/A     transactions acquire with A and then with another option, and cancel the second acquire
     others         several owners and lock types without faults, and faults of releases and renewals
 
 All times are multiples of one tick, 5 seconds. The grace period of a disconnected waiter is two ticks.
@@ -124,6 +128,8 @@ X, Y, BOTH = acquire(), f"LOCK.ACQUIRE y $owner {TTL}", acquire("MACQUIRE")
 RELEASE, RELEASE_Y = "LOCK.RELEASE x $owner VERSION $x", "LOCK.RELEASE y $owner VERSION $y"
 RENEW = f"LOCK.RENEW x $owner VERSION $x {TTL}"
 KEEP_ALIVE = f"LOCK.KEEPALIVE $owner {TTL} VERSIONS 1 x $x"
+KEEP_TTL = "LOCK.KEEPALIVE $owner VERSIONS 1 x $x"
+EXTEND = "LOCK.RENEW x $owner VERSION $x TTL 20000 SEQUENCE $sequence"
 SET, SET_Y = "SET x $owner PX 10000", "SET y $owner PX 10000"
 TICKS = [Step(Action.TICK, number=5000), Step(Action.TICK, number=10_000)]
 LAG = Step(Action.LAG, number=10_000)
@@ -196,6 +202,20 @@ def _compound(features: tuple[str, ...]) -> Alphabet:
     )
 
 
+def _releases(feature: str) -> Alphabet:
+    own = unreliable(with_request(RELEASE), with_request("LOCK.RELEASE x $owner"))
+    return _alphabet(
+        f"releases/{feature}", sends("a", acquire(feature)), own, _rival([feature]), TICKS[1:]
+    )
+
+
+def _canceled(feature: str, others: Iterable[str]) -> Alphabet:
+    first, cancel = with_request(acquire(feature)), "LOCK.CANCEL x $owner REQUEST $previous"
+    transactions = [f"{first}; {with_request(acquire(each))}; {cancel}" for each in others]
+    own = sends("a", *transactions, RELEASE) + disconnects("a")
+    return _alphabet(f"canceled/{feature}", own, _rival(()), TICKS[1:])
+
+
 def _generated() -> Iterator[Alphabet]:
     yield from map(_faults, feature_sets())
     # PRIORITY and META do not change what a client believes, and a holder cannot change its mode.
@@ -208,6 +228,9 @@ def _generated() -> Iterator[Alphabet]:
         _mixed, [("DELAY", "short-DELAY"), ("plain", "short-TTL"), ("SLOT", "short-SLOT")]
     )
     yield from map(_compound, feature_sets())
+    immediate = [each for each in mixable if each not in ("WAIT", *VARIANTS)]
+    yield from map(_releases, [*immediate, *_MODES])
+    yield from (_canceled(each, immediate) for each in immediate)
 
 
 # --- other alphabets ------------------------------------------------------------------------------
@@ -254,7 +277,7 @@ def _lock_types() -> Iterator[Alphabet]:
 
 def _connections() -> Iterator[Alphabet]:
     tied, switch = acquire("ONCLOSE"), [Step(Action.SWITCH, "a")]
-    rest = [*releases("a"), *_rival(()), TICKS[1]]
+    rest = [*sends("a", RELEASE, RENEW), *_rival(()), TICKS[1]]
     stalls = [Step(Action.NODE_GONE, number=number) for number in range(2)]
     for name, commands in {
         "tied": [tied, X],
@@ -265,6 +288,41 @@ def _connections() -> Iterator[Alphabet]:
             f"connections/{name}", unreliable(*map(with_request, commands)), switch, stalls, rest
         )
     yield _alphabet("connections/lag", unreliable(with_request(f"{tied} {WAIT}")), rest, [LAG])
+    uses = sends("a", X, tied, with_request(tied), RENEW, KEEP_ALIVE, EXTEND)
+    yield _alphabet("connections/renewed", uses, switch, disconnects("a"))
+
+
+def _renewals() -> Iterator[Alphabet]:
+    for name, command in {
+        "RENEW": RENEW,
+        "RENEW-without-options": "LOCK.RENEW x $owner",
+        "SEQUENCE": f"{RENEW} SEQUENCE $sequence",
+        "KEEPALIVE": KEEP_ALIVE,
+        "ACQUIRE": with_request(acquire("short-TTL")),
+    }.items():
+        own = sends("a", X, EXTEND, KEEP_TTL) + unreliable(command)
+        yield _alphabet(f"renewals/{name}", own, TICKS if name == "ACQUIRE" else TICKS[1:])
+
+
+def _reused_ids() -> Iterator[Alphabet]:
+    others = (X, Y, BOTH, RELEASE, "LOCK.RELEASE y $owner")
+    for name, command, other_keys in (
+        ("ENQUEUE", acquire("ENQUEUE"), "y"),
+        ("SHARED", acquire("SHARED"), "y"),
+        ("MACQUIRE", BOTH, ""),
+        ("RELEASE", RELEASE, "xy"),
+    ):
+        # A cancellation is a misuse only for a key that the request does not acquire.
+        reusing = [*others, *(f"LOCK.CANCEL {key} $owner" for key in other_keys)]
+        yield _alphabet(
+            f"ids/{name}",
+            # An ID belongs to the command that arrives first, so no request is stalled.
+            [each for each in unreliable(with_request(command)) if each.fate is not Fate.STALLED],
+            [Step(Action.REUSE, "a", (each,)) for each in reusing],
+            sends("a", acquire("DELAY")),
+            sends("b", acquire("SHARED"), RELEASE),
+            TICKS[1:],
+        )
 
 
 def _late_commands() -> Iterator[Alphabet]:
@@ -342,6 +400,15 @@ def _operations() -> Iterator[Alphabet]:
 
 ALPHABETS = {
     each.name: each
-    for family in (_lock_types, _connections, _late_commands, _redis, _operations, _generated)
+    for family in (
+        _lock_types,
+        _connections,
+        _renewals,
+        _reused_ids,
+        _late_commands,
+        _redis,
+        _operations,
+        _generated,
+    )
     for each in family()
 }

@@ -1,8 +1,10 @@
 """Decide which worlds are the same, so that the search expands only one of them.
 
-Times become relative, tokens and log indexes become ranks, connections are named by their role, and request
-IDs are numbered as they appear. The server's part is read from the snapshot, field by field. A field
-that this module does not name is included unchanged, so a new field may add states, but cannot hide any.
+Times become relative, tokens, log indexes and sequence numbers become ranks, connections are named by their
+role, and request IDs are numbered as they appear.
+
+The server's part is read from the snapshot, field by field. A field that this module does not name is
+included unchanged, so a new field may add states, but cannot hide any.
 
 Left out are statistics, times for display, retry advice, and the cached replies that no client will ask for
 again. Of the oracles' memory, the tokens of ended holds are left out. They never affect the server.
@@ -45,6 +47,8 @@ class Relevance(NamedTuple):
     """The age of a hold matters up to the longest ATLEAST."""
     has_senders: bool
     """A hold's connection matters for ONCLOSE RELEASE."""
+    has_renewals: bool
+    """A client's idea of a hold's TTL matters for LOCK.KEEPALIVE."""
     has_revocable_replies: bool
     """Below RELEASE_0_7, an acquire counts the cached replies that were granted its hold."""
 
@@ -60,6 +64,7 @@ class _Writer:
         # The positions in `out` of the numbers that only matter by their order.
         self.tokens: list[int] = []
         self.indexes: list[int] = []
+        self.sequences: list[int] = []
         # The new names of the connections and requests that are still in use. All others are named 0.
         self.connections: dict[int, object] = {}
         self.requests: dict[bytes, int] = {}
@@ -71,7 +76,7 @@ class _Writer:
         for snapshot in (world.chunks, world.backup):
             if snapshot:
                 self._write_snapshot(snapshot)
-        for positions in (self.tokens, self.indexes):
+        for positions in (self.tokens, self.indexes, self.sequences):
             # 0 means none, and keeps its rank.
             ranks = {
                 value: rank
@@ -122,6 +127,8 @@ class _Writer:
                 self.out.append(self.requests.setdefault(value.encode(), len(self.requests) + 1))
             elif keyword == "VERSION":
                 self.token(int(value))
+            elif keyword == "SEQUENCE":
+                self.sequence(int(value))
             elif keyword == "VERSIONS":
                 for token in value.values():
                     self.token(int(token))
@@ -143,6 +150,12 @@ class _Writer:
             self.connection(belief.terms.connection)
             ends_ms = (belief.deadline_ms, belief.delay_until_ms, belief.min_hold_until_ms)
             self.out += [max(each - now_ms, 0) for each in ends_ms]
+            usage = reader.usages.get(hold)
+            if usage and self.relevance.has_renewals:
+                self.out.append(usage.ttl_ms)
+            if usage and self.relevance.has_senders and belief.terms.connection is None:
+                # With several connections, no request may tie the hold, as with one that has closed.
+                self.connection(min(usage.connections) if len(usage.connections) == 1 else 0)
         if self.relevance.age_ms:
             for (owner, key), asked in sorted(reader.asked.items()):
                 if reader.may_hold(owner, key):
@@ -175,6 +188,7 @@ class _Writer:
         self.out += [reply.owner, reply.names, reply.is_revocable]
         self.request(reply.request)
         self.index(reply.index)
+        self.out.append(reply.sequence)
         is_rejection = isinstance(reply.outcome, (ops.Held, ops.TimedOut))
         self.value(type(reply.outcome).__name__ if is_rejection else reply.outcome)
 
@@ -203,6 +217,13 @@ class _Writer:
     def index(self, index: int) -> None:
         self.indexes.append(len(self.out))
         self.out.append(index)
+
+    def sequence(self, number: int) -> None:
+        self.sequences.append(len(self.out))
+        self.out.append(number)
+
+    def other_connections(self, has_others: bool) -> None:
+        self.out.append(has_others and self.relevance.has_senders)
 
     def deadline(self, deadline_ms: int) -> None:
         self.out += ["in", deadline_ms - self.world.now_ms]
@@ -235,6 +256,8 @@ _WRITERS: dict[str, _Write] = {
     **dict.fromkeys(("version", "restored_version"), _Writer.token),
     **dict.fromkeys(("index", "ticket"), _Writer.index),
     "acquired_ms": _Writer.age,
+    "renewal_sequence": _Writer.sequence,
+    "has_other_connections": _Writer.other_connections,
     "sender": _Writer.sender,
     "request_connection": _Writer.connection_key,
     "request": _Writer.request,

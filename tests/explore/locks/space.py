@@ -19,6 +19,7 @@ class LockSpace:
         self._relevance = Relevance(
             age_ms=max(map(int, re.findall(r"ATLEAST (\d+)", text)), default=0),
             has_senders="ONCLOSE" in text,
+            has_renewals="LOCK.KEEPALIVE" in text,
             has_revocable_replies=level < levels.RELEASE_0_7,
         )
         self._latest: World | None = None

@@ -10,6 +10,7 @@ class Action(enum.Enum):
     SEND = "sends a command, a transaction or a script"
     RETRY = "repeats its oldest unanswered request"
     ABANDON = "gives up its oldest unanswered acquire, and sends a cancellation, which is delayed"
+    REUSE = "sends another command with the ID of its oldest unanswered request"
     SWITCH = "switches to its other connection, and leaves this one open"
     CLOSE = "closes its connection; the cluster learns of that later"
     ARRIVE = "the next command of a backlog reaches the log"
@@ -48,8 +49,9 @@ class Step(NamedTuple):
     action: Action
     owner: str = ""
     commands: tuple[str, ...] = ()
-    """Several form a transaction. `$owner` is the owner, `$request` a new ID, and `$x` or `$y` the latest
-    token that the owner has for that key; without one, the step is not possible."""
+    """Several form a transaction. `$owner` is the owner, `$request` a new ID, `$previous` the transaction's
+    latest ID, and `$sequence` a rising number. `$x` or `$y` is the latest token that the owner has for that
+    key; without one, the step is not possible."""
     fate: Fate = Fate.ANSWERED
     script: Script | None = None
     number: int = 0

@@ -1,4 +1,4 @@
-"""The alphabets cover every acquire option, and the state machine passes a slice of each."""
+"""The alphabets cover every option of acquires, renewals and releases, and a slice of each passes."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ DEPTHS = {
 
 
 def commands(name: str, family: str) -> list[set[str]]:
-    """Return the words of each such command in a family of alphabets; in `faults`, only the stalled ones."""
+    """Return the words of each such command in a family of alphabets; except in `compound`, if stalled."""
     return [
         set(command.split())
         for alphabet in ALPHABETS.values()
         for step in alphabet.steps
         for command in step.commands
         if alphabet.name.startswith(family) and command.startswith(name)
-        if family != "faults" or step.fate is Fate.STALLED
+        if family == "compound" or step.fate is Fate.STALLED
     ]
 
 
@@ -62,6 +62,14 @@ def test_every_option_of_every_acquire_command_is_in_an_alphabet(name: str) -> N
         <= option_keywords(name)
         <= set().union(*commands(name, "faults"))
     )
+
+
+@pytest.mark.parametrize(
+    ("name", "family"),
+    [("LOCK.RENEW", "renewals"), ("LOCK.KEEPALIVE", "renewals"), ("LOCK.RELEASE", "releases")],
+)
+def test_every_option_of_renewals_and_releases_is_in_an_alphabet(name: str, family: str) -> None:
+    assert set() < option_keywords(name) <= set().union(*commands(name, family))
 
 
 def test_every_action_is_in_an_alphabet() -> None:

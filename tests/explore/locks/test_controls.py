@@ -60,9 +60,25 @@ class Control(NamedTuple):
 
 
 V4, V5, V6 = levels.RELEASE_0_4, levels.RELEASE_0_5, levels.RELEASE_0_6
+V7 = levels.RELEASE_0_7
 EXISTS, EXCLUSION = "hold exists", "mutual exclusion"
 IDLE = ("TICK", "owner='b'")
 CONTROLS = {
+    "renewal lets request tie hold": Control(
+        "connections/renewed", EXISTS, 6, V7, without=("SEQUENCE", "KEEPALIVE")
+    ),
+    "keepalive undoes extension": Control("renewals/KEEPALIVE", EXISTS, 6, V7),
+    "late renewal lowers stored TTL": Control("renewals/SEQUENCE", EXISTS, 8, V7),
+    "request lowers stored TTL": Control(
+        "renewals/ACQUIRE", EXISTS, 5, V7, without=("SEQUENCE", "STALLED", "REPLY_LOST")
+    ),
+    "release caches second reply": Control("ids/ENQUEUE", "REQUEST ID already", 4, V7),
+    "command takes ID of waiter": Control(
+        "ids/ENQUEUE", "a request has lost its ID", 4, V7, without=("DELAY",)
+    ),
+    "cancellation takes ID of release": Control("ids/RELEASE", "a request has lost its ID", 4, V7),
+    "shared grant is replayed as exclusive": Control("ids/SHARED", EXCLUSION, 3, V7),
+    "canceled step leaves its count": Control("canceled/plain", "no orphan", 2, V7),
     "late copy takes tie": Control("faults/ONCLOSE", EXISTS, 4, V6, without=(*IDLE, "ABANDON")),
     "abandoned request takes tie": Control(
         "faults/ONCLOSE", EXISTS, 5, V6, without=(*IDLE, "RETRY")

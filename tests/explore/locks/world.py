@@ -30,7 +30,7 @@ from resplock.state.components.records import CachedReply, Lock, QueueEntry
 from resplock.state.table import LockTable
 from resplock.types import LockName, key_of
 from tests.explore.locks.steps import Action, Fate, Script, Step
-from tests.framework.belief_reader import ACQUIRES, BeliefReader, Call
+from tests.framework.belief_reader import ACQUIRES, BeliefReader, Call, parse
 from tests.framework.beliefs import Hold
 
 BACKLOGS_MAX = 2
@@ -179,6 +179,8 @@ class World:
             return False
         # A client repeats or abandons a request before it sends another.
         if (pending := self._oldest_unanswered(owner)) is not None:
+            if action is Action.REUSE:
+                return self._may_send(owner, step.commands[0])
             return action is Action.RETRY or (
                 action is Action.ABANDON and pending.words[0] in ACQUIRES
             )
@@ -203,6 +205,8 @@ class World:
                 self._send(step)
             case Action.RETRY | Action.ABANDON:
                 self._resolve(step)
+            case Action.REUSE:
+                self._reuse(step)
             case Action.SWITCH:
                 current, other = (*self.connections.get(step.owner, (0,)), 0)[:2]
                 self.connections[step.owner] = (other, current)
@@ -253,6 +257,27 @@ class World:
         self._note(f"{connection}> {' '.join(words)}  (delayed)")
         cancellation = Message(words, self.reader.sent(self.now_ms, connection, words))
         self.backlogs += (Backlog(connection, (cancellation,)),)
+
+    def _reuse(self, step: Step) -> None:
+        """Misuse the ID of a request that has arrived. The client believes any reply except `ERR`."""
+        pending, connection = self._oldest_unanswered(step.owner), self._connection(step.owner)
+        assert pending is not None
+        original, plain = pending.call.command, self._words(step.owner, step.commands[0])
+        words = (*plain, "REQUEST", original.options["REQUEST"])
+        self._note(f"{connection}> {' '.join(words)}")
+        answer = self._apply(_bind(words, self.database, connection), connection)
+        self._note(f"{connection}<", answer)
+        command = parse(words)
+        is_copy = command.keys == original.keys and (
+            command.name == original.name or {command.name, original.name} <= set(ACQUIRES)
+        )
+        if is_copy and isinstance(answer, ops.Granted):
+            self.unanswered = tuple([each for each in self.unanswered if each is not pending])
+            call = Call(connection, command, pending.call.request)
+            self.reader.replied(self.now_ms, call, _as_reply(answer))
+        elif not is_copy and not isinstance(answer, ops.Rejected):
+            self._tell(connection, plain, _as_reply(answer))
+        self._end_waits()
 
     def _transmit(self, message: Message, fate: Fate) -> None:
         connection = message.call.connection
@@ -349,6 +374,8 @@ class World:
             return
         self._note(f"{connection}<", answer)
         self._check_promoted(message.words, answer)
+        if isinstance(answer, ops.Rejected):
+            assert "REQUEST" not in answer.text, "a request has lost its ID to a later command"
         self.reader.replied(self.now_ms, message.call, _as_reply(answer), granted_ms)
         # After `queued`, INDOUBT or OOM, the client has to ask again.
         if self.reader.requests[message.call.request].is_open and message.words[0] != "LOCK.CANCEL":
@@ -484,6 +511,8 @@ class World:
         command = message.call.command
         if command.name != "LOCK.RELEASE" or self._exists(Hold(command.owner, command.keys[0], 0)):
             return False
+        if "REQUEST" in command.options:  # a copy gets the original reply
+            return False
         for request, earlier in reversed(self.reader.requests.items()):
             if earlier.command.owner == command.owner and command.keys[0] in earlier.command.keys:
                 if earlier.added:
@@ -509,7 +538,9 @@ class World:
         return LockName(bytes([self.database]) + key.encode())
 
     def _words(self, owner: str, command: str) -> Words:
-        values: dict[str, object] = {"owner": owner}
+        values: dict[str, object] = {"owner": owner, "previous": f"r{self.serial}"}
+        if "$sequence" in command:
+            values["sequence"] = self._next_serial()
         if "$request" in command:
             values["request"] = f"r{self._next_serial()}"
         for key in "xy":
