@@ -69,3 +69,10 @@ def test_voter_can_be_removed_after_repair(trio: Trio) -> None:
     request(trio, CheckConsistency(trusted="n1"))
     pass_until(trio, lambda: trio["n1"].node.recovery.checker.last.is_consistent)
     assert request(trio, RemoveServer("n2")) == Done()
+
+
+def test_trust_ends_when_diverged_node_is_removed(trio: Trio) -> None:
+    request(trio, CheckConsistency(trusted="n1"))
+    assert request(trio, RemoveServer("n3")) == Done()
+    change(trio["n1"], "a", b"3")
+    assert b"no majority agrees" in request(trio, CheckConsistency()).value

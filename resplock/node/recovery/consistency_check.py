@@ -225,6 +225,10 @@ class ConsistencyChecker:
         self._fail_untransferred()
         if self._queued_requests or 0 < self._next_ms <= now_ms:
             self._active_requests, self._queued_requests = self._queued_requests, []
+            # The trust applies to one repair, which also ends when its diverged members are removed.
+            diverged = () if self.last is None else self.last.diverged
+            if diverged and not any(id in self._core.progress for id in diverged):
+                self.is_trusted = False
             if any(
                 _trusted_node(pending.request) == self._core.id for pending in self._active_requests
             ):

@@ -292,6 +292,8 @@ class FaultInjector:
         if len(processes) < len(self._simulation.hosts()) or not all(map(canary.is_intact, tables)):
             return
         process = self.rng.choice(processes)
+        if process.id == self._simulation.operator.trusted_id:
+            return  # the operator's choice would be wrong
         canary.set_key(process.node.table, canary.CORRUPT)
         self._world.note(process.id, "has a corrupt canary key")
 
@@ -420,6 +422,8 @@ class Operator:
         self._request_deadline = 0
         self._must_repair = False
         """Whether a removal was rejected because of diverged voters."""
+        self.trusted_id: NodeId | None = None
+        """The node that the operator chose for the last such repair."""
         self.restarts_immediately = False
 
     def start(self) -> None:
@@ -505,7 +509,8 @@ class Operator:
                 for each in self._simulation.processes()
                 if each.core.is_voter and canary.is_intact(each.node.table)
             ]
-            request = CheckConsistency(trusted=min(intact, default=leader.id))
+            self.trusted_id = min(intact, default=leader.id)
+            request = CheckConsistency(trusted=self.trusted_id)
         # The consistent voters were removed before the leader knew of the divergence.
         if len(configuration.voters) == 1 and leader.node.recovery.health.divergence_reason:
             request = CheckConsistency(trusted=leader.id)
