@@ -40,11 +40,11 @@ def selected_groups(arguments: str) -> list[Group]:
             selected = tiers.parse_tiers(word.removeprefix("--tier="))
         else:
             assert (ROOT / word).exists(), f"a gate selects only by tier and path, not by {word}"
-            paths.append(ROOT / word)
+            paths.append(f"{ROOT / word}/")
     return [
         (path, tier)
         for path, tier in all_groups()
-        if tier in selected and any(path.is_relative_to(each) for each in paths or [ROOT])
+        if tier in selected and (not paths or f"{path}/".startswith(tuple(paths)))
     ]
 
 

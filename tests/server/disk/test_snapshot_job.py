@@ -293,7 +293,8 @@ def test_longest_record_fits_into_a_chunk() -> None:
         terms=HoldTerms(
             *(most, most, most, client, True, most, most, most, most),
             copy_clients=(client,) * (limits.ONCLOSE_CLIENTS_PER_SHARED_HOLD - 1),
-            reacquisitions=(Reacquisition(most, most, most, most),) * limits.REACQUISITIONS_PER_HOLD,
+            reacquisitions=(Reacquisition(most, most, most, most),)
+            * limits.REACQUISITIONS_PER_HOLD,
         ),
         sender=b"s" * 3 * limits.SENDER_FIELD_BYTES_MAX,
     )
