@@ -77,7 +77,7 @@ GROUPS = {
         "state/snapshots/*.py",
         "state/views/*.py",
     ),
-    "elements": ("state/redis/*.py", "redis/strings.py"),
+    "elements": ("state/redis/**/*.py", "redis/strings.py"),
     "scripts": (
         "script/arguments.py",
         "script/compiler.py",

@@ -12,7 +12,8 @@ from resplock import operations as ops
 from resplock.state.components import backoff
 from resplock.state.components.hold_index import find_version
 from resplock.state.components.records import Mode
-from resplock.state.redis import data_types, keyspace, lcs, scripts, strings
+from resplock.state.redis import data_types, keyspace, lcs, scripts
+from resplock.state.redis.keys import key_reads
 from resplock.state.views import lock_list
 from resplock.state.views.lock_info import lock_info
 from resplock.types import LockName
@@ -71,7 +72,7 @@ def _evaluate_redis(table: LockTable, query: ops.RedisQuery, now_ms: int) -> ops
             | ops.MGet()
             | ops.Dump()
         ):
-            return strings.read(table, query, now_ms)
+            return key_reads.read(table, query, now_ms)
         case ops.Keys():
             return keyspace.list_keys(table, query)
         case ops.Scan():

@@ -61,14 +61,15 @@ from resplock.state.locks.grants import (
 )
 from resplock.state.locks.handoffs import promote_deferred
 from resplock.state.redis import (
+    answers,
     blocking_pops,
     data_types,
     keyspace,
     pubsub,
     scripts,
-    strings,
     transactions,
 )
+from resplock.state.redis.keys import key_commands, key_deletion, strings
 from resplock.state.store import Slot, Store
 from resplock.types import LockName, NodeId
 
@@ -121,7 +122,7 @@ class LockTable(Store):
             ops.RecordOrigins: _no_op,
             ops.SetMemoryLimits: self.set_memory_limits,
             ops.RaiseTokenFloor: self.raise_token_floor,
-            **{kind: partial(handler, self) for kind, handler in strings.HANDLERS.items()},
+            **{kind: partial(handler, self) for kind, handler in key_commands.HANDLERS.items()},
             **{kind: partial(handler, self) for kind, handler in data_types.HANDLERS.items()},
             **{kind: partial(handler, self) for kind, handler in keyspace.HANDLERS.items()},
             **{kind: partial(handler, self) for kind, handler in scripts.HANDLERS.items()},
@@ -830,7 +831,7 @@ class LockTable(Store):
     def _publish(self, operation: ops.Publish, index: int) -> ops.Number:
         """Apply PUBLISH or SPUBLISH."""
         pubsub.publish(self, operation)
-        return strings.ZERO  # subscribers are local to each node, so `apply` cannot count them
+        return answers.ZERO  # subscribers are local to each node, so `apply` cannot count them
 
     # --- transactions ----------------------------------------------------------------------------
 
@@ -880,7 +881,7 @@ class LockTable(Store):
         if lock is None:
             ttl_ms = operation.ttl_ms
             self.grant(slot, name, operation.value, 0 if ttl_ms == KEEP_TTL else ttl_ms, (), index)
-            return strings.ONE if operation.returns_count else strings.DONE
+            return answers.ONE if operation.returns_count else answers.DONE
         is_expired = 0 < lock.next_deadline_ms <= self.clock_ms
         if (
             lock.extra is not None
@@ -892,7 +893,7 @@ class LockTable(Store):
         self.totals.refusals += 1
         if self.journal is not None:  # `record_rejection`, inlined for the hot path
             self.journal.rejected(self, name, operation.value, lock)
-        return strings.ZERO if operation.returns_count else strings.NULL_BULK
+        return answers.ZERO if operation.returns_count else answers.NULL_BULK
 
     def delete(self, operation: ops.Del, index: int) -> ops.Number:
         """Apply DEL or UNLINK of one key, with a fast path for a plain lock."""
@@ -902,11 +903,11 @@ class LockTable(Store):
         if lock is None:
             if self.journal is not None:
                 self.journal.deletion_missed(self, name)
-            return strings.ZERO
+            return answers.ZERO
         if lock.extra is not None or 0 < lock.next_deadline_ms <= self.clock_ms:
-            return strings.delete(self, operation, index)
-        strings.delete_plain(self, slot, name, lock)
-        return strings.ONE
+            return key_deletion.delete(self, operation, index)
+        key_deletion.delete_plain(self, slot, name, lock)
+        return answers.ONE
 
     def eval_script(self, operation: ops.Eval, index: int) -> ops.Answer:
         """Apply EVAL like `apply_with_reply_budget`, with calls that the compiled build makes directly."""
@@ -944,7 +945,7 @@ class LockTable(Store):
         if lock is None or not lock.holds:
             return ops.NotHeld(name)
         if lock.mode >= Mode.HASH:
-            return strings.WRONG_TYPE
+            return answers.WRONG_TYPE
         hold = lock.hold_of(operation.owner)
         if hold is None:
             holder = lock.holds[0]
@@ -1026,9 +1027,9 @@ class LockTable(Store):
 
 
 LARGE_REPLY_HANDLERS: dict[type, Callable[[Store, Any, int], ops.Answer]] = {
-    ops.GetDel: strings.HANDLERS[ops.GetDel],
-    ops.GetEx: strings.HANDLERS[ops.GetEx],
-    ops.SetIf: strings.HANDLERS[ops.SetIf],
+    ops.GetDel: key_commands.HANDLERS[ops.GetDel],
+    ops.GetEx: key_commands.HANDLERS[ops.GetEx],
+    ops.SetIf: key_commands.HANDLERS[ops.SetIf],
     ops.Eval: scripts.HANDLERS[ops.Eval],
     ops.FCall: scripts.HANDLERS[ops.FCall],
     ops.BlockingPop: blocking_pops.blocking_pop,
@@ -1047,7 +1048,7 @@ NOT_FINAL = (ops.Blocked, ops.Queued, ops.Busy, ops.QueueFull)
 """The answers to an acquire that are not cached for its REQUEST ID."""
 _LOCK_OPERATIONS: Final = get_args(ops.LockOperation | ops.QueueOperation)
 _COMPOUND_OPERATIONS: Final = frozenset(
-    {ops.Eval, ops.FCall, ops.Exec, *strings.MULTI_KEY_OPERATIONS, *keyspace.HANDLERS}
+    {ops.Eval, ops.FCall, ops.Exec, *key_commands.MULTI_KEY_OPERATIONS, *keyspace.HANDLERS}
 )
 """Operations that can write to a key after they have freed a lock. They defer handoffs; see `handoffs`."""
 _EXPENSIVE_OPERATIONS: Final = frozenset(
@@ -1058,7 +1059,7 @@ _EXPENSIVE_OPERATIONS: Final = frozenset(
         *(ops.ScriptLoad, ops.FunctionLoad, ops.FunctionRestore),
         *LARGE_REPLY_HANDLERS,
         *data_types.HANDLERS,
-        *strings.MULTI_KEY_OPERATIONS,
+        *key_commands.MULTI_KEY_OPERATIONS,
         *keyspace.HANDLERS,
     }
 )

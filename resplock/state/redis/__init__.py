@@ -2,7 +2,8 @@
 
 Pure. A string key is a lock, and its value is the lock's owner.
 
-    strings          SET, GET, INCR, EXPIRE and other string and generic key commands
+    keys/            SET, GET, DEL, EXPIRE and other string and generic key commands
+    answers          constant answers, such as OK and nil
     lcs              LCS
     fencing_tokens   INCR on Redisson's fencing token keys
     keyspace         KEYS, SCAN, RANDOMKEY, FLUSHDB, OBJECT

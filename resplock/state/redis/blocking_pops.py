@@ -34,8 +34,9 @@ from resplock.state.components.blocked_pops import BlockedPop, Delivery
 from resplock.state.components.collections import Collection
 from resplock.state.components.memory import OUT_OF_MEMORY, wait_bytes
 from resplock.state.components.records import Mode
-from resplock.state.redis import elements, lists, multi_pops, strings
-from resplock.state.redis.strings import DONE, NULL_ARRAY, NULL_BULK
+from resplock.state.redis import elements, lists, multi_pops
+from resplock.state.redis.answers import DONE, NULL_ARRAY, NULL_BULK
+from resplock.state.redis.keys import key_expiry
 from resplock.state.store import Store, clamp_deadline
 from resplock.types import LockName
 
@@ -304,7 +305,7 @@ def _return_to_key(store: Store, ticket: int, index: int) -> None:
     elements.finish_write(store, name, found, index)
     # The key was created again, so it gets its original expiry back.
     if not size and delivery.expires_ms:
-        strings.expire(store, ops.Expire(name, delivery.expires_ms - store.clock_ms), index)
+        key_expiry.expire(store, ops.Expire(name, delivery.expires_ms - store.clock_ms), index)
 
 
 def _return_items(

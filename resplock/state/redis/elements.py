@@ -32,7 +32,9 @@ from resplock.state.components.records import (
     with_oldest_element,
 )
 from resplock.state.locks import releases
-from resplock.state.redis.strings import ELEMENTS_PER_KEY, ONE, WRONG_TYPE, ZERO, delete_key
+from resplock.state.redis.answers import ONE, WRONG_TYPE, ZERO
+from resplock.state.redis.keys.key_deletion import delete_key
+from resplock.state.redis.keys.key_values import ELEMENTS_PER_KEY
 from resplock.state.store import Store
 from resplock.types import LockName
 

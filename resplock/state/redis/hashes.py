@@ -16,7 +16,8 @@ from resplock.limits import INTEGER_MAX
 from resplock.redis.strings import DECIMAL_CONTEXT, NOT_FINITE_ERROR, parse_decimal, parse_int64
 from resplock.state.components.collections import Collection
 from resplock.state.redis import elements
-from resplock.state.redis.strings import DONE, NULL_BULK, ZERO, format_decimal
+from resplock.state.redis.answers import DONE, NULL_BULK, ZERO
+from resplock.state.redis.keys.strings import format_decimal
 from resplock.state.store import Store
 from resplock.types import LockName
 

@@ -21,7 +21,7 @@ from resplock.redis.strings import parse_int64
 from resplock.state.components.collections import Collection
 from resplock.state.components.records import Hold, Lock
 from resplock.state.components.sorted_slots import POSITION_BITS
-from resplock.state.redis import strings
+from resplock.state.redis.keys import key_deletion, key_reads, key_values
 from resplock.state.store import Store
 from resplock.types import DB_PREFIXES, LockName, key_of
 
@@ -52,7 +52,7 @@ def flushdb(store: Store, operation: ops.FlushDb, index: int) -> ops.Done | ops.
     store.keys_left -= flushed + _FLUSH_COST
     key_filter = _KeyFilter(operation.db)
     for name in [name for name, lock in store.locks if key_filter(name, lock)]:
-        strings.delete_key(store, name, index)
+        key_deletion.delete_key(store, name, index)
     return _DONE
 
 
@@ -99,7 +99,7 @@ class _KeyFilter:
         self._filters_type = bool(kind)
         # None for an unknown type, which then matches no key.
         self._mode = next(
-            (mode for mode, name in strings.TYPES.items() if name.encode() == kind), None
+            (mode for mode, name in key_reads.TYPES.items() if name.encode() == kind), None
         )
 
     def __call__(self, name: LockName, lock: Lock) -> bool:
@@ -207,7 +207,7 @@ def scan(store: Store, query: ops.Scan) -> ops.KeyPage:
 def object_info(store: Store, query: ops.ObjectInfo, now_ms: int) -> ops.Answer:
     """Evaluate OBJECT or MEMORY USAGE. Raises CommandError for OBJECT FREQ, which is not tracked."""
     lock = store.locks.get(query.name)
-    hold = strings.string_hold(lock)
+    hold = key_values.string_hold(lock)
     if lock is None or hold is None:
         return ops.Bulk(None)
     collection = store.collections.get(query.name)

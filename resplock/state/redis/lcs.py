@@ -13,7 +13,7 @@ from resplock.errors import LimitExceeded
 from resplock.limits import LCS_CELLS_MAX
 from resplock.operations import Bulk, Lcs, LcsMatches, Number, WrongType
 from resplock.state.components.records import Hold
-from resplock.state.redis.strings import string_hold
+from resplock.state.redis.keys.key_values import string_hold
 from resplock.state.store import Store
 
 Range: TypeAlias = tuple[int, int, int, int]

@@ -21,7 +21,7 @@ from resplock.state.components.collections import (
     Collection,
 )
 from resplock.state.redis import elements
-from resplock.state.redis.strings import DONE, NULL_ARRAY, NULL_BULK, ZERO
+from resplock.state.redis.answers import DONE, NULL_ARRAY, NULL_BULK, ZERO
 from resplock.state.store import Store
 from resplock.types import LockName
 

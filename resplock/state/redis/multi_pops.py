@@ -12,7 +12,7 @@ from resplock.operations import Answer, LMPop, PoppedItems, PoppedScores, WrongT
 from resplock.state.components.collections import Collection
 from resplock.state.components.records import Mode
 from resplock.state.redis import elements, lists, sorted_sets
-from resplock.state.redis.strings import NULL_ARRAY
+from resplock.state.redis.answers import NULL_ARRAY
 from resplock.state.store import Store
 from resplock.types import LockName
 

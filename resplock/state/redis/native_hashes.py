@@ -20,7 +20,8 @@ from resplock.redis.strings import GRAMMARS
 from resplock.state.components.collections import Collection
 from resplock.state.components.records import NO_EXTRA, Element, Lock, Mode, new_hold, plain_lock
 from resplock.state.locks import releases
-from resplock.state.redis import hashes, pubsub, strings
+from resplock.state.redis import hashes, pubsub
+from resplock.state.redis.keys import key_commands, key_deletion
 from resplock.state.redis.native_strings import NativeScript
 from resplock.state.store import Slot, Store
 from resplock.types import LockName, key_of, lock_name
@@ -88,12 +89,12 @@ def acquire(store: Store, operation: Eval, index: int) -> ScriptReply | None:
         if store.feature_level >= levels.RELEASE_0_5:
             store.totals.refusals += 1
         store.record_rejection(name, holder)
-        pttl = strings.execute(store, _parse_command(name, b"PTTL"), index)
+        pttl = key_commands.execute(store, _parse_command(name, b"PTTL"), index)
         assert isinstance(pttl, Number)
         return ScriptReply(b":%d\r\n" % pttl.value)
     if not isinstance(hashes.hincrby(store, HIncrBy(name, holder, 1), index), Number):
         return None
-    strings.execute(store, expiry, index)
+    key_commands.execute(store, expiry, index)
     return _NIL
 
 
@@ -128,12 +129,12 @@ def release(store: Store, operation: Eval, index: int) -> ScriptReply | None:
     if not isinstance(count, Number):
         return None
     if count.value > 0:
-        strings.execute(store, expiry, index)
-        strings.execute(store, set_latch[0], index)
+        key_commands.execute(store, expiry, index)
+        key_commands.execute(store, set_latch[0], index)
         return _ZERO
-    strings.delete_key(store, name, index)
+    key_deletion.delete_key(store, name, index)
     pubsub.publish(store, notification)
-    strings.execute(store, set_latch[1], index)
+    key_commands.execute(store, set_latch[1], index)
     return _ONE
 
 

@@ -20,7 +20,8 @@ from resplock.redis.pubsub import GRAMMARS as PUBLISHING
 from resplock.redis.strings import GRAMMARS
 from resplock.state.components.records import Mode
 from resplock.state.locks import releases
-from resplock.state.redis import elements, hashes, pubsub, strings
+from resplock.state.redis import elements, hashes, pubsub
+from resplock.state.redis.keys import key_commands
 from resplock.state.store import Store
 from resplock.types import LockName, key_of
 
@@ -63,15 +64,15 @@ def release(store: Store, operation: ops.Eval, index: int) -> ops.ScriptReply | 
     hashes.hincrby(store, ops.HIncrBy(name, reader, -1), index)
     if not counts[reader]:
         elements.remove_elements(store, ops.RemoveElements(name, "hash", (reader,)), index)
-    strings.execute(store, ops.Del(released), index)
+    key_commands.execute(store, ops.Del(released), index)
     ttl_ms = _longest_ttl_ms(store, timeout_prefix, counts, index)
     if ttl_ms > 0:
-        strings.execute(store, ops.Expire(name, ttl_ms), index)
-        strings.execute(store, zero, index)
+        key_commands.execute(store, ops.Expire(name, ttl_ms), index)
+        key_commands.execute(store, zero, index)
         return _ZERO
-    strings.execute(store, ops.Del(name), index)
+    key_commands.execute(store, ops.Del(name), index)
     pubsub.publish(store, notification)
-    strings.execute(store, one, index)
+    key_commands.execute(store, one, index)
     return _ONE
 
 
@@ -119,7 +120,7 @@ def _longest_ttl_ms(
         for number in range(count, 0, -1):
             key = LockName(b"%b:%b:rwlock_timeout:%d" % (timeout_prefix, reader, number))
             # PTTL: the unit is 1 ms.
-            answer = strings.execute(store, ops.GetTtl(key, 1), index)
+            answer = key_commands.execute(store, ops.GetTtl(key, 1), index)
             assert isinstance(answer, ops.Number)
             longest_ms = max(longest_ms, answer.value)
     return longest_ms

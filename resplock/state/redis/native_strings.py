@@ -14,7 +14,7 @@ from resplock.redis.strings import GRAMMARS
 from resplock.script.values import format_17_digits, to_number
 from resplock.state.components.records import Mode
 from resplock.state.locks import releases
-from resplock.state.redis import strings
+from resplock.state.redis.keys import key_commands, key_deletion, key_reads
 from resplock.state.store import Store
 from resplock.types import LockName, key_of
 
@@ -62,11 +62,11 @@ def make_release(absent: ScriptReply) -> NativeScript:
             if lock.extra is None and not 0 < lock.next_deadline_ms <= store.clock_ms:
                 if lock.holds[0].owner != arguments[0]:
                     return _ZERO
-                strings.delete_plain(store, slot, names[0], lock)
+                key_deletion.delete_plain(store, slot, names[0], lock)
                 return _ONE
         reply = _check_owner(store, operation, index, 1, absent)
         if reply is _ONE:
-            strings.delete(store, Del(operation.names[0]), index)
+            key_deletion.delete(store, Del(operation.names[0]), index)
         return reply
 
     return release
@@ -89,7 +89,7 @@ def make_extend(expire: SetExpiry) -> NativeScript:
         reply = _check_owner(store, operation, index, 3, _ZERO)
         if reply is not _ONE:
             return reply
-        left = strings.read(store, GetTtl(operation.names[0], unit_ms=1), store.clock_ms)
+        left = key_reads.read(store, GetTtl(operation.names[0], unit_ms=1), store.clock_ms)
         assert isinstance(left, Number)
         if left.value < 0:  # the key has no expiry
             return _ZERO
@@ -113,7 +113,7 @@ def pexpire(store: Store, operation: Eval, ttl: bytes, index: int) -> ScriptRepl
     except CommandError:
         return None
     assert isinstance(bound, Expire)
-    strings.HANDLERS[Expire](store, bound, index)
+    key_commands.HANDLERS[Expire](store, bound, index)
     return _ONE
 
 

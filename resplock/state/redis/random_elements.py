@@ -17,7 +17,7 @@ from resplock import operations as ops
 from resplock.limits import ELEMENTS_MAX, INTEGER_MAX
 from resplock.state.components.collections import Collection
 from resplock.state.redis import elements
-from resplock.state.redis.strings import NULL_BULK
+from resplock.state.redis.answers import NULL_BULK
 from resplock.state.store import Store
 
 _SEEDS_PER_INDEX: Final = 1 << 24

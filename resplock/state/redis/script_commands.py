@@ -36,8 +36,9 @@ from resplock.script.errors import BudgetExceeded
 from resplock.state.components import collections
 from resplock.state.components.script_clock import ScriptClock
 from resplock.state.locks import releases
-from resplock.state.redis import data_types, elements, lcs, pubsub, random_elements, sets, strings
+from resplock.state.redis import data_types, elements, lcs, pubsub, random_elements, sets
 from resplock.state.redis import sorting as element_sorting
+from resplock.state.redis.keys import key_commands
 from resplock.state.redis.script_replies import to_script_reply
 from resplock.state.store import Store
 from resplock.types import LockName, key_of
@@ -74,7 +75,7 @@ _COMMANDS_BY_LEVEL: Final = {
     for level in levels.KNOWN
 }
 """The commands that scripts can call, by feature level. As in Redis 7.2, they never block in a script."""
-_WRITES: Final = frozenset({*strings.HANDLERS, *data_types.HANDLERS})
+_WRITES: Final = frozenset({*key_commands.HANDLERS, *data_types.HANDLERS})
 _REWRITING_COMMANDS: Final = (ops.Append, ops.SetRange)
 """Commands that copy a possibly long value, but reply only with its length."""
 _LIMIT_ERRORS: Final = frozenset(
@@ -250,7 +251,7 @@ class ScriptContext:
         if type(command) is ops.Lcs:
             return self._lcs(command)
         try:
-            outcome = strings.execute(self.ledger, command, self._index)
+            outcome = key_commands.execute(self.ledger, command, self._index)
         except LimitExceeded as reached:
             if self._run is not None:
                 raise

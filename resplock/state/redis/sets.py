@@ -14,7 +14,8 @@ from resplock import operations as ops
 from resplock.state.components.collections import Collection, ElementValues
 from resplock.state.components.records import Mode
 from resplock.state.redis import elements
-from resplock.state.redis.strings import ONE, WRONG_TYPE, ZERO, store_elements
+from resplock.state.redis.answers import ONE, WRONG_TYPE, ZERO
+from resplock.state.redis.keys.key_copies import store_elements
 from resplock.state.store import Store
 from resplock.types import LockName
 

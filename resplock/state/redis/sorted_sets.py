@@ -14,7 +14,8 @@ from typing import Any, Final, TypeAlias
 from resplock import operations as ops
 from resplock.state.components.collections import Collection, ElementValues
 from resplock.state.redis import elements
-from resplock.state.redis.strings import NULL_ARRAY, store_elements
+from resplock.state.redis.answers import NULL_ARRAY
+from resplock.state.redis.keys.key_copies import store_elements
 from resplock.state.store import Store
 from resplock.types import LockName
 

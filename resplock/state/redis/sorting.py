@@ -21,7 +21,9 @@ from resplock.state.components.collections import LIST_TOO_LONG, Collection
 from resplock.state.components.records import Mode
 from resplock.state.locks import releases
 from resplock.state.redis import elements
-from resplock.state.redis.strings import ELEMENTS_PER_KEY, WRONG_TYPE, store_items
+from resplock.state.redis.answers import WRONG_TYPE
+from resplock.state.redis.keys.key_copies import store_items
+from resplock.state.redis.keys.key_values import ELEMENTS_PER_KEY
 from resplock.state.store import Store
 from resplock.types import LockName
 

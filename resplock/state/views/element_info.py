@@ -14,7 +14,7 @@ from resplock import limits
 from resplock.operations import HoldInfo, LockInfo
 from resplock.state.components.collections import Collection
 from resplock.state.components.records import Hold, Mode
-from resplock.state.redis.strings import TYPES
+from resplock.state.redis.keys.key_reads import TYPES
 from resplock.state.store import Store
 from resplock.state.views.holder_client import NO_CLIENT, ClientDetails, client_details
 from resplock.state.views.plain_data import MODE_FIELD, WRITE_MEMBER

@@ -13,7 +13,7 @@ from __future__ import annotations
 from resplock import limits
 from resplock.operations import HoldInfo, LockInfo, Metadata, WaiterInfo
 from resplock.state.components.records import DEFAULT_TERMS, Hold, Lock, Mode, mode_of
-from resplock.state.redis.strings import TYPES
+from resplock.state.redis.keys.key_reads import TYPES
 from resplock.state.store import Store
 from resplock.state.views.element_info import element_info
 from resplock.state.views.holder_client import NO_CLIENT, client_details

@@ -21,9 +21,9 @@ from tests.framework.wire import ErrorReply, by_field
 PLANTED = """
 import sys
 from resplock.operations import Append
-from resplock.state.redis import strings
+from resplock.state.redis.keys import key_commands
 
-real = strings.HANDLERS[Append]
+real = key_commands.HANDLERS[Append]
 
 def append(table, operation, index):
     outcome = real(table, operation, index)
@@ -31,7 +31,7 @@ def append(table, operation, index):
         raise KeyError("planted")
     return outcome
 
-strings.HANDLERS[Append] = append
+key_commands.HANDLERS[Append] = append
 sys.argv = ["resplock", *sys.argv[4:]]
 from resplock.cli import main
 main()

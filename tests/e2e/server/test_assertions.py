@@ -15,7 +15,7 @@ from resplock.operations import Append
 from resplock.server.clients.connection import Connection
 from resplock.server.handlers.context import ServerContext
 from resplock.state import queries
-from resplock.state.redis import strings
+from resplock.state.redis.keys import key_commands
 from tests.framework.fixtures import MakeServer
 from tests.framework.mutation import with_patches
 from tests.framework.process import ServerProcess
@@ -72,7 +72,7 @@ def in_task() -> None:
 
 
 def in_apply() -> None:
-    strings.HANDLERS[Append] = fail
+    key_commands.HANDLERS[Append] = fail
 
 
 def in_query() -> None:

@@ -12,7 +12,8 @@ from resplock.operations import Eval, HasElements, KeepAlive, Number, Publish
 from resplock.script import Program
 from resplock.state.components.collections import Collection, Collections
 from resplock.state.components.records import Element, Mode
-from resplock.state.redis import data_types, elements, native_hashes, pubsub, scripts, strings
+from resplock.state.redis import data_types, elements, native_hashes, pubsub, scripts
+from resplock.state.redis.keys import key_values
 from resplock.state.redis.native import NATIVE_BY_SHAPE
 from resplock.state.store import Store
 from resplock.state.table import LockTable
@@ -45,7 +46,7 @@ def _set_versions(found: Collection, version: int) -> None:
 @mutant_with(**LIBRARIES)
 def hash_renewal_changes_fencing_token(patch: Patch) -> None:
     """I17: a watchdog's renewal changes the fencing token, so the holder's writes are rejected."""
-    real = strings.set_deadline
+    real = key_values.set_deadline
 
     def set_deadline(store: Store, name: LockName, *others: Any) -> None:
         real(store, name, *others)
@@ -54,7 +55,7 @@ def hash_renewal_changes_fencing_token(patch: Patch) -> None:
             _set_versions(found, store.next_version(0))
             elements.finish_write(store, name, found, 0)
 
-    patch.setattr(strings, "set_deadline", set_deadline)
+    patch.setattr(key_values, "set_deadline", set_deadline)
 
 
 @mutant_with(**LIBRARIES)

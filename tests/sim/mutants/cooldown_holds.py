@@ -11,7 +11,7 @@ from resplock.operations import Answer, Break, Release
 from resplock.state.components import records
 from resplock.state.components.records import CooldownHold, Hold, HoldTerms, Lock
 from resplock.state.locks import grants, releases
-from resplock.state.redis import strings
+from resplock.state.redis.keys import key_values
 from resplock.state.store import Store
 from resplock.state.table import LockTable
 from resplock.types import LockName
@@ -94,7 +94,7 @@ def release_of_lost_hold_ends_minimum_hold_time(patch: Patch) -> None:
 @mutant_with(**COOLDOWNS | {"strings": 0.4, "kinds": ("exclusive",)})
 def overwrite_drops_minimum_hold_time(patch: Patch) -> None:
     """I20: overwriting a key drops its minimum hold time, so that a DEL then frees the lock."""
-    real = strings.revoke_all
+    real = key_values.revoke_all
 
     def take_away(
         store: Store,
@@ -105,7 +105,7 @@ def overwrite_drops_minimum_hold_time(patch: Patch) -> None:
     ) -> Lock:
         return real(store, name, lock, reason, () if reason else cooldowns)
 
-    patch.setattr(strings, "revoke_all", take_away)
+    patch.setattr(key_values, "revoke_all", take_away)
 
 
 @mutant_with(**COOLDOWNS)

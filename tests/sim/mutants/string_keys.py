@@ -33,7 +33,15 @@ from resplock.state.components.records import Hold, Lock
 from resplock.state.components.script_clock import ScriptClock
 from resplock.state.dry_run import DryRun
 from resplock.state.locks import grants, releases
-from resplock.state.redis import scripts, strings, transactions
+from resplock.state.redis import scripts, transactions
+from resplock.state.redis.keys import (
+    key_commands,
+    key_copies,
+    key_deletion,
+    key_expiry,
+    key_values,
+    strings,
+)
 from resplock.state.store import Store
 from resplock.state.table import LockTable
 from resplock.types import LockName
@@ -79,8 +87,10 @@ def set_nx_overtakes_waiters(patch: Patch) -> None:
     def is_free_for(store: Store, name: LockName, options: AcquireOptions) -> bool:
         return grants.fits(store.locks.get(name), options)
 
-    patch.setattr(strings, "is_free_for", is_free_for)
-    patch.setattr(strings, "promote", lambda store, names, index, before_ms: None)
+    for module in (strings, key_copies):
+        patch.setattr(module, "is_free_for", is_free_for)
+    for module in (key_values, key_deletion):
+        patch.setattr(module, "promote", lambda store, names, index, before_ms: None)
 
 
 @mutant_with(**STRINGS)
@@ -112,14 +122,14 @@ def set_grants_constant_fencing_token(patch: Patch) -> None:
 @mutant_with(**STRINGS)
 def overwrite_keeps_fencing_token(patch: Patch) -> None:
     """I2: an overwrite reuses the previous holder's fencing token. Tokens also ignore the log index."""
-    real = strings.revoke_all
+    real = key_values.revoke_all
 
     def _take_away(store: Store, name: LockName, lock: Lock, reason: bytes) -> Lock:
         if reason == b"replaced":
             store.last_version = lock.holds[0].version - 1
         return real(store, name, lock, reason)
 
-    patch.setattr(strings, "revoke_all", _take_away)
+    patch.setattr(key_values, "revoke_all", _take_away)
     patch.setattr(Store, "next_version", _next_version)
 
 
@@ -131,7 +141,7 @@ def _next_version(self: Store, index: int) -> int:
 @mutant_with(**STRINGS)
 def overwrite_emits_no_event(patch: Patch) -> None:
     """No event reports that the previous holder lost the lock."""
-    real = strings.revoke_all
+    real = key_values.revoke_all
 
     def _take_away(
         store: Store, name: LockName, lock: Lock, reason: bytes, *cooldowns: Any
@@ -142,13 +152,13 @@ def overwrite_emits_no_event(patch: Patch) -> None:
             store.events[:] = events
         return without
 
-    patch.setattr(strings, "revoke_all", _take_away)
+    patch.setattr(key_values, "revoke_all", _take_away)
 
 
 @mutant_with(**STRINGS | {"strings": 0.5, "waits": 0.1, "enqueues": 0.8, "keys": 2})
 def waiter_stays_queued_after_its_own_set(patch: Patch) -> None:
     """A waiter that takes the lock with SET stays queued, and is granted the lock again."""
-    patch.setattr(strings, "unqueue", lambda store, place, reason, index: None)
+    patch.setattr(key_values, "unqueue", lambda store, place, reason, index: None)
 
 
 @mutant_with(**STRINGS)
@@ -159,20 +169,20 @@ def msetnx_sets_only_free_keys(patch: Patch) -> None:
         free = [
             name
             for name in operation.names
-            if strings.expire_and_lookup(store, name, index)[1] is None
+            if key_values.expire_and_lookup(store, name, index)[1] is None
             and grants.is_free_for(store, name, grants.NO_OPTIONS)
         ]
         for name in free:
-            strings.put_value(store, name, operation.values[0], 0, index)
+            key_values.put_value(store, name, operation.values[0], 0, index)
         return Number(1 if free else 0)
 
-    patch.setitem(strings.HANDLERS, MSet, _set_all)
+    patch.setitem(key_commands.HANDLERS, MSet, _set_all)
 
 
 @mutant_with(**STRINGS | {"renames": 0.8})
 def rename_keeps_fencing_token(patch: Patch) -> None:
     """I2: a renamed lock keeps its fencing token, which may be lower than the destination's earlier ones."""
-    real = strings.copy_key
+    real = key_copies.copy_key
 
     def hand_on(
         store: Store, name: LockName, hold: Hold, to: LockName, index: int, *, if_absent: bool
@@ -182,7 +192,7 @@ def rename_keeps_fencing_token(patch: Patch) -> None:
         store.last_version = max(last, store.last_version)
         return outcome
 
-    patch.setattr(strings, "copy_key", hand_on)
+    patch.setattr(key_copies, "copy_key", hand_on)
 
 
 @mutant_with(**STRINGS | {"renames": 0.8})
@@ -190,12 +200,12 @@ def rename_keeps_source_key(patch: Patch) -> None:
     """RENAME acts like COPY, so the waiters for the old name stay blocked."""
 
     def _rename(store: Store, operation: Rename, index: int) -> Any:
-        copied = strings.HANDLERS[Copy](
+        copied = key_commands.HANDLERS[Copy](
             store, Copy(operation.names, not operation.if_absent), index
         )
         return copied if operation.if_absent or copied != Number(1) else Done()
 
-    patch.setitem(strings.HANDLERS, Rename, _rename)
+    patch.setitem(key_commands.HANDLERS, Rename, _rename)
 
 
 # --- deletion and expiry -------------------------------------------------------------------------
@@ -204,21 +214,22 @@ def rename_keeps_source_key(patch: Patch) -> None:
 @mutant_with(**STRINGS)
 def del_promotes_no_waiter(patch: Patch) -> None:
     """I4: DEL frees the lock, but its waiters stay queued until the next release."""
-    patch.setattr(strings, "promote", lambda store, names, index, before_ms: None)
+    for module in (key_values, key_deletion):
+        patch.setattr(module, "promote", lambda store, names, index, before_ms: None)
 
 
 @mutant_with(**STRINGS)
 def delifeq_ignores_value(patch: Patch) -> None:
     """I7: a delayed DELIFEQ deletes the next holder's lock."""
-    real = strings.delex
+    real = key_deletion.delex
 
     def _delete_if(store: Store, operation: DelEx, index: int) -> Any:
-        hold = strings.expire_and_lookup(store, operation.name, index)[1]
+        hold = key_values.expire_and_lookup(store, operation.name, index)[1]
         if isinstance(hold, Hold):
             operation = replace(operation, value=hold.owner)
         return real(store, operation, index)
 
-    patch.setitem(strings.HANDLERS, DelEx, _delete_if)
+    patch.setitem(key_commands.HANDLERS, DelEx, _delete_if)
 
 
 @mutant_with(**STRINGS | {"strings": 0.9, "kinds": ("exclusive",), "operations_per_s": 80})
@@ -226,8 +237,8 @@ def getdel_keeps_key(patch: Patch) -> None:
     """H1: GETDEL returns the value, but the lock stays held."""
 
     def _get_delete(store: Store, operation: GetDel, index: int) -> Any:
-        hold = strings.expire_and_lookup(store, operation.name, index)[1]
-        return strings.bulk(hold) if isinstance(hold, Hold | None) else hold
+        hold = key_values.expire_and_lookup(store, operation.name, index)[1]
+        return key_values.bulk(hold) if isinstance(hold, Hold | None) else hold
 
     patch.setitem(table.LARGE_REPLY_HANDLERS, GetDel, _get_delete)
 
@@ -235,16 +246,16 @@ def getdel_keeps_key(patch: Patch) -> None:
 @mutant_with(**STRINGS)
 def pexpire_counts_from_grant_time(patch: Patch) -> None:
     """H7: an extended hold expires too early."""
-    real = strings.expire
+    real = key_expiry.expire
 
     def _expire(store: Store, operation: Expire, index: int) -> Any:
-        hold = strings.expire_and_lookup(store, operation.name, index)[1]
+        hold = key_values.expire_and_lookup(store, operation.name, index)[1]
         if isinstance(hold, Hold):
             age_ms = store.clock_ms - hold.acquired_ms
             operation = replace(operation, ms=operation.ms - age_ms)
         return real(store, operation, index)
 
-    patch.setitem(strings.HANDLERS, Expire, _expire)
+    patch.setitem(key_commands.HANDLERS, Expire, _expire)
 
 
 # --- scripts -------------------------------------------------------------------------------------

@@ -55,7 +55,7 @@ from resplock.redis.payloads import STRING, decode_payload
 from resplock.redis.strings import GRAMMARS
 from resplock.state import queries, snapshots
 from resplock.state.components.records import Hold
-from resplock.state.redis import strings
+from resplock.state.redis.keys import key_commands
 from resplock.types import LockName, NodeId
 from tests.state.harness import new_table
 from tests.state.twin import image
@@ -814,7 +814,7 @@ def test_lock_release_frees_key_created_by_set(run: Strings) -> None:
 def test_script_entry_point_executes_string_commands(run: Strings) -> None:
     def execute(text: str) -> Any:
         words = text.encode().split()
-        return strings.execute(run.table, GRAMMARS[words[0].upper()].bind(words, 0), run.index)
+        return key_commands.execute(run.table, GRAMMARS[words[0].upper()].bind(words, 0), run.index)
 
     assert execute("set k me px 100") == Done()
     assert execute("SET k you NX") == NOTHING
@@ -833,7 +833,7 @@ def test_script_entry_point_executes_string_commands(run: Strings) -> None:
 def test_get_in_script_ignores_expired_hold(run: Strings) -> None:
     run("SET k me PX 100")
     run.table.clock_ms = run.table.clock_ms.__class__(run.now_ms + 100)
-    assert strings.execute(run.table, GetString(K), run.index) == NOTHING
+    assert key_commands.execute(run.table, GetString(K), run.index) == NOTHING
 
 
 def test_set_ifeq_renews_only_the_hold_of_its_owner() -> None:

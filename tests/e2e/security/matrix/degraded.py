@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from resplock.node.recovery.state_health import StateHealth
 from resplock.operations import Append
-from resplock.state.redis import strings
+from resplock.state.redis.keys import key_commands
 
 
 def fails_and_stays_degraded() -> None:
     """Make APPEND fail on the key `poison` and diverge on any other, and accept no snapshot to recover."""
-    real = strings.HANDLERS[Append]
+    real = key_commands.HANDLERS[Append]
 
     def append(*arguments: object) -> object:
         real(*arguments)
@@ -17,5 +17,5 @@ def fails_and_stays_degraded() -> None:
             raise KeyError("planted")
         return real(*arguments)
 
-    strings.HANDLERS[Append] = append
+    key_commands.HANDLERS[Append] = append
     StateHealth.can_resync_from = lambda self, meta: False
