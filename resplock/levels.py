@@ -1,9 +1,10 @@
 """Feature levels: the versions of the rules that the state machine's `apply` follows.
 
 Pure. During a rolling upgrade, nodes run two releases but must apply the log identically. Each release that
-changes the rules therefore gets a level, and the old behavior stays in the code for lower levels:
+changes the rules therefore gets a level, and the old behavior stays in the code for lower levels, behind a
+flag in `resplock.state.legacy_rules`:
 
-    if store.feature_level >= levels.RELEASE_0_4:
+    if store.legacy.delays_whole_lock:
 
 Guard every change to the result of `apply` for a command that an earlier release could log, including changes
 to constants and number formats. New operations and fields declare their level instead; see

@@ -73,6 +73,7 @@ GROUPS = {
         "state/components/*.py",
         "state/containers/*.py",
         "state/journal/*.py",
+        "state/legacy/*.py",
         "state/locks/*.py",
         "state/snapshots/*.py",
         "state/views/*.py",

@@ -13,8 +13,6 @@ from typing import Final
 
 import msgspec
 
-from resplock import levels
-
 REFERENCE_PATH: Final = "docs/reference.md"
 
 
@@ -144,11 +142,11 @@ def explanation(command: bytes, subcommand: bytes = b"") -> str:
     return f"(resplock {why}, see {REFERENCE_PATH})" if why else ""
 
 
-def script_rejection(command: bytes, level: int = levels.NEWEST) -> str | None:
-    """Return why a script cannot call a command at a feature level, or None if no reason is listed."""
+def script_rejection(command: bytes, *, as_in_0_1: bool = False) -> str | None:
+    """Return why a script cannot call a command, or None if no reason is listed."""
     name = command.upper()
     why = _SCRIPT_REASONS.get(name)
-    if level < levels.RELEASE_0_3:
+    if as_in_0_1:
         why = _SCRIPT_REASONS_0_1.get(name, why)
     # A single word with a space must not match a subcommand's entry.
     if why is None or b" " in name:

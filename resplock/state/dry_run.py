@@ -259,6 +259,7 @@ class DryRun(LockTable):
         collect deltas.
         """
         self.feature_level = self._table.feature_level
+        self.legacy = self._table.legacy
         self.journal = self._table.journal
         self.last_version = self._table.last_version
         self.restored_version = self._table.restored_version

@@ -31,7 +31,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from resplock import levels, limits
+from resplock import limits
 from resplock import operations as ops
 from resplock.script import script_sha1
 from resplock.script.shebang import ALLOW_OOM
@@ -103,7 +103,7 @@ def _allowed_bytes(store: Store, operation: Any) -> int:
     if type(operation) is ops.SetString:
         # A --once marker has a TTL, and its value is a fencing token.
         is_small = len(operation.value) <= _COUNTER_BYTES_MAX
-        may_be_marker = is_small or store.feature_level < levels.RELEASE_0_6
+        may_be_marker = is_small or store.legacy.release_reserve_admits_any_growth
         if may_be_marker and operation.ttl_ms > 0 and _is_once_marker(store, operation.name):
             return ceiling_bytes
     elif _continues_work(store, operation):
@@ -158,7 +158,7 @@ def _allowed_for_program(
         continues_work = updates_element or _allows_oom(store, operation)
         # 0 allows no growth at all.
         return ceiling_bytes - reserve_bytes if continues_work else 0
-    if store.feature_level < levels.RELEASE_0_6:
+    if store.legacy.release_reserve_admits_any_growth:
         return ceiling_bytes
     frees_key = any(mode is not Mode.LIST for mode in lost_holds)
     # The tiers of the module docstring, from the highest allowance to the lowest.

@@ -85,6 +85,7 @@ from resplock.state.containers.multimap import ClientMultiMap, HoldKey, MultiMap
 from resplock.state.containers.slotmap import SlotMap
 from resplock.state.containers.timers import Timers
 from resplock.state.journal.journal import Journal
+from resplock.state.legacy_rules import LegacyRules
 from resplock.state.undo import Savepoint, UndoLog, create_savepoint
 from resplock.state.users import Users
 from resplock.types import LockName, TimestampMs
@@ -190,13 +191,15 @@ class Store:
         self.sender = b""
         """The client whose command is being applied; see `operations.senders`."""
         self.script_clock: ScriptClock | None = None
-        """The clock for TIME in scripts. None while TIME is Unix time, as it always is below RELEASE_0_3."""
+        """The clock for TIME in scripts. None while TIME is Unix time."""
         self.last_version = 0
         """The highest fencing token issued so far."""
         self.restored_version = 0
         """Holds with fencing tokens up to this one come from a backup; 0 if there was no restore."""
         self.feature_level = levels.FIRST
-        """The feature level, which selects the rules that `apply` follows; see `levels`."""
+        """The feature level; see `levels`."""
+        self.legacy = LegacyRules(levels.FIRST)
+        """The old rules that `apply` follows at that level."""
         self.collects_events = False
         """Whether `events` are collected. Local to this node."""
         self.journal: Journal | None = None
@@ -231,20 +234,19 @@ class Store:
 
     def connection_of(self, sender: bytes) -> int:
         """Return the `CachedReply.connection` for a request from this sender."""
-        return connection_key(sender) if self.feature_level >= levels.RELEASE_0_7 else 0
+        return 0 if self.legacy.evicts_oldest_reply else connection_key(sender)
 
     def is_request_queued(self, owner: bytes, request: bytes) -> bool:
         """Return whether a REQUEST ID belongs to a waiter, so that only the wait's end may cache a reply."""
-        return self.feature_level >= levels.RELEASE_0_8 and self.queues.has_request(owner, request)
+        if self.legacy.queued_request_can_be_reused:
+            return False
+        return self.queues.has_request(owner, request)
 
     # --- mutations --------------------------------------------------------------------------------
 
     def savepoint(self) -> Savepoint | None:
-        """Start recording changes, so that a script or transaction can be rolled back; see `undo`.
-
-        Return None below feature level RELEASE_0_3, which introduced rollback.
-        """
-        return create_savepoint(self) if self.feature_level >= levels.RELEASE_0_3 else None
+        """Start recording changes, so that a script or transaction can be rolled back; see `undo`."""
+        return None if self.legacy.lacks_rollback else create_savepoint(self)
 
     def set_clock(self, timestamp_ms: int) -> None:
         """Set the replicated clock to `timestamp_ms`, and recompute `now` with `unix_offset_ms`."""
@@ -279,9 +281,9 @@ class Store:
 
     def _set_level(self, level: int) -> None:
         self.feature_level = level
-        self.reply_cache.set_level(level)
-        # From this level on, the memory limit also bounds the watched keys and the mean hold times.
-        self.memory.bounds_tracked_keys = level >= levels.RELEASE_0_7
+        self.legacy = LegacyRules(level)
+        self.reply_cache.set_rules(self.legacy)
+        self.memory.bounds_tracked_keys = not self.legacy.tracked_keys_ignore_memory_limit
 
     def mark_restored(self, token_floor: int) -> None:
         """Declare this state a restored backup, whose later fencing tokens must exceed `token_floor`."""
@@ -294,10 +296,9 @@ class Store:
     def expiry_ms(self, hold: Hold) -> int:
         """Return the expiry time that commands report and act on, on the replicated clock; 0 for never.
 
-        An unclaimed grant ends at its claim deadline if that comes before the end of its TTL. Below feature
-        level RELEASE_0_5, commands see only the TTL.
+        An unclaimed grant ends at its claim deadline if that comes before the end of its TTL.
         """
-        if hold.terms is None or self.feature_level < levels.RELEASE_0_5:
+        if hold.terms is None or self.legacy.hides_claim_deadline:
             return hold.deadline_ms
         return hold.ends_ms
 
@@ -367,7 +368,7 @@ class Store:
         """Store `after`, which is `before` plus `hold`. Update the indexes and emit the `acquired` event."""
         extra = after.extra
         # If the new hold is lost, its release must not pass for a repeated release of an earlier hold.
-        if extra is not None and extra.cooldowns and self.feature_level >= levels.RELEASE_0_5:
+        if extra is not None and extra.cooldowns and not self.legacy.release_stays_repeatable:
             after = without_repeatable_release(after, hold.owner)
         self.put(name, before, after)
         self.owners.add(hold.owner, name)

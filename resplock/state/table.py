@@ -21,7 +21,7 @@ from typing import Any, Final, get_args
 
 from msgspec.structs import replace
 
-from resplock import levels, limits
+from resplock import limits
 from resplock import operations as ops
 from resplock.operations import (
     KEEP_TTL,
@@ -239,7 +239,7 @@ class LockTable(Store):
         self.entry_random_count = 0
         self.transaction_steps_left = limits.TRANSACTION_STEPS_PER_ENTRY
         self.reply_bytes_left = limits.ANSWER_BYTES_PER_ENTRY
-        self.reply_cache.start_entry(self.feature_level)
+        self.reply_cache.start_entry(self.legacy)
         releases.expire_due(self, first)
         if self.blocked_pops.waits:
             blocking_pops.time_out_due(self)
@@ -362,7 +362,7 @@ class LockTable(Store):
     def _apply_operation(self, operation: ops.Operation, index: int) -> ops.Answer:
         """Execute one operation. For speed, the most frequent types bypass the `handlers` lookup."""
         self.applying_index = index
-        if self.feature_level >= levels.RELEASE_0_6:
+        if not self.legacy.hands_off_within_commands:
             self._start_operation(operation, index)
         # A release checks the memory itself, defers no handoff and creates no key, so it skips these steps.
         if type(operation) is _RELEASE:
@@ -506,7 +506,7 @@ class LockTable(Store):
             outcome,
             index=index,
             timestamp_ms=self.clock_ms,
-            is_revocable=is_revocable and self.feature_level >= levels.RELEASE_0_6,
+            is_revocable=is_revocable and not self.legacy.grants_are_irrevocable,
             connection=self.connection_of(self.sender),
         )
 
@@ -522,7 +522,7 @@ class LockTable(Store):
         and the owner may be using them. A client that gets `Lost` releases them, or cancels the request.
         """
         outcome = cached.outcome
-        if outcome == cancellation.CANCELLED and self.feature_level >= levels.RELEASE_0_6:
+        if outcome == cancellation.CANCELLED and not self.legacy.canceled_request_needs_same_keys:
             return outcome  # LOCK.CANCEL names only one of the locks of a LOCK.MACQUIRE
         if cached.names != names_of(operation):
             return cancellation.REQUEST_REUSED
@@ -538,10 +538,10 @@ class LockTable(Store):
                 return ops.Lost(outcome.version)
             lock = self.locks.get(name)
             assert lock is not None, "hold belongs to a nonexistent lock"
-            if self.feature_level >= levels.RELEASE_0_8:
-                error = conflicting_options_error(lock, hold, options)
-                if (error := error or slot_beyond_limit_error(hold, options)) is not None:
-                    return error
+            error = conflicting_options_error(lock, hold, options)
+            error = error or slot_beyond_limit_error(hold, options)
+            if error is not None and not self.legacy.repeated_request_ignores_mode:
+                return error
             if hold.terms is not None and ties.exceeds_limit(
                 hold.terms.clients, lock.mode, options
             ):
@@ -687,8 +687,7 @@ class LockTable(Store):
         if hold.terms is None:
             if sequence and not self.memory.has_room_to_continue(TERMS_OVERHEAD):
                 return OUT_OF_MEMORY
-        elif self.feature_level < levels.RELEASE_0_8 and is_superseded(hold, sequence):
-            # Later levels leave this to `set_ttl`, which also covers LOCK.KEEPALIVE and the stored TTL.
+        elif self.legacy.sequence_guards_only_renew_deadline and is_superseded(hold, sequence):
             ttl_ms, sequence = self._ttl_without_shortening(hold, ttl_ms), 0
         ttl_ms = self.set_ttl(operation.name, lock, hold, ttl_ms, sequence)
         return ops.Renewed(hold.version, ttl_ms)
@@ -712,7 +711,7 @@ class LockTable(Store):
     def _keep_alive_incrementally(
         self, operation: KeepAlive, index: int
     ) -> Generator[None, None, ops.KeepAliveResult | ops.Rejected]:
-        if rejection := self._keep_alive_limit_error(operation, self.feature_level):
+        if self.legacy.limits_keep_alive and (rejection := self._keep_alive_limit_error(operation)):
             return rejection
         if self.journal is not None:
             self.journal.owner_named(self, operation.owner)
@@ -729,10 +728,10 @@ class LockTable(Store):
                 yield
         return self._keep_alive_result(operation, renewed, index)
 
-    def _keep_alive_limit_error(self, operation: KeepAlive, level: int) -> ops.Rejected | None:
-        """Reject a LOCK.KEEPALIVE if the owner has more holds than this feature level can renew."""
+    def _keep_alive_limit_error(self, operation: KeepAlive) -> ops.Rejected | None:
+        """Reject a LOCK.KEEPALIVE if the owner has more holds than can be renewed without yielding."""
         holds = self.owners.count(operation.owner)
-        if level >= levels.RELEASE_0_3 or holds <= limits.KEEPALIVE_HOLDS_MAX:
+        if holds <= limits.KEEPALIVE_HOLDS_MAX:
             return None
         return ops.Rejected(
             f"the owner holds {holds} locks, and KEEPALIVE renews {limits.KEEPALIVE_HOLDS_MAX} at most"
@@ -846,16 +845,15 @@ class LockTable(Store):
         is_deferring = self.deferred_handoffs is not None
         if (
             is_deferring
-            and self.feature_level < levels.RELEASE_0_7
+            and self.legacy.lock_steps_hand_off_immediately
             and isinstance(step, _LOCK_OPERATIONS)
         ):
-            # At this level, a LOCK command completes the earlier handoffs, and performs its own immediately.
             promote_deferred(self, index)
             outcome = self.apply_transaction_step(step, index)
             self.deferred_handoffs = []
             return outcome
-        if isinstance(step, KeepAlive):  # a transaction cannot yield, so the old limit applies
-            if rejection := self._keep_alive_limit_error(step, levels.FIRST):
+        if isinstance(step, KeepAlive):  # a transaction cannot yield
+            if rejection := self._keep_alive_limit_error(step):
                 return rejection
         # Transactions do their own accounting of reply bytes.
         if type(step) in LARGE_REPLY_HANDLERS:
@@ -965,7 +963,7 @@ class LockTable(Store):
         if ttl_ms == KEEP_TTL:
             ttl_ms = hold.ttl_ms
         left_ms = ttl_ms
-        if self.feature_level >= levels.RELEASE_0_8 and is_superseded(hold, sequence):
+        if not self.legacy.sequence_guards_only_renew_deadline and is_superseded(hold, sequence):
             left_ms = self._ttl_without_shortening(hold, ttl_ms)
             ttl_ms, sequence = longer_time(ttl_ms, hold.ttl_ms), 0
         deadline_ms = self.deadline_after(left_ms)

@@ -1,6 +1,6 @@
 """For each old rule, a short log whose result depends on every check of that rule.
 
-A scenario has the name of its rule's flag. It states no results: those are recorded from the releases, with
+A scenario has the name of its flag in `LegacyRules`. Its results are recorded from the releases, with
 
     .venv/bin/python -m tests.releases.recordings scenarios
 """
@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from resplock import operations as ops
-from resplock.state.redis import native_hashes
+from resplock.state.redis import native_hashes, native_read_locks
 from resplock.types import lock_name
 from tests.releases.log_builder import LogBuilder
 from tests.state.string_model import RELEASE
@@ -65,6 +65,14 @@ def script_commands_have_separate_limits(log: LogBuilder) -> None:
 @scenario
 def lacks_collections(log: LogBuilder) -> None:
     log.send(script(HASH_LOCK, b"1000", b"a"), call("HLEN x"))
+    # The native release of a read lock would process the overdue expiry before it finds no hash.
+    log.limits["EXPIRATIONS_PER_ENTRY"] = 0
+    log.send("SET 0 a PX 10")
+    log.wait(10)
+    names = tuple(lock_name(0, b"%d" % number) for number in range(5))
+    log.send(
+        ops.Eval(native_read_locks.RELEASE_SCRIPT.encode(), names, (b"0", b"a", b"PUBLISH", b"10"))
+    )
 
 
 @scenario
@@ -235,8 +243,9 @@ def allows_slot_beyond_limit(log: LogBuilder) -> None:
 def ties_one_connection(log: LogBuilder) -> None:
     log.send("LOCK.ACQUIRE x a ONCLOSE RELEASE REQUEST 1")
     for connection in (2, 3):
-        log.send("LOCK.ACQUIRE x b WAIT 1000 ONCLOSE RELEASE REQUEST 2", connection=connection)
+        log.send("LOCK.ENQUEUE x b ONCLOSE RELEASE REQUEST 2", connection=connection)
     log.upgrade()
+    log.send("LOCK.ACQUIRE x a REQUEST 3", connection=4)
     log.send("LOCK.RELEASE x a")
     log.disconnect(3)
 
@@ -253,8 +262,9 @@ def latest_acquire_replaces_terms(log: LogBuilder) -> None:
 @scenario
 def lacks_reacquisitions(log: LogBuilder) -> None:
     log.limits["EXPIRATIONS_PER_ENTRY"] = 0
-    log.send("LOCK.ACQUIRE x a TTL 10 REQUEST 1", "LOCK.ACQUIRE x a TTL 10 REQUEST 2")
+    log.send("LOCK.MACQUIRE 2 x y a TTL 10 REQUEST 1", "LOCK.MACQUIRE 2 x y a TTL 10 REQUEST 2")
     log.send("LOCK.CANCEL x a REQUEST 1")
+    # Undoing the second request would process the overdue expiry of y.
     log.wait(10)
     log.send("LOCK.CANCEL x a REQUEST 2")
 
@@ -317,3 +327,62 @@ def tracked_keys_ignore_memory_limit(log: LogBuilder) -> None:
     log.limit_memory(1 << 20)
     names = tuple(lock_name(0, b"%1000d" % number) for number in range(1400))
     log.send(ops.Watch(names[:700]), ops.Watch(names[700:]))
+
+
+# --- changed in 0.8.0 -----------------------------------------------------------------------------
+
+
+@scenario
+def queued_request_can_be_reused(log: LogBuilder) -> None:
+    log.send("SET x a", "LOCK.ENQUEUE x b REQUEST 1", "LOCK.ACQUIRE y b REQUEST 1")
+
+
+@scenario
+def repeated_request_ignores_mode(log: LogBuilder) -> None:
+    log.send("LOCK.ACQUIRE x a SHARED REQUEST 1", "LOCK.ACQUIRE x a REQUEST 1")
+
+
+@scenario
+def cancellation_overwrites_release(log: LogBuilder) -> None:
+    release = "LOCK.RELEASE x a REQUEST 1"
+    log.send("LOCK.ACQUIRE x a", release, "LOCK.CANCEL x a REQUEST 1", release)
+
+
+@scenario
+def request_shortens_stored_ttl(log: LogBuilder) -> None:
+    log.send("LOCK.ACQUIRE x a TTL 1000")
+    log.wait(900)
+    log.send("LOCK.ACQUIRE x a TTL 200 REQUEST 1", "LOCK.RENEW x a")
+
+
+@scenario
+def sequence_guards_only_renew_deadline(log: LogBuilder) -> None:
+    log.send("LOCK.ACQUIRE x a", "LOCK.RENEW x a VERSION 1 TTL 1000 SEQUENCE 2")
+    log.wait(100)
+    log.send("LOCK.RENEW x a VERSION 1 TTL 10 SEQUENCE 1")
+    log.send("LOCK.KEEPALIVE a TTL 10")
+
+
+@scenario
+def reacquisitions_are_unordered(log: LogBuilder) -> None:
+    log.send("LOCK.ACQUIRE x a REQUEST 1")
+    log.transaction("LOCK.ACQUIRE x a REQUEST 2", "LOCK.ACQUIRE x a REENTRANT REQUEST 3")
+    log.send("LOCK.CANCEL x a REQUEST 3")
+
+
+@scenario
+def forgets_other_connections(log: LogBuilder) -> None:
+    log.send("LOCK.ACQUIRE x a")
+    log.send("LOCK.RENEW x a", "LOCK.ACQUIRE x a ONCLOSE RELEASE REQUEST 1", connection=2)
+    log.disconnect(2)
+
+
+# --- snapshot formats -----------------------------------------------------------------------------
+
+
+def every_record(log: LogBuilder) -> None:
+    log.send("LOCK.ACQUIRE x a DELAY 10 REQUEST 1", "LOCK.ACQUIRE x a REQUEST 2")
+    log.send("LOCK.ENQUEUE x b", "HSET y f v")
+
+
+SCENARIOS |= {f"writes_records_of_0_{minor}": every_record for minor in (3, 5, 6, 7)}

@@ -1,8 +1,8 @@
 """Every release applies an earlier release's log identically, while the earlier feature level is in effect.
 
 A failure means that a change has altered what replicas compute. They would diverge during a rolling upgrade,
-or when a node replays its log after the upgrade. Put the new behavior behind a new feature level, and keep
-the old behavior; see `resplock.levels`.
+or when a node replays its log after the upgrade. Keep the old behavior behind a flag; see
+`resplock.state.legacy_rules`.
 """
 
 from __future__ import annotations

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from resplock import levels
 from resplock.errors import CommandError
 from resplock.redis.unsupported import REFERENCE_PATH, UNSUPPORTED_GROUPS, WHY, script_rejection
 from resplock.resp.commands import COMMANDS, find
@@ -62,7 +61,7 @@ def test_unsupported_command_error_starts_with_redis_text(real_redis: RealRedis)
 
 def test_script_rejection_texts_are_unchanged_from_0_1_0() -> None:
     """The text is a result of `apply`, so it must be the same on every node."""
-    before = script_rejection(b"lpush", levels.FIRST)
+    before = script_rejection(b"lpush", as_in_0_1=True)
     assert before == "resplock has no lists: no LPUSH, see docs/reference.md"
     assert script_rejection(b"WAITAOF") == (
         "resplock replicates through Raft, see RAFT.ADD and RAFT.TRANSFER: no WAITAOF, see "

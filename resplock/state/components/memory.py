@@ -133,7 +133,7 @@ class MemoryMeter:
         self.guard_bytes = _UNLIMITED
         """The size from which a single command could exceed `overshoot_bytes`; at most the limit."""
         self.bounds_tracked_keys = False
-        """Whether the feature level is at least RELEASE_0_7; see `tracked_key_bytes_max`."""
+        """Whether `tracked_key_bytes_max` applies, which depends on the feature level."""
         self._pressure_bytes = _UNLIMITED
         """The size from which cached replies expire early: limits.MEMORY_PRESSURE_PERCENT of the limit."""
         self._reserve_bytes = 0

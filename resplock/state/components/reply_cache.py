@@ -11,8 +11,6 @@ connection identifies a client (the SDKs use a new owner for each acquire, and a
 so both count as users. If no user has more than limits.REQUESTS_PER_LIGHT_USER replies, the oldest reply is
 evicted: otherwise, the stale replies of many short connections would displace a busy client's latest ones.
 
-Below feature level RELEASE_0_7, the per-owner limit always applies, and a full cache evicts its oldest reply.
-
 Invariant: an ID has exactly one reply until that reply is evicted, or replaced by a cancellation.
 
 All replies have the same lifetime, so they expire in FIFO order and need no timers. One command can end
@@ -34,13 +32,14 @@ from collections.abc import Sequence
 from itertools import islice
 from typing import Any, Final, TypeAlias
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.operations import Answer
 from resplock.operations.senders import address_of
 from resplock.state.components.memory import MemoryMeter, reply_bytes
 from resplock.state.components.records import CachedReply
 from resplock.state.containers.multimap import MultiMap
 from resplock.state.containers.slotmap import FrozenView, SlotMap
+from resplock.state.legacy_rules import LegacyRules
 from resplock.types import LockName
 
 _FRONT_LENGTH: Final = 128
@@ -148,7 +147,7 @@ class ReplyCache:
     def __init__(self, memory: MemoryMeter) -> None:
         self._memory = memory
         self._by_slot: SlotMap[CachedReply] | None = SlotMap()
-        """The replies in the order of older releases' snapshots and digests; None from RELEASE_0_7 on."""
+        """The replies in the order of older releases' snapshots and digests; see `set_rules`."""
         self._by_request: dict[LockName, _Serial] = {}
         """The serials by `request_key`, except for a reply that is its owner's `MultiMap.sole_member`."""
         self._serial = 0
@@ -162,26 +161,23 @@ class ReplyCache:
     def __len__(self) -> int:
         return len(self.queue)
 
-    def set_level(self, feature_level: int) -> None:
+    def set_rules(self, legacy: LegacyRules) -> None:
         """Drop the index that only older feature levels need."""
-        if feature_level >= levels.RELEASE_0_7:
+        if not legacy.orders_replies_by_slot:
             self._by_slot = None
 
-    def freeze(self, feature_level: int) -> FrozenView[CachedReply] | FrozenReplies:
-        """Return a point-in-time view of the replies, in the order of this feature level."""
-        if feature_level >= levels.RELEASE_0_7:
-            return FrozenReplies(self.queue)
-        assert self._by_slot is not None, "feature level must not decrease"
-        return self._by_slot.freeze()
+    def freeze(self) -> FrozenView[CachedReply] | FrozenReplies:
+        """Return a point-in-time view of the replies, in the order of the current feature level."""
+        return FrozenReplies(self.queue) if self._by_slot is None else self._by_slot.freeze()
 
     @property
     def is_frozen(self) -> bool:
         """Whether a view still refers to this cache."""
         return self._by_slot is not None and self._by_slot.is_frozen
 
-    def start_entry(self, feature_level: int) -> None:
+    def start_entry(self, legacy: LegacyRules) -> None:
         """Select the eviction rules for a log entry."""
-        self._evicts_heaviest = feature_level >= levels.RELEASE_0_7
+        self._evicts_heaviest = not legacy.evicts_oldest_reply
         # `reply_lead_ms` is positive near the memory limit.
         self._limits_owners = not self._evicts_heaviest or self._memory.reply_lead_ms > 0
 

@@ -18,7 +18,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from resplock import levels, limits
+from resplock import limits
 from resplock import operations as ops
 from resplock.state.components.records import Hold, Lock, QueueEntry, mode_of
 from resplock.state.locks import deadlocks, releases, ties
@@ -138,9 +138,9 @@ def _extend_all(
     for _, lock, hold in held:
         if hold.terms is not None and ties.exceeds_limit(hold.terms.clients, lock.mode, options):
             return ties.TOO_MANY_TIES
-    if store.feature_level >= levels.RELEASE_0_7:
-        if (rejection := slot_beyond_limit_error(held[0][2], options)) is not None:
-            return rejection
+    rejection = slot_beyond_limit_error(held[0][2], options)
+    if rejection is not None and not store.legacy.allows_slot_beyond_limit:
+        return rejection
     if needs_new_token(store, held[0][2], options):
         version = store.next_version(index)
         outcomes = [reissue(store, *each, operation, version) for each in held]
@@ -240,9 +240,9 @@ def _acquire_while_queued(
         return held_reply(store, waiter.names, waiter.options, waiter)
     if _modes_differ(options, waiter.options):
         return ops.Rejected("the owner waits for this lock already, in another mode")
-    copy_clients: tuple[ops.ClientId, ...] = ()
-    if store.feature_level >= levels.RELEASE_0_7:
-        copy_clients = ties.inherited_clients(waiter, options)
+    copy_clients: tuple[ops.ClientId, ...] = (
+        () if store.legacy.ties_one_connection else ties.inherited_clients(waiter, options)
+    )
     if ties.exceeds_limit(copy_clients, mode_of(options), options):
         return ties.TOO_MANY_TIES
     # The original index and priority keep the waiter's position in the queue.

@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from resplock import levels
 from resplock import operations as ops
 from resplock.acl.catalog import LOCK_CANCEL, LOCK_KEEPALIVE, AclCommand
 from resplock.acl.permissions import KeyAccess
@@ -24,8 +23,7 @@ _DENIED: Final = ops.Rejected("No permissions to access a key that this command 
 
 def may_keep_alive(store: Store, user: bytes, name: LockName) -> bool:
     """Return whether LOCK.KEEPALIVE by this user may renew a hold on this key."""
-    # Older levels check only the key permissions, regardless of the command.
-    if store.feature_level < levels.RELEASE_0_7:
+    if store.legacy.keep_alive_checks_only_keys:
         return store.users.permissions(user).may_write(key_of(name))
     return _allows(store, user, LOCK_KEEPALIVE, (name,))
 

@@ -27,7 +27,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from resplock import levels
 from resplock import operations as ops
 from resplock.state.components.memory import OUT_OF_MEMORY, reply_bytes
 from resplock.state.components.records import (
@@ -67,15 +66,17 @@ def cancel_request(store: Store, operation: ops.Cancel, index: int) -> ops.Cance
         return _reject_in_advance(store, operation, index)
     if name not in cached.names:
         return REQUEST_REUSED
-    if store.feature_level >= levels.RELEASE_0_8 and isinstance(cached.outcome, RELEASE_ANSWERS):
+    is_release = isinstance(cached.outcome, RELEASE_ANSWERS)
+    if is_release and not store.legacy.cancellation_overwrites_release:
         return ops.Cancelled(0)  # a release cannot be undone, and its copies need its reply
     store.reply_cache.update(replace(cached, outcome=CANCELLED, is_revocable=False))
     granted = cached.outcome
-    # A revocable request created the hold or raised its count. From RELEASE_0_7 on, any other request may
-    # have inherited an acquisition, and its `Reacquisition` must be removed.
-    may_be_undone = cached.is_revocable or store.feature_level >= levels.RELEASE_0_7
-    if not may_be_undone or not isinstance(granted, ops.Granted):
+    if store.legacy.lacks_reacquisitions and not cached.is_revocable:
         return ops.Cancelled(0)
+    if not isinstance(granted, ops.Granted):
+        return ops.Cancelled(0)
+    # A revocable request created the hold or raised its count. Any other request may have inherited an
+    # acquisition, and its `Reacquisition` must be removed.
     undone = [_undo_grant(store, each, cached, granted.version, index) for each in cached.names]
     return ops.Cancelled(int(any(undone)))
 

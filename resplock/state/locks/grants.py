@@ -15,7 +15,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.operations import (
     Acquire,
     AcquireAll,
@@ -48,6 +48,7 @@ from resplock.state.components.records import (
     terms_or_none,
     with_hold,
 )
+from resplock.state.legacy import old_locks
 from resplock.state.locks import ties
 from resplock.state.store import Store
 from resplock.types import LockName
@@ -140,8 +141,8 @@ def is_free_for(store: Store, name: LockName, options: AcquireOptions) -> bool:
     lock = store.locks.get(name)
     if lock is None:
         return True
-    # `delayed_until_ms` is the whole-lock delay of levels below RELEASE_0_4, and is cleared when it expires.
-    # Later levels use cooldown holds, which `fits` counts.
+    # `delayed_until_ms` is the whole-lock delay of `delays_whole_lock`, and is cleared when it expires.
+    # `fits` counts the cooldown holds.
     if lock.delayed_until_ms or not fits(lock, options):
         return False
     if not lock.has_waiters:
@@ -257,7 +258,7 @@ def _held_reply_for_lock(
     advice = store.hold_times.advice(name, lock, ahead, now_ms, left_ms)
     waiters = store.queues.count(name)
     # Tell the client if only the number of holders is in its way, because the lock looks available.
-    if store.feature_level >= levels.RELEASE_0_5 and _has_max_holders(lock):
+    if not store.legacy.hides_holder_limit and _has_max_holders(lock):
         if _is_compatible(lock, options):
             return HeldAtHolderLimit(
                 owner, version, left_ms, waiters, advice, limits.HOLDERS_PER_LOCK
@@ -294,7 +295,7 @@ def grant(
     deadline_ms = store.deadline_after(ttl_ms)
     sender = operation.sender if isinstance(operation, QueueEntry) else store.sender
     if terms is not None and terms.client is not None and operation.request:
-        if store.feature_level >= levels.RELEASE_0_7:
+        if not store.legacy.ties_one_connection:
             terms = replace(terms, request_connection=ties.connection(sender))
     hold = new_hold(
         store.now, operation.owner, version, deadline_ms, ttl_ms, operation.metadata, terms, sender
@@ -342,10 +343,10 @@ def extend(
     extended = _extended(store, hold, operation)
     store.put_hold(name, lock, hold, extended)
     if not options.reentrant:
-        if store.feature_level >= levels.RELEASE_0_7:
+        if store.legacy.lacks_reacquisitions:
+            old_locks.protect_from_cancellation(store, hold)
+        else:
             _record_reacquisition(store, name, extended, operation.request, index)
-        elif store.feature_level >= levels.RELEASE_0_6:
-            _protect_from_cancellation(store, hold)
     store.add_event("renewed", name, hold.owner, hold.version)
     return _granted_reply(
         hold, store.remaining_ms(extended, store.clock_ms), count_waiters(store, [name])
@@ -359,12 +360,12 @@ def _extended(store: Store, hold: Hold, operation: Acquisition) -> Hold:
     # Keep the later deadline, where 0 means never.
     if deadline_ms and (not hold.deadline_ms or deadline_ms < hold.deadline_ms):
         ttl_ms, deadline_ms = hold.ttl_ms, hold.deadline_ms
-    if operation.request and store.feature_level >= levels.RELEASE_0_8:
+    if operation.request and not store.legacy.request_shortens_stored_ttl:
         # The request may have been abandoned, and the owner's renewals without TTL reuse this value.
         ttl_ms = longer_time(ttl_ms, hold.ttl_ms)
     metadata = operation.metadata or hold.metadata
     terms = hold.terms
-    if store.feature_level >= levels.RELEASE_0_7 and (terms is not None or options.on_close):
+    if not store.legacy.latest_acquire_replaces_terms and (terms is not None or options.on_close):
         terms = ties.after_acquire(hold, options, operation.request, store.sender)
         options = replace(options, on_close=False)
         if operation.request:
@@ -440,7 +441,7 @@ def _record_reacquisition(
     if not store.reply_cache.has_owner(hold.owner):
         return  # no earlier acquire can be canceled, so a plain lock stays plain
     terms = hold.terms or DEFAULT_TERMS
-    is_ordered = store.feature_level >= levels.RELEASE_0_8
+    is_ordered = not store.legacy.reacquisitions_are_unordered
     sequence = store.reply_cache.next_sequence(index) if is_ordered else None
     record = Reacquisition(index, crc32(request), terms.reentry_count, sequence)
     records = (*terms.reacquisitions, record)
@@ -452,32 +453,13 @@ def _record_reacquisition(
     store.put_hold(name, lock, hold, replace(hold, terms=replace(terms, reacquisitions=records)))
 
 
-def _protect_from_cancellation(store: Store, hold: Hold) -> None:
-    """Make sure that canceling the requests that were granted this hold cannot end it.
-
-    An acquire without REENTRANT relies on the hold, but does not add to its reentrancy count. From feature
-    level RELEASE_0_7 on, `_record_reacquisition` replaces this function.
-    """
-    revocable = [
-        cached
-        for cached in store.reply_cache.of_owner(hold.owner)
-        if cached.is_revocable
-        and isinstance(cached.outcome, Granted)
-        and cached.outcome.version == hold.version
-    ]
-    # Leave at most `reentry_count - 1` requests revocable, so that one acquisition always remains.
-    for cached in revocable[: max(len(revocable) - hold.reentry_count + 1, 0)]:
-        store.reply_cache.update(replace(cached, is_revocable=False))
-
-
 def confirm_hold(store: Store, name: LockName, hold: Hold, options: AcquireOptions) -> None:
     """Mark a hold as confirmed, because its owner has repeated the request that was granted it.
 
-    With ONCLOSE RELEASE, the hold is also tied to that command's connection. Below feature level RELEASE_0_7,
-    that connection replaces the previous one, and the request's other options are applied again.
+    With ONCLOSE RELEASE, the hold is also tied to that command's connection.
     """
     terms, sender = hold.terms, store.sender or hold.sender
-    if store.feature_level < levels.RELEASE_0_7:
+    if store.legacy.latest_acquire_replaces_terms:
         terms = renewed_terms(terms, options, counts_reentry=False)
     elif terms is not None:
         terms = confirmed(ties.after_repeat(terms, options, store.sender))

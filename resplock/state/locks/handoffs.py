@@ -5,9 +5,8 @@ command that takes it over is rejected. Each command that was answered `Blocked`
 its waiter's outcome, or `Unblocked` if the waiter continues without that command. The reply to a REQUEST ID
 is cached once it is final.
 
-From feature level RELEASE_0_6 on, a script, a transaction or a Redis command with several keys defers its
-handoffs until it ends. Otherwise, it could overwrite or delete a grant on a key that it has just seen free.
-Below RELEASE_0_7, a LOCK.* write in a transaction is an exception.
+A script, a transaction or a Redis command with several keys defers its handoffs until it ends. Otherwise, it
+could overwrite or delete a grant on a key that it has just seen free.
 
 The cost of a handoff is independent of the queue length, because `promote` inspects only the head.
 
@@ -20,7 +19,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable
 
-from resplock import levels
 from resplock.operations import (
     Answer,
     Granted,
@@ -160,5 +158,5 @@ def cache_reply(store: Store, waiter: QueueEntry, outcome: Answer, index: int) -
             index=index,
             timestamp_ms=store.clock_ms,
             connection=store.connection_of(waiter.sender),
-            is_revocable=store.feature_level >= levels.RELEASE_0_6 and isinstance(outcome, Granted),
+            is_revocable=not store.legacy.grants_are_irrevocable and isinstance(outcome, Granted),
         )

@@ -8,8 +8,7 @@ processed in the same order as the others.
 A hold leaves a `CooldownHold`, which blocks other owners, if it ends within its minimum hold time (ATLEAST)
 or if it is lost and has a lock-delay (DELAY). The lock-delay ends early if the owner releases the lost hold
 by its fencing token, which shows that its work has stopped. The minimum hold time guards against clock skew
-between hosts, so a release does not end it. Only LOCK.BREAK ends both. Below feature level RELEASE_0_4, a
-lock-delay applies to the whole lock.
+between hosts, so a release does not end it. Only LOCK.BREAK ends both.
 
 `promote` grants a lock to its next waiters. Its last argument is an exclusive bound, so `clock_ms + 1` first
 times out every waiter whose deadline is now or earlier. An expiry passes its own deadline instead, so that a
@@ -22,11 +21,10 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.operations import Answer, Break, Broken, NotHeld, Release, Released, Stale
 from resplock.state.components import hold_index
 from resplock.state.components.records import (
-    FREE_LOCK,
     NO_EXTRA,
     CooldownHold,
     Hold,
@@ -37,6 +35,7 @@ from resplock.state.components.records import (
     without_cooldown_delay,
     without_due_cooldowns,
 )
+from resplock.state.legacy import old_locks
 from resplock.state.locks.grants import slot_delay_ms
 from resplock.state.locks.handoffs import expire_waiter, promote
 from resplock.state.store import Slot, Store
@@ -162,26 +161,11 @@ def _expire_holds(store: Store, name: LockName, lock: Lock, overdue: list[Hold])
         if hold.ends_ms == hold.deadline_ms:
             store.totals.expired += 1
             store.add_event("expired", name, hold.owner, hold.version)
-            start_lock_delay(store, name, hold)
+            if store.legacy.delays_whole_lock:
+                old_locks.start_lock_delay(store, name, hold)
         else:
             store.totals.releases += 1
             store.add_event("released", name, hold.owner, hold.version, b"unclaimed")
-
-
-def start_lock_delay(store: Store, name: LockName, hold: Hold) -> None:
-    """Start a lock-delay on the whole lock, if a hold with DELAY ended without a release by its owner.
-
-    This does nothing from feature level RELEASE_0_4 on, where `cooldowns_after_loss` creates a cooldown hold
-    instead.
-    """
-    if hold.terms is None or not hold.terms.delay_ms:
-        return
-    if store.feature_level >= levels.RELEASE_0_4:
-        return
-    lock = store.locks.get(name)
-    until_ms = store.clock_ms + hold.terms.delay_ms
-    if lock is None or lock.delayed_until_ms < until_ms:
-        store.put(name, lock, with_delay(lock or FREE_LOCK, until_ms))
 
 
 def cooldowns_after_loss(store: Store, lock: Lock, lost: Sequence[Hold]) -> list[CooldownHold]:
@@ -191,7 +175,7 @@ def cooldowns_after_loss(store: Store, lock: Lock, lost: Sequence[Hold]) -> list
     none, because its owner may only be suspended, and may still use the slot. A plain lock, which has no
     `extra`, has no DELAY, ATLEAST or slot.
     """
-    if lock.extra is None or store.feature_level < levels.RELEASE_0_4:
+    if lock.extra is None or store.legacy.delays_whole_lock:
         return []
     cooldowns = []
     for hold in lost:
@@ -203,7 +187,7 @@ def cooldowns_after_loss(store: Store, lock: Lock, lost: Sequence[Hold]) -> list
         until_ms = store.clock_ms + delay_ms if delay_ms else 0
         if (cooldown := _cooldown_for(store, lock, hold, until_ms, is_released=False)) is None:
             continue
-        if terms.reentry_count > 1 and store.feature_level >= levels.RELEASE_0_7:
+        if terms.reentry_count > 1 and not store.legacy.inner_release_ends_delay:
             # A release would show only that the innermost acquisition has finished, so it must not end the
             # delay. It cannot end a minimum hold time.
             cooldown = replace(cooldown, delayed_until_ms=0, min_hold_until_ms=cooldown.ends_ms)
@@ -264,7 +248,9 @@ def release(store: Store, name: LockName, lock: Lock, hold: Hold, index: int) ->
     if terms is not None and terms.reentry_count > 1:
         left = terms.reentry_count - 1
         # Work was done, so the minimum hold time must apply even if the last acquisition is canceled.
-        has_finished_work = terms.at_least_ms > 0 and store.feature_level >= levels.RELEASE_0_7
+        has_finished_work = (
+            terms.at_least_ms > 0 and not store.legacy.cancellation_ends_minimum_hold
+        )
         terms = replace(terms, reentry_count=left, has_finished_work=has_finished_work)
         store.put_hold(name, lock, hold, replace(hold, terms=confirmed(terms)))
         return Released(holds=left)
@@ -325,7 +311,8 @@ def release_on_close(store: Store, name: LockName, owner: bytes, index: int) -> 
     end_as_released(
         store, name, lock, hold, b"disconnected", cooldowns_after_loss(store, lock, [hold])
     )
-    start_lock_delay(store, name, hold)
+    if store.legacy.delays_whole_lock:
+        old_locks.start_lock_delay(store, name, hold)
     promote(store, (name,), index, store.clock_ms + 1)
 
 
@@ -356,6 +343,7 @@ def break_lock(store: Store, operation: Break, index: int) -> Broken | NotHeld |
     for hold in removed:
         store.totals.broken += 1
         store.add_event("broken", name, hold.owner, hold.version, operation.reason)
-        start_lock_delay(store, name, hold)
+        if store.legacy.delays_whole_lock:
+            old_locks.start_lock_delay(store, name, hold)
     promote(store, (name,), index, store.clock_ms + 1)
     return Broken(removed[0].owner_for_errors, removed[0].version)

@@ -30,7 +30,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.operations import AcquireOptions, Busy, ClientId
 from resplock.state.components.records import (
     DEFAULT_TERMS,
@@ -74,7 +74,7 @@ def _is_relied_on_elsewhere(hold: Hold, sender: bytes) -> bool:
 
 def used_by_sender(store: Store, hold: Hold) -> Hold:
     """Return a hold that the current command acquires again or renews, before its sender is replaced."""
-    if hold.sender == store.sender or store.feature_level < levels.RELEASE_0_8:
+    if hold.sender == store.sender or store.legacy.forgets_other_connections:
         return hold
     if hold.has_other_connections or not _is_relied_on_elsewhere(hold, store.sender):
         return hold

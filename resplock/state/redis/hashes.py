@@ -9,7 +9,6 @@ from collections.abc import Callable
 from decimal import DecimalException
 from typing import Any, Final
 
-from resplock import levels
 from resplock import operations as ops
 from resplock.errors import CommandError
 from resplock.limits import INTEGER_MAX
@@ -79,9 +78,9 @@ def _hincrbyfloat(store: Store, operation: ops.HIncrByFloat, index: int) -> ops.
 
 
 def _value_to_increment(store: Store, collection: Collection, field: bytes) -> bytes:
-    """Return a field's value, or 0 if it is missing. Below level RELEASE_0_5, an empty value is also 0."""
+    """Return a field's value, or 0 if it is missing."""
     value = _field_value(collection, field)
-    if value is None or (not value and store.feature_level < levels.RELEASE_0_5):
+    if value is None or (not value and store.legacy.empty_field_is_zero):
         return b"0"
     return value
 

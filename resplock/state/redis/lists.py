@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from resplock import levels, limits
+from resplock import limits
 from resplock import operations as ops
 from resplock.state.components.collections import (
     ELEMENT_BYTES,
@@ -33,7 +33,7 @@ def growth_error(
     store: Store, collection: Collection, added: int, added_bytes: int
 ) -> ops.Rejected | None:
     """Return an error if adding `added` items and `added_bytes` bytes would exceed a limit, else None."""
-    if store.feature_level < levels.RELEASE_0_5:
+    if store.legacy.lacks_long_lists:
         return elements.growth_error(collection, added, added_bytes)
     size = collection.size_bytes + added_bytes + ELEMENT_BYTES * added
     if len(collection) + added > limits.LONG_LIST_ITEMS_MAX or size > limits.LONG_LIST_BYTES_MAX:

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from resplock import levels
 from resplock.operations import Eval
 from resplock.script import dialects
 from resplock.script.fingerprint import fingerprint_of
@@ -54,7 +53,7 @@ def is_permitted(store: Store, native: NativeScript, operation: Eval) -> bool:
     if not operation.user:
         return True
     commands = _COMMANDS.get(native)
-    if commands is None or store.feature_level < levels.RELEASE_0_7:
+    if commands is None or store.legacy.restricted_scripts_are_interpreted:
         return False
     if len(operation.names) > _KEYS_MAX:
         return False  # matching keys against patterns costs no steps here, so it needs a bound

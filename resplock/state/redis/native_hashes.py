@@ -12,7 +12,6 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Any, Final
 
-from resplock import levels
 from resplock.errors import CommandError
 from resplock.operations import Eval, HIncrBy, Number, Publish, ScriptReply
 from resplock.redis.data_types import GRAMMARS as WITH_COLLECTIONS
@@ -86,7 +85,7 @@ def acquire(store: Store, operation: Eval, index: int) -> ScriptReply | None:
         return None
     # Another client holds the lock. None would mean that it is free.
     if is_mine is False:
-        if store.feature_level >= levels.RELEASE_0_5:
+        if not store.legacy.hash_lock_rejections_are_uncounted:
             store.totals.refusals += 1
         store.record_rejection(name, holder)
         pttl = key_commands.execute(store, _parse_command(name, b"PTTL"), index)
@@ -219,7 +218,7 @@ def _require_collections(native: NativeScript) -> NativeScript:
     """Wrap a native script so that it defers to the interpreter at feature levels without hashes."""
 
     def run(store: Store, operation: Eval, index: int) -> ScriptReply | None:
-        if store.feature_level < levels.RELEASE_0_3:
+        if store.legacy.lacks_collections:
             return None
         return native(store, operation, index)
 

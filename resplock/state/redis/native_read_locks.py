@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from resplock import levels, limits
+from resplock import limits
 from resplock import operations as ops
 from resplock.errors import CommandError
 from resplock.redis.pubsub import GRAMMARS as PUBLISHING
@@ -35,7 +35,7 @@ def release(store: Store, operation: ops.Eval, index: int) -> ops.ScriptReply | 
     """Decrement the reader's count. After the last reader, delete the lock and publish the unlock message."""
     if len(operation.names) < 5 or len(operation.arguments) < 4:
         return None
-    if store.feature_level < levels.RELEASE_0_3:  # hashes do not exist yet
+    if store.legacy.lacks_collections:
         return None
     name, channel, own_timeout_prefix, timeout_prefix, latch, *_ = operation.names
     message, reader, publish, latch_ttl, *_ = operation.arguments

@@ -60,21 +60,18 @@ _FORBIDDEN_COMMANDS: Final = frozenset(
 """Known commands that scripts cannot call, because Redis also forbids them, they access undeclared keys, or
 they may be slow. Level RELEASE_0_5 allows the commands in IN_SCRIPTS_SINCE_0_5.
 """
-_COMMANDS: Final = {
+_COMMANDS_0_3: Final = {
     name: each for name, each in GRAMMARS.items() if name not in _FORBIDDEN_COMMANDS
 } | OF_DATA_TYPES
-_COMMANDS_0_5: Final = _COMMANDS | {
+_COMMANDS: Final = _COMMANDS_0_3 | {
     name: each for name, each in GRAMMARS.items() if name in IN_SCRIPTS_SINCE_0_5
 }
-_COMMANDS_BY_LEVEL: Final = {
-    level: _COMMANDS_0_5
-    if level >= levels.RELEASE_0_5
-    else {
-        name: each for name, each in _COMMANDS.items() if required_level_for_command(name) <= level
-    }
-    for level in levels.KNOWN
+"""The commands that scripts can call. As in Redis 7.2, they never block in a script."""
+_COMMANDS_0_1: Final = {
+    name: each
+    for name, each in _COMMANDS_0_3.items()
+    if required_level_for_command(name) == levels.FIRST
 }
-"""The commands that scripts can call, by feature level. As in Redis 7.2, they never block in a script."""
 _WRITES: Final = frozenset({*key_commands.HANDLERS, *data_types.HANDLERS})
 _REWRITING_COMMANDS: Final = (ops.Append, ops.SetRange)
 """Commands that copy a possibly long value, but reply only with its length."""
@@ -109,21 +106,21 @@ class ScriptContext:
     ) -> None:
         """Set up the context for one script run.
 
-        steps_max: the step budget that the script and its commands share. It is 0 below feature level
-        RELEASE_0_3, where they have separate limits.
+        steps_max: the step budget that the script and its commands share. It is 0 in `old_scripts`,
+        where they have separate limits.
         """
         self.ledger = store
         """The store that the commands run against."""
         self._declared = frozenset(operation.names)
-        self._db = 0
+        self._db = operation.db
         if operation.names:
             self._db = operation.names[0][0]
-        elif store.feature_level >= levels.RELEASE_0_5:
-            self._db = operation.db
+        elif store.legacy.keyless_scripts_use_database_0:
+            self._db = 0
         self._read_only = read_only
         self._index = index
         self._rewritten_bytes = 0
-        """The bytes that APPEND and SETRANGE have copied. Counted only below RELEASE_0_3."""
+        """The bytes that APPEND and SETRANGE have copied. Counted only for `old_scripts`."""
         self._undeclared: set[LockName] = set()
         user = operation.user
         self._permissions = store.users.permissions(user) if user else None
@@ -131,8 +128,9 @@ class ScriptContext:
         self.first_command = self.last_command = b""
         """The names of the script's first and latest commands, to recognize a rejected lock attempt."""
         self._unix_offset_ms = store.unix_offset_ms
-        self._level = store.feature_level
-        self._commands = _COMMANDS_BY_LEVEL[self._level]
+        self._commands = _COMMANDS
+        if store.legacy.scripts_have_fewer_commands:
+            self._commands = _COMMANDS_0_1 if store.legacy.lacks_collections else _COMMANDS_0_3
         self._steps_max = steps_max
         self._run: Run | None = None
         self._is_exceeded = False
@@ -216,8 +214,9 @@ class ScriptContext:
                 raise
             return ErrorReply(b"ERR " + error.text.encode())
         # An option that this feature level lacks gets the same reply as on the older nodes.
-        if self._level < levels.NEWEST and ops.required_level(command).level > self._level:
-            return _SYNTAX_ERROR
+        if self.ledger.legacy.lacks_newest_options:
+            if ops.required_level(command).level > self.ledger.feature_level:
+                return _SYNTAX_ERROR
         if type(command) in data_types.FULL_SCAN_COMMANDS:
             self._charge_scan(command.name)
         if self._read_only and type(command) in _WRITES:
@@ -341,12 +340,12 @@ class ScriptContext:
     def _call_special(self, argv: list[bytes]) -> Reply:
         """Execute a keyless command such as TIME, or return the error for an unavailable command."""
         name = argv[0].upper()
-        if name in KEYLESS_IN_SCRIPTS and self._level >= levels.RELEASE_0_5:
+        if name in KEYLESS_IN_SCRIPTS and not self.ledger.legacy.scripts_have_fewer_commands:
             return self._call_keyless(name, argv)
         if name in _FORBIDDEN_COMMANDS or name.startswith(b"LOCK."):
             return _NOT_ALLOWED
         if name != b"TIME":
-            error = script_rejection(name, self._level)
+            error = script_rejection(name, as_in_0_1=self.ledger.legacy.lacks_collections)
             return _UNKNOWN if error is None else ErrorReply(b"ERR " + error.encode())
         if len(argv) != 1:
             return _ARITY
@@ -383,7 +382,7 @@ class ScriptContext:
     def _time(self) -> Reply:
         """Execute TIME. The script's later commands interpret Unix times by the same clock."""
         store = self.ledger
-        if store.script_clock is None and store.feature_level >= levels.RELEASE_0_3:
+        if store.script_clock is None and not store.legacy.script_time_follows_jumps:
             store.script_clock = ScriptClock(store.unix_offset_ms, store.clock_ms)
         store.unix_offset_ms = store.time_offset_ms
         seconds, ms = divmod(store.clock_ms + store.unix_offset_ms, 1000)

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, TypeAlias, assert_never
 
-from resplock import glob, levels, limits
+from resplock import glob, limits
 from resplock import operations as ops
 from resplock.errors import CommandError
 from resplock.redis.payloads import FUNCTIONS, encode_payload
@@ -33,6 +33,7 @@ from resplock.state import undo
 from resplock.state.components.libraries import Libraries
 from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.state.components.records import Mode
+from resplock.state.legacy import old_scripts
 from resplock.state.redis import elements
 from resplock.state.redis.native import ACTIONS, NATIVE_BY_SHAPE, is_permitted
 from resplock.state.redis.script_commands import ScriptContext, steps_for_elements
@@ -50,7 +51,7 @@ _NO_SCRIPT: Final = ops.ScriptReply(b"-NOSCRIPT No matching script. Please use E
 _NO_FUNCTION: Final = ops.ScriptReply(b"-ERR Function not found\r\n")
 _DONE: Final = ops.Done()
 _FAILED_COMPILE_STEPS: Final = limits.SCRIPT_TOKEN_STEPS * limits.SCRIPT_TOKENS_MAX
-"""The cost of a failed compile below feature level RELEASE_0_6."""
+"""The cost of a compile that a `DryRun` aborts; see also `failed_compile_has_fixed_cost`."""
 _BUSY: Final = ops.Busy(f"scripts take more than {limits.SCRIPT_STEPS_PER_ENTRY} steps at once")
 
 
@@ -68,7 +69,7 @@ def eval_script(store: Store, operation: ops.Eval, index: int) -> _Outcome:
         else:
             sha = script_sha1(operation.script)
             # Until it is used again, a new script is evicted before the active ones.
-            is_single_use = store.feature_level >= levels.RELEASE_0_6
+            is_single_use = not store.legacy.single_use_scripts_evict_others
             program = _get_or_compile(store, sha, operation.script, is_single_use)
     except CompileError as error:
         return _unsupported_reply(error)
@@ -95,26 +96,16 @@ def eval_script(store: Store, operation: ops.Eval, index: int) -> _Outcome:
     if operation.read_only and flags is not None and NO_WRITES not in flags:
         return _WRITE_FLAG_ERROR
     read_only = operation.read_only or (flags is not None and NO_WRITES in flags)
-    if store.feature_level >= levels.RELEASE_0_3:
-        return _run(store, operation, read_only, index, program.run)
-    # Below RELEASE_0_3, there is no rollback, and commands cost no steps.
-    keys = [key_of(name) for name in operation.names]
-    context = ScriptContext(store, operation, read_only, index)
-    # Charge the whole budget now and refund the unused steps later, because a `DryRun` may abort the script.
-    budget = limits.SCRIPT_STEPS_MAX + limits.SCRIPT_KEY_STEPS * len(keys)
-    store.script_steps_left -= budget
-    arguments = list(operation.arguments)
-    try:
-        reply, steps = program.run(keys, arguments, context.call, _dialect(store))
-    finally:
-        context.finish()
-    store.script_steps_left += budget - steps
-    return encode_reply(reply)
+    if store.legacy.script_commands_have_separate_limits:
+        return encode_reply(
+            old_scripts.eval_script(store, operation, read_only, index, program, _dialect(store))
+        )
+    return _run(store, operation, read_only, index, program.run)
 
 
 def _may_overdraw(store: Store, operation: ops.Eval) -> bool:
     """Return whether a script is a cached native one, which may run after the entry's budget is spent."""
-    if store.feature_level < levels.RELEASE_0_6:
+    if store.legacy.native_scripts_cannot_overdraw:
         return False
     # The overdraft is limited to one more budget.
     if store.script_steps_left <= -limits.SCRIPT_STEPS_PER_ENTRY:
@@ -126,7 +117,7 @@ def _may_overdraw(store: Store, operation: ops.Eval) -> bool:
 
 def _charge_sender(store: Store, sha: bytes) -> None:
     """Count a cached script toward the account of the sender's user."""
-    if store.sender and store.feature_level >= levels.RELEASE_0_7:
+    if store.sender and not store.legacy.lacks_script_accounts:
         store.scripts.charge(sha, store.sender)
 
 
@@ -160,9 +151,8 @@ def _run(
         store.script_arguments = ()
     # No hold has changed, so the script may have been a failed acquire, or a late release or renewal.
     if changes == totals.acquisitions + totals.releases + totals.renewals:
-        if store.feature_level >= levels.RELEASE_0_5 and _found_hash_held(
-            store, operation, context
-        ):
+        is_rejection = _found_hash_held(store, operation, context)
+        if is_rejection and not store.legacy.hash_lock_rejections_are_uncounted:
             totals.refusals += 1
         if store.journal is not None:
             first, last = context.first_command, context.last_command
@@ -231,17 +221,13 @@ def fcall(store: Store, operation: ops.FCall, index: int) -> _Outcome:
     writes = NO_WRITES not in library.functions[function].flags
     if writes and operation.read_only:
         return _WRITE_FLAG_ERROR
-    if store.feature_level >= levels.RELEASE_0_3:
-        return _run(store, operation, not writes, index, partial(library.call, function))
-    context = ScriptContext(store, operation, not writes, index)
-    keys = [key_of(name) for name in operation.names]
-    arguments = list(operation.arguments)
-    try:
-        reply, steps = library.call(function, keys, arguments, context.call, _dialect(store))
-    finally:
-        context.finish()
-    store.script_steps_left -= steps
-    return encode_reply(reply)
+    if store.legacy.script_commands_have_separate_limits:
+        return encode_reply(
+            old_scripts.fcall(
+                store, operation, not writes, index, library, function, _dialect(store)
+            )
+        )
+    return _run(store, operation, not writes, index, partial(library.call, function))
 
 
 def function_load(
@@ -379,18 +365,18 @@ def _get_or_compile(store: Store, sha: bytes, source: bytes, is_single_use: bool
 
 
 def _failed_compile_steps(store: Store, error: CompileError) -> int:
-    if store.feature_level < levels.RELEASE_0_6:
+    if store.legacy.failed_compile_has_fixed_cost:
         return _FAILED_COMPILE_STEPS
     return limits.SCRIPT_TOKEN_STEPS + error.steps  # some errors precede the first token
 
 
 def _dialect(store: Store) -> Dialect:
     """Return the Lua subset of the current feature level, so that all replicas accept the same scripts."""
-    if store.feature_level >= levels.RELEASE_0_6:
-        return dialects.RELEASE_0_6
-    return (
-        dialects.RELEASE_0_3 if store.feature_level >= levels.RELEASE_0_3 else dialects.RELEASE_0_1
-    )
+    if store.legacy.uses_lua_of_0_1:
+        return dialects.RELEASE_0_1
+    if store.legacy.lacks_extended_lua:
+        return dialects.RELEASE_0_3
+    return dialects.RELEASE_0_6
 
 
 Handler: TypeAlias = Callable[

@@ -20,7 +20,6 @@ Watches are not tied to connections, so neither a disconnect nor UNWATCH needs a
 
 Each log entry has a work budget. Once it is exhausted, further transactions get Busy and have no effect. Each
 transaction also has its own work and reply size limits; if it exceeds them, it is rejected and rolled back.
-(Below feature level RELEASE_0_3, there is no rollback: only the steps beyond the limit are rejected.)
 """
 
 from __future__ import annotations
@@ -31,11 +30,12 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 import msgspec
 from msgspec.structs import replace
 
-from resplock import levels, limits
+from resplock import limits
 from resplock import operations as ops
 from resplock.errors import CommandError
 from resplock.state import queries, undo
 from resplock.state.components.memory import OUT_OF_MEMORY
+from resplock.state.legacy import old_transactions
 from resplock.state.locks import releases
 from resplock.state.redis import data_types, elements, sorting
 from resplock.state.store import Store
@@ -49,13 +49,6 @@ ApplyStep: TypeAlias = Callable[[ops.Operation, int], ops.Answer]
 
 _ABORTED: Final = ops.ExecResult(None)
 _BUSY: Final = ops.Busy("transactions, scripts, long values or many keys take too much at once")
-_REPLY_LIMIT_ERROR: Final = ops.Rejected(
-    f"not run: the replies of this transaction are longer than {limits.TRANSACTION_REPLY_BYTES_MAX} "
-    "bytes"
-)
-_STEP_LIMIT_ERROR: Final = ops.Rejected(
-    f"not run: this transaction takes more than {limits.TRANSACTION_STEPS_PER_ENTRY} steps"
-)
 _TOO_LONG_REPLIES: Final = f"its replies are longer than {limits.TRANSACTION_REPLY_BYTES_MAX} bytes"
 _TOO_MANY_STEPS: Final = f"it takes more than {limits.TRANSACTION_STEPS_MAX} steps"
 _LIBRARY_WRITES: Final = (
@@ -117,32 +110,20 @@ def execute(
     if not all(is_unchanged(store, *each, index) for each in operation.watched):
         return _ABORTED
     savepoint = store.savepoint()
-    if savepoint is not None:
-        changes = store.undo
-        assert changes is not None, "changes are not being recorded"
-        changes.in_transaction = True
-        outcome = _run_steps(store, operation.steps, index, apply_step)
-        if store.memory.has_overshot(savepoint.used_bytes, changes.reply_cache.buffered_bytes):
-            outcome = OUT_OF_MEMORY
-        if isinstance(outcome, ops.Rejected):
-            undo.roll_back(store, savepoint)
-        undo.release_savepoint(store, savepoint)
-        return outcome
-    # Below RELEASE_0_3, there is no savepoint, so the steps that have run keep their effect.
-    results: list[ops.Answer] = []
-    bytes_left, steps_left = limits.TRANSACTION_REPLY_BYTES_MAX, limits.TRANSACTION_STEPS_PER_ENTRY
-    for step in operation.steps:
-        if bytes_left <= 0 or steps_left <= 0:
-            results.append(_REPLY_LIMIT_ERROR if bytes_left <= 0 else _STEP_LIMIT_ERROR)
-            continue
-        steps = step_cost(store, step)
-        steps_left -= steps
-        store.transaction_steps_left -= steps
-        result = apply_step(step, index)
-        bytes_left -= _reply_size(step, result)
-        results.append(result)
-    store.reply_bytes_left -= limits.TRANSACTION_REPLY_BYTES_MAX - bytes_left
-    return ops.ExecResult(tuple(results))
+    if savepoint is None:  # `LegacyRules.lacks_rollback`
+        return old_transactions.run_steps(
+            store, operation, index, apply_step, step_cost, _reply_size
+        )
+    changes = store.undo
+    assert changes is not None, "changes are not being recorded"
+    changes.in_transaction = True
+    outcome = _run_steps(store, operation.steps, index, apply_step)
+    if store.memory.has_overshot(savepoint.used_bytes, changes.reply_cache.buffered_bytes):
+        outcome = OUT_OF_MEMORY
+    if isinstance(outcome, ops.Rejected):
+        undo.roll_back(store, savepoint)
+    undo.release_savepoint(store, savepoint)
+    return outcome
 
 
 def _run_steps(
@@ -206,7 +187,7 @@ def with_promoted(
 
     last_version: the last fencing token before the handoffs.
     """
-    if store.feature_level < levels.RELEASE_0_7:
+    if store.legacy.lock_steps_hand_off_immediately:
         return outcome
     if not isinstance(outcome, ops.ExecResult) or outcome.results is None:
         return outcome

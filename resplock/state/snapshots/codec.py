@@ -4,7 +4,7 @@ Pure. Entries continue to be applied during a snapshot: `TableSnapshot` freezes 
 encodes it incrementally. Chunks are msgpack: a `SnapshotHeader`, followed by any number of `Chunk` structs.
 
 Increment FORMAT when an older release could not read what a newer one writes. At an older feature level,
-snapshots are byte-identical to those of that level's release (of 0.3 below RELEASE_0_4).
+snapshots are byte-identical to those of that level's release; see `old_snapshots`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,6 @@ from itertools import chain
 from typing import Any, TypeVar
 
 import msgspec
-from msgspec.structs import astuple, replace
 
 from resplock import levels
 from resplock.errors import CorruptSnapshot, UnsupportedFormat
@@ -34,6 +33,7 @@ from resplock.state.components.records import (
 )
 from resplock.state.containers.interning import Interner
 from resplock.state.containers.slotmap import FrozenView
+from resplock.state.legacy import old_snapshots
 from resplock.state.snapshots.chunks import (
     BlockedPopsChunk,
     CachedRepliesChunk,
@@ -61,27 +61,10 @@ from resplock.state.table import LockTable
 from resplock.types import LockName
 
 FORMAT = 7
-_FORMAT_0_7 = 6
-_FORMAT_0_6 = 5
-_FORMAT_0_5 = 4
-_FORMAT_0_4 = 3
-_FORMAT_0_3 = 2
 _CHUNK_BYTES = 32 * 1024
 """The target chunk size, which takes less than 1 ms to encode. A chunk ends with the record that reaches this
 size, so only a single large record can make it much longer.
 """
-_HOLD_FIELDS_0_3 = 9
-_TERMS_FIELDS_0_3 = 7
-_EXTRA_FIELDS_0_3 = 4
-_ELEMENT_FIELDS_0_3 = 3
-_WAITER_FIELDS_0_3 = 11
-"""The five constants above are the field counts of the records in release 0.3."""
-_CACHED_REPLY_FIELDS_0_5 = 8
-_CACHED_REPLY_FIELDS_0_6 = 9
-_HEADER_FIELDS_0_6 = 6
-_TERMS_FIELDS_0_6 = 9
-_WAITER_FIELDS_0_6 = 12
-_REACQUISITION_FIELDS_0_7 = 3
 _INTERNED_MAX = 65_536
 """The maximum number of interned values while a snapshot is being restored."""
 
@@ -115,11 +98,9 @@ class TableSnapshot:
         self._frozen.close()
 
     def _encode_chunks(self, frozen: FrozenTable) -> Iterator[bytes]:
-        # Whether nodes of release 0.3, or of 0.6 and earlier, may have to read this snapshot.
-        is_0_3 = frozen.feature_level < levels.RELEASE_0_4
-        is_0_6 = frozen.feature_level < levels.RELEASE_0_7
+        legacy = frozen.legacy
         header = SnapshotHeader(
-            format=_format_at(frozen.feature_level),
+            format=old_snapshots.FORMATS.get(frozen.feature_level, FORMAT),
             feature_level=frozen.feature_level,
             clock_ms=frozen.clock_ms,
             unix_offset_ms=frozen.unix_offset_ms,
@@ -127,8 +108,8 @@ class TableSnapshot:
             totals=frozen.totals,
             restored_version=frozen.restored_version,
         )
-        yield _encoder.encode(astuple(header)[:_HEADER_FIELDS_0_6] if is_0_6 else header)
-        if frozen.skipped and frozen.feature_level >= levels.RELEASE_0_5:
+        yield _encoder.encode(old_snapshots.header(legacy, header))
+        if frozen.skipped and not legacy.snapshots_omit_skipped_commands:
             yield _encoder.encode(SkippedChunk(frozen.skipped))
         if frozen.script_clock is not None:
             yield _encoder.encode(ScriptClockChunk(frozen.script_clock))
@@ -136,105 +117,16 @@ class TableSnapshot:
             # A chunk of its own carries `changed_at`, which must survive even if all users were deleted.
             yield _encoder.encode(UsersChunk([], frozen.users_changed_at))
             yield from _chunks(UsersChunk, frozen.users)
-        locks: Iterable[object] = _records(frozen.locks)
-        if is_0_6:
-            locks = map(_lock_in_0_3 if is_0_3 else _lock_in_0_6, locks)
-        elif frozen.feature_level < levels.RELEASE_0_8:
-            locks = map(_lock_in_0_7, locks)
-        yield from _chunks(LocksChunk, locks)
+        yield from _chunks(LocksChunk, old_snapshots.locks(legacy, _records(frozen.locks)))
         replies: Iterable[object] = chain.from_iterable(iter(frozen.cached_replies.next_slot, None))
-        if frozen.feature_level < levels.RELEASE_0_6:
-            replies = map(_cached_reply_in_0_5, replies)
-        elif is_0_6:
-            replies = map(_cached_reply_in_0_6, replies)
-        yield from _chunks(CachedRepliesChunk, replies)
-        collections: Iterable[object] = _collection_records(frozen.collections)
-        yield from _chunks(
-            CollectionsChunk, map(_collection_in_0_3, collections) if is_0_3 else collections
-        )
+        yield from _chunks(CachedRepliesChunk, old_snapshots.cached_replies(legacy, replies))
+        collections = _collection_records(frozen.collections)
+        yield from _chunks(CollectionsChunk, old_snapshots.collections(legacy, collections))
         for kind, records in frozen.lists.items():
-            if is_0_6 and kind is WaitersChunk:
-                yield from _chunks(kind, map(_waiter_in_0_3 if is_0_3 else _waiter_in_0_6, records))
+            if kind is WaitersChunk:
+                yield from _chunks(kind, old_snapshots.waiters(legacy, records))
             else:
                 yield from _chunks(kind, records)
-
-
-def _format_at(level: int) -> int:
-    """Return the snapshot format version for a feature level."""
-    if level >= levels.RELEASE_0_8:
-        return FORMAT
-    if level >= levels.RELEASE_0_7:
-        return _FORMAT_0_7
-    if level >= levels.RELEASE_0_6:
-        return _FORMAT_0_6
-    if level >= levels.RELEASE_0_5:
-        return _FORMAT_0_5
-    return _FORMAT_0_4 if level >= levels.RELEASE_0_4 else _FORMAT_0_3
-
-
-# --- encodings of older releases: omit the later fields, which have default values ----------------
-
-
-def _lock_in_0_7(record: Any) -> object:
-    name, lock = record
-    if lock.extra is None:  # a plain lock has no terms
-        return record
-    return name, replace(lock, holds=[_hold_in_0_7(hold) for hold in lock.holds])
-
-
-def _hold_in_0_7(hold: Any) -> object:
-    if hold.terms is None or not hold.terms.reacquisitions:
-        return hold
-    records = [astuple(each)[:_REACQUISITION_FIELDS_0_7] for each in hold.terms.reacquisitions]
-    return replace(hold, terms=replace(hold.terms, reacquisitions=records))
-
-
-def _cached_reply_in_0_6(record: Any) -> object:
-    key, cached = record
-    return key, astuple(cached)[:_CACHED_REPLY_FIELDS_0_6]
-
-
-def _waiter_in_0_6(waiter: Any) -> object:
-    return astuple(waiter)[:_WAITER_FIELDS_0_6]
-
-
-def _lock_in_0_6(record: Any) -> object:
-    name, lock = record
-    if lock.extra is None:  # a plain lock has no terms
-        return record
-    holds = [
-        replace(hold, terms=astuple(hold.terms)[:_TERMS_FIELDS_0_6]) if hold.terms else hold
-        for hold in lock.holds
-    ]
-    return name, replace(lock, holds=holds)
-
-
-def _cached_reply_in_0_5(record: Any) -> object:
-    key, cached = record
-    return key, astuple(cached)[:_CACHED_REPLY_FIELDS_0_5]
-
-
-def _waiter_in_0_3(waiter: Any) -> object:
-    return astuple(waiter)[:_WAITER_FIELDS_0_3]
-
-
-def _collection_in_0_3(record: Any) -> object:
-    elements = [(name, astuple(each)[:_ELEMENT_FIELDS_0_3]) for name, each in record.elements]
-    return record.name, record.mode, elements, record.items
-
-
-def _lock_in_0_3(record: Any) -> object:
-    name, lock = record
-    holds = [
-        (
-            # The last field in 0.3 is `terms`, which must be shortened too.
-            *astuple(hold)[: _HOLD_FIELDS_0_3 - 1],
-            hold.terms and astuple(hold.terms)[:_TERMS_FIELDS_0_3],
-        )
-        for hold in lock.holds
-    ]
-    extra = lock.extra and astuple(lock.extra)[:_EXTRA_FIELDS_0_3]
-    return name, (holds, lock.next_deadline_ms, lock.mode, extra)
 
 
 def restore(chunks: Iterator[bytes], empty: LockTable | None = None) -> LockTable:

@@ -34,6 +34,7 @@ class FrozenTable:
         "collections",
         "feature_level",
         "last_version",
+        "legacy",
         "lists",
         "locks",
         "restored_version",
@@ -47,6 +48,7 @@ class FrozenTable:
 
     def __init__(self, table: LockTable) -> None:
         self.feature_level = table.feature_level
+        self.legacy = table.legacy
         self.clock_ms = table.clock_ms
         self.unix_offset_ms = table.unix_offset_ms
         self.last_version = table.last_version
@@ -55,7 +57,7 @@ class FrozenTable:
         self.script_clock = table.script_clock
         self.skipped = sorted(table.skipped)
         self.locks = table.locks.freeze()
-        self.cached_replies = table.reply_cache.freeze(table.feature_level)
+        self.cached_replies = table.reply_cache.freeze()
         self.collections = table.collections.freeze()
         self.users_changed_at = table.users.changed_at
         self.users = table.users.all()  # bounded: see limits.USERS_MAX

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-from resplock import glob, levels, limits
+from resplock import glob, limits
 from resplock.errors import CommandError
 from resplock.operations import ListLocks, LockInfo, LockPage
 from resplock.state.components.records import Hold, Lock
@@ -131,8 +131,8 @@ def _remaining_names(table: Store, cursor: _Cursor) -> Iterator[LockName]:
         pairs = table.sorted_slots.positions_from(cursor.slot, start[0])
         return (pair[1] for pair in pairs if pair > start)
     count = table.locks.count(cursor.slot)
-    may_count = table.feature_level >= levels.RELEASE_0_6 or count > PLAIN_CURSOR_SLOT_MAX
-    if cursor.names_left is None and may_count:
+    is_plain = table.legacy.small_slots_have_plain_cursors and count <= PLAIN_CURSOR_SLOT_MAX
+    if cursor.names_left is None and not is_plain:
         cursor.names_left = 2 * count
     return table.sorted_slots.names_after(cursor.slot, cursor.after)
 

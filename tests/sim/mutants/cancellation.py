@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from resplock.node.cluster import admission
 from resplock.operations import Cancelled, type_level
 from resplock.state.components.reply_cache import ReplyCache
+from resplock.state.legacy import old_locks
 from resplock.state.locks import cancellation, grants, releases
 from tests.sim.environment.world import S
 from tests.sim.mutants.mutation import QUEUES, Patch, mutant_with, mutate_restored
@@ -34,7 +35,7 @@ def cancel_keeps_cached_grant(patch: Patch) -> None:
 def cancel_ends_hold_that_owner_acquired_again(patch: Patch) -> None:
     """I29: canceling the first acquire takes the lock away from a later acquire of the same owner."""
     patch.setattr(grants, "_record_reacquisition", lambda *_: None)
-    patch.setattr(grants, "_protect_from_cancellation", lambda store, hold: None)
+    patch.setattr(old_locks, "protect_from_cancellation", lambda store, hold: None)
 
 
 @mutant_with(**REACQUIRES | {"kinds": ("exclusive",)})
@@ -43,7 +44,7 @@ def hold_outlives_cancellation_of_all_its_acquires(patch: Patch) -> None:
     patch.setattr(
         grants,
         "_record_reacquisition",
-        lambda store, name, hold, request, index: grants._protect_from_cancellation(store, hold),
+        lambda store, name, hold, request, index: old_locks.protect_from_cancellation(store, hold),
     )
 
 

@@ -455,6 +455,7 @@ def snapshot_loses_reply_cache(patch: Patch) -> None:
 
     def change(table: LockTable) -> None:
         table.reply_cache = ReplyCache(table.memory)
+        table.reply_cache.set_rules(table.legacy)
 
     mutate_restored(patch, change)
 

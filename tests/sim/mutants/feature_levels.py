@@ -102,7 +102,7 @@ def snapshot_loses_feature_level(patch: Patch) -> None:
     """A node reverts to the old feature level after a restart."""
 
     def forget(table: LockTable) -> None:
-        table.feature_level = levels.FIRST
+        table._set_level(levels.FIRST)
 
     mutate_restored(patch, forget)
 

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from types import SimpleNamespace
 
-from resplock import levels
 from resplock.state.components.collections import Collection
-from resplock.state.redis import lists
 from tests.sim.environment.world import MS, S
-from tests.sim.mutants.mutation import Patch, mutant_with
+from tests.sim.mutants.mutation import Patch, force_legacy_rule, mutant_with
 
 LONG_LISTS = {
     "servers": 3,
@@ -29,7 +26,7 @@ LONG_LISTS = {
 @mutant_with(**LONG_LISTS)
 def long_lists_ignore_feature_level(patch: Patch) -> None:
     """I27: a list grows past the old limit while 0.4.0 nodes, which reject the push, may be members."""
-    patch.setattr(lists, "levels", SimpleNamespace(RELEASE_0_5=levels.FIRST))
+    force_legacy_rule(patch, "lacks_long_lists", is_set=False)
 
 
 @mutant_with(**LONG_LISTS)

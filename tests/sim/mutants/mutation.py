@@ -16,7 +16,9 @@ from typing import Any, TypeAlias
 
 import pytest
 
+from resplock import levels
 from resplock.state import snapshots
+from resplock.state.legacy_rules import LegacyRules
 from resplock.state.table import LockTable
 from tests.framework.mutation import Registry
 from tests.sim.environment.world import MS, S, World
@@ -130,6 +132,18 @@ def edit_source(patch: Patch, method: Callable[..., Any], old: str, new: str) ->
     defined: dict[str, Any] = {}
     exec(source.replace(old, new), vars(module), defined)
     patch.setattr(getattr(module, class_name), name, defined[name])
+
+
+def force_legacy_rule(patch: Patch, flag: str, *, is_set: bool) -> None:
+    """Give a flag of `LegacyRules` the same value at every feature level."""
+    real = LegacyRules.__init__
+    assert hasattr(LegacyRules(levels.FIRST), flag), f"LegacyRules has no flag {flag}"
+
+    def init(self: LegacyRules, level: int) -> None:
+        real(self, level)
+        setattr(self, flag, is_set)
+
+    patch.setattr(LegacyRules, "__init__", init)
 
 
 def mutate_restored(patch: Patch, change: Callable[[LockTable], None]) -> None:

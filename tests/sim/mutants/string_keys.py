@@ -429,7 +429,12 @@ def waiter_is_granted_lock_during_transaction(patch: Patch) -> None:
 @mutant_with(**STRINGS | {"has_lock_steps": True})
 def lock_command_in_transaction_performs_handoffs(patch: Patch) -> None:
     """I50: a transaction with a LOCK command can overwrite the waiter's grant."""
-    edit_source(patch, LockTable.apply_transaction_step, "levels.RELEASE_0_7", "levels.NEWEST + 1")
+    edit_source(
+        patch,
+        LockTable.apply_transaction_step,
+        "self.legacy.lock_steps_hand_off_immediately",
+        "True",
+    )
 
 
 @mutant_with(**STRINGS)

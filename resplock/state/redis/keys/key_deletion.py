@@ -10,6 +10,7 @@ from resplock import operations as ops
 from resplock.state.components.records import (
     Lock,
 )
+from resplock.state.legacy import old_locks
 from resplock.state.locks import releases
 from resplock.state.locks.handoffs import promote
 from resplock.state.redis.answers import ONE, TOO_MANY_KEYS, ZERO
@@ -51,8 +52,9 @@ def delete_key(store: Store, name: LockName, index: int) -> bool:
     key_values.revoke_all(
         store, name, lock, b"", releases.cooldowns_after_loss(store, lock, lock.holds)
     )
-    for removed in lock.holds:
-        releases.start_lock_delay(store, name, removed)
+    if store.legacy.delays_whole_lock:
+        for removed in lock.holds:
+            old_locks.start_lock_delay(store, name, removed)
     promote(store, (name,), index, store.clock_ms + 1)
     return True
 

@@ -14,7 +14,6 @@ from __future__ import annotations
 from decimal import Decimal, DecimalException
 from typing import Final
 
-from resplock import levels
 from resplock import operations as ops
 from resplock.errors import CommandError
 from resplock.limits import (
@@ -156,7 +155,7 @@ def incrby(
     total = before + operation.by
     # Redisson's fenced lock takes its token from INCR on such a key, so return a fencing token instead.
     if operation.by == 1 and fencing_tokens.is_token_key(operation.name):
-        if store.feature_level >= levels.RELEASE_0_3:
+        if not store.legacy.token_keys_are_counters:
             total = fencing_tokens.next_token(store, operation.name, before, index)
     if not -INTEGER_MAX - 1 <= total <= INTEGER_MAX:
         return _OVERFLOW

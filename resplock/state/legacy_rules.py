@@ -1,0 +1,138 @@
+"""Every rule of `apply` that a release has changed, as a flag that is true while the old rule is in force.
+
+Pure. This is the only module of the state machine that compares feature levels. All flags are false at the
+newest level, so today's rules are the code with each `store.legacy` flag read as False. Old rules of more
+than a few lines are in the `legacy` package.
+
+The level rises in the middle of a log, so today's rules must also handle the records that old ones have left.
+
+Invariant: removing any check of a flag fails the replay of a release, unless the check cannot affect `apply`
+(tests/releases/test_legacy_rules.py).
+"""
+
+from __future__ import annotations
+
+from typing import final
+
+from resplock import levels
+
+
+@final
+class LegacyRules:
+    """The old rules that are in force at a feature level. Each flag describes the old behavior."""
+
+    def __init__(self, level: int) -> None:
+        self.lacks_newest_options = level < levels.NEWEST
+        """A script gets a syntax error for an option whose `Since` is above the level."""
+
+        before_0_3 = level < levels.RELEASE_0_3
+        self.lacks_rollback = before_0_3
+        """A script or transaction that hits a limit keeps the changes that it has made."""
+        self.script_commands_have_separate_limits = before_0_3
+        """A script's commands cost no steps, and may use only its declared keys."""
+        self.lacks_collections = before_0_3
+        """Scripts have no hashes, sets, sorted sets or lists."""
+        self.script_time_follows_jumps = before_0_3
+        """TIME in a script is Unix time, even after a forward jump of the leader's clock."""
+        self.token_keys_are_counters = before_0_3
+        """INCR of Redisson's token key adds 1, instead of returning a fencing token."""
+        self.limits_keep_alive = before_0_3
+        """LOCK.KEEPALIVE is subject to limits.KEEPALIVE_HOLDS_MAX outside transactions too."""
+        self.uses_lua_of_0_1 = before_0_3
+        """Scripts run in `dialects.RELEASE_0_1`."""
+
+        before_0_4 = level < levels.RELEASE_0_4
+        self.delays_whole_lock = before_0_4
+        """A lock-delay blocks the whole lock, instead of leaving a cooldown hold."""
+        self.writes_records_of_0_3 = before_0_4
+        """Snapshots omit the fields that 0.4.0 added, such as senders and cooldown holds."""
+
+        before_0_5 = level < levels.RELEASE_0_5
+        self.hides_holder_limit = before_0_5
+        """A rejection does not report that limits.HOLDERS_PER_LOCK is its cause."""
+        self.hides_claim_deadline = before_0_5
+        """Commands see the full TTL of an unclaimed grant."""
+        self.release_stays_repeatable = before_0_5
+        """The release of a lost hold passes for a repeated release of its owner's earlier hold."""
+        self.empty_field_is_zero = before_0_5
+        """HINCRBY and HINCRBYFLOAT treat an empty value as 0."""
+        self.lacks_long_lists = before_0_5
+        """A list has the size limits of the other collections."""
+        self.hash_lock_rejections_are_uncounted = before_0_5
+        """The totals omit scripts that find a lock like Redisson's held."""
+        self.keyless_scripts_use_database_0 = before_0_5
+        """A script without keys ignores its client's database."""
+        self.scripts_have_fewer_commands = before_0_5
+        """Scripts cannot call KEYLESS_IN_SCRIPTS, such as SELECT, or IN_SCRIPTS_SINCE_0_5."""
+        self.snapshots_omit_skipped_commands = before_0_5
+        """Snapshots do not contain `Store.skipped`."""
+
+        before_0_6 = level < levels.RELEASE_0_6
+        self.hands_off_within_commands = before_0_6
+        """A waiter can be granted a lock in the middle of a script, transaction or multi-key command."""
+        self.grants_are_irrevocable = before_0_6
+        """LOCK.CANCEL can never undo a grant, even after the level has risen."""
+        self.canceled_request_needs_same_keys = before_0_6
+        """A canceled REQUEST ID that returns with other keys is rejected as reused."""
+        self.single_use_scripts_evict_others = before_0_6
+        """A script that ran only once is cached as long as an active one."""
+        self.native_scripts_cannot_overdraw = before_0_6
+        """A native script, such as an unlock, gets BUSY once its entry's steps are spent."""
+        self.failed_compile_has_fixed_cost = before_0_6
+        """A script that does not compile costs as many steps as the longest one."""
+        self.lacks_extended_lua = before_0_6
+        """Scripts run without `Dialect.is_extended`, and with lower size limits."""
+        self.release_reserve_admits_any_growth = before_0_6
+        """At the memory limit, any command that may free a lock can use the whole reserve."""
+        self.small_slots_have_plain_cursors = before_0_6
+        """LOCK.LIST omits its cursor's third field in a small hash slot."""
+        self.writes_records_of_0_5 = before_0_6
+        """Snapshots omit `CachedReply.is_revocable`."""
+
+        before_0_7 = level < levels.RELEASE_0_7
+        self.allows_slot_beyond_limit = before_0_7
+        """A holder may acquire a semaphore again with a LIMIT that excludes its slot."""
+        self.ties_one_connection = before_0_7
+        """An ONCLOSE RELEASE hold or waiter knows only its latest connection; see `locks.ties`."""
+        self.latest_acquire_replaces_terms = before_0_7
+        """Any acquire by a holder, even a late copy, replaces the hold's connection and DELAY."""
+        self.lacks_reacquisitions = before_0_7
+        """An acquire of a held lock makes earlier grants irrevocable; see `locks.cancellation`."""
+        self.inner_release_ends_delay = before_0_7
+        """The first release of a lost reentrant hold ends its lock-delay."""
+        self.cancellation_ends_minimum_hold = before_0_7
+        """Canceling the last acquisition drops ATLEAST, even if another one was released."""
+        self.keep_alive_checks_only_keys = before_0_7
+        """LOCK.KEEPALIVE renews any key that its user may write with any command."""
+        self.restricted_scripts_are_interpreted = before_0_7
+        """A restricted user's script never runs natively, and so costs more steps."""
+        self.lacks_script_accounts = before_0_7
+        """The script cache does not charge scripts to their users."""
+        self.lock_steps_hand_off_immediately = before_0_7
+        """A LOCK command in a transaction completes the deferred handoffs, and does not defer its own."""
+        self.evicts_oldest_reply = before_0_7
+        """A full reply cache ignores who uses it most, and its per-owner limit always applies."""
+        self.orders_replies_by_slot = before_0_7
+        """Snapshots and digests list the cached replies by hash slot, instead of by age."""
+        self.tracked_keys_ignore_memory_limit = before_0_7
+        """The memory limit bounds neither the watched keys nor the mean hold times."""
+        self.writes_records_of_0_6 = before_0_7
+        """Snapshots omit the fields that 0.7.0 added, such as ties and reacquisitions."""
+
+        before_0_8 = level < levels.RELEASE_0_8
+        self.queued_request_can_be_reused = before_0_8
+        """Another command can cache its reply under a waiter's REQUEST ID."""
+        self.repeated_request_ignores_mode = before_0_8
+        """A repeated REQUEST ID gets its cached grant, even if it asks for another mode."""
+        self.cancellation_overwrites_release = before_0_8
+        """LOCK.CANCEL with a release's REQUEST ID replaces its cached reply."""
+        self.request_shortens_stored_ttl = before_0_8
+        """A holder's acquire with REQUEST can lower the TTL that later renewals reuse."""
+        self.sequence_guards_only_renew_deadline = before_0_8
+        """SEQUENCE protects a hold neither from LOCK.KEEPALIVE, nor from a lower stored TTL."""
+        self.reacquisitions_are_unordered = before_0_8
+        """A hold does not record the order of one transaction's acquires."""
+        self.forgets_other_connections = before_0_8
+        """A hold does not record that another connection than its latest sender's relies on it."""
+        self.writes_records_of_0_7 = before_0_8
+        """Snapshots omit `Reacquisition.sequence`."""
