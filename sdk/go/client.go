@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 	"time"
 )
@@ -34,10 +35,12 @@ type Client struct {
 	setClosing, setClosed context.CancelFunc
 	attempts              sync.WaitGroup // acquires and cancellations in progress
 	canceling, watching   chan struct{}  // semaphores
-	watched               sync.Map       // owner -> *Lock
+	failedRenewals        *warning
 
-	commands commandRoute
-	waits    waitRoute
+	// Open connections refer to these, but never to the Client, so that a dropped one can be collected.
+	watched  *watchedLocks
+	commands *commandRoute
+	waits    *waitRoute
 
 	mu    sync.Mutex
 	users int // locks and calls that need the command connection, plus one until Close
@@ -58,6 +61,8 @@ func New(config Config) (*Client, error) {
 		waitSlice:       waitSlice,
 		canceling:       make(chan struct{}, maxCanceling),
 		watching:        make(chan struct{}, maxWatched),
+		failedRenewals:  &warning{logger: config.Logger, message: "resplock: failed to renew a lock, retrying"},
+		watched:         new(watchedLocks),
 		users:           1,
 	}
 	for i, text := range config.URLs {
@@ -68,12 +73,16 @@ func New(config Config) (*Client, error) {
 		if err != nil {
 			return nil, fmt.Errorf("resplock: Config.URLs[%d]: %w", i, err)
 		}
+		n.credentials = config.Credentials
 		c.nodes = append(c.nodes, n)
 	}
-	c.commands = commandRoute{nodes: c.nodes, onPush: c.handlePush}
-	c.waits = waitRoute{nodes: c.nodes, commands: &c.commands, dialing: make(chan struct{}, maxWaitDials), open: map[*conn]bool{}}
+	failovers := &warning{logger: config.Logger, message: "resplock: connection failed, failing over"}
+	c.commands = &commandRoute{nodes: c.nodes, onPush: c.watched.handlePush, failovers: failovers}
+	c.waits = &waitRoute{nodes: c.nodes, commands: c.commands, dialing: make(chan struct{}, maxWaitDials), open: map[*conn]bool{}}
 	c.closing, c.setClosing = context.WithCancel(context.Background())
 	c.closed, c.setClosed = context.WithCancel(context.Background())
+	// Each held lock, call and cancellation keeps c reachable.
+	runtime.AddCleanup(c, func(waits *waitRoute) { waits.close(); waits.commands.close() }, c.waits)
 	return c, nil
 }
 

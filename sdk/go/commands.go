@@ -22,8 +22,9 @@ var errSuperseded = errors.New("another connection replied first")
 // A silent node may be hung or only slow. Its connection therefore stays open as a suspect while the next
 // node is dialed, and the connection that replies first is used from then on.
 type commandRoute struct {
-	nodes  []node
-	onPush func(*conn, push)
+	nodes     []node
+	onPush    func(*conn, push)
+	failovers *warning
 
 	mu       sync.Mutex
 	current  *conn
@@ -39,16 +40,25 @@ func (r *commandRoute) conn() (*conn, <-chan struct{}) {
 	if r.current == nil {
 		r.dial(0)
 	} else if r.current.ctx.Err() != nil {
+		r.avoid(r.current, context.Cause(r.current.ctx))
 		r.dial(r.current.node + 1)
 	}
 	return r.current, r.replaced
 }
 
-// last returns the node and the round trip time of the latest command connection, which must exist.
-func (r *commandRoute) last() (int, time.Duration) {
+// last returns the latest command connection, which must exist.
+func (r *commandRoute) last() *conn {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.current.node, r.current.status().roundTrip
+	return r.current
+}
+
+// avoid logs the failure of a command or wait connection, and has later dials try other addresses first.
+func (r *commandRoute) avoid(cn *conn, failure error) {
+	if failure != errSuperseded && failure != net.ErrClosed {
+		r.nodes[cn.node].host.avoid(cn.peer())
+		r.failovers.log("node", cn.peer(), failure)
+	}
 }
 
 // suspect dials the next node because cn is silent, unless another call has already done so.
@@ -68,6 +78,7 @@ func (r *commandRoute) suspect(cn *conn) {
 		r.suspects = r.suspects[1:]
 	}
 	r.suspects = append(r.suspects, cn)
+	r.avoid(cn, cn.noReply())
 	r.dial(cn.node + 1)
 	go func() {
 		for sleep(cn.ctx, suspectTimeout-cn.status().silence) && r.isSuspect(cn) {
@@ -133,10 +144,11 @@ type outcome struct {
 
 // send sends an idempotent command on the command connection, and retries it until it has a final reply.
 func (c *Client) send(ctx context.Context, call *call, args ...string) (any, error) {
+	d := delivery{call: call, route: c.commands, args: args, outcomes: make(chan outcome, maxSuspects+1)}
 	if deadline, ok := ctx.Deadline(); ok && !call.isUrgent {
-		call.patience = min(call.patience, max(time.Until(deadline)/time.Duration(call.nodes+1), minPatience))
+		d.limit = time.Until(deadline)
+		d.shareLimit()
 	}
-	d := delivery{call: call, route: &c.commands, args: args, outcomes: make(chan outcome, maxSuspects+1)}
 	defer func() { call.inDoubt = call.inDoubt || len(d.unanswered) > 0 }()
 	for notBefore := (time.Time{}); ; {
 		o := d.next(ctx, notBefore)
@@ -166,6 +178,14 @@ type delivery struct {
 	args       []string
 	outcomes   chan outcome // has room for every unanswered copy
 	unanswered []*conn
+	limit      time.Duration // within which every node must be tried; 0 means no limit
+}
+
+// shareLimit shortens the patience, so that each known node gets a part of the limit.
+func (d *delivery) shareLimit() {
+	if d.limit > 0 {
+		d.patience = min(d.patience, max(d.limit/time.Duration(countNodes(d.nodes)+1), minPatience))
+	}
 }
 
 // next sends a copy no earlier than notBefore, and another whenever the command connection is replaced. It
@@ -190,7 +210,10 @@ func (d *delivery) next(ctx context.Context, notBefore time.Time) outcome {
 	if delay := time.Until(notBefore); delay > 0 {
 		timer.Reset(delay)
 	} else if ctx.Err() == nil {
-		follow()
+		if follow(); ready != nil {
+			// Earlier silence counts, or calls shorter than minPatience would never leave a hung handshake.
+			timer.Reset(d.patience - cn.status().overdue)
+		}
 	}
 	for ctx.Err() == nil {
 		select {
@@ -221,6 +244,7 @@ func (d *delivery) next(ctx context.Context, notBefore time.Time) outcome {
 				replaced = nil // the failure arrives through another case
 			}
 		case <-timer.C:
+			d.shareLimit() // a lookup may have found more nodes
 			if cn != nil {
 				// A node that still replies to earlier commands is only busy.
 				s := cn.status()

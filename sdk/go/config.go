@@ -2,9 +2,11 @@ package resplock
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net"
 	"net/url"
@@ -19,7 +21,8 @@ import (
 // Config configures a [Client]. Only URLs is required.
 type Config struct {
 	// URLs lists the nodes of one cluster, as redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], or with
-	// rediss:// for TLS. As in Redis clients, the default port is 6379, not resplock's 7379.
+	// rediss:// for TLS. As in Redis clients, the default port is 6379, not resplock's 7379. If a host name has
+	// several addresses, each counts as a node.
 	URLs []string
 	// TLS configures rediss:// connections. By default, the system's CAs verify the server.
 	TLS *tls.Config
@@ -28,6 +31,13 @@ type Config struct {
 	// RetryTimeout is how long to retry without a connection or a leader, before an acquire or a release
 	// fails with [ErrUnavailable]. Default: 10 seconds.
 	RetryTimeout time.Duration
+	// Credentials returns the login for each new connection, in place of the URL's. An empty user means
+	// "default". It may be called concurrently, and must return when ctx ends. An error or a panic fails
+	// that connection, which is retried.
+	Credentials func(ctx context.Context) (user, password string, err error)
+	// Logger gets warnings about failovers and failed renewals, at most one of each per 10 seconds.
+	// Default: no logging.
+	Logger *slog.Logger
 }
 
 // Options configures one acquisition. A nil *Options selects an exclusive lock with the defaults.
@@ -96,32 +106,51 @@ func milliseconds(d time.Duration) string {
 
 // node is a parsed URL.
 type node struct {
-	address   string
-	database  string
-	tls       *tls.Config // nil for plain TCP
-	handshake [][]string
+	address     string
+	database    string
+	tls         *tls.Config // nil for plain TCP
+	host        *host
+	clientName  string
+	login       *url.Userinfo
+	credentials func(context.Context) (user, password string, err error) // overrides login
+}
+
+// hello returns the first command of a new connection. Unlike CLIENT SETNAME, it needs no permission.
+func (n node) hello(ctx context.Context) ([]string, error) {
+	login := n.login
+	if n.credentials != nil {
+		user, password, err := n.credentials(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", errCredentials, err)
+		}
+		login = url.UserPassword(user, password)
+	}
+	if login == nil {
+		return []string{"HELLO", "3", "SETNAME", n.clientName}, nil
+	}
+	password, _ := login.Password()
+	return []string{"HELLO", "3", "AUTH", cmp.Or(login.Username(), "default"), password, "SETNAME", n.clientName}, nil
 }
 
 // parseURL never quotes the URL in an error, because it may contain a password.
 func parseURL(text, name string, tlsConfig *tls.Config) (node, error) {
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "redis" && u.Scheme != "rediss" || u.Hostname() == "" || u.RawQuery+u.Fragment != "" {
-		return node{}, errors.New("expected redis[s]://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]")
+	if errors.As(err, new(url.EscapeError)) {
+		return node{}, errors.New("invalid percent-encoding; write a % in the user or password as %25")
 	}
+	if err != nil || u.Scheme != "redis" && u.Scheme != "rediss" || u.Hostname() == "" || u.RawQuery+u.Fragment != "" {
+		return node{}, errors.New("expected redis[s]://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], with the user and password percent-encoded")
+	}
+	port := cmp.Or(u.Port(), "6379")
 	n := node{
-		address:   net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379")),
-		database:  cmp.Or(strings.TrimPrefix(u.Path, "/"), "0"),
-		handshake: [][]string{{"HELLO", "3", "SETNAME", name}}, // unlike CLIENT SETNAME, this needs no permission
+		address:    net.JoinHostPort(u.Hostname(), port),
+		database:   cmp.Or(strings.TrimPrefix(u.Path, "/"), "0"),
+		host:       &host{name: u.Hostname(), port: port},
+		clientName: name,
+		login:      u.User,
 	}
 	if _, err := strconv.ParseUint(n.database, 10, 16); err != nil {
 		return node{}, errors.New("the path must be a database number")
-	}
-	if u.User != nil {
-		password, _ := u.User.Password()
-		n.handshake[0] = []string{"HELLO", "3", "AUTH", cmp.Or(u.User.Username(), "default"), password, "SETNAME", name}
-	}
-	if n.database != "0" {
-		n.handshake = append(n.handshake, []string{"SELECT", n.database})
 	}
 	if u.Scheme == "rediss" {
 		n.tls = cmp.Or(tlsConfig.Clone(), &tls.Config{})

@@ -13,7 +13,16 @@ func TestURLSelectsCredentialsDatabaseAndTLS(t *testing.T) {
 	ExpectError(t, err, nil)
 	Expect(t, "address", n.address, "[::1]:7380")
 	Expect(t, "server name", n.tls.ServerName, "::1")
-	Expect(t, "handshake", n.handshake, [][]string{{"HELLO", "3", "AUTH", "app", "p@ss", "SETNAME", "me"}, {"SELECT", "2"}})
+	Expect(t, "database", n.database, "2")
+	hello, _ := n.hello(t.Context())
+	Expect(t, "login", hello, []string{"HELLO", "3", "AUTH", "app", "p@ss", "SETNAME", "me"})
+}
+
+func TestBarePercentSignInPasswordIsExplained(t *testing.T) {
+	_, err := New(Config{URLs: []string{"redis://:100%secret@localhost"}})
+	if err == nil || !strings.Contains(err.Error(), "%25") || strings.Contains(err.Error(), "%se") {
+		t.Fatal(err)
+	}
 }
 
 func TestInvalidConfigIsRejectedWithoutQuotingPassword(t *testing.T) {
@@ -65,7 +74,7 @@ func FuzzReadValueDoesNotPanic(f *testing.F) {
 	f.Fuzz(func(t *testing.T, input string) {
 		value, _ := readValue(bufio.NewReader(strings.NewReader(input)), 0)
 		message, _ := value.(push)
-		new(Client).handlePush(nil, message)
+		new(watchedLocks).handlePush(nil, message)
 		new(waitRoute).handlePush(nil, message)
 		newHeldError(value)
 	})

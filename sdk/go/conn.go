@@ -2,12 +2,13 @@ package resplock
 
 import (
 	"bufio"
+	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -22,16 +23,18 @@ var errNoReply = errors.New("no reply")
 // conn is a pipelined RESP3 connection. It connects in the background, and never reconnects, resends or
 // times out.
 type conn struct {
-	node    int // an index into Client.nodes
-	address string
-	ctx     context.Context // done when the connection has failed, with the failure as its cause
-	close   context.CancelCauseFunc
-	ready   chan struct{} // closed after the handshake
-	wake    chan struct{} // signals the writer
-	window  chan struct{} // a semaphore of maxPipelined
+	node     int // an index into Client.nodes
+	address  string
+	resolved atomic.Pointer[string]
+	ctx      context.Context // done when the connection has failed, with the failure as its cause
+	close    context.CancelCauseFunc
+	ready    chan struct{} // closed after the handshake
+	wake     chan struct{} // signals the writer
+	window   chan struct{} // a semaphore of maxPipelined
 
 	// These are set before ready is closed.
 	socket       net.Conn
+	in           *bufio.Reader
 	hasAsyncWait bool // the node has accepted ASYNCWAIT
 
 	mu        sync.Mutex
@@ -76,54 +79,19 @@ func dial(index int, to node, options dialOptions) *conn {
 
 // run connects, and then reads until the connection fails.
 func (cn *conn) run(to node, options dialOptions) error {
-	sleep(cn.ctx, options.delay)
-	tcp, err := new(net.Dialer).DialContext(cn.ctx, "tcp", to.address)
-	if err != nil {
+	if !sleep(cn.ctx, options.delay) {
+		return nil
+	}
+	if err := cn.open(to, options.asyncWait); err != nil {
 		return err
-	}
-	context.AfterFunc(cn.ctx, func() { tcp.Close() }) // closing a TLS connection would write, and could block
-	cn.socket = tcp
-	if to.tls != nil {
-		secure := tls.Client(tcp, to.tls)
-		if err := secure.Handshake(); err != nil {
-			return fmt.Errorf("%s: %w", to.address, err)
-		}
-		cn.socket = secure
-	}
-	in := bufio.NewReader(cn.socket)
-	for _, args := range to.handshake {
-		if err := cn.exchange(in, args...); err != nil {
-			return err
-		}
-	}
-	if options.asyncWait {
-		err := cn.exchange(in, "HELLO", "3", "ASYNCWAIT")
-		if err != nil && !hasCode(err, "ERR") { // ERR means that the node or its cluster is too old
-			return err
-		}
-		cn.hasAsyncWait = err == nil
 	}
 	close(cn.ready)
 	go cn.write()
-	return fmt.Errorf("%s: %w", to.address, cn.read(in, options))
+	return fmt.Errorf("%s: %w", to.address, cn.read(options))
 }
 
-// exchange sends one command of the handshake, and returns its error.
-func (cn *conn) exchange(in *bufio.Reader, args ...string) error {
-	sentAt := time.Now()
-	if _, err := cn.socket.Write(appendCommand(nil, args)); err != nil {
-		return fmt.Errorf("%s: %w", cn.address, err)
-	}
-	reply, err := readValue(in, 0)
-	if err != nil {
-		return fmt.Errorf("%s: %w", cn.address, err)
-	}
-	cn.mu.Lock()
-	defer cn.mu.Unlock()
-	cn.recordReply(sentAt)
-	err, _ = reply.(error)
-	return err
-}
+// peer returns the node's IP address and port or, before the lookup, the address in its URL.
+func (cn *conn) peer() string { return *cmp.Or(cn.resolved.Load(), &cn.address) }
 
 // recordReply needs cn.mu.
 func (cn *conn) recordReply(sentAt time.Time) {
@@ -133,12 +101,12 @@ func (cn *conn) recordReply(sentAt time.Time) {
 	}
 }
 
-func (cn *conn) read(in *bufio.Reader, options dialOptions) error {
+func (cn *conn) read(options dialOptions) error {
 	for onReply := options.onReply; ; {
 		if onReply != nil {
 			onReply(cn)
 		}
-		reply, err := cn.readReply(in, options.onPush)
+		reply, err := cn.readReply(options.onPush)
 		if err != nil {
 			return err
 		}
@@ -157,9 +125,9 @@ func (cn *conn) read(in *bufio.Reader, options dialOptions) error {
 }
 
 // readReply returns the next value that is not a push message.
-func (cn *conn) readReply(in *bufio.Reader, onPush func(*conn, push)) (any, error) {
+func (cn *conn) readReply(onPush func(*conn, push)) (any, error) {
 	for {
-		value, err := readValue(in, 0)
+		value, err := readValue(cn.in, 0)
 		message, isPush := value.(push)
 		if err != nil || !isPush {
 			return value, err

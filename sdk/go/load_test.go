@@ -83,6 +83,17 @@ func TestLimitLeavesTimeForOtherNodes(t *testing.T) {
 	ExpectError(t, <-acquireInBackground(ctx, newClient(), nil), nil)
 }
 
+func TestVeryShortCallsLeaveHungHandshake(t *testing.T) {
+	second := startFake(t, nil)
+	client := clientOf(t, startFake(t, script{"HELLO": {silence}}), second)
+	Eventually(t, "the failover", func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), minPatience/10)
+		defer cancel()
+		<-acquireInBackground(ctx, client, nil)
+		return len(second.received("HELLO")) > 0
+	})
+}
+
 func TestShortWaitStillTriesEveryNode(t *testing.T) {
 	down := script{"LOCK.ACQUIRE": {"-CLUSTERDOWN x\r\n"}}
 	MustAcquire(t, clientOf(t, startFake(t, down), startFake(t, down), startFake(t, nil)), "k", &Options{Wait: 1})

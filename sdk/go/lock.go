@@ -127,6 +127,7 @@ func (l *Lock) renewByDeadline() {
 	defer cancel()
 	call := l.newCall()
 	call.retryTimeout, call.backoff.max = 0, min(call.backoff.max, l.ttl/12)
+	call.onFailure = func(err error) { l.client.failedRenewals.log("lock", l.name, err) }
 	for {
 		err := l.renew(ctx, call)
 		if err == nil {
@@ -137,7 +138,7 @@ func (l *Lock) renewByDeadline() {
 			return
 		}
 		if ctx.Err() == nil {
-			call.failure = err
+			call.recordFailure(err)
 		}
 		if !sleep(ctx, call.backoff.next()) {
 			l.end(l.lossError(fmt.Errorf("%w: %w", errNotRenewed, cmp.Or(call.failure, errNoReply))))
@@ -180,7 +181,7 @@ func (l *Lock) watch() {
 	}
 }
 
-// watchOnce watches the lock on one connection. It returns true if that connection is no longer used.
+// watchOnce watches the lock on one connection. It returns true if another connection is needed.
 func (l *Lock) watchOnce() bool {
 	var used []*conn
 	defer func() {
@@ -193,7 +194,7 @@ func (l *Lock) watchOnce() bool {
 		used = append(slices.DeleteFunc(used, func(each *conn) bool { return each == cn || each.ctx.Err() != nil }), cn)
 	}
 	if _, err := l.client.send(l.ctx, call, "LOCK.WATCH", l.owner); err != nil {
-		return false
+		return l.ctx.Err() == nil && hasCode(err, "NOAUTH", "WRONGPASS") // the credentials may change
 	}
 	watching := call.last.conn
 	// The lock may have ended before it was watched.
@@ -214,13 +215,16 @@ func (l *Lock) watchOnce() bool {
 	return l.ctx.Err() == nil
 }
 
+// watchedLocks maps each watched owner to its *Lock.
+type watchedLocks struct{ sync.Map }
+
 // handlePush handles a lost-lock notification: "lock", event, database, key, owner, token and reason.
-func (c *Client) handlePush(_ *conn, message push) {
+func (w *watchedLocks) handlePush(_ *conn, message push) {
 	if len(message) < 7 || message[0] != "lock" {
 		return
 	}
 	owner, _ := message[4].(string)
-	if lock, ok := c.watched.Load(owner); ok {
+	if lock, ok := w.Load(owner); ok {
 		reason := strings.TrimSuffix(fmt.Sprintf("%v: %v", message[1], message[6]), ": ")
 		l := lock.(*Lock)
 		l.end(l.lossError(errors.New(reason)))

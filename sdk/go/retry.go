@@ -41,10 +41,11 @@ type call struct {
 	patience     time.Duration // how long a node may be silent before the next one is tried as well
 	retryTimeout time.Duration // counted from the first failure; 0 means no limit
 	deadline     time.Time     // no retry starts after it, once every node was tried; zero means no limit
-	nodes        int
+	nodes        []node
 	backoff      backoff
 	isUrgent     bool // a renewal or a release, which no other command of this client may hold up
 	onSend       func(*conn)
+	onFailure    func(error)
 	isWellFormed func(reply any) bool // nil if no lock depends on the reply
 
 	firstSentAt  time.Time
@@ -56,7 +57,7 @@ type call struct {
 }
 
 func (c *Client) newCall() *call {
-	return &call{patience: replyTimeout, retryTimeout: c.retryTimeout, nodes: len(c.nodes), backoff: newBackoff()}
+	return &call{patience: replyTimeout, retryTimeout: c.retryTimeout, nodes: c.nodes, backoff: newBackoff()}
 }
 
 func (c *call) recordSend(cn *conn, sentAt time.Time) {
@@ -90,7 +91,7 @@ func (c *call) record(o *outcome) {
 func (c *call) fail(failure error) (time.Duration, error) {
 	delay := c.backoff.next()
 	c.failures++
-	if !c.deadline.IsZero() && time.Until(c.deadline) < delay && c.failures >= c.nodes {
+	if !c.deadline.IsZero() && time.Until(c.deadline) < delay && c.failures >= countNodes(c.nodes) {
 		return 0, fmt.Errorf("%w: %w", ErrUnavailable, failure)
 	}
 	return delay, c.checkRetryTimeout(failure, delay)
@@ -99,8 +100,15 @@ func (c *call) fail(failure error) (time.Duration, error) {
 // timeOut is like fail, for a copy whose reply is overdue but may still arrive.
 func (c *call) timeOut(failure error) error { return c.checkRetryTimeout(failure, 0) }
 
-func (c *call) checkRetryTimeout(failure error, delay time.Duration) error {
+func (c *call) recordFailure(failure error) {
 	c.failure, c.failingSince = failure, cmp.Or(c.failingSince, time.Now())
+	if c.onFailure != nil {
+		c.onFailure(failure)
+	}
+}
+
+func (c *call) checkRetryTimeout(failure error, delay time.Duration) error {
+	c.recordFailure(failure)
 	if c.retryTimeout > 0 && time.Since(c.failingSince)+delay > c.retryTimeout {
 		return fmt.Errorf("%w: %w", ErrUnavailable, failure)
 	}

@@ -106,11 +106,7 @@ func TestWithServer(t *testing.T) {
 		awaitWaiters(t, 1)
 		cancel()
 		ExpectError(t, <-result, context.Canceled)
-		start := time.Now()
-		awaitWaiters(t, 0)
-		if time.Since(start) > 7*time.Second {
-			t.Fatal("the waiter was not canceled, but timed out")
-		}
+		awaitWaiters(t, 0) // its connection stays open, so only a cancellation removes it
 		ExpectError(t, lock.Err(), nil)
 	})
 

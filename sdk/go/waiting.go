@@ -16,7 +16,7 @@ const (
 
 // sendWaiting is like Client.send, but adds WAIT. Each copy of the request resumes its queue position.
 func (a *acquisition) sendWaiting(ctx context.Context, r *request) (any, error) {
-	waits := &a.client.waits
+	waits := a.client.waits
 	waits.follow()
 	for a.waitEndsAt = (time.Time{}); ctx.Err() == nil; {
 		var o outcome
@@ -136,7 +136,7 @@ func (a *acquisition) awaitPush(ctx context.Context, r *request, w *waiter) outc
 // awaitReply waits on connections of its own, slice after slice. The outcome has no connection if none
 // was dialed.
 func (a *acquisition) awaitReply(ctx context.Context, r *request) outcome {
-	waits := &a.client.waits
+	waits := a.client.waits
 	r.waitConn = nil
 	if err := waits.awaitDial(ctx); err != nil {
 		return outcome{err: err}

@@ -28,6 +28,7 @@ type waitRoute struct {
 	dialing  chan struct{} // a semaphore of maxWaitDials
 
 	mu         sync.Mutex
+	followed   *conn // the command connection when unused connections were last checked
 	shared     *conn
 	waiters    map[string]*waiter // of shared, by REQUEST
 	idle       []*conn            // were used for blocking waits
@@ -51,10 +52,23 @@ const maxUnanswered = 2
 // follow directs the next dial to the node of the command connection, which has just replied. A connection
 // that has waiters stays where it is.
 func (r *waitRoute) follow() {
-	node, _ := r.commands.last()
+	cn := r.commands.last()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.node = node; r.shared != nil && r.shared.node != node && len(r.waiters) == 0 {
+	r.node = cn.node
+	r.nodes[cn.node].host.prefer(cn.peer())
+	if len(r.waiters) > 0 {
+		return
+	}
+	// Unused connections have no heartbeat, so whatever ended the last command connection may have hit them too.
+	if r.followed != cn {
+		for _, unused := range append(r.idle, r.shared) {
+			if unused != nil {
+				unused.close(errSuperseded)
+			}
+		}
+		r.followed, r.shared, r.idle = cn, nil, nil
+	} else if r.shared != nil && r.shared.peer() != cn.peer() {
 		r.shared.close(errSuperseded)
 	}
 }
@@ -131,7 +145,7 @@ func (r *waitRoute) monitor(cn *conn) {
 
 // timeout returns how long a handshake or a reply may take. It adapts to slow links and overloaded nodes.
 func (r *waitRoute) timeout() time.Duration {
-	_, roundTrip := r.commands.last()
+	roundTrip := r.commands.last().status().roundTrip
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return max(replyTimeout<<r.timeouts, 4*roundTrip)
@@ -140,6 +154,7 @@ func (r *waitRoute) timeout() time.Duration {
 // moveOn selects the next node after a connection has failed. It needs r.mu.
 func (r *waitRoute) moveOn(cn *conn) {
 	failure := context.Cause(cn.ctx)
+	r.commands.avoid(cn, failure)
 	if cn.node == r.node && failure != errSuperseded {
 		r.node = (r.node + 1) % len(r.nodes)
 	}

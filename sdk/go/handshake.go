@@ -1,0 +1,112 @@
+package resplock
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"time"
+)
+
+var (
+	errCredentials = errors.New("the Credentials callback failed")
+	errPanic       = errors.New("a callback panicked while connecting")
+)
+
+// open connects and logs in. A panic in one of the application's callbacks fails only this connection.
+func (cn *conn) open(to node, asyncWait bool) (err error) {
+	defer func() {
+		if value := recover(); value != nil {
+			err = fmt.Errorf("%w: %v", errPanic, value)
+		}
+	}()
+	if err := cn.logIn(to); err != nil {
+		return err
+	}
+	if to.database != "0" {
+		if err := cn.exchange("SELECT", to.database); err != nil {
+			return err
+		}
+	}
+	if asyncWait {
+		err := cn.exchange("HELLO", "3", "ASYNCWAIT")
+		if err != nil && !hasCode(err, "ERR") { // ERR means that the node or its cluster is too old
+			return err
+		}
+		cn.hasAsyncWait = err == nil
+	}
+	return nil
+}
+
+func (cn *conn) logIn(to node) error {
+	hello, err := to.hello(cn.ctx)
+	if err != nil {
+		return err
+	}
+	for isRetry := false; ; isRetry = true {
+		if err := cn.connect(to); err != nil {
+			return err
+		}
+		err := cn.exchange(hello...)
+		_, isRejected := err.(*ServerError)
+		secure, isTLS := cn.socket.(*tls.Conn)
+		if err != nil && !isRejected && !isTLS {
+			return fmt.Errorf("%w; if that is a TLS port, use rediss://", err)
+		}
+		if !isTLS || !hasCode(err, "NOAUTH", "WRONGPASS") {
+			return err
+		}
+		// A resumed session keeps its client certificate, even if the application now has another.
+		to.tls.ClientSessionCache.Put(to.tls.ServerName, nil)
+		if isRetry || !hasCode(err, "NOAUTH") || !secure.ConnectionState().DidResume {
+			return err
+		}
+		secure.NetConn().Close()
+	}
+}
+
+// connect sets cn.socket and cn.in.
+func (cn *conn) connect(to node) error {
+	addresses, err := to.host.resolve(cn.ctx)
+	if err != nil {
+		return err
+	}
+	cn.resolved.Store(&addresses[0]) // the one to avoid if the caller loses patience first
+	tcp, index, err := dialAny(cn.ctx, addresses)
+	if err != nil {
+		return err
+	}
+	context.AfterFunc(cn.ctx, func() { tcp.Close() }) // closing a TLS connection would write, and could block
+	cn.resolved.Store(&addresses[index])
+	for _, unreachable := range addresses[:index] {
+		to.host.avoid(unreachable)
+	}
+	cn.socket = tcp
+	if to.tls != nil {
+		secure := tls.Client(tcp, to.tls)
+		if err := secure.HandshakeContext(cn.ctx); err != nil {
+			return fmt.Errorf("%s: %w", to.address, err)
+		}
+		cn.socket = secure
+	}
+	cn.in = bufio.NewReader(cn.socket)
+	return nil
+}
+
+// exchange sends one command of the handshake, and returns its error.
+func (cn *conn) exchange(args ...string) error {
+	sentAt := time.Now()
+	if _, err := cn.socket.Write(appendCommand(nil, args)); err != nil {
+		return fmt.Errorf("%s: %w", cn.address, err)
+	}
+	reply, err := readValue(cn.in, 0)
+	if err != nil {
+		return fmt.Errorf("%s: %w", cn.address, err)
+	}
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	cn.recordReply(sentAt)
+	err, _ = reply.(error)
+	return err
+}
