@@ -19,6 +19,9 @@ EXCLUDED: dict[str, dict[str, str]] = {
             "expects the signal to outlive the release, a safety bug that 0.7.0 fixed"
         ),
     },
+    "0.7.0": {
+        "unknown options are rejected by name": "that rejection broke programs written for 0.6.0",
+    },
 }
 """The tests that do not apply, each with the reason."""
 

@@ -18,7 +18,7 @@ import { type Grant, localDeadline, renewal, renewalCall, renewalLimits } from "
 import type { Limits, Nodes } from "./nodes.js";
 import { acquireArguments, checkDuration, type LockOptions } from "./options.js";
 import { type Command, field } from "./resp.js";
-import { Interrupt, now } from "./time.js";
+import { clearTimeout, Interrupt, now, setImmediate, setTimeout } from "./time.js";
 import type { Waits } from "./waits.js";
 
 /** The server's limit on WAIT. */
@@ -67,7 +67,6 @@ export class Acquisition {
   constructor(nodes: Nodes, waits: Waits, cancellations: Cancellations, name: string, options: LockOptions) {
     if (typeof name !== "string") throw new TypeError(`a lock name must be a string, but is ${name}`);
     const waitMs = checkDuration("waitMs", options.waitMs ?? Infinity, 0);
-    const { nodeCount, retryTimeoutMs } = nodes.policy;
     this.#nodes = nodes;
     this.#waits = waits;
     this.#cancellations = cancellations;
@@ -79,8 +78,8 @@ export class Acquisition {
     this.#deadline = now() + waitMs;
     // An attempt that does not wait is still retried, for as long as the retry timeout allows.
     this.#limits = waitMs
-      ? { deadline: this.#deadline, patienceMs: (waitMs + OVERRUN_MS) / (nodeCount + 1) }
-      : { deadline: now() + retryTimeoutMs };
+      ? { deadline: this.#deadline, limitMs: waitMs + OVERRUN_MS }
+      : { deadline: now() + nodes.retryTimeoutMs };
   }
 
   /** Make `run` throw `reason`. */

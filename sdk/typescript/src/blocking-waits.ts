@@ -9,7 +9,7 @@ import { Connection, REPLY_TIMEOUT_MS } from "./connection.js";
 import { hasCode } from "./errors.js";
 import type { Nodes, Route } from "./nodes.js";
 import type { Endpoint } from "./options.js";
-import { type Interrupt, now } from "./time.js";
+import { clearTimeout, type Interrupt, now, setTimeout } from "./time.js";
 import { type Wait, WaitRetries } from "./wait.js";
 
 /** The cluster keeps the position of a hung node's waiter for at least 13 s. */
@@ -64,7 +64,7 @@ export class BlockingWaits {
         if (hasCode(outcome.failure, "BUSY")) {
           this.#keepSpare(connection); // the limit is the user's, so the connection is still good
         } else {
-          this.#leave(route, outcome.failure);
+          this.#leave(route, connection, outcome.failure);
           connection.close();
         }
         connection = undefined;
@@ -90,7 +90,8 @@ export class BlockingWaits {
   }
 
   /** Move all waiters on to the next node, unless another waiter has already done so. */
-  #leave(route: Route, failure: Error): void {
+  #leave(route: Route, connection: Connection, failure: Error): void {
+    connection.avoid(failure);
     if (route === this.#route) this.#nextRoute = route.after(failure);
   }
 
@@ -145,7 +146,7 @@ export class BlockingWaits {
     const { failure } = connection;
     if (failure) {
       this.#lastHandshakeFailure = { failure, at: now() };
-      this.#leave(route, failure);
+      this.#leave(route, connection, failure);
     }
     connection.silenceMaxMs = Infinity;
     return failure ?? connection;

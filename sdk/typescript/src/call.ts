@@ -3,7 +3,7 @@
 import type { Channel, Request } from "./connection.js";
 import { hasCode, isNodeFailure, ServerError } from "./errors.js";
 import type { Command } from "./resp.js";
-import { Interrupt, now } from "./time.js";
+import { clearTimeout, Interrupt, now, setImmediate, setTimeout } from "./time.js";
 
 const BACKOFF_INITIAL_MS = 20;
 const BACKOFF_MAX_MS = 1_000;

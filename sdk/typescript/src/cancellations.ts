@@ -9,7 +9,7 @@ import { Call } from "./call.js";
 import { ServerError, UnavailableError } from "./errors.js";
 import type { Nodes } from "./nodes.js";
 import type { Command } from "./resp.js";
-import { Interrupt, now } from "./time.js";
+import { clearTimeout, Interrupt, now, setTimeout } from "./time.js";
 
 const TIMEOUT_MS = 1_000;
 /** How long the caller that abandons a request is delayed. */

@@ -8,6 +8,7 @@ import { Nodes } from "./nodes.js";
 import {
   CLIENT_OPTIONS,
   type ClientOptions,
+  callbacksOf,
   checkDuration,
   checkOptions,
   LOCK_OPTIONS,
@@ -19,6 +20,14 @@ import { Waits } from "./waits.js";
 import { Watcher } from "./watcher.js";
 
 type Work<T> = (lock: Lock) => T | PromiseLike<T>;
+
+/**
+ * Disconnects a client that is garbage collected without `close`. Each call, held lock and pending
+ * cancellation refers to its client, but the objects that are registered here must not.
+ */
+const dropped = new FinalizationRegistry<[Waits, Nodes]>((parts) => {
+  for (const part of parts) part.close();
+});
 
 /** A client for one cluster. Create one per process: it connects on demand, and holds any number of locks. */
 export class Client implements AsyncDisposable {
@@ -39,10 +48,11 @@ export class Client implements AsyncDisposable {
     const endpoints = [urls].flat().map((url) => parseEndpoint(url, options));
     if (endpoints.length === 0) throw new TypeError("at least one URL is required");
     const retryTimeoutMs = checkDuration("retryTimeoutMs", options.retryTimeoutMs ?? 10_000, 0);
-    this.#nodes = new Nodes(endpoints, retryTimeoutMs);
+    this.#nodes = new Nodes(endpoints, retryTimeoutMs, callbacksOf(options));
     this.#watcher = new Watcher(this.#nodes);
-    this.#waits = new Waits(this.#nodes, () => this.#watcher.holdsLocks);
+    this.#waits = new Waits(this.#nodes, this.#watcher);
     this.#cancellations = new Cancellations(this.#nodes, () => this.#waits.disconnect());
+    dropped.register(this, [this.#waits, this.#nodes]);
   }
 
   /**

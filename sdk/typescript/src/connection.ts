@@ -1,15 +1,16 @@
 /** One pipelined RESP3 connection. It never reconnects or resends, and does not keep the process alive. */
 
 import type { Socket } from "node:net";
-import type { Dialer } from "./dialer.js";
+import type { Dial, Dialer } from "./dialer.js";
 import { ServerError } from "./errors.js";
-import type { Endpoint } from "./options.js";
+import type { Credentials, Endpoint } from "./options.js";
 import { type Command, Decoder, encode, Push } from "./resp.js";
-import { now } from "./time.js";
+import { clearTimeout, now, setImmediate, setTimeout } from "./time.js";
 
 export const REPLY_TIMEOUT_MS = 2_000;
 /** Only urgent commands exceed this many in flight, so a renewal never queues behind more. */
 const WINDOW = 256;
+const CLOSED = new Error("the connection was closed");
 
 /** One send of a command. Unless it is withdrawn, it ends with either `onReply` or `onFailure`. */
 export interface Request {
@@ -22,6 +23,9 @@ export interface Request {
   /** The connection has ended. If the command was sent, it may have been executed. */
   onFailure(failure: Error): void;
 }
+
+/** A command of the handshake, and a function that returns the failure for its error reply. */
+type Step = [Command, (error: ServerError) => Error | undefined];
 
 export interface Channel {
   /** For how long a reply has been due, without any data from the node. */
@@ -45,6 +49,7 @@ export class Connection implements Channel {
   onProgress: (() => void) | undefined;
   /** Called once, when `failure` is set. */
   onFailure: ((failure: Error) => void) | undefined;
+  readonly dial: Dial;
   readonly #socket: Socket;
   readonly #decoder = new Decoder();
   /** Requests that wait for the handshake, or for room in the window. */
@@ -57,26 +62,44 @@ export class Connection implements Channel {
 
   /**
    * The connection closes after `silenceMaxMs` without a reply that is due. `lastStep` extends the
-   * handshake by a command, and a function that returns the failure for its error reply.
+   * handshake.
    */
   constructor(
     dialer: Dialer,
     readonly endpoint: Endpoint,
     public silenceMaxMs: number,
-    lastStep?: [Command, (error: ServerError) => Error],
+    lastStep?: Step,
   ) {
-    this.#socket = dialer.dial(endpoint).setNoDelay().unref();
+    this.dial = dialer.dial(endpoint);
+    this.#socket = this.dial.socket.setNoDelay().unref();
     for (const event of ["connect", "secureConnect", "data"]) {
       this.#socket.on(event, () => {
         this.lastDataAt = now();
       });
     }
     this.#socket.on("data", (chunk: Buffer) => this.#receive(chunk));
-    this.#socket.on("error", (error) => this.close(error));
-    this.#socket.on("end", () => this.close(new Error(`${endpoint.address} closed the connection`)));
+    this.#socket.on("error", (error: NodeJS.ErrnoException) =>
+      this.close(error.code === "ECONNRESET" ? this.#withTlsHint(error) : error),
+    );
+    this.#socket.on("end", () =>
+      this.close(this.#withTlsHint(new Error(`${endpoint.address} closed the connection`))),
+    );
 
-    const { credentials, database, clientName } = endpoint;
-    const steps: [Command, (error: ServerError) => Error | undefined][] = [
+    if (dialer.credentials) {
+      // A callback that hangs counts as a silent node.
+      this.#expectReply();
+      loginFrom(dialer.credentials).then(
+        (login) => this.failure || this.#handshake(login, lastStep),
+        (failure) => this.close(failure),
+      );
+    } else {
+      this.#handshake(endpoint.credentials, lastStep);
+    }
+  }
+
+  #handshake(credentials: Endpoint["credentials"], lastStep: Step | undefined): void {
+    const { database, clientName } = this.endpoint;
+    const steps: Step[] = [
       [credentials ? ["HELLO", 3, "AUTH", ...credentials] : ["HELLO", 3], (error) => error],
     ];
     // The name is optional, and a user may not be allowed to set it.
@@ -144,7 +167,12 @@ export class Connection implements Channel {
     }
   }
 
-  close(failure = new Error("the connection was closed")): void {
+  /** Report that the client leaves this node, unless it has closed the connection for its own reasons. */
+  avoid(failure: Error): void {
+    if (failure !== CLOSED) this.dial.avoid(failure);
+  }
+
+  close(failure = CLOSED): void {
     const pending = this.#pending.splice(0);
     this.retire(failure);
     for (const { request } of pending) request.onFailure(failure);
@@ -167,7 +195,8 @@ export class Connection implements Channel {
 
   #write(request: Request): void {
     // Concurrent tasks share one write, which saves system calls here and on the server.
-    if (!this.#output) process.nextTick(() => this.#flush());
+    // Fake timers replace process.nextTick and queueMicrotask, but not promises.
+    if (!this.#output) void Promise.resolve().then(() => this.#flush());
     this.#output += encode(request.onSend());
     this.#pending.push({ request, sentAt: now() });
   }
@@ -176,13 +205,24 @@ export class Connection implements Channel {
     if (this.isClosed) return;
     this.#socket.write(this.#output);
     this.#output = "";
+    this.#expectReply();
+  }
+
+  /** A TLS port closes a plaintext connection without any reply. */
+  #withTlsHint(error: Error): Error {
+    if (!this.endpoint.tls && this.roundTripMs === undefined)
+      error.message += "; if that is a TLS port, use rediss://";
+    return error;
+  }
+
+  #expectReply(): void {
     this.#busySince = Math.min(this.#busySince, now());
     if (!this.#timer) this.#closeIfSilent();
   }
 
   #closeIfSilent(): void {
     this.#timer = undefined;
-    if (this.isClosed || this.isIdle || this.silenceMaxMs === Infinity) return;
+    if (this.isClosed || this.#busySince === Infinity || this.silenceMaxMs === Infinity) return;
     const remainingMs = this.silenceMaxMs - this.silenceMs;
     if (remainingMs <= 0) {
       this.close(new SilenceError(this));
@@ -216,6 +256,17 @@ export class Connection implements Channel {
     if (this.isIdle) this.#busySince = Infinity;
     this.roundTripMs = Math.min(this.roundTripMs ?? Infinity, this.lastDataAt - pending.sentAt);
     pending.request.onReply(reply);
+  }
+}
+
+/** The callback's error may quote a secret, so it is only the cause, and never reaches the log. */
+async function loginFrom(callback: () => Credentials | PromiseLike<Credentials>): Promise<[string, string]> {
+  try {
+    const { username, password } = await callback();
+    if (typeof password !== "string") throw new TypeError("its result must have a password that is a string");
+    return [`${username || "default"}`, password];
+  } catch (cause) {
+    throw new Error("the credentials callback failed", { cause });
   }
 }
 

@@ -40,9 +40,7 @@ export class UnavailableError extends ResplockError {
   declare readonly cause: Error;
 
   constructor(cause: Error) {
-    // A host with several addresses fails with an AggregateError, which has no message.
-    const { message } = cause instanceof AggregateError ? cause.errors[0] : cause;
-    super(`resplock is unavailable: ${message}`, { cause });
+    super(`resplock is unavailable: ${messageOf(cause)}`, { cause });
   }
 }
 
@@ -60,6 +58,11 @@ export class ClientClosedError extends ResplockError {
   constructor() {
     super("the resplock client is closed");
   }
+}
+
+/** A host with several addresses fails with an AggregateError, which has no message of its own. */
+export function messageOf(error: Error): string {
+  return error.message || ((error as AggregateError).errors?.[0]?.message ?? error.name);
 }
 
 const NODE_CODES = ["CLUSTERDOWN", "LOADING", "BUSY", "NOQUORUM", "TRYAGAIN", "MOVED", "INDOUBT"];

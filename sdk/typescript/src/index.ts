@@ -13,4 +13,5 @@ export {
   UnavailableError,
 } from "./errors.js";
 export type { Lock } from "./lock.js";
-export type { ClientOptions, LockOptions } from "./options.js";
+export type { Logger } from "./log.js";
+export type { ClientOptions, Credentials, LockOptions } from "./options.js";

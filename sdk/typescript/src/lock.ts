@@ -10,7 +10,7 @@ import { backoffMs, Call } from "./call.js";
 import { isLockGone, LockLostError } from "./errors.js";
 import type { Limits, Nodes } from "./nodes.js";
 import { type Command, field } from "./resp.js";
-import { Interrupt, now } from "./time.js";
+import { clearTimeout, Interrupt, now, setTimeout } from "./time.js";
 
 const MARGIN_FRACTION = 0.02;
 const MARGIN_MS = 2;
@@ -200,7 +200,12 @@ export class HeldLock implements Lock {
   /** Retry after any error, until the lock is renewed, lost or released. */
   async #renew(): Promise<void> {
     const { ttlMs } = this.#grant;
-    const limits = { ...renewalLimits(ttlMs), retryTimeoutMs: Infinity };
+    const onFailure = (failure: Error) =>
+      this.#nodes.failedRenewals.log(
+        `failed to renew the lock ${JSON.stringify(this.name)}, retrying`,
+        failure,
+      );
+    const limits = { ...renewalLimits(ttlMs), retryTimeoutMs: Infinity, onFailure };
     const call = renewalCall(this.#grant, this.#stopRenewal);
     this.#renewal = call;
     this.#setTimer(this.#deadline, () => this.#expire());
@@ -212,7 +217,9 @@ export class HeldLock implements Lock {
         return;
       } catch (error) {
         if (isLockGone(error)) return this.lose(error);
+        if (!this.#isHeld) return;
         call.failure = error as Error;
+        onFailure(call.failure);
         await this.#stopRenewal.sleep(backoffMs(Infinity, limits.backoffMaxMs)).catch(() => {});
       }
     }

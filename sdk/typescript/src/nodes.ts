@@ -9,7 +9,8 @@ import { Backoff, type Call, type RetryPolicy } from "./call.js";
 import { Connection, REPLY_TIMEOUT_MS, SilenceError } from "./connection.js";
 import { Dialer } from "./dialer.js";
 import { ClientClosedError, hasCode, isConnectionLimit, UnavailableError } from "./errors.js";
-import type { Endpoint } from "./options.js";
+import { Warning } from "./log.js";
+import type { Callbacks, Endpoint } from "./options.js";
 import type { Command } from "./resp.js";
 import { now } from "./time.js";
 
@@ -22,10 +23,14 @@ const REPLACED = new Error("the connection was replaced");
 export interface Limits extends Partial<RetryPolicy> {
   /** The silence after which the next node is tried too. */
   patienceMs?: number;
+  /** The time within which every node must be tried. It shortens the patience. */
+  limitMs?: number;
   /** The silence after which the call fails, once its retries have stopped. */
   timeoutMs?: number;
   /** Whether the command overtakes those that are waiting to be sent. */
   isUrgent?: boolean;
+  /** Called with each reason for a retry. */
+  onFailure?: (failure: Error) => void;
 }
 
 /** A position in the list of nodes. */
@@ -39,14 +44,15 @@ export class Route {
   /** Return the route to the leader that `failure` names, or else to the next node. */
   after(failure?: Error): Route {
     const leader = hasCode(failure, "MOVED") && /\S+:\d{1,5}$/.exec(failure.message)?.[0];
-    if (leader) return new Route(this.endpoints, this.index, { ...this.endpoint, address: leader });
+    if (leader && Number(leader.split(":").pop()) < 2 ** 16)
+      return new Route(this.endpoints, this.index, { ...this.endpoint, address: leader });
     return new Route(this.endpoints, (this.index + 1) % this.endpoints.length);
   }
 }
 
 export class Nodes {
-  readonly dialer = new Dialer();
-  readonly policy: RetryPolicy;
+  readonly dialer: Dialer;
+  readonly failedRenewals: Warning;
   /** The route of the shared connection. */
   route: Route;
   /** Set while the last attempt to connect was rejected because there are too many connections. */
@@ -57,16 +63,35 @@ export class Nodes {
   readonly #connections = new Set<Connection>();
   #isClosed = false;
 
-  constructor(endpoints: readonly Endpoint[], retryTimeoutMs: number) {
+  constructor(
+    endpoints: readonly Endpoint[],
+    readonly retryTimeoutMs: number,
+    callbacks: Callbacks,
+  ) {
     this.route = new Route(endpoints);
-    this.policy = { nodeCount: endpoints.length, retryTimeoutMs };
+    this.dialer = new Dialer(callbacks);
+    this.failedRenewals = new Warning(callbacks.logger);
+  }
+
+  get policy(): RetryPolicy {
+    // The URLs take turns, so this many connections reach every address.
+    const nodeCount = this.route.endpoints.length * this.dialer.addressCount;
+    return { nodeCount, retryTimeoutMs: this.retryTimeoutMs };
+  }
+
+  /** The shared connection, even if it has failed. */
+  get latest(): Connection | undefined {
+    return this.#shared;
   }
 
   /** Return the shared connection, after replacing it if it has failed. */
   shared(): Connection {
     if (this.#isClosed) throw new ClientClosedError();
     if (!this.#shared) return this.#connect(this.route);
-    return this.#shared.failure ? this.#connect(this.route.after(this.#shared.failure)) : this.#shared;
+    const { failure } = this.#shared;
+    if (!failure) return this.#shared;
+    this.#shared.avoid(failure);
+    return this.#connect(this.route.after(failure));
   }
 
   get roundTripMs(): number {
@@ -79,7 +104,9 @@ export class Nodes {
     const open = [...this.#connections].filter((each) => !each.isClosed);
     // Impatient calls on a slow link must not close every connection before its handshake ends.
     const hasRoom = open.length < CONNECTIONS_MAX || open.some((each) => each.silenceMs >= REPLY_TIMEOUT_MS);
-    if (hasRoom) this.#connect(this.route.after());
+    if (!hasRoom) return;
+    silent.avoid(new SilenceError(silent));
+    this.#connect(this.route.after());
   }
 
   /** Send a command that does not block. Throws ServerError or UnavailableError. */
@@ -89,7 +116,9 @@ export class Nodes {
       for (let pauseUntil = 0; ; ) {
         const connection = now() < pauseUntil ? undefined : this.shared();
         if (connection) call.send(connection, () => command, limits.isUrgent);
-        const outcome = await call.next(connection ? patienceLeftMs(connection, limits) : pauseUntil - now());
+        const outcome = await call.next(
+          connection ? this.#patienceLeftMs(connection, limits) : pauseUntil - now(),
+        );
         if (outcome && !outcome.failure) return outcome.reply;
         let failure: Error;
         if (outcome) {
@@ -97,13 +126,14 @@ export class Nodes {
           if (failure === REPLACED) continue;
           // BUSY is about a limit of the user or about the command, and not about the connection.
           if (!hasCode(failure, "BUSY")) (outcome.channel as Connection).retire(failure);
-        } else if (connection && patienceLeftMs(connection, limits) === 0) {
+        } else if (connection && this.#patienceLeftMs(connection, limits) === 0) {
           failure = call.failure = new SilenceError(connection);
           this.failOver(connection);
         } else {
           pauseUntil = 0;
           continue;
         }
+        limits.onFailure?.(failure);
         backoff ??= new Backoff({ ...this.policy, ...limits });
         const delayMs = backoff.nextMs(failure);
         if (delayMs === undefined)
@@ -150,11 +180,15 @@ export class Nodes {
       if (other.isClosed) this.#connections.delete(other);
     }
   }
-}
 
-function patienceLeftMs(connection: Connection, { patienceMs = REPLY_TIMEOUT_MS }: Limits): number {
-  const minMs = Math.max(PATIENCE_MIN_MS, 2 * (connection.roundTripMs ?? 0));
-  return Math.max(Math.max(Math.min(patienceMs, REPLY_TIMEOUT_MS), minMs) - connection.silenceMs, 0);
+  #patienceLeftMs(connection: Connection, { patienceMs = Infinity, limitMs = Infinity }: Limits): number {
+    const shareMs = limitMs === Infinity ? limitMs : limitMs / (this.policy.nodeCount + 1);
+    const minMs = Math.max(PATIENCE_MIN_MS, 2 * (connection.roundTripMs ?? 0));
+    return Math.max(
+      Math.max(Math.min(patienceMs, shareMs, REPLY_TIMEOUT_MS), minMs) - connection.silenceMs,
+      0,
+    );
+  }
 }
 
 /** Wait for the copies that are still outstanding, until all of their connections have timed out. */

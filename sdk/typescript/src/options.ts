@@ -3,7 +3,17 @@
 import { hostname } from "node:os";
 import { basename } from "node:path";
 import type { ConnectionOptions } from "node:tls";
+import type { Logger } from "./log.js";
 import type { Command } from "./resp.js";
+
+const WARNED_OPTIONS_MAX = 100;
+const warnedOptions = new Set<string>();
+
+export interface Credentials {
+  /** Default: `default`. */
+  username?: string | undefined;
+  password: string;
+}
 
 export interface ClientOptions {
   /** Options for `rediss://` URLs, such as `ca`, `cert` and `key`. */
@@ -12,7 +22,13 @@ export interface ClientOptions {
   name?: string | undefined;
   /** How long to retry while no node is available. Default: 10,000. */
   retryTimeoutMs?: number | undefined;
+  /** Returns the login for each new connection, in place of the URL's. After an error, the client retries. */
+  credentials?: (() => Credentials | PromiseLike<Credentials>) | undefined;
+  /** Gets warnings about failovers and failed renewals, at most one of each per 10 seconds. */
+  logger?: Logger | undefined;
 }
+
+export type Callbacks = Pick<ClientOptions, "credentials" | "logger">;
 
 export interface LockOptions {
   /** How long the lock outlives this process if it crashes. Default: 30,000. */
@@ -37,7 +53,13 @@ export interface LockOptions {
   metadata?: Readonly<Record<string, string>> | undefined;
 }
 
-export const CLIENT_OPTIONS = { tls: true, name: true, retryTimeoutMs: true } as const;
+export const CLIENT_OPTIONS = {
+  tls: true,
+  name: true,
+  retryTimeoutMs: true,
+  credentials: true,
+  logger: true,
+} as const;
 export const LOCK_OPTIONS = {
   ttlMs: true,
   waitMs: true,
@@ -66,12 +88,14 @@ export function parseEndpoint(text: string, { tls, name = defaultName() }: Clien
   const path = url ? url.pathname + url.search + url.hash : "";
   if (!url?.host || !/^rediss?:$/.test(url.protocol) || !/^\/?\d*$/.test(path)) {
     // The message omits the URL, which may contain a password.
-    throw new TypeError("a URL must have the form redis[s]://[[USER]:PASSWORD@]HOST[:PORT][/DB]");
+    throw new TypeError(
+      "a URL must have the form redis[s]://[[USER]:PASSWORD@]HOST[:PORT][/DB], with the user and password percent-encoded",
+    );
   }
   const usesTls = url.protocol === "rediss:";
   if (tls && !usesTls) throw new TypeError("the tls option requires rediss:// URLs");
-  const user = decodeURIComponent(url.username);
-  const password = decodeURIComponent(url.password);
+  const user = decode("user", url.username);
+  const password = decode("password", url.password);
   return {
     address: `${url.hostname}:${url.port || 6379}`, // as in every other client of redis:// URLs
     tls: usesTls ? { ...tls } : undefined,
@@ -81,25 +105,53 @@ export function parseEndpoint(text: string, { tls, name = defaultName() }: Clien
   };
 }
 
+function decode(part: string, text: string): string {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    throw new URIError(`the ${part} in a URL has invalid percent-encoding; write % as %25`);
+  }
+}
+
 function defaultName(): string {
   return `${basename(process.argv[1] ?? process.argv0)}@${hostname()}`;
 }
 
-/** Throw unless `options` is an object with only known options. JavaScript callers have no other check. */
+/**
+ * Throw unless `options` is an object, and warn of unknown keys. They may be misspelled, but are no error:
+ * TypeScript lets a caller pass an object that has further properties.
+ */
 export function checkOptions<T extends object>(options: T, known: Record<keyof T, true>): void {
   if (typeof options !== "object" || options === null) {
     throw new TypeError(`the options must be an object, but their type is ${typeof options}`);
   }
   for (const name of Object.keys(options)) {
     if (!Object.hasOwn(known, name)) {
-      throw new TypeError(`unknown option "${name}"; the options are ${Object.keys(known).join(", ")}`);
+      warnOnce(`ignoring the unknown option "${name}"; the options are ${Object.keys(known).join(", ")}`);
     }
   }
 }
 
+/** Return the callbacks. A configuration object may have unrelated properties with their names. */
+export function callbacksOf({ credentials, logger }: ClientOptions): Callbacks {
+  const callbacks: Callbacks = {};
+  if (typeof credentials === "function") callbacks.credentials = credentials;
+  else if (credentials) warnOnce('ignoring the option "credentials", which must be a function');
+  if (typeof logger?.warn === "function") callbacks.logger = logger;
+  else if (logger) warnOnce('ignoring the option "logger", which must have a warn method');
+  return callbacks;
+}
+
+function warnOnce(message: string): void {
+  if (warnedOptions.has(message) || warnedOptions.size >= WARNED_OPTIONS_MAX) return;
+  warnedOptions.add(message);
+  process.emitWarning(message, "ResplockWarning");
+}
+
 export function checkDuration(option: string, value: number, min: number): number {
   if (typeof value === "number" && value >= min) return value;
-  throw new RangeError(`${option} must be a number of at least ${min}, but is ${value}`);
+  const actual = typeof value === "number" ? value : `the ${typeof value} "${String(value)}"`;
+  throw new RangeError(`${option} must be a number of at least ${min}, but is ${actual}`);
 }
 
 /** Return the options of LOCK.ACQUIRE that only the server interprets. It checks their ranges. */
@@ -114,5 +166,6 @@ export function acquireArguments(options: LockOptions): Command {
   if (delayMs !== undefined) words.push("DELAY", Math.ceil(delayMs));
   if (atLeastMs !== undefined) words.push("ATLEAST", Math.ceil(atLeastMs));
   if (metadata) words.push("META", Object.keys(metadata).length, ...Object.entries(metadata).flat());
-  return words;
+  // A value that cannot be converted must fail this call, and not the connection that other locks share.
+  return words.map((word) => `${word}`);
 }

@@ -6,6 +6,8 @@
  * lock no longer keeps the process alive, and if nothing else does either, `close` returns.
  */
 
+import { clearTimeout, setTimeout } from "./time.js";
+
 const WARN_AFTER_MS = 5_000;
 const NAMES_MAX = 10;
 

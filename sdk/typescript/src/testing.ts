@@ -9,6 +9,7 @@ import type { Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { checkOptions } from "./options.js";
+import { clearTimeout, setTimeout } from "./time.js";
 
 export interface TestServerOptions {
   /** The server's executable. Default: `$RESPLOCK_BIN`, or else `resplock` from the PATH. */

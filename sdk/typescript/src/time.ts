@@ -1,6 +1,10 @@
 /** The clock, and waits that can be interrupted. */
 
 import { performance } from "node:perf_hooks";
+import * as timers from "node:timers";
+
+/** The real timers. An application's tests may fake the global ones, but the server's clock keeps running. */
+export const { setTimeout, clearTimeout, setInterval, clearInterval, setImmediate } = timers;
 
 /** Return the monotonic time in milliseconds. */
 export const now = (): number => performance.now();

@@ -10,12 +10,15 @@ import { backoffMs } from "./call.js";
 import { type Channel, Connection, REPLY_TIMEOUT_MS, type Request, SilenceError } from "./connection.js";
 import { hasCode, isNodeFailure, ServerError } from "./errors.js";
 import type { Nodes, Route } from "./nodes.js";
-import { now } from "./time.js";
+import { clearInterval, now, setInterval } from "./time.js";
 import { type Wait, WaitRetries } from "./wait.js";
+import type { Watcher } from "./watcher.js";
 
 const TICK_MS = 250;
 const HEARTBEAT_AFTER_MS = 2_000;
 const SILENCE_MAX_MS = 8_000;
+/** After a longer silence, a NAT or a firewall may have dropped a connection. */
+const IDLE_MAX_MS = 30_000;
 /** Half of the longest WAIT. Sending a request again restarts its WAIT, so it keeps its position. */
 const RESEND_AFTER_MS = 300_000;
 /** How long to assume that the servers are old. They may be in a rolling upgrade. */
@@ -103,11 +106,13 @@ class WaitConnection implements Channel {
 
 export class Waits {
   readonly #nodes: Nodes;
-  readonly #holdsLocks: () => boolean;
+  readonly #watcher: Watcher;
   readonly #blocking: BlockingWaits;
   #shared: WaitConnection | undefined;
   /** Where to connect after a failure. Otherwise, the node of the other commands is used. */
   #nextRoute: Route | undefined;
+  /** The command connection whose node the waits use, unless they have failed over by themselves. */
+  #followed: Connection | undefined;
   #connectAt = 0;
   /** The consecutive connections that failed quickly, and how many of those were silent. */
   #failures = 0;
@@ -117,9 +122,9 @@ export class Waits {
   /** Runs while any task waits, and keeps the process alive. */
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(nodes: Nodes, holdsLocks: () => boolean) {
+  constructor(nodes: Nodes, watcher: Watcher) {
     this.#nodes = nodes;
-    this.#holdsLocks = holdsLocks;
+    this.#watcher = watcher;
     this.#blocking = new BlockingWaits(nodes, () => this.#obstacle());
     // Renewals need a connection more than waiters do, whose positions outlast a disconnect.
     nodes.onConnectionLimit = () => {
@@ -134,8 +139,7 @@ export class Waits {
     const { call } = wait;
     const retries = new WaitRetries(this.#nodes, wait);
     if (this.#count === 0) {
-      // An idle connection has no heartbeat, so its node may have hung since the other commands left it.
-      if (this.#shared?.connection.endpoint.address !== this.#nodes.route.endpoint.address) this.disconnect();
+      this.#follow();
       this.#timer = setInterval(() => this.#shared?.maintain(), TICK_MS);
     }
     this.#count++;
@@ -174,9 +178,21 @@ export class Waits {
     this.#blocking.close();
   }
 
+  /**
+   * Direct waits to the node of the other commands, which has just replied. An unused connection has no
+   * heartbeat, so it is kept only if it is recent, and nothing has failed since it was opened.
+   */
+  #follow(): void {
+    const { latest } = this.#nodes;
+    const idleMs = this.#shared ? now() - this.#shared.connection.lastDataAt : 0;
+    if (latest !== this.#followed || idleMs > IDLE_MAX_MS) this.close();
+    this.#followed = latest;
+    latest?.dial.prefer();
+  }
+
   /** Return why waiters must not connect: a holder is trying to get the last connection. */
   #obstacle(): Error | undefined {
-    return this.#holdsLocks() ? this.#nodes.connectionLimit : undefined;
+    return this.#watcher.holdsLocks ? this.#nodes.connectionLimit : undefined;
   }
 
   #connect(): WaitConnection {
@@ -194,7 +210,10 @@ export class Waits {
       if (isReady && lastDataAt - startedAt > REPLY_TIMEOUT_MS) this.#failures = this.#timeouts = 0;
       else if (failure instanceof SilenceError) this.#timeouts++;
       this.#connectAt = now() + backoffMs(this.#failures++);
-      this.#nextRoute = this.#count > 0 ? route.after(failure) : undefined;
+      if (this.#count === 0) return;
+      shared.connection.avoid(failure);
+      this.#nextRoute = route.after(failure);
+      this.#followed = undefined;
     });
     return shared;
   }

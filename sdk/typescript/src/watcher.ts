@@ -9,7 +9,7 @@ import { type Connection, REPLY_TIMEOUT_MS } from "./connection.js";
 import { hasCode, isNodeFailure } from "./errors.js";
 import type { HeldLock } from "./lock.js";
 import type { Nodes } from "./nodes.js";
-import { now } from "./time.js";
+import { clearInterval, now, setImmediate, setInterval } from "./time.js";
 
 /** A lock that is released sooner than this costs no extra commands. */
 const INTERVAL_MS = 250;

@@ -3,7 +3,7 @@ import { hostname } from "node:os";
 import { test } from "node:test";
 import { Client } from "../src/index.js";
 import { parseEndpoint } from "../src/options.js";
-import { startServer } from "../src/testing.js";
+import { setUp } from "./fake-node.js";
 
 test("URL gives the address, the decoded credentials and the database", () => {
   assert.deepEqual(parseEndpoint("rediss://a%40b:p%2F%C3%A9@[::1]:7000/3", { name: "my app" }), {
@@ -49,17 +49,30 @@ test("invalid lock options are rejected before connecting", async () => {
   await assert.rejects(client.acquire(undefined as never), /TypeError: .*name/);
 });
 
-test("unknown options are rejected by name", async () => {
-  const url = "redis://127.0.0.1:0";
-  const client = new Client(url);
-  const expected = /TypeError: unknown option "ttl"; the options are ttlMs, /;
-  await assert.rejects(client.acquire("a", { ttl: 5_000 } as never), expected);
-  await assert.rejects(client.tryAcquire("a", { ttl: undefined } as never), expected);
-  await assert.rejects(
-    client.withLock("a", { ttl: 5_000 } as never, () => {}),
-    expected,
+test("unknown options are ignored, with one warning each", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  const { node, client } = await setUp(t, { region: "secret", credentials: "secret", logger: true } as never);
+  const job = { name: "a", ttlMs: 50_000 };
+  await client.withLock(job.name, job, () => {});
+  await (await client.tryAcquire(job.name, job))?.release();
+  assert.deepEqual(
+    node.commands("LOCK.ACQUIRE").map((each) => each[4]),
+    ["50000", "50000"],
   );
+  const warnings = warn.mock.calls.map((call) => `${call.arguments[0]}`);
+  assert.deepEqual(
+    warnings.map((text) => text.split('"')[1]),
+    ["region", "credentials", "logger", "name"],
+  );
+  assert.doesNotMatch(warnings.join(), /secret/);
+});
+
+test("errors name the likely mistake", async (t) => {
+  const { client } = await setUp(t);
   await assert.rejects(client.tryAcquire("a", 5_000 as never), /TypeError: .*must be an object/);
-  await assert.rejects(startServer({ timeout: 1 } as never), /unknown option "timeout"/);
-  assert.throws(() => new Client(url, { password: "x" } as never), /unknown option "password"/);
+  await assert.rejects(client.acquire("a", { ttlMs: "30000" as never }), /RangeError: .*the string "30000"/);
+  assert.throws(
+    () => new Client("redis://:100%secret@127.0.0.1"),
+    /^URIError: the password (?!.*secret).*%25/,
+  );
 });

@@ -1,0 +1,47 @@
+/**
+ * The addresses of a host name. It may list several nodes, so this remembers which to try first: a hung
+ * node still accepts TCP connections, and would otherwise get every one of them.
+ */
+
+import dns, { type LookupAddress } from "node:dns";
+import type { LookupFunction } from "node:net";
+import { setImmediate } from "./time.js";
+
+export class Host {
+  /** From the latest lookup, best first. */
+  #addresses: string[] = [];
+
+  constructor(readonly customLookup: LookupFunction | undefined) {}
+
+  get addressCount(): number {
+    return this.#addresses.length;
+  }
+
+  /** Like `dns.lookup`, but addresses that are already known keep their order. */
+  readonly lookup: LookupFunction = (name, options, callback) => {
+    const finish: typeof callback = (error, found, family) => {
+      if (error || !Array.isArray(found) || found.length === 0) return callback(error, found, family);
+      const rank = ({ address }: LookupAddress) => this.#addresses.indexOf(address);
+      const sorted = [...found].sort((a, b) => rank(a) - rank(b));
+      this.#addresses = [...new Set(sorted.map(({ address }) => address))];
+      const best = sorted[0] as LookupAddress;
+      if (options.all) callback(null, sorted);
+      else callback(null, best.address, best.family);
+    };
+    try {
+      const lookup = this.customLookup ?? (dns.lookup as LookupFunction);
+      // A cache may call back synchronously, before the socket has its listeners.
+      lookup(name, { ...options, all: true }, (...result) => setImmediate(() => finish(...result)));
+    } catch (cause) {
+      setImmediate(() => finish(new Error(`the lookup of ${name} failed`, { cause }), []));
+    }
+  };
+
+  prefer(ip: string | undefined): void {
+    this.#addresses.sort((a, b) => Number(b === ip) - Number(a === ip));
+  }
+
+  avoid(ip: string | undefined): void {
+    this.#addresses.sort((a, b) => Number(a === ip) - Number(b === ip));
+  }
+}

@@ -1,0 +1,107 @@
+/** Application code that fails, fakes timers, or forgets to close its client. */
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { Client, ServerError, type UnavailableError } from "../src/index.js";
+import { Warning } from "../src/log.js";
+import { FakeNode, GRANTED, hangUp, RENEWED, rejection, setUp, skewClock } from "./fake-node.js";
+
+const LONG = { ttlMs: 600_000 };
+const FAILURES: Record<string, () => Promise<never>> = {
+  throw: () => assert.fail("secret"),
+  reject: () => Promise.reject("secret"),
+  hang: () => new Promise(() => {}),
+  "return nothing": () => undefined as never,
+};
+
+test("renewal continues after callbacks", { concurrency: true }, async (t) => {
+  const cases = Object.entries(FAILURES).map(([name, fail]) =>
+    t.test(name, async (t) => {
+      const lines: string[] = [];
+      let logins = 0;
+      const { node, client } = await setUp(t, {
+        credentials: () => (++logins === 2 ? fail() : { password: `secret${Math.min(logins, 3)}` }),
+        logger: { warn: (line) => lines.push(line) && fail() },
+      });
+      node.script("LOCK.RENEW", hangUp, RENEWED);
+      await client.withLock("a", { ttlMs: 6_000 }, () => node.received("LOCK.RENEW", 3));
+      assert.deepEqual(await node.received("HELLO", 2), ["HELLO", "3", "AUTH", "default", "secret3"]);
+      assert.match(lines.sort().join(), /failed to renew the lock "a".*failing over from 127/);
+    }),
+  );
+  await Promise.all(cases);
+});
+
+test("error of the credentials callback reaches the caller, but not the log", async (t) => {
+  const lines: string[] = [];
+  const failure = new Error("cannot parse secret");
+  const logger = { warn: (line: string) => lines.push(line) };
+  const { client } = await setUp(t, {
+    credentials: () => Promise.reject(failure),
+    logger,
+    retryTimeoutMs: 0,
+  });
+  for (const name of ["a", "b"]) {
+    await assert.rejects(client.acquire(name), (error: UnavailableError) => error.cause.cause === failure);
+  }
+  assert.match(lines.join(), /: the credentials callback failed$/);
+});
+
+test("warnings are rate-limited, and omit what the server quotes", async (t) => {
+  const advance = skewClock(t);
+  const lines: string[] = [];
+  const warning = new Warning({ warn: (line) => lines.push(line) });
+  for (const elapsedMs of [0, 0, 0, 10_000, 0]) {
+    advance(elapsedMs);
+    warning.log("failed", new ServerError("ERR unknown command HELLO 3 AUTH app secret"));
+  }
+  await nextTurn();
+  assert.deepEqual(lines, [
+    "resplock: failed: ERR",
+    "resplock: failed: ERR (2 similar messages were suppressed)",
+  ]);
+});
+
+test("value that cannot be encoded fails only its own call", async (t) => {
+  const { client } = await setUp(t);
+  const other = client.withLock("b", LONG, () => "done");
+  await assert.rejects(client.acquire("a", { metadata: { job: Object.create(null) } }), TypeError);
+  assert.equal(await other, "done");
+});
+
+test("redirect to an invalid port is retried on a listed node", async (t) => {
+  const { node, client } = await setUp(t);
+  node.script("LOCK.ACQUIRE", "-MOVED 1 127.0.0.1:99999\r\n", GRANTED);
+  await client.withLock("a", LONG, () => {});
+  assert.equal(node.commands("LOCK.ACQUIRE").length, 2);
+});
+
+test("fake timers do not stop retries", async (t) => {
+  const { node, client } = await setUp(t);
+  t.mock.timers.enable();
+  node.script("LOCK.ACQUIRE", hangUp, GRANTED);
+  await client.withLock("a", LONG, () => {});
+  assert.equal(node.commands("LOCK.ACQUIRE").length, 2);
+});
+
+test("dropped client disconnects after its last lock", { timeout: 60_000 }, async (t) => {
+  setFlagsFromString("--expose-gc");
+  const collectGarbage = runInNewContext("gc");
+  const node = await FakeNode.start(t);
+  node.script("LOCK.ACQUIRE", rejection("held"), GRANTED);
+  await new Client(node.url).acquire("a", LONG).then(async (lock) => {
+    await nextTurn();
+    collectGarbage();
+    await node.received("LOCK.CHECK");
+    await lock.release();
+  });
+  assert.equal(node.sockets.length, 2);
+  for (let rounds = 0; node.sockets.some((socket) => !socket.destroyed); rounds++) {
+    assert.ok(rounds < 200, "a connection is still open");
+    collectGarbage();
+    await nextTurn();
+  }
+});
