@@ -22,6 +22,7 @@ longer renewed, and Linux sends SIGTERM to the command but not to its descendant
 from __future__ import annotations
 
 import contextlib
+import logging
 import math
 import os
 import signal
@@ -123,6 +124,9 @@ class Runner:
         If SIGINT ended the wait or the command, this process dies of SIGINT instead. A shell aborts a loop or
         a script after Ctrl-C only if its child died of the signal.
         """
+        # cron mails any output, so only a terminal is told of failures that the client handles by itself.
+        level = logging.WARNING if os.isatty(2) else logging.ERROR
+        logging.getLogger("resplock.client").addHandler(_LogReporter(level))
         try:
             status = self._run_with_lock()
         finally:
@@ -382,6 +386,13 @@ class Runner:
             if self._has_exited.wait(min(left_s, _POLL_INTERVAL_S)):
                 return True
         return self._has_exited.is_set()
+
+
+class _LogReporter(logging.Handler):
+    """Reports the client's log records. The default handler would block renewals while stderr is full."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        _report(self.format(record))
 
 
 def _describe(error: Exception) -> str:
