@@ -43,6 +43,12 @@ class Feature(Enum):
     """The `close` request, and `unscoped` jobs."""
     UNCANCELABLE_RELEASE = auto()
     """A cancellation does not abort the release. Without this feature, the lock may expire instead."""
+    NAME_WITH_MANY_ADDRESSES = auto()
+    """Each address of a host name counts as a node. Includes the `hosts` setting."""
+    CREDENTIALS_CALLBACK = auto()
+    """The `credentials_file` setting."""
+    DIAGNOSTICS = auto()
+    """The client logs failovers and failed renewals, and explains a missing `rediss://`."""
     MULTI_LOCK = auto()
     """Several keys in one atomic acquire. Only the fault matrix uses it."""
     STOP_AT_RELEASE = auto()

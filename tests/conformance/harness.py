@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 import traceback
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from typing import Any, NamedTuple
@@ -75,11 +75,13 @@ class Trial:
         *,
         user: str = "",
         password: str | None = None,
+        settings: Mapping[str, object] | None = None,
         **tls_files: object,
     ) -> Driver:
         """Start a driver. By default, it reaches a single node through the proxy, and several directly.
 
         The default password is that of the default user. An empty one means no login.
+        `settings` are further fields of the driver's argument.
         """
         if ports is None:
             ports = [node.port for node in self.nodes] if self.nodes[1:] else [self.proxy.port]
@@ -92,7 +94,11 @@ class Trial:
         login = f"{quote(user, safe='')}:{quote(password, safe='')}@" if password else ""
         urls = [f"{scheme}://{login}127.0.0.1:{port}" for port in ports]
         files = {name: str(path) for name, path in tls_files.items()}
-        driver = Driver(self.client, {"urls": urls, **files})
+        return self.driver_with(urls=urls, **files, **settings or {})
+
+    def driver_with(self, **settings: object) -> Driver:
+        """Start a driver with exactly this argument."""
+        driver = Driver(self.client, settings)
         self._cleanup.callback(driver.close)
         self.drivers.append(driver)
         driver.wait_until_ready()

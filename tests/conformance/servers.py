@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -24,12 +25,16 @@ class Setup(NamedTuple):
     """Additional flags for `resplock serve`."""
     password: str | None = None
     """The password of the default user."""
+    has_users_file: bool = False
+    """Whether the nodes get their users from a file. See `write_users`. It needs `password`."""
     tls: bool = False
     """Whether each node also has a TLS port, with `certificates.shared()`."""
     is_secure: bool = False
     """Whether drivers use TLS and the password, without the scenario asking for them. See `secured`."""
     certificate_host: str | None = None
     """If set, the node's certificate is valid only for this host, and is signed by `Servers.ca_file`."""
+    client_ca_file: Path | None = None
+    """The CA of client certificates, if it is not the shared one."""
     last_token: int | None = None
     """The fencing token after which a single node starts."""
     release: str | None = None
@@ -90,10 +95,15 @@ def start(setup: Setup) -> Iterator[Servers]:
                     restore.restore_into(node.data_dir, node.id, None)
         for node in cluster if setup.tls else ():
             node.options += (f"--tls-port={tls_ports[node.port]}", *certificates.shared().flags)
+            if setup.client_ca_file:
+                node.options += (f"--tls-ca-cert-file={setup.client_ca_file}",)
             if setup.certificate_host:
                 authority = certificates.CertificateAuthority(directory / "ca")
                 files, ca_file = authority.issue("node", setup.certificate_host), authority.file
                 node.options += tuple(f"--{k.replace('_', '-')}={v}" for k, v in files.items())
+        for node in cluster if setup.has_users_file else ():
+            node.options += (f"--users-file={write_users(directory, 1, setup.password)}",)
+            node.password = setup.password
         if setup.release:
             source = check_out(setup.release, directory, "resplock")
             for node in cluster:
@@ -107,7 +117,7 @@ def start(setup: Setup) -> Iterator[Servers]:
         leader = cluster.leader()
         if setup.release:
             assert f"resplock {setup.release} " in leader.start_line, leader.start_line
-        if setup.password:
+        if setup.password and not setup.has_users_file:
             assert leader.call("ACL", "SETUSER", "default", f">{setup.password}") == "OK"
             for node in cluster:
                 _wait_for_password(node, setup.password)
@@ -123,6 +133,20 @@ def start(setup: Setup) -> Iterator[Servers]:
             setup.is_secure,
             setup.release,
         )
+
+
+def write_users(directory: Path, revision: int, default_password: str, *passwords: str) -> Path:
+    """Replace the users file. The user `shipping` has the commands that docs/production.md gives it."""
+
+    def hashes(*texts: str) -> str:
+        return " ".join(f"#{hashlib.sha256(text.encode()).hexdigest()}" for text in texts)
+
+    lines = [f"revision {revision}", f"user default on {hashes(default_password)} ~* &* +@all"]
+    if passwords:
+        lines.append(f"user shipping on {hashes(*passwords)} ~lock-of-* &* +@all -@dangerous")
+    draft = directory / "users.new"
+    draft.write_text("\n".join(lines) + "\n")
+    return draft.replace(directory / "users.acl")
 
 
 def _wait_for_password(node: ClusterNode, password: str) -> None:

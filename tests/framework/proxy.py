@@ -120,6 +120,7 @@ class Proxy(socketserver.ThreadingTCPServer):
         self._is_flowing = threading.Event()
         self._is_flowing.set()
         self._is_closed = False
+        self._forgotten: set[socket.socket] = set()
         self._turns = itertools.count()
 
     def __enter__(self) -> Proxy:
@@ -157,6 +158,10 @@ class Proxy(socketserver.ThreadingTCPServer):
         """Deliver all that `freeze` has held up."""
         self._is_flowing.set()
 
+    def forget_connections(self) -> None:
+        """Silence the open connections but not later ones, like a NAT that has lost its state."""
+        self._forgotten |= self.connections
+
     def disconnect(self) -> None:
         """Close all open connections."""
         for connection in [*self.connections]:
@@ -178,7 +183,7 @@ class Proxy(socketserver.ThreadingTCPServer):
             ):
                 for side in (client, server):
                     side.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                _Link(self, client, server).run()
+                _Link(self, client, server).run(lambda: request in self._forgotten)
         except OSError:
             pass  # one side has gone, so close the other
         finally:
@@ -217,9 +222,11 @@ class _Link:
         self._copies: deque[bytes] | None = None
         """Pushes to send again, once a rule may ask for that. A TLS socket cannot be shared by threads."""
 
-    def run(self) -> None:
+    def run(self, is_forgotten: Callable[[], bool]) -> None:
         try:
             for sender, data in self._receive():
+                if is_forgotten():
+                    continue
                 if sender is self._server:
                     self._handle_replies(data)
                 else:

@@ -1,11 +1,13 @@
 """The scenarios that every client must pass. docs/other-languages.md lists them.
 
-Some scenarios sleep, because they test that nothing happens while a TTL or a long wait elapses.
+A scenario sleeps only to test that something does not happen, where no event marks the end of that time.
 """
 
 from tests.conformance.scenarios import (  # noqa: F401 - each module registers its scenarios
     access,
+    addresses,
     cancellation,
+    diagnostics,
     failover,
     load,
     loss,

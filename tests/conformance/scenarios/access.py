@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 from redis.exceptions import OutOfMemoryError
 
+from tests.conformance.clients import Feature
 from tests.conformance.driver import Driver
 from tests.conformance.harness import Steps, Trial, wait_until
 from tests.conformance.scenarios.steps import (
@@ -19,10 +21,12 @@ from tests.conformance.scenarios.steps import (
     expect_loss,
     finish,
     hold,
+    keep_holding,
     scenario,
     unblock,
     wait_for_renewal,
 )
+from tests.conformance.servers import write_users
 from tests.framework import certificates
 
 
@@ -63,6 +67,48 @@ def wrong_password(trial: Trial) -> None:
     expect_rejection(trial, trial.driver(password=""), "NOAUTH")
     output = [line for driver in trial.drivers for line in driver.transcript]
     assert not any("incorrect-secret" in line for line in output), "an error shows the password"
+
+
+@scenario(Feature.CREDENTIALS_CALLBACK, password="another password", has_users_file=True)
+def password_rotation(trial: Trial) -> Steps:
+    file = trial.servers.directory / f"{trial.client.name}.json"
+
+    def accept(revision: int, *passwords: str) -> None:
+        write_users(trial.servers.directory, revision, trial.servers.password, *passwords)
+        wait_until(
+            lambda: trial.observer.info("server")["users_file_committed_revision"] == revision,
+            "the users file takes effect",
+        )
+
+    def use(password: str) -> None:
+        file.write_text(json.dumps({"username": "shipping", "password": password}))
+
+    yield lambda: accept(2, "old-secret")
+    use("old-secret")
+    driver = trial.driver(password="", settings={"credentials_file": str(file)})
+    holder = hold(trial, driver, ttl_s=FAILOVER_TTL_S)
+    waiter = trial.start(driver, ttl_s=LONG_TTL_S)
+    trial.wait_for_waiters(1)
+    yield lambda: accept(3, "old-secret", "new-secret")
+    use("new-secret")
+    yield lambda: accept(4, "new-secret")
+    trial.proxy.disconnect()  # open connections outlive their password
+    keep_holding(trial, holder)
+    finish(holder, waiter)
+
+    # Neither a callback that fails nor a late update ends the renewals.
+    holder = hold(trial, driver, ttl_s=1.5 * FAILOVER_TTL_S)
+    log = [*driver.diagnostics]
+    driver.diagnostics.clear()
+    file.write_text("new-secret")  # not JSON
+    trial.proxy.disconnect()
+    wait_until(lambda: any("renew" in line for line in [*driver.diagnostics]), "a failed renewal")
+    use("old-secret")
+    wait_until(lambda: b"WRONGPASS" in b"".join(trial.proxy.error_replies), "a rejected login")
+    use("new-secret")
+    wait_for_renewal(trial, holder)
+    finish(holder)
+    assert "-secret" not in "".join([*log, *driver.diagnostics]), "the log shows a password"
 
 
 @scenario(password="another password")

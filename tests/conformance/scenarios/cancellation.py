@@ -19,6 +19,7 @@ from tests.conformance.scenarios.steps import (
     cancel_before_work,
     expect_failure,
     hold,
+    keep_holding,
     scenario,
     unblock,
     wait_for_renewal,
@@ -91,8 +92,7 @@ def cancel_while_working(trial: Trial) -> None:
     holder = hold(trial, ttl_s=SHORT_TTL_S)
     holder.cancel()
     holder.wait_until_stopping()
-    time.sleep(1.5 * SHORT_TTL_S)
-    assert trial.holder_token() == holder.token, "the lock ended while the work was still running"
+    keep_holding(trial, holder, 1.5, is_canceled=True)
     holder.end_work()
     holder.expect_done(None, "canceled")
     trial.expect_free()

@@ -17,6 +17,7 @@ from tests.conformance.scenarios.steps import (
     expect_held,
     finish,
     hold,
+    keep_holding,
     scenario,
     unblock,
     wait_for_renewal,
@@ -32,8 +33,7 @@ def survive(trial: Trial, fault: Callable[[], object], ports: Sequence[int]) -> 
     waiter = trial.start(trial.driver(ports), ttl_s=FAILOVER_TTL_S)
     trial.wait_for_waiters(1)
     yield fault
-    time.sleep(1.5 * FAILOVER_TTL_S)
-    expect_held(trial, holder)
+    keep_holding(trial, holder, 1.5)
     assert waiter.token is None, "two clients hold the lock"
     finish(holder)
     assert waiter.wait_until_started() > holder.token, "the fencing token did not increase"

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import time
 from collections import Counter
 
 from tests.conformance.clients import Feature
-from tests.conformance.driver import Driver
+from tests.conformance.driver import TIMEOUT_S, Driver
 from tests.conformance.harness import Trial, wait_until
 from tests.conformance.scenarios.steps import (
     LONG_TTL_S,
@@ -17,15 +18,18 @@ from tests.conformance.scenarios.steps import (
     expect_loss,
     finish,
     hold,
+    keep_holding,
     scenario,
 )
 
 CYCLES_TIMEOUT_S = 900.0
-GROWTH_MAX = {"tasks": 16, "connections": 16, "heap_bytes": 1_000_000}
+GROWTH_MAX = {"tasks": 16, "connections": 16, "descriptors": 16, "heap_bytes": 1_000_000}
 """What 10,000 cycles may add to a warm client. A leak of 100 bytes per cycle exceeds it."""
 
 
-def run_cycles(trial: Trial, driver: Driver, *, count: int, tasks: int, keys: int) -> None:
+def run_cycles(
+    trial: Trial, driver: Driver, *, count: int, tasks: int, keys: int, **options: str
+) -> None:
     before = trial.send("LOCK.STATS")["acquisitions"]
     job = driver.request(
         "cycles",
@@ -34,11 +38,32 @@ def run_cycles(trial: Trial, driver: Driver, *, count: int, tasks: int, keys: in
         count=count,
         tasks=tasks,
         keys=keys,
+        **options,
     )
     job.expect_done(timeout_s=CYCLES_TIMEOUT_S)
     granted = trial.send("LOCK.STATS")["acquisitions"] - before
     assert granted == count, f"{count} cycles were granted {granted} locks"
     assert not trial.send("KEYS", f"{trial.lock}/*"), "a lock was not released"
+
+
+def usage(trial: Trial, driver: Driver) -> dict[str, int]:
+    stats = driver.request("stats").wait_for("stats")
+    descriptors = len(os.listdir(f"/proc/{driver.pid}/fd"))
+    return {**stats, "connections": len(connections(trial)), "descriptors": descriptors}
+
+
+def expect_no_leak(
+    trial: Trial, driver: Driver, baseline: dict[str, int], **growth_max: int
+) -> None:
+    deadline = time.monotonic() + TIMEOUT_S  # idle connections and threads may linger
+    while True:
+        now = usage(trial, driver)
+        growth = {name: now[name] - baseline[name] for name in growth_max}
+        leaks = {name: count for name, count in growth.items() if count > growth_max[name]}
+        if not leaks:
+            return
+        assert time.monotonic() < deadline, f"the cycles leaked {leaks}"
+        time.sleep(2)  # each poll collects garbage
 
 
 @scenario(Feature.MANY_LOCKS, is_exclusive=True)
@@ -75,7 +100,7 @@ def thousand_locks(trial: Trial) -> None:
     holders = [trial.start(driver, name=name, ttl_s=ttl_s) for name in names]
     tokens = {holder.wait_until_started() for holder in holders}
     assert len(tokens) == len(holders), "two locks have the same fencing token"
-    time.sleep(1.1 * ttl_s)
+    keep_holding(trial, max(holders, key=lambda holder: holder.token))
     if trial.has(Feature.SHARED_CONNECTION):
         count = len(connections(trial))
         assert count <= SHARED_CONNECTIONS_MAX, f"the client has {count} connections"
@@ -96,23 +121,22 @@ def thousand_locks(trial: Trial) -> None:
 def no_leak(trial: Trial) -> None:
     driver = trial.driver([trial.nodes[0].port])
 
-    def usage_after(count: int) -> dict[str, int]:
+    def run(count: int) -> None:
         contended = count // 20
         run_cycles(trial, driver, count=contended, tasks=10, keys=1)
         run_cycles(trial, driver, count=count - contended, tasks=10, keys=count)
-        return usage()
 
-    def usage() -> dict[str, int]:
-        stats = driver.request("stats").wait_for("stats")
-        return {**stats, "connections": len(connections(trial))}
+    run(1000)
+    warm = usage(trial, driver)
+    run(10_000)
+    expect_no_leak(trial, driver, warm, **GROWTH_MAX)
 
-    warm, now = usage_after(1000), usage_after(10_000)
-    deadline = time.monotonic() + 20  # idle connections and threads may linger
-    while leaks := {
-        name: now[name] - warm[name]
-        for name, limit in GROWTH_MAX.items()
-        if now[name] - warm[name] > limit
-    }:
-        assert time.monotonic() < deadline, f"10,000 cycles leaked {leaks}"
-        time.sleep(2)
-        now = usage()
+
+@scenario(Feature.MANY_LOCKS, is_exclusive=True)
+def client_per_request(trial: Trial) -> None:
+    driver = trial.driver([trial.nodes[0].port])
+    unused = usage(trial, driver)
+    for fate in ("closed", "dropped"):
+        run_cycles(trial, driver, count=30, tasks=3, keys=1, clients=fate)
+        # A process may keep a poller and a few threads for all of its clients.
+        expect_no_leak(trial, driver, unused, connections=0, tasks=3, descriptors=4)

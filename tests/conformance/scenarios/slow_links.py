@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 import contextlib
-import time
 
 from redis.exceptions import ResponseError
 
 from tests.conformance.clients import Feature
 from tests.conformance.harness import Trial, wait_until
 from tests.conformance.scenarios.steps import (
+    FAILOVER_TTL_S,
     LONG_TTL_S,
     SHORT_TTL_S,
     TRY,
+    block,
     expect_failure,
     expect_held,
     finish,
     hold,
+    keep_holding,
     scenario,
+    unblock,
 )
 from tests.framework.proxy import Fault
 
@@ -32,8 +35,7 @@ def slow_link(trial: Trial) -> None:
     ttl_s = 5
     trial.proxy.latency_s = ttl_s / 10
     holder = hold(trial, ttl_s=ttl_s)
-    time.sleep(1.5 * ttl_s)
-    expect_held(trial, holder)
+    keep_holding(trial, holder, 1.5)
     finish(holder)
     trial.expect_free()
 
@@ -59,6 +61,48 @@ def wait_limit_with_hung_node(trial: Trial) -> None:
     finish(hold(trial, connected, wait_ms=3000))
     finish(hold(trial, trial.driver(ports), wait_ms=3000))
     finish(hold(trial, trial.driver(ports), **TRY))
+
+
+@scenario(Feature.WAIT_LIMIT)
+def short_wait_with_hung_node(trial: Trial) -> None:
+    ports = [trial.proxy.port, trial.nodes[0].port]
+    connected = trial.driver(ports)
+    block(trial)
+    # This also opens the connection for waits.
+    expect_failure(trial.start(connected, ttl_s=LONG_TTL_S, wait_ms=1000), "held")
+    trial.proxy.freeze()
+    for _ in range(2):
+        expect_failure(trial.start(connected, ttl_s=LONG_TTL_S, wait_ms=100), "held")
+    unblock(trial)
+    finish(hold(trial, trial.driver(ports), wait_ms=100))
+
+
+@scenario(Feature.MANY_LOCKS)
+def stale_connections(trial: Trial) -> None:
+    driver = trial.driver()
+    trial.proxy.latency_s = 0.1  # so that the jobs overlap, and fill any pool
+    names = [f"{trial.lock}/{number}" for number in range(8)]
+    finish(*[trial.start(driver, name=name, ttl_s=LONG_TTL_S) for name in names])
+    trial.proxy.latency_s = 0
+    holder = hold(trial, driver, ttl_s=FAILOVER_TTL_S)
+    expect_failure(trial.start(driver, ttl_s=LONG_TTL_S, wait_ms=1000), "held")
+    trial.proxy.forget_connections()
+    finish(hold(trial, driver, name=names[0]))
+    expect_failure(trial.start(driver, ttl_s=LONG_TTL_S, wait_ms=100), "held")
+    keep_holding(trial, holder)
+    finish(holder)
+
+
+@scenario(Feature.MANY_LOCKS)
+def busy_client_on_hung_node(trial: Trial) -> None:
+    driver = trial.driver([trial.proxy.port, trial.nodes[0].port])
+    workers = [hold(trial, driver, name=f"{trial.lock}/{number}") for number in range(32)]
+    holder = hold(trial, driver, ttl_s=5)
+    trial.proxy.freeze()
+    finish(*workers)  # their hung releases must not hold up the renewal
+    keep_holding(trial, holder)
+    finish(holder)
+    assert not trial.send("KEYS", f"{trial.lock}/*"), "a lock was not released"
 
 
 @scenario(Feature.WAIT_LIMIT)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from tests.conformance.clients import Feature
-from tests.conformance.driver import Driver, Job
+from tests.conformance.driver import TIMEOUT_S, Driver, Job
 from tests.conformance.harness import Scenario, Trial, wait_until
 from tests.conformance.servers import Setup
 
@@ -88,6 +88,21 @@ def wait_for_renewal(trial: Trial, holder: Job) -> None:
     before = expires_at()
     wait_until(lambda: holder.is_stopping or expires_at() != before, "the client renews the lock")
     expect_held(trial, holder)
+
+
+def keep_holding(trial: Trial, holder: Job, ttls: float = 1, *, is_canceled: bool = False) -> None:
+    """Wait until renewals have postponed the lock's expiry by this many TTLs."""
+
+    def expires_at() -> int:
+        assert is_canceled or not holder.is_stopping, "the work was asked to stop"
+        info = trial.send("LOCK.GET", holder.request["name"]) or {}
+        is_held = info.get("owner") and info["version"] == holder.token
+        assert is_held, "the lock ended while the work was still running"
+        return info["expires_at"]
+
+    duration_ms = ttls * holder.request["ttl_ms"]
+    goal = expires_at() + duration_ms
+    wait_until(lambda: expires_at() >= goal, "the renewals", duration_ms / 1000 + TIMEOUT_S)
 
 
 def finish(*holders: Job) -> None:

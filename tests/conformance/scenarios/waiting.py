@@ -20,6 +20,7 @@ from tests.conformance.scenarios.steps import (
     expect_held,
     finish,
     hold,
+    keep_holding,
     scenario,
     unblock,
     wait_for_renewal,
@@ -42,8 +43,7 @@ def long_wait(trial: Trial) -> None:
     unblock(trial)
     for job in (with_one_address, with_all_addresses):
         job.wait_until_started()
-        time.sleep(FAILOVER_TTL_S / 2)  # a deadline that counts from the request is long past
-        expect_held(trial, job)
+        wait_for_renewal(trial, job)  # a deadline that counts from the request is long past
         finish(job)
 
 
@@ -61,8 +61,7 @@ def wait_timeout(trial: Trial) -> None:
 @scenario()
 def long_work(trial: Trial) -> None:
     holder = hold(trial, ttl_s=SHORT_TTL_S)
-    time.sleep(2.5 * SHORT_TTL_S)
-    expect_held(trial, holder)
+    keep_holding(trial, holder, 2.5)
     finish(holder)
     trial.expect_free()
 
@@ -104,8 +103,7 @@ def waiter_beside_holder(trial: Trial) -> None:
     waiter = trial.start(driver, ttl_s=LONG_TTL_S)
     trial.wait_for_waiters(1)
     holder = hold(trial, driver, name=f"{trial.lock}/other", ttl_s=SHORT_TTL_S)
-    time.sleep(1.5 * SHORT_TTL_S)
-    expect_held(trial, holder)
+    keep_holding(trial, holder)
     finish(holder)
     cancel_before_work(waiter)
 

@@ -17,11 +17,13 @@ from tests.conformance.drivers.python.translation import (
     new_clients,
     new_lock,
     report,
+    set_up_process,
 )
 
 
 class Driver:
     def __init__(self) -> None:
+        set_up_process()
         self.clients = new_clients(redis.asyncio.Redis)
         self.tasks: dict[int, asyncio.Task[None]] = {}
         self.finished: dict[int, asyncio.Event] = {}
@@ -83,8 +85,11 @@ class Driver:
 
     async def cycles(self, request: Request, task: int) -> None:
         for cycle in cycles_of(request, task):
-            async with new_lock(self.clients, cycle, "Async"):
+            clients = new_clients(redis.asyncio.Redis) if "clients" in request else self.clients
+            async with new_lock(clients, cycle, "Async"):
                 pass
+            for client in clients if request.get("clients") == "closed" else ():
+                await client.aclose()
 
 
 def main() -> None:

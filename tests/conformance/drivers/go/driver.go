@@ -2,17 +2,22 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"log"
+	"log/slog"
+	"net"
 	"os"
 	"runtime"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -20,7 +25,7 @@ import (
 )
 
 type request struct {
-	Op, Name           string
+	Op, Name, Clients  string
 	ID                 int
 	Try, Shared, Slot  bool
 	Unscoped, Leftover bool
@@ -73,15 +78,31 @@ func main() {
 
 func connect(argument string) *resplock.Client {
 	var given struct {
-		URLs []string
-		CA   string `json:"ca_file"`
-		Cert string `json:"cert_file"`
-		Key  string `json:"key_file"`
+		URLs        []string
+		CA          string `json:"ca_file"`
+		Cert        string `json:"cert_file"`
+		Key         string `json:"key_file"`
+		Credentials string `json:"credentials_file"`
+		Hosts       map[string][]net.IP
 	}
 	if err := json.Unmarshal([]byte(argument), &given); err != nil {
 		log.Fatal(err)
 	}
-	config := resplock.Config{URLs: given.URLs}
+	config := resplock.Config{URLs: given.URLs, Logger: slog.Default()}
+	if given.Credentials != "" {
+		config.Credentials = func(context.Context) (string, string, error) {
+			var login struct{ Username, Password string }
+			err := json.Unmarshal(must(os.ReadFile(given.Credentials)), &login)
+			return login.Username, login.Password, err
+		}
+	}
+	if given.Hosts != nil {
+		net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+			near, far := net.Pipe()
+			go serveDNS(far, given.Hosts)
+			return near, nil
+		}}
+	}
 	if given.CA != "" || given.Cert != "" {
 		config.TLS = &tls.Config{}
 	}
@@ -90,9 +111,38 @@ func connect(argument string) *resplock.Client {
 		config.TLS.RootCAs.AppendCertsFromPEM(must(os.ReadFile(given.CA)))
 	}
 	if given.Cert != "" {
-		config.TLS.Certificates = []tls.Certificate{must(tls.LoadX509KeyPair(given.Cert, given.Key))}
+		config.TLS.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			certificate, err := tls.LoadX509KeyPair(given.Cert, given.Key)
+			return &certificate, err
+		}
 	}
 	return must(resplock.New(config))
+}
+
+// serveDNS replies to one query with A records, in the TCP format of RFC 1035, section 4.
+func serveDNS(pipe net.Conn, hosts map[string][]net.IP) {
+	defer pipe.Close()
+	query := make([]byte, 1024)
+	if _, err := pipe.Read(query); err != nil {
+		return
+	}
+	const headerSize, typeA = 12, 1
+	query = query[2:]
+	var labels []string
+	end := headerSize
+	for ; query[end] != 0; end += 1 + int(query[end]) {
+		labels = append(labels, string(query[end+1:][:query[end]]))
+	}
+	var found []net.IP
+	if binary.BigEndian.Uint16(query[end+1:]) == typeA {
+		found = hosts[strings.Join(labels, ".")]
+	}
+	reply := bytes.Clone(query[:end+5]) // the header and the question
+	copy(reply[2:], []byte{0x85, 0x80, 0, 1, 0, byte(len(found)), 0, 0, 0, 0})
+	for _, ip := range found {
+		reply = append(append(reply, 0xc0, headerSize, 0, typeA, 0, 1, 0, 0, 0, 0, 0, 4), ip.To4()...)
+	}
+	pipe.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(reply))), reply...))
 }
 
 func handle(r request) {
@@ -185,8 +235,15 @@ func cycles(r request) (first error) {
 		go func() {
 			var err error
 			for n := task; n < r.Count && err == nil; n += r.Tasks {
-				err = client.WithLock(context.Background(), fmt.Sprintf("%s/%d", r.Name, n%r.Keys), r.options(),
+				used := client
+				if r.Clients != "" {
+					used = connect(os.Args[1])
+				}
+				err = used.WithLock(context.Background(), fmt.Sprintf("%s/%d", r.Name, n%r.Keys), r.options(),
 					func(context.Context, *resplock.Lock) error { return nil })
+				if r.Clients == "closed" {
+					used.Close()
+				}
 			}
 			results <- err
 		}()

@@ -24,11 +24,13 @@ from tests.conformance.drivers.python.translation import (
     new_clients,
     new_lock,
     report,
+    set_up_process,
 )
 
 
 class Driver:
     def __init__(self) -> None:
+        set_up_process()
         self.clients = new_clients(redis.Redis)
         self.finished: dict[int, threading.Event] = {}
         self.lost: dict[int, object] = {}
@@ -108,8 +110,11 @@ class Driver:
     def cycles(self, request: Request) -> None:
         def run_task(task: int) -> None:
             for cycle in cycles_of(request, task):
-                with new_lock(self.clients, cycle):
+                clients = new_clients(redis.Redis) if "clients" in request else self.clients
+                with new_lock(clients, cycle):
                     pass
+                for client in clients if request.get("clients") == "closed" else ():
+                    client.close()
 
         with ThreadPoolExecutor(request["tasks"]) as threads:
             list(threads.map(run_task, range(request["tasks"])))

@@ -2,13 +2,16 @@
 
 import gc
 import json
+import logging
 import os
 import sys
+from pathlib import Path
 from typing import Any
 
-from redis import exceptions
+from redis import CredentialProvider, exceptions
 
 import resplock
+from tests.conformance.drivers.python import resolver
 
 Request = dict[str, Any]
 
@@ -26,11 +29,31 @@ def report(event: str, id: int | None = None, **fields: object) -> None:
     os.write(1, f"{line}\n".encode())  # atomic, unlike print: several threads report
 
 
+class FileCredentials(CredentialProvider):
+    def __init__(self, path: str) -> None:
+        self.path = Path(path)
+
+    def get_credentials(self) -> tuple[str, str]:
+        found = json.loads(self.path.read_text())
+        return found["username"], found["password"]
+
+    async def get_credentials_async(self) -> tuple[str, str]:
+        return self.get_credentials()
+
+
+def set_up_process() -> None:
+    logging.basicConfig()
+    if hosts := json.loads(sys.argv[-1]).get("hosts"):
+        resolver.install(hosts)
+
+
 def new_clients(kind: Any) -> list[Any]:
     """Return a client for each URL in the driver's argument."""
     settings = json.loads(sys.argv[-1])
-    files = {option: settings[name] for name, option in _TLS_FILES.items() if name in settings}
-    return [kind.from_url(url, **files) for url in settings["urls"]]
+    options = {option: settings[name] for name, option in _TLS_FILES.items() if name in settings}
+    if "credentials_file" in settings:
+        options["credential_provider"] = FileCredentials(settings["credentials_file"])
+    return [kind.from_url(url, **options) for url in settings["urls"]]
 
 
 def new_lock(clients: list[Any], request: Request, prefix: str = "") -> Any:

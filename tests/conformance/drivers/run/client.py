@@ -13,6 +13,8 @@ HAS = {
     Feature.MINIMUM_HOLD_TIME,
     Feature.PROMPT_LOSS,
     Feature.LATE_REPLIES,
+    Feature.NAME_WITH_MANY_ADDRESSES,
+    Feature.DIAGNOSTICS,
     Feature.UNCANCELABLE_RELEASE,
 }
 

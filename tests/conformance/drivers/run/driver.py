@@ -44,7 +44,26 @@ def command(settings: dict, request: dict) -> list[str]:
     if "limit" in request:
         flags.append(f"--slots={request['limit']}")
     work = [sys.executable, "-S", "-c", WORK, str(request["id"])]
-    return [*sys.argv[1:-1], sys.executable, "-m", "resplock", "run", *flags, "--", *work]
+    module = ["resplock"]
+    if "hosts" in settings:
+        module = ["tests.conformance.drivers.python.resolver", json.dumps(settings["hosts"])]
+    return [*sys.argv[1:-1], sys.executable, "-m", *module, "run", *flags, "--", *work]
+
+
+def start(words: list[str]) -> subprocess.Popen:
+    """Start a job with a terminal as its stderr, because only then does it log failovers."""
+    reader, terminal = os.openpty()
+    process = subprocess.Popen(words, stdin=subprocess.PIPE, stderr=terminal)
+    os.close(terminal)
+    threading.Thread(target=copy_to_stderr, args=(reader,)).start()
+    return process
+
+
+def copy_to_stderr(reader: int) -> None:
+    with contextlib.suppress(OSError):  # EIO is a terminal's end of file
+        while data := os.read(reader, 4096):
+            os.write(2, data)
+    os.close(reader)
 
 
 def report_exit(id: int, process: subprocess.Popen) -> None:
@@ -59,7 +78,7 @@ def main(settings: dict) -> None:
         id = request["id"]
         match request["op"]:
             case "lock":
-                jobs[id] = subprocess.Popen(command(settings, request), stdin=subprocess.PIPE)
+                jobs[id] = start(command(settings, request))
                 threading.Thread(target=report_exit, args=(id, jobs[id])).start()
             case "finish":
                 with contextlib.suppress(BrokenPipeError):

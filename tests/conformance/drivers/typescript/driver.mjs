@@ -1,5 +1,6 @@
 // The conformance driver for sdk/typescript. tests/conformance/README.md specifies the protocol.
 
+import dns from "node:dns";
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { Client, ClientClosedError, LockHeldError, LockLostError, ServerError, UnavailableError } from "resplock";
@@ -8,9 +9,14 @@ class Canceled extends Error {}
 /** tryAcquire returned null. */
 class Taken extends Error {}
 
-const { urls, ca_file, cert_file, key_file } = JSON.parse(process.argv[2]);
+const { urls, ca_file, cert_file, key_file, credentials_file, hosts } = JSON.parse(process.argv[2]);
 const [ca, cert, key] = [ca_file, cert_file, key_file].map((file) => file && readFileSync(file));
-const client = new Client(urls, ca || cert ? { tls: { ca, cert, key } } : {});
+const credentials = credentials_file && (() => JSON.parse(readFileSync(credentials_file)));
+const newClient = () => new Client(urls, { tls: (ca || cert) && { ca, cert, key }, credentials, logger: console });
+const client = newClient();
+if (hosts) {
+  dns.lookup = (name, _, done) => setImmediate(done, null, hosts[name].map((address) => ({ address, family: 4 })));
+}
 const jobs = new Map();
 
 const emit = (event, id, fields) => console.log(JSON.stringify({ event, id, ...fields }));
@@ -62,10 +68,12 @@ async function runJob(request) {
   await lock.release();
 }
 
-async function runCycles({ name, ttl_ms, count, tasks, keys }) {
+async function runCycles({ name, ttl_ms, count, tasks, keys, clients }) {
   const runTask = async (_, first) => {
     for (let n = first; n < count; n += tasks) {
-      await client.withLock(`${name}/${n % keys}`, { ttlMs: ttl_ms }, () => {});
+      const used = clients ? newClient() : client;
+      await used.withLock(`${name}/${n % keys}`, { ttlMs: ttl_ms }, () => {});
+      if (clients === "closed") await used.close();
     }
   };
   await Promise.all(Array.from({ length: tasks }, runTask));
