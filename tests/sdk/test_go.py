@@ -170,6 +170,16 @@ def test_documented_test_starts_its_own_server(project: Project) -> None:
     assert "--- PASS: TestSecondJobIsRejected" in printed
 
 
+def test_documented_credentials_come_from_file(
+    project: Project, site: Site, cluster: Cluster
+) -> None:
+    cluster.leader().call("ACL", "SETUSER", "shipping", "on", ">secret", "~shipping:*", "+@lock")
+    program = project.build("login", block(PAGE, "PASSWORD_FILE"))
+    for password, status in (("wrong", 1), ("secret", 0)):
+        site.write("password", f"{password}\n")
+        assert site.host(f"PASSWORD_FILE=password {program}").ends() == status
+
+
 @pytest.mark.usefixtures("database")
 def test_fenced_write_is_rejected_after_higher_token(project: Project, site: Site) -> None:
     def query(sql: str) -> str:

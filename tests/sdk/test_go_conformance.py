@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from tests.conformance import harness
 from tests.conformance.clients import Client, build
 from tests.conformance.faults import matrix
 from tests.conformance.scenarios import SCENARIOS
+from tests.conformance.scenarios.steps import finish, hold
+from tests.conformance.servers import Setup
+from tests.framework import certificates
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
 
@@ -30,3 +35,27 @@ def test_late_and_duplicate_messages_do_not_mislead_client(scenario: str, client
     matrix.expect_no_failure(
         client, scenario, "(delay_command|duplicate) of LOCK.(ACQUIRE|CANCEL|RELEASE)"
     )
+
+
+def test_new_client_certificate_replaces_resumed_session(client: Client, tmp_path: Path) -> None:
+    authority = certificates.CertificateAuthority(tmp_path)
+    files = {"cert_file": tmp_path / "current.crt", "key_file": tmp_path / "current.key"}
+
+    def switch_user(trial: harness.Trial) -> None:
+        def become(user: str) -> None:
+            trial.send("ACL", "SETUSER", user, "on", "~*", "+@all")
+            issued = authority.issue(user)
+            for name, path in files.items():
+                issued[f"tls_{name}"].replace(path)
+
+        become("old")
+        ca_file = certificates.shared().client_files.authority
+        driver = trial.driver([trial.servers.tls_port], password="", ca_file=ca_file, **files)
+        finish(hold(trial, driver))
+        become("new")
+        trial.send("ACL", "DELUSER", "old")
+        finish(hold(trial, driver))
+
+    options = ("--tls-auth-clients-user=CN",)
+    setup = Setup(options=options, password="unknown", tls=True, client_ca_file=authority.file)
+    harness.run(harness.Scenario("switch_user", switch_user, setup, frozenset(), False), [client])

@@ -168,7 +168,22 @@ def test_lock_file_names_no_registry() -> None:
 
 def test_every_documented_example_is_run() -> None:
     assert (ROOT / "docs/typescript.md").read_text().count("```ts\n") == len(EXAMPLES)
-    assert set(EXAMPLES) == {"basics.mts", "withdraw.mts", "elect.mts", "orders.test.mts"}
+    assert set(EXAMPLES) == {
+        "basics.mts",
+        "login.mts",
+        "withdraw.mts",
+        "elect.mts",
+        "orders.test.mts",
+    }
+
+
+def test_documented_credentials_come_from_file(
+    project: Path, site: Site, server: ServerProcess
+) -> None:
+    server.call("ACL", "SETUSER", "shipping", "on", ">secret", "~shipping:*", "+@lock")
+    for password, status in (("wrong", 1), ("secret", 0)):
+        site.write("password", f"{password}\n")
+        assert site.host(f"PASSWORD_FILE=password node {project}/login.mjs").ends() == status
 
 
 def test_readme_example_runs_with_import(project: Path, site: Site) -> None:
