@@ -68,7 +68,11 @@ class ErrorCounts:
         counting = {kind: self._with_counting(encoders[kind]) for kind in ERROR_RESULT_TYPES}
         counting[ScriptReply] = self._with_explanation(encoders[ScriptReply])
         counting[Rejected] = self._with_explanation(encoders[Rejected])  # as for FUNCTION LOAD
-        return {**encoders, **counting, CommandError: self._with_counting(encode_error)}
+        # Encoders are looked up by exact type, and a query can also fail with a subclass.
+        error_types: list[type[CommandError]] = [CommandError, *CommandError.__subclasses__()]
+        for error_type in error_types:
+            counting[error_type] = self._with_counting(encode_error)
+        return {**encoders, **counting}
 
     def _with_explanation(self, encoder: Encoder) -> Encoder:
         def encode_and_explain(result: Any) -> bytes:
