@@ -17,8 +17,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import lru_cache
 
-from resplock.limits import PATTERN_BYTES_MAX
-
 _STAR, _ANY, _OPEN, _CLOSE, _RANGE, _ESCAPE = b"*?[]-\\"
 
 _METACHARACTERS = b"*?[\\"
@@ -43,10 +41,9 @@ def steps_per_byte(pattern: bytes) -> int:
 def compile(pattern: bytes) -> Matcher:  # named as in `re`
     """Return a function that tests whether the pattern matches an entire text.
 
-    The pattern b"" matches every text. The caller must check that a client's pattern is at most
-    `PATTERN_BYTES_MAX` bytes long.
+    The pattern b"" matches every text. Any length works, but the cost grows with it, so commands accept at
+    most `limits.PATTERN_BYTES_MAX` bytes.
     """
-    assert len(pattern) <= PATTERN_BYTES_MAX
     elements = parse(pattern)
     if not pattern or elements == [None]:
         return lambda _text: True

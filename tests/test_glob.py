@@ -72,10 +72,10 @@ def test_pattern_matches_example(pattern: bytes, text: bytes, matches: bool) -> 
     assert glob.compile(pattern)(text) is matches
 
 
-def test_pattern_over_length_limit_fails_assertion() -> None:
-    glob.compile(b"a" * PATTERN_BYTES_MAX)
-    with pytest.raises(AssertionError):
-        glob.compile(b"a" * (PATTERN_BYTES_MAX + 1))
+def test_pattern_over_length_limit_still_matches() -> None:
+    matches = glob.compile(b"?" * (PATTERN_BYTES_MAX + 1))
+    assert matches(b"a" * (PATTERN_BYTES_MAX + 1))
+    assert not matches(b"a" * PATTERN_BYTES_MAX)
 
 
 @pytest.mark.parametrize(

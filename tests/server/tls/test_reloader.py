@@ -34,6 +34,7 @@ def settings(files: dict[str, Any], **more: Any) -> Settings:
         (FOR_NODES, {"names": ["db1"]}, ""),
         (FOR_NODES, {"common_name": "n1"}, ""),
         (FOR_NODES, {"names": ["*.nodes"], "tls_cluster_names": "*.nodes"}, ""),
+        (FOR_NODES, {"names": ["a.nodes"], "tls_cluster_names": "*.nodes " + "x" * 1_025}, ""),
         (
             FOR_CLIENTS,
             {"purposes": [CLIENT]},
