@@ -82,6 +82,13 @@ class PackedError(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=30
 
 _Packed: TypeAlias = Answer | NodeFailure | PackedError
 
+_QUERY_RESULTS_BYTES_MAX = PEER_COMMANDS_BYTES_MAX - 16  # the rest of a `Results`
+_TOO_LARGE = PackedError(
+    "ERR",
+    f"the reply is too large: a follower relays at most {PEER_COMMANDS_BYTES_MAX} bytes at a time; "
+    "request less data, or connect to the leader",
+)
+
 
 class Results(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4):
     """The results of the request `serial`; see `pack` and `unpack`."""
@@ -285,6 +292,20 @@ FanoutMessage: TypeAlias = FanoutRequest | FanoutReply
 def pack(results: Sequence[Result]) -> list[_Packed]:
     """Convert results to their wire form."""
     return [_pack(result) for result in results]
+
+
+def pack_query_results(results: Sequence[Result]) -> list[_Packed]:
+    """Like `pack`, but replace the largest results with errors until the others fit into one message.
+
+    Most replies have a limit of their own, but HMGET can repeat a long value. An oversized message would
+    close the link, after which the peer would repeat its queries.
+    """
+    packed = pack(results)
+    sizes = [len(_encoder.encode(each)) for each in packed]
+    while sum(sizes) > _QUERY_RESULTS_BYTES_MAX:
+        largest = sizes.index(max(sizes))
+        packed[largest], sizes[largest] = _TOO_LARGE, len(_encoder.encode(_TOO_LARGE))
+    return packed
 
 
 def unpack(packed: Sequence[_Packed]) -> list[Result]:

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 
 from resplock import levels, limits
+from resplock.errors import CommandError
 from resplock.node.messages import ForwardCommands, Results
 from resplock.operations import Busy, Exec, Granted, SetString
 from resplock.raft.messages import PAYLOAD_BYTES_MAX
+from resplock.resp.commands import find
 from tests.node.servers import Caller, Trio, acquire, led_by_n1, name
 
 
@@ -56,3 +60,25 @@ def test_command_that_fits_no_entry_fails_alone(trio: Trio, id: str, size: int) 
     assert isinstance(error, Busy)
     assert "log entry" in error.reason
     assert [type(result) for result in before.take() + after.take()] == [Granted, Granted]
+
+
+@pytest.mark.parametrize("excess", [-1, 0, 1])
+@pytest.mark.parametrize("queries", [1, 2])
+def test_forwarded_query_with_oversized_reply_fails_alone(
+    trio: Trio, queries: int, excess: int
+) -> None:
+    """An oversized reply would close the link, after which the follower would repeat the query forever."""
+
+    def bind(*argv: bytes) -> Any:
+        return find(list(argv)).bind(list(argv), 0)
+
+    value = bytes(60_000)
+    trio["n1"].node.submit(Caller(), [bind(b"HSET", b"h", b"f", value)])
+    trio.settle()
+    caller, count = Caller(), limits.PEER_COMMANDS_BYTES_MAX // len(value) // queries + excess
+    for fields in [count] * queries:
+        trio["n2"].node.submit_query(caller, bind(b"HMGET", b"h", *[b"f"] * fields))
+    trio["n2"].node.submit_query(caller, bind(b"HLEN", b"h"))
+    trio.settle()
+    failed = [isinstance(result, CommandError) for result in caller.take()]
+    assert failed == [excess > 0] + [False] * queries

@@ -14,7 +14,14 @@ from typing import Final, final
 from resplock import levels
 from resplock.limits import FORWARD_TIMEOUT_MS
 from resplock.node.batches import FastPathRanges
-from resplock.node.messages import AclOutdated, NodeMessage, NotProposed, Results, pack
+from resplock.node.messages import (
+    AclOutdated,
+    NodeMessage,
+    NotProposed,
+    Results,
+    pack,
+    pack_query_results,
+)
 from resplock.operations import BatchOrigin, Result, Senders
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Member
@@ -240,7 +247,7 @@ class RemoteReads(RemoteClient):
         self._results += results
         while self._expected and len(self._results) >= self._expected[0][1]:
             serial, count = self._expected.popleft()
-            self._link.send(Results(serial, pack(self._results[:count])))
+            self._link.send(Results(serial, pack_query_results(self._results[:count])))
             del self._results[:count]
 
     def reject(self) -> None:
