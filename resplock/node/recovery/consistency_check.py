@@ -332,6 +332,9 @@ class ConsistencyChecker:
             ordered.sort(key=lambda group: self._core.id not in group)
             is_decided, self.is_trusted = True, len(ordered) > 1
         keys = _differing_keys(replies.values())
+        listed = set(self._listed_buckets)
+        for each in replies.values():  # a member omits the buckets that exceed its size limit
+            listed &= {bucket for bucket, _ in each.keys}
         others = [dict(each.other_parts) for each in replies.values()]
         titles = [title for title in others[0] if len({each.get(title) for each in others}) > 1]
         return CheckResult(
@@ -340,7 +343,7 @@ class ConsistencyChecker:
             is_decided,
             tuple(keys[: limits.DIVERGED_KEYS_MAX]),
             # The key list is incomplete if it was cut, or if not all differing buckets were listed.
-            len(keys) > limits.DIVERGED_KEYS_MAX or len(buckets) > len(self._listed_buckets),
+            len(keys) > limits.DIVERGED_KEYS_MAX or not listed.issuperset(buckets),
             tuple(titles),
             # The operator's trust overrides the cooldown, so that every other group is resynced.
             tuple(
