@@ -160,26 +160,26 @@ LINGER_MS_MAX: Final = 2_000
 """How long a client's input is still read and discarded after a protocol error reply."""
 UNAUTHENTICATED_MS_MAX = 5_000
 """Timeout for a connection to authenticate, if a password is required and it has sent data."""
-PROPOSALS_QUEUED_MAX: Final = 100_000
+PROPOSALS_QUEUED_MAX = 100_000
 """Commands waiting to be proposed. Further commands get -BUSY."""
 
 # --- Raft ----------------------------------------------------------------------------------------
 
-INFLIGHT_BYTES_MAX: Final = 16 << 20
+INFLIGHT_BYTES_MAX = 16 << 20
 """Unacknowledged entry bytes in flight to one follower."""
 INFLIGHT_MESSAGES_MAX: Final = 256
-QUORUM_ONLY_CLIENTS_MAX: Final = 256
+QUORUM_ONLY_CLIENTS_MAX = 256
 """With at most this many clients in a turn, the leader sends entries immediately only to a quorum. Measured
 with three nodes on two cores: 35% more throughput with 1 connection, 17% with 16, and 2% to 12% with 64 to
 256. The deferred follower also does less work.
 """
-BATCH_COMMANDS_TARGET: Final = 96
+BATCH_COMMANDS_TARGET = 96
 """The leader proposes a batch of this size without waiting for earlier entries to commit. With more
 connections than this, it processes one batch while its followers sync another (2% to 7% more throughput with
 256 connections).
 """
 SLOW_COMMIT_MS: Final = 2
-SLOW_COMMITS: Final = 16
+SLOW_COMMITS = 16
 """After this many consecutive commits take `SLOW_COMMIT_MS` or more (distant nodes or slow disks), the leader
 batches for at most 1 ms. Waiting for earlier entries to commit could double the latency.
 """
@@ -202,7 +202,7 @@ replaying a command.
 """
 SNAPSHOT_LOG_BYTES_MIN = 256 << 20
 """A snapshot is taken after this many log bytes, or the size of the last snapshot if that is more."""
-LOG_RETENTION_FACTOR: Final = 4
+LOG_RETENTION_FACTOR = 4
 """How much log a leader retains for lagging members, as a multiple of the snapshot byte threshold."""
 REPLAY_MS_MAX: Final = 5_000
 """A snapshot is taken after this much apply time, or five times the duration of the last snapshot if that is
@@ -212,7 +212,7 @@ TIMESTAMP_LOG_INTERVAL_MS: Final = 5_000
 """Maximum interval between logged timestamps while any deadline is pending."""
 REJECTIONS_LOG_INTERVAL_MS: Final = 1_000
 """Minimum interval for logging the count of attempts that were rejected without a log entry."""
-DRY_RUN_ALWAYS_BATCH_MAX: Final = 16
+DRY_RUN_ALWAYS_BATCH_MAX = 16
 """Batches up to this size are always searched for attempts to reject without a log entry; larger batches only
 under contention. With many clients, the search costs about 3% of a lock cycle.
 """
@@ -236,7 +236,7 @@ LEADER_PIN_MS = 300_000
 """How long priorities are ignored after an operator has transferred leadership."""
 MEMBERSHIP_CHANGE_MS_MAX: Final = 10_000
 """Timeout for the leader to complete a membership change."""
-PROMOTION_LAG_MAX: Final = 10_000
+PROMOTION_LAG_MAX = 10_000
 """How many committed commands a learner may lack when it is promoted. Commits can stall until it has them."""
 AUTO_JOIN_INTERVAL_MS: Final = 500
 """Pause between two rounds of --auto-join, each of which rereads --cluster-file and may probe other nodes."""
@@ -257,9 +257,9 @@ DIGEST_SLICE_MS: Final = 1
 """Time per turn for hashing the state during a consistency check."""
 DIGEST_PAUSE_MS: Final = 5
 """Pause between two hashing slices. A million keys take 12 s."""
-DIVERGED_BUCKETS_MAX: Final = 64
+DIVERGED_BUCKETS_MAX = 64
 """Mismatching hash buckets whose keys are listed, to find the keys that have diverged."""
-DIVERGED_KEYS_MAX: Final = 100
+DIVERGED_KEYS_MAX = 100
 """Diverged keys that a consistency check reports by name."""
 DIGEST_KEYS_BYTES_MAX = 1 << 20
 """Bytes of key names that a node lists, to find the keys that have diverged."""
@@ -267,7 +267,7 @@ RESYNC_COOLDOWN_MS = 24 * 3600 * 1000
 """A node that diverges again within this time after a resync is only reported, not resynced, because the node
 itself is faulty.
 """
-MEMORY_DEFERRED_BYTES_MAX: Final = 1 << 20
+MEMORY_DEFERRED_BYTES_MAX = 1 << 20
 MEMORY_DEFERRED_COMMANDS_MAX = 32
 """A new cluster logs its default memory limits once it has this much data, or more unapplied commands."""
 DIFF_KEYS_MAX = 10_000
@@ -281,13 +281,13 @@ RESYNC_REQUEST_INTERVAL_MS: Final = 1_000
 """Interval at which a node repeats its resync request."""
 RESYNC_TIMEOUT_MS: Final = 300_000
 """How long a diverged node suspends applying entries while it waits for a resync."""
-DISCONNECTS_PER_COMMAND: Final = 1024
+DISCONNECTS_PER_COMMAND = 1024
 """Clients per `Disconnect` operation."""
-UNDELIVERED_PER_ENTRY: Final = 256
+UNDELIVERED_PER_ENTRY = 256
 """`RevokeUndelivered` operations per entry."""
-UNDELIVERED_BYTES_PER_ENTRY: Final = 1 << 20
+UNDELIVERED_BYTES_PER_ENTRY = 1 << 20
 """Bytes of lock names and owners in the `RevokeUndelivered` operations of one entry."""
-ITEMS_PER_REPORT: Final = 1024
+ITEMS_PER_REPORT = 1024
 """Tickets in each field of one `ReportDeliveries` operation."""
 ITEM_REPORT_INTERVAL_MS: Final = 1_000
 """Interval at which a node reports delivered blocking-pop items, so the state machine can forget them."""
@@ -295,13 +295,13 @@ DISCONNECTS_QUEUED_MAX: Final = 100_000
 """Client disconnects waiting to be logged while there is no leader. Above this, commands that would tie more
 connections to the state machine get -BUSY.
 """
-FORWARDED_COMMANDS_MAX: Final = 2048
+FORWARDED_COMMANDS_MAX = 2048
 """The usual limit on commands per forwarded message. It keeps their answers within `PEER_COMMANDS_BYTES_MAX`:
 an answer has at most a name and an owner, or counts toward `ANSWER_BYTES_PER_ENTRY`.
 """
 FORWARD_TIMEOUT_MS: Final = 10_000
 """Timeout for the leader's reply to a follower, while both nodes appear healthy."""
-OVERDUE_LOCKS_PER_ENTRY: Final = 4096
+OVERDUE_LOCKS_PER_ENTRY = 4096
 """Overdue locks, found by queries, that the leader expires in one entry: up to 40 ms of work, and 4 MB of
 names, which fit in a message. The rest expire normally, `EXPIRATIONS_PER_ENTRY` at a time.
 """
@@ -391,9 +391,9 @@ KEEPALIVE_HOLDS_PER_YIELD = 1_000
 """LOCK.KEEPALIVE yields to the event loop after this many holds: 2 to 5 ms."""
 OPERATIONS_PER_YIELD = 256
 """Applying an entry yields after this many commands. A command that queues takes up to 0.1 ms."""
-SCRIPT_STEPS_PER_YIELD: Final = 10_000
+SCRIPT_STEPS_PER_YIELD = 10_000
 """Applying an entry also yields after this many script steps: 2 ms."""
-SCRIPT_DRY_RUN_STEPS_PER_TURN: Final = 40_000
+SCRIPT_DRY_RUN_STEPS_PER_TURN = 40_000
 """Script steps per turn for dry runs, which detect scripts that change nothing: about 10 ms. Further scripts
 go straight to the log.
 """

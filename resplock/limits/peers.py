@@ -9,7 +9,7 @@ from typing import Final
 
 ARGUMENTS_MAX = 1024
 """Arguments per command. Some commands, such as CLIENT LIST, are relayed to peers."""
-BATCH_COMMANDS_MAX: Final = 4096
+BATCH_COMMANDS_MAX = 4096
 """Commands per log entry."""
 BATCH_BYTES_MAX = 4 << 20
 """Approximate size limit of one entry's commands."""
@@ -18,7 +18,7 @@ APPEND_BYTES_MAX: Final = 4 << 20
 LEADER_PRIORITY_MAX: Final = 1_000
 APPLY_ERROR_CHARACTERS_MAX: Final = 500
 """An apply error's text is truncated to this length when it is sent to peers."""
-READS_FORWARDED_MAX: Final = 12
+READS_FORWARDED_MAX = 12
 """Queries per forwarded message. Each query can be as large as `COMMAND_BYTES_MAX`, and its answer as
 `LIST_BYTES_MAX` or `VALUES_BYTES_MAX`.
 """

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Final, Protocol, TypeAlias, final
 
-from resplock.limits import BATCH_BYTES_MAX, BATCH_COMMANDS_MAX
+from resplock import limits
 from resplock.operations import Busy, Operation, Result, Senders
 from resplock.raft.messages import PAYLOAD_BYTES_MAX
 from resplock.types import Index, NodeId, Term
@@ -50,8 +50,8 @@ client precedes. The leader may reject them without a log entry: see
 """
 
 TOO_LARGE: Final = Busy(
-    f"the request does not fit into one log entry, which holds at most {BATCH_COMMANDS_MAX} commands "
-    f"and {PAYLOAD_BYTES_MAX} bytes"
+    f"the request does not fit into one log entry, which holds at most {limits.BATCH_COMMANDS_MAX} "
+    f"commands and {PAYLOAD_BYTES_MAX} bytes"
 )
 """The result of a share that exceeds the limits of an entry on its own."""
 
@@ -190,7 +190,7 @@ class Batch:
         payload_bytes: the size of the encoded operations.
         """
         return len(self.clients) > 1 and (
-            len(self.operations) > commands_max or payload_bytes > BATCH_BYTES_MAX
+            len(self.operations) > commands_max or payload_bytes > limits.BATCH_BYTES_MAX
         )
 
     def split(self) -> tuple[Batch, Batch]:

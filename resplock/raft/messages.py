@@ -18,13 +18,13 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
+from resplock import limits
 from resplock.errors import ResplockError
-from resplock.limits import APPEND_BYTES_MAX, BATCH_BYTES_MAX, BATCH_COMMANDS_MAX
 from resplock.raft.configurations import is_well_formed
 from resplock.raft.entries import Entry, EntryKind, configuration_of, skipped_range_of
 from resplock.types import Natural, NodeId
 
-MESSAGE_BYTES_MAX = 2 * max(APPEND_BYTES_MAX, BATCH_BYTES_MAX)
+MESSAGE_BYTES_MAX = 2 * max(limits.APPEND_BYTES_MAX, limits.BATCH_BYTES_MAX)
 """Maximum size of an encoded message: a full append or the largest entry, plus headroom."""
 PAYLOAD_BYTES_MAX = MESSAGE_BYTES_MAX - 4096
 """Maximum payload size of an entry, which leaves room for the rest of its message."""
@@ -192,7 +192,7 @@ def _check_sequence(message: AppendRequest) -> None:
             raise PeerError(
                 f"an entry covers {entry.first}..{entry.last}, but the previous one ends at {last}"
             )
-        if entry.last - entry.first >= BATCH_COMMANDS_MAX:
+        if entry.last - entry.first >= limits.BATCH_COMMANDS_MAX:
             raise PeerError(f"an entry covers {entry.first}..{entry.last}: too many commands")
         if not max(term, 1) <= entry.term <= message.term:
             raise PeerError(

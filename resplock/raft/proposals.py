@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from resplock.limits import BATCH_COMMANDS_MAX, PROMOTION_LAG_MAX
+from resplock import limits
 from resplock.raft import replication
 from resplock.raft.configurations import ChangeRejection, member_ids, new_voter, validate_change
 from resplock.raft.entries import Configuration, Entry, EntryKind, SkippedRange, clock, config, skip
@@ -31,7 +31,7 @@ def propose_batch(
 
     An entry that does not fit in a message must never enter the log, because no leader could replicate it.
     """
-    assert 1 <= commands <= BATCH_COMMANDS_MAX
+    assert 1 <= commands <= limits.BATCH_COMMANDS_MAX
     if len(payload) > PAYLOAD_BYTES_MAX:
         return None
     if replica.role is not Role.LEADER or replica.transferee is not None or is_busy(replica):
@@ -127,7 +127,7 @@ def is_near_commit(replica: Replica, match_index: Index) -> bool:
     log, config = replica.log, replica.config
     if match_index >= log.commit_index:
         return True
-    if log.commit_index - match_index > PROMOTION_LAG_MAX:
+    if log.commit_index - match_index > limits.PROMOTION_LAG_MAX:
         return False
     oldest, newest = log.entry_at(Index(match_index + 1)), log.entry_at(log.commit_index)
     if oldest is None or newest is None:

@@ -14,7 +14,7 @@ Running:
     simulation       one run: faults, recovery, convergence
     campaign         the command line, which runs many seeds
     knobs            the parameters of a run, drawn from its seed
-
+    small_limits     the internal limits that a seed lowers
 
 Packages:
 

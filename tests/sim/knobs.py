@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from resplock import levels
 from resplock.limits import CLOCK_DRIFT_PERCENT
 from tests.sim.environment.world import MS, S, World
+from tests.sim.small_limits import draw_small_limits
 
 FAULTS = {
     "kill": 6 * S,
@@ -136,6 +137,8 @@ class Knobs:
     requests_max: int = 400_000
     requests_per_light_user: int = 1_024
     ends_per_entry: int = 10_000
+    small_limits: dict[str, int] = field(default_factory=dict)
+    """Further limits to lower, by name (see `small_limits`)."""
 
     # clients
     clients: int = 8
@@ -232,10 +235,7 @@ class Knobs:
     """Whether a client grows a list past the size limits, which are scaled down (see `long_lists`)."""
 
     has_small_list_parts: bool = False
-    """Whether snapshots and digests split the long list into parts of four items.
-
-    This is never drawn: the compiled build inlines the part size, and a seed must run alike in both builds.
-    """
+    """Whether snapshots and digests split the long list into parts of four items."""
 
     has_failures: bool = False
     """Whether some commands raise an internal error (see `poison_commands`)."""
@@ -315,7 +315,7 @@ def draw(rng: random.Random) -> Knobs:
 
 
 def draw_all(world: World) -> Knobs:
-    """Draw all parameters for a seed, including the optional features."""
+    """Draw all parameters for a seed, including the optional features, but not `with_small_limits`."""
     knobs = draw_queues(world.rng("line"), draw(world.rng("knobs")))
     rng = world.rng("strings")
     if rng.random() < 0.5:
@@ -350,6 +350,16 @@ def draw_all(world: World) -> Knobs:
     knobs = draw_leader_priorities(world.rng("leader priorities"), knobs)
     knobs = draw_memory_limits(world.rng("memory limits"), draw_collection_workloads(world, knobs))
     return draw_script_floods(world.rng("has script floods"), knobs)
+
+
+def with_small_limits(world: World, knobs: Knobs) -> Knobs:
+    """Sometimes lower the limits that a run would not reach otherwise."""
+    lowered = draw_small_limits(world, has_deep_pipelines=knobs.has_script_floods)
+    if lowered and world.rng("full reply cache").random() < 0.25:
+        knobs = replace(knobs, requests_max=40, requests_per_light_user=3)
+    return replace(
+        knobs, small_limits=lowered, has_small_list_parts=knobs.has_long_list and bool(lowered)
+    )
 
 
 def draw_script_floods(rng: random.Random, knobs: Knobs) -> Knobs:

@@ -37,6 +37,7 @@ from tests.sim.environment.network import Network
 from tests.sim.environment.transfer import Transfers
 from tests.sim.environment.world import MS, S, Violation, World
 from tests.sim.knobs import Knobs
+from tests.sim.small_limits import locate
 from tests.sim.workloads import acl_users as users
 from tests.sim.workloads import (
     libraries,
@@ -474,6 +475,7 @@ def _override_limits(knobs: Knobs, world: World) -> Iterator[None]:
         (snapshot_transfer, "SNAPSHOT_CHUNK_BYTES_MAX", knobs.snapshot_chunk_bytes),
         *(SCALED_LIMITS if knobs.has_long_list else ()),
         *((SCALED_PART_SIZE,) if knobs.has_small_list_parts else ()),
+        *((*locate(name), value) for name, value in knobs.small_limits.items()),
     ]
     before = [(module, name, getattr(module, name)) for module, name, _ in wanted]
     try:
@@ -486,5 +488,7 @@ def _override_limits(knobs: Knobs, world: World) -> Iterator[None]:
 
 
 def simulate(seed: int, log: Callable[[str], None] | None = None) -> Report:
-    """Run one seed."""
-    return Simulation(seed, log).run()
+    """Run one seed as a campaign does. `Simulation(seed)` is the same run without `small_limits`."""
+    world = World(seed)
+    knobs = knobs_module.with_small_limits(world, knobs_module.draw_all(world))
+    return Simulation(seed, log, knobs).run()

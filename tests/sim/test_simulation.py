@@ -32,7 +32,7 @@ from tests.sim.mutants.mutation import (
     WORKERS,
 )
 from tests.sim.mutants.stale_disks import IMAGES
-from tests.sim.simulation import Report, Simulation, simulate
+from tests.sim.simulation import Report, Simulation
 from tests.sim.workloads.library_scripts import NAMES, is_success
 
 SLICE = (1, 2, 3, 4, 6, 7, 8, 10, 12, 70560)
@@ -43,7 +43,7 @@ of another one's lock."""
 @pytest.mark.fast
 @pytest.mark.parametrize("seed", SLICE)
 def test_seed_violates_no_invariant(seed: int) -> None:
-    report = simulate(seed)
+    report = Simulation(seed).run()
     assert report.violation == ""
     assert report.answered > 100, "clients were served"
     assert report.undecided == 0
@@ -51,28 +51,28 @@ def test_seed_violates_no_invariant(seed: int) -> None:
 
 def test_script_may_get_busy_after_backlog_of_scripts_that_fail_to_compile() -> None:
     """Below level 16, 61 scripts that need the newer dialect spend the step budget of one entry."""
-    assert simulate(466342179862).violation == ""
+    assert Simulation(466342179862).run().violation == ""
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_waiter_may_get_in_doubt_from_node_that_catches_up_through_tiny_window() -> None:
     """A wiped node gets 1,600 bytes per tick, and is still 1,000 log indexes behind after 30 seconds."""
-    assert simulate(229194464277).violation == ""
+    assert Simulation(229194464277).run().violation == ""
 
 
 def test_priority_waiter_may_join_cycle_that_grant_closed() -> None:
-    assert simulate(229194464311).violation == ""
+    assert Simulation(229194464311).run().violation == ""
 
 
 def test_overdue_timeouts_precede_script_that_never_reads_their_key() -> None:
-    assert simulate(948464850076).violation == ""
+    assert Simulation(948464850076).run().violation == ""
 
 
 @pytest.mark.timeout(300)
 def test_status_login_waits_until_users_include_refilled_log() -> None:
     """A node has lost a user change with its last entry, and gets the entry again between two polls."""
-    assert simulate(206699791992).violation == ""
+    assert Simulation(206699791992).run().violation == ""
 
 
 @pytest.mark.parametrize("seed", [506836882287, 88485862038], ids=["serving", "starting"])
@@ -108,20 +108,20 @@ def test_script_load_may_get_busy_after_backlog_of_scripts() -> None:
 
 @pytest.mark.slow
 def test_operator_trusts_diverged_node_that_is_left_as_only_voter() -> None:
-    assert simulate(121738618680).violation == ""
+    assert Simulation(121738618680).run().violation == ""
 
 
 @pytest.mark.slow
 def test_resync_follows_catch_up_of_slow_replica() -> None:
-    assert simulate(121738618893).violation == ""
+    assert Simulation(121738618893).run().violation == ""
 
 
 def test_busy_script_sets_no_key() -> None:
-    assert simulate(704216441781).violation == ""
+    assert Simulation(704216441781).run().violation == ""
 
 
 def test_overdue_expiry_precedes_multi_key_command_that_gets_oom() -> None:
-    assert simulate(123404188110).violation == ""
+    assert Simulation(123404188110).run().violation == ""
 
 
 def test_waiting_clients_cover_every_wait_outcome() -> None:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from msgspec.structs import astuple
 
+from resplock import limits
 from resplock.operations import (
     KEEP_TTL,
     AcquireOptions,
@@ -158,7 +159,11 @@ def watch(model: Model, names: tuple[LockName, ...]) -> Watched:
     """The numbers are the table's: the model asks for them, and knows what has changed since."""
     numbers = model.numbers[model.index]
     for name, number in zip(names, numbers, strict=True):
+        model.watched.pop((name, number), None)
         model.watched[name, number] = model.changes[name]
+        # The least recently watched keys are forgotten, which aborts their transactions.
+        kept = [*dict.fromkeys(each for each, _ in reversed(model.watched))][: limits.WATCHED_MAX]
+        model.watched = {each: seen for each, seen in model.watched.items() if each[0] in kept}
     return Watched(numbers)
 
 

@@ -28,7 +28,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import final
 
-from resplock.limits import ITEM_REPORT_INTERVAL_MS, ITEMS_PER_REPORT
+from resplock import limits
 from resplock.operations import ReportDeliveries
 
 
@@ -130,7 +130,7 @@ class ItemReports:
         Ticks run between turns, so the runtime has returned any item whose connection was closed.
         """
         if now_ms >= self._next_ms and self._sent:
-            self._next_ms = now_ms + ITEM_REPORT_INTERVAL_MS
+            self._next_ms = now_ms + limits.ITEM_REPORT_INTERVAL_MS
             self._reportable.update(self._sent)
             self._sent.clear()
 
@@ -153,7 +153,7 @@ class ItemReports:
 
 def _take_first(tickets: dict[int, None]) -> dict[int, None]:
     """Remove and return the first tickets, up to `ITEMS_PER_REPORT`."""
-    first = dict.fromkeys(islice(tickets, ITEMS_PER_REPORT))
+    first = dict.fromkeys(islice(tickets, limits.ITEMS_PER_REPORT))
     for ticket in first:
         del tickets[ticket]
     return first

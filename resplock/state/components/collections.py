@@ -460,7 +460,7 @@ class Collection:
             assert self.by_score == sorted(scored), "scores are out of order"
 
 
-_PART_BYTES: Final = 32 * 1024
+_PART_BYTES = 32 * 1024
 """The amount of a long list that a snapshot or a digest processes in one step."""
 _BULK_UNDO_DIVISOR: Final = 8
 """If an undo restores more than 1/8 of the elements, the size and order are recomputed from scratch."""

@@ -46,7 +46,7 @@ DIGEST_BYTES: Final = 7
 """The digest size. Seven bytes fit in an unboxed integer in the compiled build."""
 
 _encode = msgspec.msgpack.Encoder().encode
-_RECORDS_PER_STEP: Final = 256
+_RECORDS_PER_STEP = 256
 """The number of records to hash per step, about 0.5 ms of work."""
 
 

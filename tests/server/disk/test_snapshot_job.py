@@ -295,9 +295,12 @@ def test_longest_record_fits_into_a_chunk() -> None:
             copy_clients=(client,) * (limits.ONCLOSE_CLIENTS_PER_SHARED_HOLD - 1),
             reacquisitions=(Reacquisition(most, most, most, most),)
             * limits.REACQUISITIONS_PER_HOLD,
+            request_connection=most,
+            renewal_sequence=most,
         ),
         sender=b"s" * 3 * limits.SENDER_FIELD_BYTES_MAX,
     )
     lock = Lock((hold,) * limits.HOLDERS_PER_LOCK, most, Mode.SHARED)
     name = LockName(b"n" * limits.KEY_BYTES_MAX)
-    assert len(msgspec.msgpack.encode((name, lock))) < snapshot_files.CHUNK_BYTES_MAX - 100
+    others_bytes = 33 * 1024  # the records that can precede it in its chunk
+    assert len(msgspec.msgpack.encode((name, lock))) + others_bytes < snapshot_files.CHUNK_BYTES_MAX

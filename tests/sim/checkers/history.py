@@ -501,6 +501,7 @@ def kind_of(command: Operation | Query) -> Kind:
 def reply_of(result: Any) -> tuple[Any, ...]:
     """Convert a result to the checker's reply tuple: its type, then any owner and fencing token."""
     kind = "granted" if isinstance(result, Granted) else type(result).__name__.lower()
+    kind = kind.removesuffix("atholderlimit")  # `ModelChecker` verifies the reason
     if isinstance(result, Released):
         return kind, result.holds
     fields = [getattr(result, each, None) for each in ("owner", "holder", "current", "version")]

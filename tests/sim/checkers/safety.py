@@ -233,7 +233,11 @@ class SafetyChecker:
             raise Violation(f"I21: {process.id} continues with a partially modified state machine")
         found = process.node.recovery.checker.last
         if found is not None and not found.is_consistent and found.keys != (canary.NAME,):
-            raise Violation(f"I10: {process.id} found diverged replicas: {found}, {found.keys}")
+            # With a small `DIGEST_KEYS_BYTES_MAX`, the report omits the corrupted key, and must say so.
+            knobs = self._simulation.knobs
+            may_omit = "corrupt" in knobs.faults and "DIGEST_KEYS_BYTES_MAX" in knobs.small_limits
+            if found.keys or not (may_omit and found.has_more_keys):
+                raise Violation(f"I10: {process.id} found diverged replicas: {found}, {found.keys}")
         if core.has_stale_log or process.host.disk.awaits_catch_up:
             self._check_stale(process)
         if not self.has_intact_quorum and core.is_leader:

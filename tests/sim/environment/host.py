@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from resplock import __version__, levels
+from resplock import __version__, levels, limits
 from resplock.limits import HEARTBEATS_PER_ELECTION_TIMEOUT
 from resplock.node import Client, Node, NodeSettings
 from resplock.node.admin_requests import AdminRequest
@@ -22,6 +22,7 @@ from resplock.node.messages import NodeMessage
 from resplock.node.recovery import StateRebuild
 from resplock.node.turn import TurnDriver, TurnIO
 from resplock.operations import ClientId, LockEvent, Operation, PublishedMessage, Query
+from resplock.raft import config as raft_config
 from resplock.raft.config import RaftConfig
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Configuration, Entry, HardState, Member, SnapshotMeta
@@ -30,6 +31,7 @@ from resplock.raft.ready import Ready
 from resplock.state import snapshots
 from resplock.state.table import LockTable
 from resplock.types import Index, NodeId
+from tests.sim.checkers import sizes
 from tests.sim.checkers.linearizable import NEVER
 from tests.sim.checkers.observer import Observer
 from tests.sim.checkers.pending_replies import PendingReplies
@@ -234,6 +236,8 @@ class Process(TurnIO):
             previous_promise_ms=host.promise_ms,
             append_bytes_max=knobs.append_bytes_max,
             inflight_messages_max=knobs.inflight_messages_max,
+            inflight_bytes_max=limits.INFLIGHT_BYTES_MAX,
+            reads_pending_max=raft_config.READS_PENDING_MAX,
             tail_bytes_max=knobs.tail_bytes_max,
             committed_bytes_max=knobs.committed_bytes_max,
             uncommitted_bytes_max=knobs.uncommitted_bytes_max,
@@ -460,7 +464,7 @@ class Process(TurnIO):
         if node.core.last_index > last:
             safety.appended(self, last)
         if self.simulation.knobs.defers_syncs:
-            self.core.quorum_first = False  # the compiled build inlines `QUORUM_ONLY_CLIENTS_MAX`
+            self.core.quorum_first = False
         self._crash_point()
         self._complete_turn()
 
@@ -572,6 +576,7 @@ class Process(TurnIO):
         self._crash_point()
 
     def send_node_messages(self, messages: list[tuple[NodeId, NodeMessage]]) -> None:
+        sizes.check_messages(messages)
         for peer_id, message in messages:
             self.simulation.safety.coverage[type(message).__name__] += 1
             self.simulation.network.send_node(self, peer_id, message)
@@ -640,6 +645,7 @@ class Process(TurnIO):
                 raise Violation(f"a query or dry run on {self.id} raised {error!r}") from error
         self.simulation.logins.check_node(self)
         for client, results in replies:
+            sizes.check_results(results)
             if client is not None:
                 self.pending_replies.check_reply(client, results)
                 client.deliver(results)

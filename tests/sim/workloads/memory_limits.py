@@ -315,8 +315,10 @@ class MemoryLimitScenario:
                     f"I45: writes still get {self._probe_results[-1:]} in a drained cluster"
                 )
             process = max(self._simulation.processes(), key=lambda each: each.core.is_leader)
-            process.call(process.node.submit, self, probe)
-            self._world.run(self._world.now + S)
+            depth = min(len(probe), limits.FORWARDED_COMMANDS_MAX)
+            for start in range(0, len(probe), depth):
+                process.call(process.node.submit, self, probe[start : start + depth])
+                self._world.run(self._world.now + S * depth // len(probe))
 
     def check_final_state(self) -> None:
         """Check the logged limits against the voters' settings, and the -OOM replies against the log."""

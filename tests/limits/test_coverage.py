@@ -1,0 +1,64 @@
+"""Some test reaches each size and count in `resplock.limits`, and the relations between them hold."""
+
+from __future__ import annotations
+
+import ast
+import re
+import tomllib
+from pathlib import Path
+
+from resplock import limits
+from tests.limits.probes import PROBES
+from tests.limits.relations import violated_relations
+from tests.limits.sources import KINDS, PACKAGE, ROOT, defined_in, nodes_of
+from tests.sim.knobs import Knobs
+from tests.sim.small_limits import PIPELINE_DEPTH, SMALLEST, locate
+
+ACCOUNTS = tomllib.loads(Path(__file__).with_name("accounts.toml").read_text())
+NOT_A_SIZE = re.compile(r"_(S|MS|US)(_|$)|_DEFAULT$|_STEPS?$")
+"""Matches the names of durations, defaults and step costs."""
+
+
+def test_no_limit_is_unaccounted_for() -> None:
+    defined = {*defined_in(*KINDS)}
+    listed = {name for section in ACCOUNTS.values() for name in section}
+    assert listed <= defined
+    missing = {
+        name for name in defined - {*listed, *PROBES, *SMALLEST} if not NOT_A_SIZE.search(name)
+    }
+    assert not missing, "add each to probes.py, tests/sim/small_limits.py or accounts.toml"
+
+
+def test_accounts_refer_to_existing_tests() -> None:
+    assert {*ACCOUNTS["knobs"].values()} <= {*vars(Knobs())}
+    for name, file in ACCOUNTS["files"].items():
+        assert re.search(rf"\b{name}\b", (ROOT / "tests" / file).read_text()), name
+
+
+def test_real_and_smallest_limits_satisfy_relations() -> None:
+    assert violated_relations({}) == []
+    assert violated_relations({"PIPELINE_DEPTH_MAX": PIPELINE_DEPTH} | SMALLEST) == []
+
+
+def test_relations_reject_entry_without_room_for_origins() -> None:
+    assert violated_relations({"FORWARDED_COMMANDS_MAX": limits.BATCH_COMMANDS_MAX})
+
+
+def test_compiled_build_inlines_no_simulated_limit() -> None:
+    for name in SMALLEST:
+        module, constant = locate(name)
+        assert SMALLEST[name] < getattr(module, constant)
+        for each in [getattr(limits, kind) for kind in KINDS] if module is limits else [module]:
+            assert constant not in each.__annotations__, f"{name} must not be Final"
+
+
+def test_no_module_copies_simulated_limit() -> None:
+    importers = {
+        path.relative_to(PACKAGE).as_posix()
+        for package in ("node", "raft", "state")
+        for path in (PACKAGE / package).rglob("*.py")
+        for node in nodes_of(path)
+        if isinstance(node, ast.alias) and node.name in SMALLEST
+    }
+    # `checkers.sizes` replaces these schemas, and the simulator overrides these defaults.
+    assert importers == {"node/messages.py", "raft/config.py"}
