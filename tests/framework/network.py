@@ -10,6 +10,7 @@ and root; `skip_reason` reports what is missing. Deleting the namespaces removes
 
 from __future__ import annotations
 
+import ctypes
 import fcntl
 import os
 import shutil
@@ -141,6 +142,12 @@ class Network:
     def enter(self, id: str) -> Sequence[str]:
         """Return the command prefix that runs a process in a node's network, but with the host's /etc."""
         return ("nsenter", f"--net=/run/netns/{self._namespace(id)}")
+
+    def move_thread_to(self, id: str) -> None:
+        """Move the calling thread, and the threads that it starts later, into a node's network."""
+        with Path("/run/netns", self._namespace(id)).open() as namespace:
+            if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0):
+                raise OSError(ctypes.get_errno(), f"cannot enter the network namespace of {id}")
 
     @property
     def _prefix(self) -> str:

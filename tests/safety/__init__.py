@@ -10,6 +10,7 @@ explains how to read the result.
     workloads       its clients for waiting, lock types, retries, stale reads, expiry and redis-py's lock
     disks           file systems that can lose power
     clocks          wall clocks that can jump, with a workaround for libfaketime in faketime_site/
+    peer_proxy      resets and delays single peer connections; move_port frees the peer port for it
     mutants         real servers with a bug, which the campaign must detect
     redis_nodes     the control: a Redis primary, two replicas and three Sentinels
     checking        passes a history to the checkers, within their limits

@@ -7,7 +7,13 @@ from collections.abc import Collection, Iterator
 from typing import Literal, NamedTuple
 
 PARTITIONS = ("isolate", "cut")
-_LABELS = {"power": "power off", "clock": "shift clock of"}
+CONNECTION_FAULTS = ("reset", "delay")
+_LABELS = {
+    "power": "power off",
+    "clock": "shift clock of",
+    "reset": "reset connections of",
+    "delay": "delay connections of",
+}
 
 
 class Fault(NamedTuple):
@@ -15,10 +21,11 @@ class Fault(NamedTuple):
 
     `isolate` drops all packets between the target and the other nodes, and `cut` only those between the
     target and one other node. Clients reach all nodes during both. `power` kills the target and discards its
-    unsynced writes. `clock` moves its wall clock forward, then to another offset, and finally back.
+    unsynced writes. `clock` moves its wall clock forward, then to another offset, and finally back. `reset`
+    and `delay` hit one peer connection of the target after another; see `peer_proxy`.
     """
 
-    action: Literal["kill", "pause", "isolate", "cut", "power", "clock"]
+    action: Literal["kill", "pause", "isolate", "cut", "power", "clock", "reset", "delay"]
     target: Literal["leader", "follower", "all"]
     duration_s: float = 4.0
     until: Literal["", "failover", "compaction"] = ""
@@ -48,12 +55,15 @@ alone is not enough, because a running leader steps down about when its successo
 POWER_OFF_ALL = Fault("power", "all", 0.3)
 LAGGING_FOLLOWER = Fault("kill", "follower", 0.3, "compaction", Fault("clock", "leader", 1.0))
 """The follower then needs a snapshot."""
+DELAY_CONNECTIONS = Fault("delay", "leader", 8.0)
 
 FAULTS = (
     Fault("isolate", "leader"),
     DEPOSE_LEADER,
     POWER_OFF_ALL,
     LAGGING_FOLLOWER,
+    DELAY_CONNECTIONS,
+    Fault("reset", "all"),
     Fault("kill", "leader"),
     Fault("pause", "leader"),
     Fault("kill", "all"),
@@ -67,7 +77,7 @@ FAULTS = (
     Fault("power", "leader"),
     Fault("kill", "follower"),
 )
-"""The first rounds use this order, so that even a run of one round detects every mutant."""
+"""The first rounds use this order, so that a run of two rounds detects every mutant."""
 FAULTS_PER_ROUND = 4
 """Few, because each fault leaves unanswered commands, which slow down the checkers' search."""
 DURATIONS_S = (0.3, 5.0)
@@ -86,11 +96,14 @@ class Plan(NamedTuple):
         return {part.action for each in self.faults for part in each.parts}
 
     def for_control(self) -> Plan:
-        """Return the plan with kills instead of power losses, and without clock faults.
+        """Return the plan with kills instead of power losses, and without clock or connection faults.
 
         Redis expires keys by the wall clock, and the control is about its replication.
         """
-        faults = (_kill_instead_of_power_loss(each).without(["clock"]) for each in self.faults)
+        faults = (
+            _kill_instead_of_power_loss(each).without(["clock", *CONNECTION_FAULTS])
+            for each in self.faults
+        )
         return self._replace(faults=tuple(filter(None, faults)))
 
 

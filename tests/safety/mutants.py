@@ -8,6 +8,7 @@ from resplock.raft import replication
 from resplock.server import clocks
 from resplock.server.disk.rocks import Rocks
 from resplock.server.disk.vote_and_mark import MarkFile
+from resplock.server.peers.links import Link, Session
 from resplock.state.components.reply_cache import ReplyCache
 from resplock.state.store import Store
 from tests.framework.mutation import Registry
@@ -76,3 +77,17 @@ def expiry_by_wall_clock() -> None:
 def retry_executed_twice() -> None:
     """The reply to a REQUEST is not cached."""
     _replace(ReplyCache, "add", lambda *_, **__: None)
+
+
+@mutant
+def late_peer_frames() -> None:
+    """A node reads each session until its connections close, even if the peer has moved on to another."""
+    end = Session.end
+
+    def end_and_keep_reading(session: Session, reason: str) -> None:
+        if reason == "the peer reconnected":
+            session.streams = {}
+        end(session, reason)
+
+    _replace(Session, "end", end_and_keep_reading)
+    _replace(Link, "start_receiving", lambda link, session: True)

@@ -55,7 +55,7 @@ workload, no clock faults, and kills instead of power losses. Unless two faults 
 when the system has recovered, so the time axes differ. A gap in the lines means that no command completed.
 The latencies come from a test harness on a shared machine, and are not a benchmark.</p>
 <p class=legend><span class=median>median latency</span> <span class=max>maximum latency</span>
-<span class=kill>kill -9</span> <span class=pause>pause</span> <span class=isolate>partition</span>
+<span class=kill>kill -9</span> <span class=pause>pause</span> <span class=isolate>network fault</span>
 <span class=power>power loss</span> <span class=clock>clock jump</span>
 <span class=twice>lock granted twice</span></p>
 {rounds}

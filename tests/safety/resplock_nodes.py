@@ -18,6 +18,8 @@ from tests.framework.waiting import eventually
 from tests.framework.wire import ErrorReply
 from tests.safety import clocks, mutants, workloads
 from tests.safety.disks import Disk
+from tests.safety.faults import CONNECTION_FAULTS
+from tests.safety.peer_proxy import PeerProxies
 from tests.safety.rounds import NODE_IDS, RECOVERY_DEADLINE_S
 
 SNAPSHOT_ENTRIES = 2_000
@@ -29,7 +31,7 @@ _WITHOUT_FORK_SERVER = ("env",)
 
 
 class ResplockNodes:
-    """Implements `rounds.System`. Only rounds with those faults use loop devices and libfaketime."""
+    """Implements `rounds.System`. Only rounds with those faults use loop devices, libfaketime and proxies."""
 
     def __init__(
         self, directory: Path, network: Network | None, actions: Collection[str], mutant: str = ""
@@ -40,17 +42,17 @@ class ResplockNodes:
         self._clocks = {
             id: clocks.WallClock(directory / id) for id in NODE_IDS if "clock" in actions
         }
-        through = {
-            id: (
-                *(network.through[id] if network else _WITHOUT_FORK_SERVER),
-                *(self._clocks[id].through if self._clocks else ()),
+        hosts = network.hosts if network else None
+        self._cluster = Cluster(directory, len(NODE_IDS), *options, hosts=hosts)
+        self.nodes = list(self._cluster)
+        self._proxies = PeerProxies(network)
+        for node in self.nodes:
+            node.through = (
+                *(network.through[node.id] if network else _WITHOUT_FORK_SERVER),
+                *(self._clocks[node.id].through if self._clocks else ()),
+                *(self._proxies.add(node) if set(actions) & set(CONNECTION_FAULTS) else ()),
                 *(with_patches(mutants.MUTANTS[mutant].patch) if mutant else ()),
             )
-            for id in NODE_IDS
-        }
-        hosts = network.hosts if network else None
-        self._cluster = Cluster(directory, len(NODE_IDS), *options, hosts=hosts, through=through)
-        self.nodes = list(self._cluster)
         self._disks = {node.id: Disk(node.data_dir) for node in self.nodes if "power" in actions}
         self._mutant = mutant
         self._pids: set[int] = set()
@@ -80,6 +82,9 @@ class ResplockNodes:
 
     def shift_clock(self, node: ClusterNode, offset_s: float) -> None:
         self._clocks[node.id].shift(offset_s)
+
+    def disturb_connection(self, action: str, nodes: list[ClusterNode], rng: random.Random) -> bool:
+        return self._proxies.disturb(action, [node.id for node in nodes], rng)
 
     def compact_log(self) -> None:
         """The leader keeps recent entries in memory, and on disk those after its previous snapshot."""
@@ -130,6 +135,7 @@ class ResplockNodes:
 
     def discard(self) -> None:
         with ExitStack() as stack:
+            stack.callback(self._proxies.close)
             for disk in self._disks.values():
                 stack.callback(disk.unmount)
             self._cluster.discard()

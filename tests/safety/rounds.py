@@ -6,6 +6,7 @@ same memory however long it is.
 
 from __future__ import annotations
 
+import math
 import random
 import shutil
 import statistics
@@ -15,14 +16,16 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
 
 from tests.framework.histories.cluster_load import ClusterLoad
 from tests.framework.histories.history import Command, History, State, Violation
 from tests.framework.network import Network
+from tests.framework.waiting import eventually
 from tests.safety import checking, disks, history_files
-from tests.safety.faults import PARTITIONS, Fault, Plan
+from tests.safety.faults import CONNECTION_FAULTS, PARTITIONS, Fault, Plan
 from tests.safety.results import LATENCY_INTERVAL_S, FaultSpan, Latency, Round, SystemResult
 
 NODE_IDS = ("n1", "n2", "n3")
@@ -30,6 +33,7 @@ RECOVERY_DEADLINE_S = 90.0
 """How long a system may take to recover once a fault has ended, on a busy machine."""
 QUIET_S = 1.0
 """How long the clients run before, between and after the faults."""
+CONNECTION_FAULT_INTERVAL_S = 0.4
 CLOCK_OFFSETS_S = (2, 60, 3600, 30 * 86_400)
 
 
@@ -49,6 +53,9 @@ class System(Protocol):
 
     def shift_clock(self, node: Any, offset_s: float) -> None:
         """Set the offset of a node's wall clock. Only called if the round's actions include `clock`."""
+
+    def disturb_connection(self, action: str, nodes: list[Any], rng: random.Random) -> bool:
+        """Apply one of `CONNECTION_FAULTS` to a peer connection. Return False if there is none."""
 
     def compact_log(self) -> None:
         """Make the leader drop its log, so that a follower that is down needs a snapshot."""
@@ -190,7 +197,7 @@ class _Injector:
         since = time.monotonic()
         if fault.action in PARTITIONS and fault.overlap and fault.overlap.action == "pause":
             self._partition_unnoticed(fault.action, nodes, self._roles[fault.overlap.target])
-        else:
+        elif fault.action not in CONNECTION_FAULTS:
             self._inject(fault.action, nodes)
         if fault.overlap:
             yield from self.run(fault.overlap, overlaps=True)
@@ -198,10 +205,20 @@ class _Injector:
             self._load.wait_for_grant(RECOVERY_DEADLINE_S)
         elif fault.until == "compaction":
             self._system.compact_log()
-        self._load.run_for(fault.duration_s)
+        if fault.action in CONNECTION_FAULTS:
+            self._disturb_connections(fault, nodes)
+        else:
+            self._load.run_for(fault.duration_s)
         ids = ", ".join(node.id for node in nodes)
         yield FaultSpan(fault.action, fault.name, ids, since, time.monotonic(), overlaps)
         self._undo(fault.action, nodes)
+
+    def _disturb_connections(self, fault: Fault, nodes: list[Any]) -> None:
+        """Reset or delay one connection after another. Each of these faults ends by itself."""
+        disturb = partial(self._system.disturb_connection, fault.action, nodes, self._rng)
+        for _ in range(math.ceil(fault.duration_s / CONNECTION_FAULT_INTERVAL_S)):
+            eventually(disturb, "a peer connection", deadline_s=RECOVERY_DEADLINE_S)
+            self._load.run_for(CONNECTION_FAULT_INTERVAL_S)
 
     def _partition_unnoticed(self, action: str, nodes: list[Any], stay_paused: list[Any]) -> None:
         """Partition while all nodes are paused. On a busy machine, that takes an election timeout."""
@@ -236,7 +253,7 @@ class _Injector:
         elif action == "pause":
             for node in nodes:
                 node.resume()
-        else:
+        elif action not in CONNECTION_FAULTS:
             self._system.restart(nodes)
 
 

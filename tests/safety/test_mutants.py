@@ -1,7 +1,7 @@
 """The campaign detects real servers with a bug, and accepts the correct server under the same faults.
 
-Each mutant meets the one fault that exposes it. In `make test-checkers`, each also has to fail the shortest
-run of the command line.
+Each mutant meets the one fault that exposes it. In `make test-checkers`, those of the first round also have
+to fail the shortest run of the command line.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import subprocess
 import sys
 from contextlib import ExitStack
 from functools import partial
+from itertools import islice
 from pathlib import Path
 
 import pytest
@@ -25,7 +26,7 @@ from tests.safety.rounds import NODE_IDS, RoundRunner
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(600)]
 
-FIRST_ROUND = next(faults.plans(seed=1))
+FIRST_ROUND, SECOND_ROUND = islice(faults.plans(seed=1), 2)
 ANY_FAULT = Fault("pause", "follower", 12.0)
 NOT_LINEARIZABLE = "checker: the history of {} is not linearizable"
 LOST_WRITES = "lost acknowledged writes|not linearizable"
@@ -37,6 +38,7 @@ EXPOSED_BY: dict[str, tuple[Fault, str]] = {
     "early_expiry": (ANY_FAULT, NOT_LINEARIZABLE.format(".+")),
     "expiry_by_wall_clock": (faults.LAGGING_FOLLOWER, NOT_LINEARIZABLE.format(".+")),
     "retry_executed_twice": (ANY_FAULT, "executed twice|history of retries is not"),
+    "late_peer_frames": (faults.DELAY_CONNECTIONS, NOT_LINEARIZABLE.format(".+")),
 }
 """For each mutant, the fault that it needs, and a pattern for the violation."""
 SKIP_REASONS = {
@@ -67,7 +69,7 @@ def run_round(plan: Plan, mutant: str, output: Path) -> Round:
 @pytest.mark.parametrize("mutant", MUTANTS)
 def test_round_with_mutant_has_violation(mutant: str, tmp_path: Path) -> None:
     fault, pattern = EXPOSED_BY[mutant]
-    assert fault in (ANY_FAULT, *FIRST_ROUND.faults)
+    assert fault in (ANY_FAULT, *FIRST_ROUND.faults, *SECOND_ROUND.faults)
     round = run_round(FIRST_ROUND._replace(faults=(fault,)), mutant, tmp_path)
     assert re.search(pattern, "\n".join(round.check.violations)), round.error
 
@@ -85,8 +87,18 @@ def test_first_round_on_correct_server_passes_and_covers_every_workload(tmp_path
     assert list(tmp_path.rglob(disks.IMAGE_NAME)) == []
 
 
+def test_connection_faults_on_correct_server_pass(tmp_path: Path) -> None:
+    """With a partition in the round, the proxies run in the nodes' network namespaces."""
+    plan = SECOND_ROUND._replace(faults=(*SECOND_ROUND.faults[:2], faults.DEPOSE_LEADER))
+    round = run_round(plan, "", tmp_path)
+    assert verdict.outcome(round) == "linearizable", round.error or round.check
+    assert [each.action for each in round.faults[:2]] == ["delay", "reset"]
+
+
 @pytest.mark.checkers
-@pytest.mark.parametrize("mutant", MUTANTS)
+@pytest.mark.parametrize(
+    "mutant", [it for it in MUTANTS if EXPOSED_BY[it][0] not in SECOND_ROUND.faults]
+)
 def test_shortest_campaign_with_mutant_exits_with_status_1(mutant: str, tmp_path: Path) -> None:
     require_faults(FIRST_ROUND._replace(faults=EXPOSED_BY[mutant][:1]))
     options = f"--mutant={mutant}", "--minutes=0.01", f"--output={tmp_path}"

@@ -23,7 +23,7 @@ from tests.safety.rounds import RoundRunner
 
 
 def first_plans(seed: int, unavailable: Sequence[str] = ()) -> list[faults.Plan]:
-    return list(islice(faults.plans(seed, unavailable), 12))
+    return list(islice(faults.plans(seed, unavailable), len(faults.FAULTS)))
 
 
 def test_fault_plans_depend_only_on_seed() -> None:
@@ -32,7 +32,7 @@ def test_fault_plans_depend_only_on_seed() -> None:
 
 def test_plans_draw_each_fault_equally_often() -> None:
     drawn = [each._replace(duration_s=0) for plan in first_plans(1) for each in plan.faults]
-    assert list(Counter(drawn).values()) == [3] * len(faults.FAULTS)
+    assert list(Counter(drawn).values()) == [faults.FAULTS_PER_ROUND] * len(faults.FAULTS)
 
 
 @pytest.mark.parametrize(
@@ -40,15 +40,18 @@ def test_plans_draw_each_fault_equally_often() -> None:
 )
 def test_plans_omit_only_unavailable_actions(unavailable: list[str]) -> None:
     plans = first_plans(1, unavailable)
-    actions = {"kill", "pause", "isolate", "cut", "power", "clock"} - set(unavailable)
+    actions = {"kill", "pause", "isolate", "cut", "power", "clock", "reset", "delay"} - set(
+        unavailable
+    )
     assert set().union(*(each.actions for each in plans)) == actions
     assert any(each.overlap for plan in plans for each in plan.faults)
     assert any(each.until == "compaction" for each in plans[0].faults)
 
 
 def test_control_plan_has_kills_for_power_losses_and_no_clock_faults() -> None:
+    assert first_plans(1)[1].for_control().actions == {"kill", "pause"}
     control = first_plans(1)[2].for_control()
-    assert [[part.name for part in each.parts] for each in control.faults[:2]] == [
+    assert [[part.name for part in each.parts] for each in control.faults[2:]] == [
         ["isolate follower", "kill leader"],
         ["kill leader"],
     ]

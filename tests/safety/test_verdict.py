@@ -84,7 +84,7 @@ class TestVerdict:
             "asynchronous replication.",
             "Redis with asynchronous replication (7.2.0, Sentinel)",
             "With WAIT 1 after each write",
-            "0.5.0 (Git checkout, compiled): 0 of 1 round had a violation (21 faults, 1,200 completed",
+            "0.5.0 (Git checkout, compiled): 0 of 1 round had a violation (23 faults, 1,200 completed",
             "porcupine accepted 28 and the built-in checker 27",
             "50 seeds from 1: no violation",
             "long/1 was granted to a at 2.100 s with no TTL, and to b at 5.000 s",
