@@ -226,6 +226,7 @@ fuzz: $(DEV_READY)
 sim: $(DEV_READY) $(COMPILED)
 	$(BIN)/python -m tests.sim --seeds 200 $(ARGS)
 	$(if $(ARGS),,$(BIN)/python -m tests.sim.python_client --seeds 100)
+	$(if $(ARGS),,$(BIN)/python -m tests.sim.pipelines --seeds 100)
 
 sim-client: $(DEV_READY)
 	$(BIN)/python -m tests.sim.python_client $(or $(ARGS),--sweep)

@@ -23,5 +23,6 @@ Packages:
     checkers         the invariants, the reference model and the linearizability checker
     mutants          bugs that the checkers must detect
     joining          a separate, lighter simulator for cluster formation, --auto-join and restores
+    pipelines        the real peer links and ASYNCWAIT pipelines on these nodes, under connection faults
     python_client    the real Python client on these nodes, checked by what it tells its applications
 """

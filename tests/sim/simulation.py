@@ -90,6 +90,8 @@ class Report:
 class Simulation:
     """The cluster, clients, faults and checkers of one run."""
 
+    network_type = Network
+
     def __init__(
         self,
         seed: int,
@@ -101,7 +103,7 @@ class Simulation:
         self.rng: random.Random = self.world.rng("simulation")
         self.history = History(first_keys(self.knobs.keys), has_queues=self.knobs.has_queues)
         self.resources: dict[LockName, Resource] = {key: Resource() for key in self.history.keys}
-        self.network = Network(self.world, self.knobs)
+        self.network = self.network_type(self.world, self.knobs)
         self.servers: dict[str, Host] = {}
         """Every server that ever existed, by UUID."""
         self.connections: dict[ClientId, Connection] = {}

@@ -1,0 +1,204 @@
+"""Run the simulator with the server's own links, under faults of single peer connections."""
+
+from __future__ import annotations
+
+import argparse
+import secrets
+import sys
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+
+import pytest
+from structlog.testing import capture_logs
+
+from resplock import limits
+from resplock.operations import AclSetUser, User
+from resplock.server import clocks
+from resplock.server.clients import turn_budget
+from resplock.state.table import LockTable
+from tests.sim import knobs as knobs_module
+from tests.sim.checkers.entry import AppliedEntry
+from tests.sim.checkers.linearizable import NEVER
+from tests.sim.checkers.safety import SafetyChecker
+from tests.sim.environment.host import Process
+from tests.sim.environment.world import MS, S, Violation, World, exponential_delay
+from tests.sim.knobs import Knobs
+from tests.sim.mutants.mutation import ACL_USERS, STRINGS, WORKERS
+from tests.sim.pipelines.clients import PipelineClient
+from tests.sim.pipelines.links import TcpNetwork
+from tests.sim.pipelines.mutants import MUTANTS
+from tests.sim.pipelines.tcp import Endpoint
+from tests.sim.python_client.frontend import Frontend
+from tests.sim.simulation import Report, Simulation
+
+_FAULTS = ("kill", "power", "pause", "partition", "one-way", "sever", "transfer", "election")
+_FAULTY = 4 * S
+_RECOVERY_MAX = 5 * S
+"""Together, the two are less than `limits.FORWARD_TIMEOUT_MS`, which would hide a stall."""
+_MAIN_WORKLOADS_EVERY = 8
+
+
+class LinkSimulation(Simulation):
+    """The main simulator's workloads and checks, on real links."""
+
+    network_type = TcpNetwork
+    network: TcpNetwork
+
+    def run(self, until_us: int = NEVER) -> Report:
+        with pytest.MonkeyPatch.context() as patch, capture_logs():
+            patch.setattr(clocks, "clock_gettime_ns", lambda _: (S + self.world.now) * 1000)
+            patch.setattr(turn_budget, "monotonic", lambda: 1 + self.world.now / S)
+            # Otherwise, the links would spend most of a run backing off.
+            patch.setattr(
+                limits,
+                "PEER_BACKOFF_MS_MAX",
+                self.rng.choice((40, 40, 40, limits.PEER_BACKOFF_MS_MAX)),
+            )
+            try:
+                return super().run(until_us)
+            finally:
+                for host in self.hosts():
+                    host.kill()  # ends the tasks of its links
+
+    def _start(self) -> None:
+        super()._start()
+        self.safety.fault_free_since = NEVER
+        self.network.slow_handshakes = self.rng.choice((0.0, 0.2, 0.5))
+        self.network.disturbed_messages = self.rng.choice((0.02, 0.1, 0.2))
+        self._repeat(self.network.disturb_connection, self.rng.choice((100, 1000)) * MS)
+
+    def _repeat(self, action: Callable[[], None], mean_us: int) -> None:
+        if not self.faults.is_stopped:
+            action()
+            self.world.after(exponential_delay(self.rng, mean_us), self._repeat, action, mean_us)
+
+
+class _ReplicaChecker(SafetyChecker):
+    """Keeps the checks of Raft and of the replicas. The clients' own checks replace the reference model."""
+
+    def _apply_first(self, process: Process, table: LockTable, entry: AppliedEntry) -> None:
+        self.applied_first = entry.first
+
+
+class PipelineSimulation(LinkSimulation):
+    """Pipelining clients on the server's own connection layer, while another user's rules change."""
+
+    def __init__(self, seed: int, log: Callable[[str], None] | None, knobs: Knobs) -> None:
+        super().__init__(seed, log, knobs)
+        self.safety = _ReplicaChecker(self)
+        self._frontends: dict[Process, Frontend] = {}
+        self._pipeline_clients: dict[PipelineClient, Process] = {}
+
+    def _start(self) -> None:
+        super()._start()
+        # With few clients, no other traffic reveals a loss.
+        for _ in range(self.rng.choice((2, 6))):
+            self.start_client()
+        if self.rng.random() < 0.5:
+            self._repeat(self._change_user, 60 * MS)
+
+    def start_client(self) -> None:
+        """Connect a new client to a random node, unless the faults have stopped."""
+        if self.faults.is_stopped:
+            return
+        process = self.rng.choice(self.hosts()).process
+        if process is None:
+            self.world.after(50 * MS, self.start_client)
+            return
+        if process not in self._frontends:
+            self._frontends[process] = Frontend(process)
+        client = PipelineClient(self, f"c{len(self._pipeline_clients)}@{process.id}")
+        self._pipeline_clients[client] = process
+        soon = partial(self.world.after, 0)
+        connection = self._frontends[process].connect()
+        server_end = Endpoint(self.network, process.id, connection, partial(soon, process.call))
+        Endpoint(self.network, client.name, client, soon).connect(server_end)
+
+    def _change_user(self) -> None:
+        for process in self.processes():
+            if process.core.is_leader:
+                user = process.node.table.users.get(b"other")
+                change = AclSetUser(User(b"other"), user.changed_at if user else 0)
+                process.call(process.node.submit, None, [change])
+
+    def process_ended(self, process: Process, power: bool) -> None:
+        super().process_ended(process, power)
+        for client, its_process in self._pipeline_clients.items():
+            if its_process is process:
+                client.transport.close()
+
+    def _finish(self) -> None:
+        self._heal()
+        self._expect_none(self._unfinished, _RECOVERY_MAX, "H13: pipelines are stalled")
+        self._expect_none(self._attached, 3 * _RECOVERY_MAX, "H9: closed connections keep locks")
+
+    def _unfinished(self) -> list[object]:
+        return [client.calls for client in self._pipeline_clients if client.calls]
+
+    def _attached(self) -> list[object]:
+        return [it for each in self.processes() for it in each.node.table.attached_incarnations()]
+
+    def _expect_none(self, find: Callable[[], list[object]], limit_us: int, problem: str) -> None:
+        for _ in range(limit_us // (250 * MS)):
+            self.world.run(self.world.now + 250 * MS)
+            if not find():
+                return
+        raise Violation(f"{problem} in a healed cluster: {find()}")
+
+
+def simulate(
+    seed: int, mutant: str | None = None, log: Callable[[str], None] | None = None
+) -> Report:
+    """Run one seed."""
+    world = World(seed)
+    drawn, rng = knobs_module.draw(world.rng("knobs")), world.rng("pipelines")
+    has_main_workloads = seed % _MAIN_WORKLOADS_EVERY == 0
+    workloads = rng.choice((ACL_USERS, STRINGS, WORKERS)) if has_main_workloads else {"clients": 0}
+    knobs = replace(
+        Knobs(**workloads),
+        faults=dict.fromkeys(rng.sample(_FAULTS, rng.choice((0, 0, 1, 3))), 1500 * MS),
+        faulty=_FAULTY,
+        delay=rng.choice((300, 2 * MS, 10 * MS)),
+        jitter=drawn.jitter,
+        sync=drawn.sync,
+        lease=drawn.lease,
+        snapshot_entries=drawn.snapshot_entries,
+        tail_bytes_max=drawn.tail_bytes_max,
+    )
+    with pytest.MonkeyPatch.context() as patch:
+        if mutant is not None:
+            MUTANTS[mutant].patch(patch)
+        return (LinkSimulation if has_main_workloads else PipelineSimulation)(
+            seed, log, knobs
+        ).run()
+
+
+def main() -> None:
+    """Run the command line. Exit with status 1 if a run failed."""
+    parser = argparse.ArgumentParser(prog="python -m tests.sim.pipelines", description=__doc__)
+    parser.add_argument("seed", nargs="?", type=int, help="replay this seed and print its trace")
+    parser.add_argument("--seeds", type=int, default=100, help="the number of seeds (default: 100)")
+    parser.add_argument("--start", type=int, help="the first seed (default: a random one)")
+    parser.add_argument("--mutant", choices=MUTANTS, metavar="NAME", help="run with this mutant")
+    options = parser.parse_args()
+    if options.seed is not None:
+        sys.exit(bool(simulate(options.seed, options.mutant, _say).violation))
+    start = secrets.randbelow(10**12) if options.start is None else options.start
+    _say(f"to repeat this campaign: --start {start} --seeds {options.seeds}")
+    failed, coverage = 0, Counter[str]()
+    for seed in range(start, start + options.seeds):
+        report = simulate(seed, options.mutant)
+        coverage += report.coverage
+        if report.violation:
+            failed += 1
+            _say(f"seed {seed}: {report.violation}")
+    _say(", ".join(f"{count} {event}" for event, count in sorted(coverage.items())))
+    _say(f"{failed} of {options.seeds} seeds failed")
+    sys.exit(failed > 0)
+
+
+def _say(line: str) -> None:
+    sys.stdout.write(f"{line}\n")
+    sys.stdout.flush()

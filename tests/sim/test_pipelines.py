@@ -1,0 +1,36 @@
+"""Pipelines keep their order on the server's own links and connections, and each control does not."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from tests.sim.pipelines.mutants import MUTANTS
+from tests.sim.pipelines.scenario import simulate
+
+pytestmark = pytest.mark.timeout(300)
+
+
+def test_seeds_pass_under_connection_faults() -> None:
+    coverage = Counter[str]()
+    for seed in range(1, 9):
+        report = simulate(seed)
+        assert report.violation == "", seed
+        coverage += report.coverage
+    assert {"wait", "script", "UNBLOCKED", "AclOutdated", "the peer reconnected"} <= coverage.keys()
+
+
+def test_run_is_deterministic() -> None:
+    assert simulate(1).digest == simulate(1).digest
+
+
+@pytest.mark.parametrize("name", MUTANTS)
+def test_control_is_detected(name: str) -> None:
+    """Other seeds are tried too, because any change to the code can shift the recorded one."""
+    mutant = MUTANTS[name]
+    for seed in (mutant.seed, *range(1, 150)):
+        if simulate(seed, name).violation.startswith(f"{mutant.rule}:"):
+            assert simulate(seed).violation == ""
+            return
+    pytest.fail(f"not detected: {mutant.patch.__doc__}")
