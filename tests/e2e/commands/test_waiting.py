@@ -538,6 +538,18 @@ def pushed(wire: Wire, owner: str) -> Any:
     return reply
 
 
+def test_pipelined_script_sees_earlier_async_wait(cluster: Cluster) -> None:
+    for node in cluster:
+        key = f"ordered/{node.id}"
+        wire = async_wire(node)
+        waiting, push = wire.pipeline(
+            ("LOCK.ACQUIRE", key, "a", *WAIT),
+            ("EVAL_RO", "return redis.call('GET', KEYS[1])", 1, key),
+        )
+        assert (waiting, wire.receive()) == ("WAITING", b"a")
+        assert by_field(push[3])["status"] == b"granted"
+
+
 def test_async_waits_share_a_connection_and_resume_on_another_node(cluster: Cluster) -> None:
     leader, follower = cluster.leader(), cluster.followers()[0]
     take(leader, "async", "a")

@@ -11,10 +11,11 @@ from resplock.server.peers.handshake import ConnectionKind
 from resplock.server.peers.links import Session
 from tests.server.peers.nodes import Node, eventually, nodes, on_uvloop
 from tests.server.peers.test_peers import both_sessions
+from tests.server.peers.test_tls import node
 
 
-def texts(node: Node) -> list[str]:
-    return [text for *_, text in node.events_of("node")]
+def texts(receiver: Node) -> list[str]:
+    return [text for *_, text in receiver.events_of("node")]
 
 
 async def connect(sender: Node, receiver: Node) -> tuple[Session, Session]:
@@ -33,9 +34,10 @@ async def send_until_received(sender: Node, receiver: Node, text: str) -> None:
 
 
 @pytest.mark.parametrize("was_heard", [True, False])
+@pytest.mark.parametrize("tls", ["no", "yes"])
 @on_uvloop
-async def test_frames_of_abandoned_session_are_dropped(was_heard: bool) -> None:
-    async with nodes("n1", "n2", acquainted=False) as (sender, receiver):
+async def test_frames_of_abandoned_session_are_dropped(was_heard: bool, tls: str) -> None:
+    async with nodes(node("n1", tls), node("n2", tls), acquainted=False) as (sender, receiver):
         stalled, spare = await connect(sender, receiver)
         if was_heard:
             await send_until_received(sender, receiver, "first")
