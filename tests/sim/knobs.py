@@ -223,7 +223,11 @@ class Knobs:
     release_copies: float = 0.0
     """The share of releases that have a REQUEST, and also arrive later. Needs RELEASE_0_7 from the start."""
     has_lock_steps: bool = False
-    """Whether transactions contain LOCK commands."""
+    """Whether transactions of string commands contain LOCK commands."""
+    lock_transactions: float = 0.0
+    """The share of client actions that are transactions of LOCK commands (see `lock_transactions`)."""
+    reused_ids: float = 0.0
+    """The share of acquires with a REQUEST whose ID the client also uses for another command."""
 
     pioneers: int = 0
     """The number of clients that use new commands during a rolling upgrade (see `pioneers`)."""
@@ -349,6 +353,7 @@ def draw_all(world: World) -> Knobs:
     knobs = draw_restores(world, knobs)
     knobs = draw_leader_priorities(world.rng("leader priorities"), knobs)
     knobs = draw_memory_limits(world.rng("memory limits"), draw_collection_workloads(world, knobs))
+    knobs = draw_lock_transactions(world.rng("has lock transactions"), knobs)
     return draw_script_floods(world.rng("has script floods"), knobs)
 
 
@@ -359,6 +364,18 @@ def with_small_limits(world: World, knobs: Knobs) -> Knobs:
         knobs = replace(knobs, requests_max=40, requests_per_light_user=3)
     return replace(
         knobs, small_limits=lowered, has_small_list_parts=knobs.has_long_list and bool(lowered)
+    )
+
+
+def draw_lock_transactions(rng: random.Random, knobs: Knobs) -> Knobs:
+    """Sometimes add transactions of LOCK commands, and reused IDs, if all servers run the newest release.
+
+    The reference model does not know whether a release's reply fits under a memory limit.
+    """
+    if rng.random() < 0.6 or knobs.oldest_level < levels.NEWEST or knobs.memory_limits:
+        return knobs
+    return replace(
+        knobs, lock_transactions=rng.choice((0.1, 0.3)), reused_ids=rng.choice((0.0, 0.2))
     )
 
 

@@ -401,7 +401,8 @@ class Model:
             self.unqueue(place, self.rejection(place, timed_out=True), b"timeout")
 
     def run(self, operation: Operation) -> Answer:
-        if not isinstance(operation, Eval | Exec):  # these settle each key when they access it
+        # These settle each key when they access it. The copy of a release accesses none.
+        if not isinstance(operation, Eval | Exec | Release):
             self.settle(*keys_read_by(operation))
         match operation:
             case Acquire() | AcquireAll():
@@ -1080,6 +1081,7 @@ class Model:
         return outcome
 
     def release(self, operation: Release) -> Answer:
+        self.settle(operation.name)
         hold = self.hold_for(operation)
         if not isinstance(hold, ModelHold):
             return self.release_spent(operation) or hold

@@ -65,6 +65,8 @@ from tests.sim.workloads.acquire_options import names_of, options_of
 Holds: TypeAlias = dict[LockName, tuple[bytes | int, ...]]
 TAG = b"op"
 """The metadata key under which an acquire carries its call number, which identifies it in the log."""
+UNISSUED_TOKEN = 1 << 52
+"""A fencing token that no hold has."""
 
 
 @dataclass(eq=False, slots=True)
@@ -80,6 +82,8 @@ class Call:
     result: Result | None = None
     is_abandoned: bool = False
     """Whether the client deliberately disconnected while the call was waiting."""
+    first_step: int | None = None
+    """In a transaction of LOCK commands, the call number of its first step, which is tagged."""
 
     @property
     def is_rejected(self) -> bool:
@@ -287,6 +291,8 @@ class History:
             match call.command, call.result:
                 case Renew(name=name, owner=owner), _ if not (call.is_answered or call.is_rejected):
                     unsure.add((name, owner))
+                case KeepAlive(owner=owner, ttl_ms=ttl_ms), _ if ttl_ms > 0:
+                    unsure.update((name, owner) for name in self.keys)
             match call.command, call.result:
                 case ((Acquire(request=b"") | AcquireAll(request=b"")), Granted(version, ttl_ms)):
                     for name in names_of(call.command):
@@ -397,6 +403,9 @@ class History:
             tag = tag_of(call.command)
             if call.is_rejected:
                 continue
+            witness = tag if call.first_step is None else call.first_step
+            if not call.is_answered and witness is not None and witness not in self.outcomes:
+                continue  # no copy has reached the log
             if call.is_answered or tag is None or sent[tag] > 1:
                 yield call
             elif tag in self.outcomes:
@@ -425,7 +434,9 @@ def steps_of(call: Call, keys: list[LockName]) -> list[tuple[LockName, Step]]:
     returned = call.returned if answered else NEVER
     common: dict[str, Any] = {"invoked": call.invoked, "returned": returned, "call": call.number}
     if call.previous is not None and answered and call.previous.is_answered:
-        common["after"] = call.previous.number
+        # The search may leave out a release with REQUEST, so no step can wait for it.
+        if not (isinstance(call.previous.command, Release) and call.previous.command.request):
+            common["after"] = call.previous.number
     match command:
         case Acquire() | AcquireAll():
             if answered and not _describes_hold(command, result):
@@ -435,6 +446,8 @@ def steps_of(call: Call, keys: list[LockName]) -> list[tuple[LockName, Step]]:
             return [(name, Step("acquire", **common)) for name in names_of(command)]
         case Renew() if not answered:
             return []  # no later reply reveals whether it took effect
+        case Release(version=version) if version == UNISSUED_TOKEN:
+            return []
         case Release(request=request) if request:
             # A copy gets the first reply without taking effect, so it is like a release without a reply.
             common |= {"returned": NEVER, "owner": command.owner, "version": command.version}

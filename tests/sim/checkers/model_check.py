@@ -43,6 +43,7 @@ from tests.sim.checkers.reply_checks import (
 )
 from tests.sim.environment.world import Violation
 from tests.sim.workloads.acquire_options import options_of
+from tests.sim.workloads.lock_transactions import without_transactions
 from tests.sim.workloads.strings import SCRIPTS
 from tests.state.model import Model, Others, settled_first
 from tests.state.twin import by_lock, expected_records, numbers_of, plain, records
@@ -71,10 +72,11 @@ class ModelChecker:
     def check_entry(self, entry: AppliedEntry, table: LockTable) -> None:
         """Apply the entry to the model, and raise Violation if any result differs."""
         self._check_disconnect_order(entry)
-        self._expiries.check_entry(entry, table)
-        self._releases.check_entry(entry, table)
-        self._cancellations.check_entry(entry)
-        self._ties.check_entry(entry, table)
+        commands = without_transactions(entry)
+        self._expiries.check_entry(commands, table)
+        self._releases.check_entry(commands, table)
+        self._cancellations.check_entry(commands)
+        self._ties.check_entry(commands, table)
         check_transaction_isolation(entry, table)
         model, operations = self.model, entry.operations
         model.level = table.feature_level

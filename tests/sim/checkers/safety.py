@@ -60,6 +60,7 @@ from tests.sim.knobs import Knobs
 from tests.sim.workloads.acl_users import SETS
 from tests.sim.workloads.acquire_options import options_of
 from tests.sim.workloads.library_scripts import HASHES, SORTED_SETS, is_library_key
+from tests.sim.workloads.lock_transactions import without_transactions
 from tests.sim.workloads.long_lists import LONG_LIST, LongListChecker
 from tests.sim.workloads.poison_commands import InjectedError, is_poison_key
 from tests.sim.workloads.queue_workers import KEYS, items_of
@@ -532,7 +533,7 @@ class SafetyChecker:
             scenario.check_entry(entry, table)
         self._simulation.rules.check_entry(entry, appended, table)
         entry = self._without_elements(entry, table)
-        self._attribution.check(entry, table)
+        self._attribution.check(without_transactions(entry), table)
         knobs = self._simulation.knobs
         self.locks.compares_replies = knobs.requests_max < Knobs.requests_max
         if self.locks.compares_replies or knobs.on_close:  # evictions and ties depend on senders
@@ -542,7 +543,7 @@ class SafetyChecker:
         self._world.trace.update(_encoder.encode((entry.ended, entry.events)))
         self._check_timestamp(stamp_ms, appended)
         self._check_time(table)
-        self._record_history(entry, appended)
+        self._record_history(without_transactions(entry), appended)
         self.check_no_leaks()
 
     def _caller_of(self, operation: Operation) -> bytes:
@@ -602,12 +603,10 @@ class SafetyChecker:
             for tag in {tag_of(command) for command in place.commands} - {None}:
                 history.promoted[tag].append(Granted(version, 0))
         self._record_grants(entry)
-        for number, (operation, outcome) in enumerate(
-            zip(entry.operations, entry.outcomes, strict=True)
-        ):
+        for operation, outcome in zip(entry.operations, entry.outcomes, strict=True):
             tag = tag_of(operation)
             if isinstance(outcome, Blocked):
-                self._blocked[entry.first + number] = tag
+                self._blocked[outcome.ticket] = tag
             elif tag is not None:
                 history.outcomes[tag].append(outcome)
                 history.applied.setdefault(tag, now)

@@ -9,11 +9,13 @@ from resplock.state.locks import acquire, grants, releases, ties
 from resplock.state.store import Store
 from resplock.state.table import LockTable
 from tests.sim.environment.world import S
-from tests.sim.mutants.mutation import QUEUES, Patch, edit_source, mutant_with
+from tests.sim.mutants.mutation import QUEUES, Patch, edit_source, force_legacy_rule, mutant_with
 from tests.sim.workloads.acquire_options import options_of
 
 LATE_COPIES = QUEUES | {"late_copies": 0.5, "requests": 0.8, "on_close": 0.8}
 MIXED_OPTIONS = LATE_COPIES | {"on_close": 0.5, "keys": 1, "clients": 3, "kinds": ("shared",)}
+TRANSACTIONS = QUEUES | {"lock_transactions": 0.5, "keys": 8, "clients": 4, "kinds": ("exclusive",)}
+REUSED_IDS = QUEUES | {"reused_ids": 0.8, "requests": 0.9, "cancels": 0.5}
 FULL_CACHE = QUEUES | {"requests": 0.9, "requests_max": 40, "requests_per_light_user": 3}
 
 
@@ -52,6 +54,56 @@ def former_connection_stays_open(patch: Patch) -> None:
 def abandoned_request_ties_untied_hold(patch: Patch) -> None:
     """I65: the disconnect of a late request's connection ends a hold that never asked for ONCLOSE."""
     patch.setattr(ties, "_is_relied_on_elsewhere", lambda hold, sender: False)
+
+
+@mutant_with(**MIXED_OPTIONS | {"lock_transactions": 0.5, "on_close": 0.3})
+def renewal_hides_other_connection(patch: Patch) -> None:
+    """I65: a connection that has renewed a hold can tie it, although another one relies on it."""
+    force_legacy_rule(patch, "forgets_other_connections", is_set=True)
+
+
+@mutant_with(**TRANSACTIONS)
+def keepalive_ignores_sequence(patch: Patch) -> None:
+    """I68: a late LOCK.KEEPALIVE undoes an extension."""
+    call = "self.set_ttl(name, left, hold, operation.ttl_ms"
+    latest = "hold.terms and hold.terms.renewal_sequence and hold.terms.renewal_sequence + 1"
+    edit_source(patch, LockTable._keep_alive_one, call, f"{call}, ({latest}) or 0")
+
+
+@mutant_with(**TRANSACTIONS)
+def superseded_renewal_lowers_stored_ttl(patch: Patch) -> None:
+    """I68: after a late renewal, the renewals without TTL are too short."""
+    edit_source(patch, LockTable.set_ttl, "longer_time(ttl_ms, hold.ttl_ms)", "left_ms")
+
+
+@mutant_with(**TRANSACTIONS)
+def abandoned_request_lowers_stored_ttl(patch: Patch) -> None:
+    """I68: after a late acquire, the renewals without TTL are too short."""
+    force_legacy_rule(patch, "request_shortens_stored_ttl", is_set=True)
+
+
+@mutant_with(**TRANSACTIONS)
+def cancellation_ignores_order_in_transaction(patch: Patch) -> None:
+    """I51: an earlier step of the same transaction inherits a canceled reentrant acquisition."""
+    force_legacy_rule(patch, "reacquisitions_are_unordered", is_set=True)
+
+
+@mutant_with(**REUSED_IDS)
+def command_takes_id_of_waiter(patch: Patch) -> None:
+    """I69: another command's reply is cached under the ID of a waiter, whose grant is then not."""
+    force_legacy_rule(patch, "queued_request_can_be_reused", is_set=True)
+
+
+@mutant_with(**REUSED_IDS | {"cancels": 0.0, "keys": 8, "clients": 4})
+def grant_is_replayed_in_another_mode(patch: Patch) -> None:
+    """I69: an exclusive acquire is told of the shared grant that has the same ID."""
+    force_legacy_rule(patch, "repeated_request_ignores_mode", is_set=True)
+
+
+@mutant_with(**REUSED_IDS)
+def cancellation_replaces_reply_to_release(patch: Patch) -> None:
+    """I69: after a cancellation with its ID, the copies of a release get an error."""
+    force_legacy_rule(patch, "cancellation_overwrites_release", is_set=True)
 
 
 @mutant_with(**MIXED_OPTIONS)

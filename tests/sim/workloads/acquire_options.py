@@ -18,6 +18,7 @@ from resplock.operations import (
     AcquireOptions,
     BlockingPop,
     ClientId,
+    Exec,
     ExtendedOptions,
     Operation,
     Query,
@@ -33,7 +34,13 @@ _DEFAULT_OPTIONS = AcquireOptions()
 
 
 def options_of(command: Operation | Query) -> AcquireOptions:
-    """Return the options of an acquire, their equivalent for a blocking pop, or else the defaults."""
+    """Return the options of an acquire, their equivalent for a blocking pop, or else the defaults.
+
+    A transaction has those of its first step that names the connection.
+    """
+    if isinstance(command, Exec):
+        tied = (each for each in map(options_of, command.steps) if each.client is not None)
+        return next(tied, _DEFAULT_OPTIONS)
     if isinstance(command, BlockingPop):
         return AcquireOptions(wait_ms=max(command.wait_ms, 1), client=command.client)
     return getattr(command, "options", None) or _DEFAULT_OPTIONS
@@ -124,6 +131,14 @@ class OptionChooser:
             reentrant=False,
         )
         return AcquireAll(tuple(names), plain.owner, plain.ttl_ms, plain.request, (), options)
+
+    def transaction_step(self, plain: Acquire) -> Acquire | AcquireAll:
+        """Return an acquire that does not wait. Half of those of one exclusive lock are reentrant."""
+        command = self.acquire(plain, may_wait=False)
+        if isinstance(command, AcquireAll) or not is_exclusive(command):
+            return command
+        options = replace(options_of(command), reentrant=self._rng.random() < 0.5)
+        return acquire_operation(plain, options)
 
     def reacquire(self, plain: Acquire, previous: AcquireOptions) -> Acquire:
         """Return an acquire of a lock that is already held, usually with the `previous` options."""

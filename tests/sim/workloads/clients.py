@@ -27,6 +27,7 @@ from resplock.operations import (
     Cancel,
     CheckFencingToken,
     DbSize,
+    Exec,
     GetBackoff,
     GetLock,
     GetStats,
@@ -45,7 +46,7 @@ from resplock.operations import (
 )
 from resplock.types import LockName, lock_name
 from tests.sim.checkers.attribution import sender_of
-from tests.sim.checkers.history import Call, tag_of
+from tests.sim.checkers.history import UNISSUED_TOKEN, Call, tag_of
 from tests.sim.checkers.linearizable import NEVER
 from tests.sim.environment.world import MS, Violation, exponential_delay
 from tests.sim.workloads.acquire_options import (
@@ -57,6 +58,7 @@ from tests.sim.workloads.acquire_options import (
     waits,
     with_client_id,
 )
+from tests.sim.workloads.lock_transactions import choose_steps, is_lock_transaction, results_of
 from tests.sim.workloads.strings import StringWorkload
 
 if TYPE_CHECKING:
@@ -262,6 +264,8 @@ class Client:
         self._tries_rng: random.Random = self.world.rng(f"tries/{number}")
         self._cancel_rng: random.Random = self.world.rng(f"cancels/{number}")
         self._copy_rng: random.Random = self.world.rng(f"late copies/{number}")
+        self._transaction_rng: random.Random = self.world.rng(f"transactions/{number}")
+        self._reuse_rng: random.Random = self.world.rng(f"reused IDs/{number}")
         self._think_time = knobs.clients * 1_000_000 // knobs.operations_per_s
         self._vanishes = knobs.vanishes
         self.is_watcher = number % 4 == 3
@@ -297,7 +301,8 @@ class Client:
         if connection is None:
             self._schedule_next(0.3)
             return
-        self._send(connection, self._choose())
+        steps = self._choose_transaction()
+        self._send(connection, steps or self._choose(), is_transaction=bool(steps))
 
     def _restart(self) -> None:
         """Simulate a client restart, which forgets all holds."""
@@ -331,7 +336,13 @@ class Client:
             return self.rng.choice(leaders)  # may be a deposed leader
         return self.rng.choice(processes)
 
-    def _send(self, connection: Connection, commands: Sequence[Operation | Query]) -> None:
+    def _send(
+        self,
+        connection: Connection,
+        commands: Sequence[Operation | Query],
+        *,
+        is_transaction: bool = False,
+    ) -> None:
         previous: Call | None = None
         for command in commands:
             sent = with_client_id(self.history.tagged(command), connection.id)
@@ -341,7 +352,13 @@ class Client:
         self._turn += 1
         patience = self.timeout + wait_us(commands[0])
         self.world.after(patience, self._on_timeout, self._turn)
-        connection.send(self._waiting.copy())
+        if is_transaction:  # the history has only its steps
+            for call in self._waiting:
+                call.first_step = self._waiting[0].number
+            transaction = Exec(tuple(call.command for call in self._waiting))
+            connection.send([Call(-1, self.number, transaction, self.world.now)])
+        else:
+            connection.send(self._waiting.copy())
         if waits(commands[0]) and self._queue_rng.random() < self.simulation.knobs.disturbs:
             delay = int(self._queue_rng.random() * 1.2 * wait_us(commands[0])) + 1
             self.world.after(delay, self._interrupt_wait, self._turn)
@@ -352,8 +369,23 @@ class Client:
             if self._copy_rng.random() < self.simulation.knobs.late_copies:
                 delay = exponential_delay(self._copy_rng, self._copy_rng.choice(_CANCEL_DELAYS))
                 self.world.after(delay, self._send_late_copy, commands[0])
+            if self._reuse_rng.random() < self.simulation.knobs.reused_ids:
+                delay = exponential_delay(self._reuse_rng, self._reuse_rng.choice(_CANCEL_DELAYS))
+                self.world.after(delay, self._reuse_id, commands[0])
 
     # --- choosing commands ------------------------------------------------------------------------
+
+    def _choose_transaction(self) -> list[Operation]:
+        """Return the steps of a transaction of LOCK commands, or usually none."""
+        rng, options = self._transaction_rng, self._option_chooser
+        if (
+            options is None
+            or self.is_watcher
+            or rng.random() >= self.simulation.knobs.lock_transactions
+        ):
+            return []
+        name = rng.choice([*sorted(self.holds), rng.choice(self.keys)])
+        return choose_steps(rng, options, name, self.owner, self._next_request)
 
     def _choose(self) -> Sequence[Operation | Query]:
         rng = self.rng
@@ -453,6 +485,9 @@ class Client:
     def answered(self, answers: list[tuple[Call, Result]]) -> None:
         """Record the replies, and schedule the next command once all have arrived."""
         now = self.world.now
+        match answers:
+            case [(call, result)] if is_lock_transaction(call.command):
+                answers = list(zip(self._waiting, results_of(call.command, result), strict=True))
         for call, result in answers:
             call.returned, call.result = now, result
             self._waiting.remove(call)
@@ -549,6 +584,21 @@ class Client:
         if not self.is_stopped:
             request = command.request if self._copy_rng.random() < 0.7 else self._next_request()
             self._send_side_command(replace(command, request=request, metadata=()))
+
+    def _reuse_id(self, command: Acquire | AcquireAll) -> None:
+        """Send a release that matches no hold, or an acquire in another mode, with an acquire's ID."""
+        if self.is_stopped:
+            return
+        name, request = names_of(command)[0], command.request
+        if (
+            self._reuse_rng.random() < 0.5
+            or name not in self.holds
+            or isinstance(command, AcquireAll)
+        ):
+            self._send_side_command(Release(name, self.owner, UNISSUED_TOKEN, request))
+        else:
+            options = AcquireOptions(shared=is_exclusive(command))
+            self._send_side_command(Acquire(name, self.owner, _TRY_TTL_MS, request, (), options))
 
     def _abandon_wait(self) -> None:
         for call in self._waiting:
