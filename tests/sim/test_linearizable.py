@@ -338,3 +338,14 @@ def test_transitions_do_not_mutate_state() -> None:
         reply = ("nil",) if kind == "get" else (1,) if kind == "check" else None
         rule(state, Step(kind, 0, 1, A, 3, reply=reply))
         assert state == State((Hold(A, 3),), 3)
+
+
+@pytest.mark.parametrize(("returned", "is_explained"), [(3, False), (NEVER, True)])
+def test_optional_step_takes_no_effect_after_its_return(returned: int, is_explained: bool) -> None:
+    steps = [
+        Step("acquire", 0, 1, b"a", reply=("granted", 1)),
+        Step("release", 2, returned, b"a"),
+        Step("get", 4, 5, reply=("info", b"a", 1)),
+        Step("get", 6, 7, reply=("nil",)),
+    ]
+    assert is_linearizable(steps) is is_explained

@@ -388,9 +388,10 @@ class History:
                 continue
             if call.is_rejected or call.result == Cancelled(0):
                 continue
+            returned = call.returned if call.is_answered else NEVER
             for name in requested[cancel.owner, cancel.request]:
                 if (cancel.owner, name) in reentered:
-                    yield name, Step("release", call.invoked, NEVER, owner=cancel.owner)
+                    yield name, Step("release", call.invoked, returned, owner=cancel.owner)
 
     def _calls_with_log_outcomes(self) -> Iterator[Call]:
         """Yield the calls that may have taken effect.
@@ -450,7 +451,7 @@ def steps_of(call: Call, keys: list[LockName]) -> list[tuple[LockName, Step]]:
             return []
         case Release(request=request) if request:
             # A copy gets the first reply without taking effect, so it is like a release without a reply.
-            common |= {"returned": NEVER, "owner": command.owner, "version": command.version}
+            common |= {"owner": command.owner, "version": command.version}
             return [(command.name, Step("release", reply=None, **common))]
         case Release() | Renew() | Break():
             reply = reply_of(result) if answered else None

@@ -4,8 +4,10 @@ The algorithm is from Wing and Gong, "Testing and verifying concurrent objects" 
 visited states. A history is a set of steps, each with an invocation time and a return time. It is
 linearizable if the steps have an order that respects real time, and in which every reply matches the model.
 
-A step without a reply may take effect at any time after its invocation, or never, so it is valid in any state
-and may be left out. A hold whose grant no client saw has fencing token 0 (`UNSEEN`) until a reply reveals it.
+A step without a reply may take effect at any time between its invocation and its return time (usually
+`NEVER`), or not at all, so it is valid in any state and may be left out.
+
+A hold whose grant no client saw has fencing token 0 (`UNSEEN`) until a reply reveals it.
 
 The model combines Jepsen's lock models: owner-aware and fenced, reentrant, shared, and semaphore. Grants to
 waiters ("promote") and expirations ("expire") are separate steps, taken from the log. Without a log, each
@@ -567,12 +569,14 @@ class _Search:
         """Return the earliest return time of the remaining certain steps, and the steps invoked by then."""
         earliest, heads = NEVER, []
         first = (~done & (done + 1)).bit_length() - 1
+        last = (done & self.all).bit_length() - 1
+        now = self.steps[last].invoked if last >= 0 else 0
         for initial, end in ((first, self.certain), (self.certain, len(self.steps))):
             for at in range(initial, end):
                 step = self.steps[at]
                 if step.invoked > earliest:
                     break
-                if not done >> at & 1:
+                if not done >> at & 1 and (at < self.certain or step.returned >= now):
                     heads.append(at)
                     if at < self.certain and step.returned < earliest:
                         earliest = step.returned
