@@ -64,6 +64,16 @@ def test_late_abandoned_request_does_not_tie_untied_lock(cluster: Cluster, live:
     assert owner_of(cluster.leader(), "untied") == b"a"
 
 
+def test_renewal_does_not_let_connection_tie_lock_of_another(cluster: Cluster, live: Wire) -> None:
+    assert live.map("LOCK.ACQUIRE", "renewed", "a", "TTL", 0)["status"] == b"granted"
+    with cluster.followers()[0].wire() as wire:
+        wire.map("LOCK.RENEW", "renewed", "a")
+        for key in ("renewed", "renewed/marker"):
+            assert wire.map("LOCK.ACQUIRE", key, "a", *TIED, "REQUEST", key)["status"] == b"granted"
+    eventually(lambda: owner_of(cluster.leader(), "renewed/marker") is None)
+    assert live.map("LOCK.ACQUIRE", "renewed", "b")["status"] == b"held"
+
+
 def test_connection_ties_its_own_untied_lock(cluster: Cluster, live: Wire) -> None:
     with cluster.followers()[0].wire() as wire:
         for options in (("TTL", 0), (*TIED, "REQUEST", "own"), ("TTL", 0)):
