@@ -19,6 +19,7 @@ from tests.sim import campaign
 from tests.sim.checkers.elements import script_reply
 from tests.sim.environment.world import MS, S, World
 from tests.sim.knobs import FAULTS, Knobs, draw, draw_all
+from tests.sim.mutants.late_requests import MIXED_OPTIONS
 from tests.sim.mutants.leader_priority import CRASH_LOOP
 from tests.sim.mutants.long_lists import LONG_LISTS
 from tests.sim.mutants.memory_limits import MEMORY
@@ -163,6 +164,19 @@ def test_string_clients_cover_key_and_script_operations() -> None:
     assert wanted - set(met) == set()
     assert met["SetString"] > 200
     assert met["Eval"] > 80
+
+
+def test_lock_transactions_cover_every_step_and_rollback() -> None:
+    world = MIXED_OPTIONS | {"lock_transactions": 0.5, "faulty": 5 * S, "healed": 5 * S}
+    simulation = Simulation(
+        1, knobs=Knobs(**world, small_limits={"ONCLOSE_CLIENTS_PER_SHARED_HOLD": 1})
+    )
+    report = simulation.run()
+    assert (report.violation, report.undecided) == ("", 0)
+    steps = [call for call in simulation.history.calls if call.first_step is not None]
+    wanted = {"Granted", "Held", "Renewed", "KeepAliveResult", "Released", "Cancelled"}
+    assert wanted <= {type(call.result).__name__ for call in steps}
+    assert any("discarded" in str(call.result) for call in steps)
 
 
 def test_long_list_survives_an_upgrade_and_restarts() -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from binascii import crc32
 from collections import Counter
 from collections.abc import Sequence
+from copy import deepcopy
 from dataclasses import dataclass, field, replace
 
 from msgspec import structs
@@ -345,6 +346,16 @@ class Model:
     def serve_deferred(self) -> None:
         names, self.deferred = self.deferred, None
         self.serve(names or ())
+
+    def is_rolled_back(self, transaction: Exec) -> bool:
+        """Return whether a step would tie a hold to too many connections, which discards the transaction."""
+        asked = [each for step in transaction.steps if (each := getattr(step, "options", None))]
+        if not any(
+            has_too_many(hold.clients(), hold.mode, each) for hold in self.holds for each in asked
+        ):
+            return False  # this spares the copy
+        trial = deepcopy(self)
+        return any(isinstance(trial.run_step(step), Busy) for step in transaction.steps)
 
     def run_step(self, step: Operation) -> Answer:
         """Run one command of a transaction. Before release 0.7, a LOCK command served waiters."""

@@ -167,11 +167,13 @@ def watch(model: Model, names: tuple[LockName, ...]) -> Watched:
     return Watched(numbers)
 
 
-def execute(model: Model, operation: Exec) -> ExecResult:
+def execute(model: Model, operation: Exec) -> ExecResult | Rejected:
     for each in operation.watched:
         model.settle(each[0])
         if model.watched.get(each) != model.changes[each[0]]:
             return ExecResult(None)
+    if model.is_rolled_back(operation):
+        return Rejected("")
     return ExecResult(tuple([model.run_step(step) for step in operation.steps]))
 
 

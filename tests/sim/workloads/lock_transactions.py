@@ -16,11 +16,13 @@ from resplock.operations import (
     KEEP_TTL,
     Acquire,
     AcquireAll,
+    Busy,
     Cancel,
     Exec,
     ExecResult,
     KeepAlive,
     Operation,
+    Rejected,
     Release,
     Renew,
 )
@@ -69,6 +71,8 @@ def results_of(transaction: Exec, result: Any) -> list[Any]:
     """Return the result of each step. If the transaction has failed as a whole, they share its result."""
     if isinstance(result, ExecResult):
         return list(result.results)
+    if isinstance(result, Rejected):  # it was rolled back, so no step had an effect
+        result = Busy(result.text)
     return [result] * len(transaction.steps)
 
 
