@@ -102,6 +102,7 @@ def test_multiply_add_is_not_fused_even_with_full_optimization(clone: Path) -> N
     assert run(clone, imports + "print(trial.remainder(1.0, 10.0, 0.1))").stdout == "0.0\n"
 
 
+@pytest.mark.slow
 def test_mypyc_warning_fails_compilation(clone: Path) -> None:
     """Also on the second run, when mypyc itself is silent."""
     (clone / "resplock" / "trial.py").write_text(
@@ -135,6 +136,7 @@ def compile_release(clone: Path, training: str) -> subprocess.CompletedProcess[s
     return run(clone, COMPILE_RELEASE)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_release_build_is_compiled_and_not_instrumented(clone: Path) -> None:
     compiling = compile_release(clone, TRAINING)
@@ -147,6 +149,7 @@ def test_release_build_is_compiled_and_not_instrumented(clone: Path) -> None:
     assert not [module for module in modules if b".gcda" in module.read_bytes()]
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(
     ("training", "error"), [("raise SystemExit(2)", "training load"), ("", "no profile")]

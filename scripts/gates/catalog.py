@@ -57,6 +57,12 @@ RELEASE = (
         ("sim",),
         reads_docs=False,
     ),
+    Gate(
+        "pipeline-seeds",
+        f"make test-tools && {_PYTHON} tests.sim.pipelines --seeds 100 --start {{seed}}",
+        ("sim",),
+        reads_docs=False,
+    ),
     Gate("slow", "make test-slow"),
     Gate("conformance", "make conformance", ("conformance",)),
     Gate("old-clients", "make test-old-clients"),

@@ -8,6 +8,8 @@ import pytest
 
 from bench.memory import KINDS, measure_in_subprocess
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 @pytest.mark.parametrize("kind", KINDS)

@@ -27,10 +27,12 @@ def test_multi_lock_survives_late_commands_after_lost_grant(tmp_path: Path) -> N
     )
 
 
+@pytest.mark.slow
 def test_onclose_client_survives_every_fault() -> None:
     matrix.expect_no_failure(onclose.CLIENT, "cycle", "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", ["late_release_frees_next_multi_lock", "late_request_ties_lock_to_closed_connection"]
 )

@@ -35,6 +35,7 @@ async def test_overview_shows_node_status_and_counters(observer: Observer) -> No
     assert observer.samples.after(0)[0].commands == {"n1": 12}
 
 
+@pytest.mark.standard
 async def test_observer_stops_even_if_client_swallows_cancellation(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

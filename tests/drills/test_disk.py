@@ -7,6 +7,7 @@ import shutil
 import tempfile
 from pathlib import Path
 
+import pytest
 from msgspec.structs import replace
 
 from resplock.server.disk.records import ENTRIES_END, ENTRIES_START, entry_key
@@ -31,6 +32,7 @@ from tests.server.disk.tools import (
 SIZE_BYTES = 128 << 20
 
 
+@pytest.mark.drills
 def test_flooded_cluster_keeps_locks_and_survives_full_disks(tmp_path: Path) -> None:
     with small_disk_cluster(tmp_path, SIZE_BYTES, "tmpfs") as cluster:
         cluster.flood("large values")

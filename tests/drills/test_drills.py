@@ -1,4 +1,4 @@
-"""A short drill for every run of the tests, and the checks that all drills rely on."""
+"""A short operator drill, and the checks that all drills rely on."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from tests.drills.programs import Resource
 from tests.drills.site import Site, step
 
 
+@pytest.mark.drills
 def test_password_rotation_causes_no_client_errors(site: Site, rng: random.Random) -> None:
     with site.load(rng) as load:
         site.type("n1", step("users.md", "ACL SETUSER shipping '>a-new-password'"))

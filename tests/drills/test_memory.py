@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.drills.memory import call, capped_cluster
 from tests.framework.waiting import eventually
+
+pytestmark = pytest.mark.drills
 
 CAP_BYTES = 1 << 30
 """Generous, so that the result does not depend on the Python version or on the number of cores."""

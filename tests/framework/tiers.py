@@ -14,6 +14,7 @@ from __future__ import annotations
 import argparse
 import os
 import re
+from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
@@ -55,6 +56,14 @@ _UNIT_TEST_DIRECTORIES = (
 _REDIS_FIXTURES = {"redis", "real_redis", "redis_with_keys", "oracle"}
 _MARKER = re.compile(rf"\bmark\.({'|'.join(TIERS)})\b")
 _DESELECTED = pytest.StashKey[set]()
+
+
+def sampled(values: Iterable[object], *, every: int, others: pytest.MarkDecorator) -> list[object]:
+    """Return one parameter's cases. One in `every`, from the first, keeps the test's tier."""
+    return [
+        pytest.param(value, marks=others if index % every else ())
+        for index, value in enumerate(values)
+    ]
 
 
 def parse_tiers(text: str) -> frozenset[str]:

@@ -19,6 +19,7 @@ def test_server_history_matches_client_journals(make_cluster: MakeCluster) -> No
     campaign.assert_coverage()
 
 
+@pytest.mark.slow
 def test_overlaps_match_client_journals_on_busy_cluster(make_cluster: MakeCluster) -> None:
     pauses = Pauses(make_cluster(3, *DEFAULT_OPTIONS), seed=1)
     pauses.run(overlaps=2)

@@ -116,6 +116,7 @@ def test_node_on_0_3_0_is_not_checked() -> None:
     assert finding.groups == (("n1", "n2"),)
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("reconnects", ["before hashing", "after hashing", "across hashing"])
 def test_digest_survives_reconnect_that_leader_does_not_notice(reconnects: str) -> None:
     trio = trio_of()

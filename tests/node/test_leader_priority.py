@@ -137,6 +137,7 @@ def test_priority_zero_leads_when_only_it_has_the_newest_entry(trio: Trio) -> No
     assert trio["n2"].node.core.last_index == trio["n3"].node.core.last_index
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("problem", ["stopping", "not ready", "stale", "silent", "lagging"])
 def test_node_that_cannot_lead_is_passed_over(trio: Trio, problem: str) -> None:
     set_priorities(trio, n2=2, n3=3)
@@ -184,6 +185,7 @@ def test_diverged_node_announces_that_it_cannot_lead(trio: Trio) -> None:
     assert ("n1", LeaderPriority(3, False)) in node.take_messages()
 
 
+@pytest.mark.standard
 def test_each_short_tenure_doubles_the_probation_whichever_node_leads(trio: Trio) -> None:
     set_priorities(trio, n3=2)
     for probation_ms in (PROBATION_MS, 2 * PROBATION_MS, 4 * PROBATION_MS):

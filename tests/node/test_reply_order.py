@@ -143,6 +143,7 @@ def check_random_walks():
         check_walk(draw_walk(random.Random(seed)))
 
 
+@pytest.mark.standard
 def test_replies_match_commands_in_random_walks():
     check_random_walks()
 
@@ -151,6 +152,7 @@ def lost_batch_ends_wait_for_returned_batches(patch):
     edit_source(patch, Pipeline._return_to_backlog, "later.is_returned", "False")
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize(
     "mutant", [rejected_batch_forgets_its_acl_index, lost_batch_ends_wait_for_returned_batches]
 )

@@ -95,6 +95,7 @@ def test_no_resync_without_agreeing_majority() -> None:
     assert not any(map(is_degraded, trio.servers.values()))
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize(("trusted", "value"), [("n1", b"right"), ("n3", b"third")])
 def test_operator_chooses_trusted_node_without_majority(trusted: str, value: bytes) -> None:
     trio = trio_of()
@@ -159,6 +160,7 @@ def test_only_voter_can_be_trusted() -> None:
     )
 
 
+@pytest.mark.standard
 def test_second_divergence_within_cooldown_is_only_reported() -> None:
     trio = trio_of()
     for value in (b"once", b"twice"):

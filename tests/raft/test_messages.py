@@ -168,6 +168,7 @@ def random_entries(rng: random.Random, last: int, term: int) -> list[Entry]:
     return sorted(entries, key=lambda entry: (entry.first, min(entry.term, term)))
 
 
+@pytest.mark.standard
 def test_arbitrary_well_formed_messages_never_crash_core() -> None:
     """Safety is not checked, because Raft assumes that members do not lie."""
     taken = 0

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import random
 
+import pytest
+
 from resplock.raft.messages import TimeoutNow
 from tests.raft.cluster import Cluster
 from tests.raft.schedule import Schedule
@@ -11,6 +13,7 @@ from tests.raft.schedule import Schedule
 SEEDS = 100
 
 
+@pytest.mark.standard
 def test_random_schedules_preserve_safety_and_recover() -> None:
     """Raft paper, figure 3: election safety, log matching, leader completeness, state machine
     safety; thesis 6.4: reads are linearizable."""

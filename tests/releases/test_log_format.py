@@ -15,6 +15,8 @@ from tests.releases import log_format
 from tests.releases.checkout import LEVELS
 from tests.releases.log_format import Item
 
+pytestmark = pytest.mark.fast
+
 RELEASED = log_format.load()
 LATEST_LEVEL = max(LEVELS.values())
 UNDECLARED = {

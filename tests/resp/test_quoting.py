@@ -26,6 +26,7 @@ def test_printable_escapes_everything_but_printable_utf8(raw: bytes, shown: str)
     assert printable(raw) == shown
 
 
+@pytest.mark.standard
 @given(st.binary() | st.text().map(str.encode))
 def test_printable_is_reversible(raw: bytes) -> None:
     shown = printable(raw, len(raw))

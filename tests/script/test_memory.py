@@ -39,6 +39,7 @@ def collector() -> Iterator[None]:
     gc.enable()
 
 
+@pytest.mark.standard
 @pytest.mark.usefixtures("collector")
 @pytest.mark.parametrize("source", LOOPS.values(), ids=LOOPS)
 def test_self_referencing_script_leaves_no_garbage_cycles(source: str) -> None:
@@ -46,6 +47,7 @@ def test_self_referencing_script_leaves_no_garbage_cycles(source: str) -> None:
     assert gc.collect() == 0
 
 
+@pytest.mark.standard
 @pytest.mark.usefixtures("collector")
 def test_no_script_in_test_suite_leaves_garbage_cycles() -> None:
     for source in (*scripts_in(TESTS / "script"), *scripts_in(TESTS / "state")):

@@ -140,6 +140,7 @@ def output(site: Site, command: str) -> str:
     return host.printed().strip()
 
 
+@pytest.mark.slow
 def test_readme_works_in_existing_project_and_its_clones(
     origin: str, cluster: Cluster, tmp_path: Path
 ) -> None:
@@ -152,6 +153,7 @@ def test_readme_works_in_existing_project_and_its_clones(
     project.run(f"{COMMIT}; git clone . ../clone; cd ../clone; go mod vendor; go build ./...")
 
 
+@pytest.mark.slow
 def test_whole_repository_inside_project_adds_only_sdk(origin: str, tmp_path: Path) -> None:
     project = existing_project(tmp_path / "app")
     project.run(f"git -c protocol.file.allow=always submodule add {origin} third_party/resplock")
@@ -180,6 +182,7 @@ def test_documented_credentials_come_from_file(
         assert site.host(f"PASSWORD_FILE=password {program}").ends() == status
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("database")
 def test_fenced_write_is_rejected_after_higher_token(project: Project, site: Site) -> None:
     def query(sql: str) -> str:

@@ -13,6 +13,7 @@ from tests.conformance.scenarios import SCENARIOS
 from tests.conformance.scenarios.steps import finish, hold
 from tests.conformance.servers import Setup
 from tests.framework import certificates
+from tests.framework.tiers import sampled
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
 
@@ -25,11 +26,12 @@ def client(tmp_path_factory: pytest.TempPathFactory) -> Client:
     return build("go", tmp_path_factory.mktemp("go"))
 
 
-@pytest.mark.parametrize("name", SLICE)
+@pytest.mark.parametrize("name", sampled(SLICE, every=3, others=pytest.mark.slow))
 def test_go_client_passes_scenario(name: str, client: Client) -> None:
     harness.run(SCENARIOS[name], [client])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scenario", ["wait", "cancel_acquire"])
 def test_late_and_duplicate_messages_do_not_mislead_client(scenario: str, client: Client) -> None:
     matrix.expect_no_failure(

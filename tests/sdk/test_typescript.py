@@ -120,6 +120,7 @@ def readme_example() -> str:
     return readme.block(SDK / "README.md", "withLock")
 
 
+@pytest.mark.slow
 def test_readme_works_in_existing_project_and_its_clones(site: Site, tmp_path: Path) -> None:
     def shell(directory: Path, script: str) -> str:
         variables = environment(site.variables)
@@ -197,6 +198,7 @@ def test_readme_example_runs_with_require(project: Path, site: Site) -> None:
     assert re.fullmatch(r"working with fencing token \d+\n", run(site, project / "readme.cjs"))
 
 
+@pytest.mark.slow
 def test_strict_consumers_release_with_await_using(
     project: Path, site: Site, server: ServerProcess
 ) -> None:
@@ -205,6 +207,7 @@ def test_strict_consumers_release_with_await_using(
     assert server.call("EXISTS", "orders/42", "commonjs") == 0
 
 
+@pytest.mark.slow
 def test_fenced_write_commits_and_stale_token_is_rejected(project: Path, site: Site) -> None:
     def sql(statements: str) -> str:
         site.write("statements.sql", statements)

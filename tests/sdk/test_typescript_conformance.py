@@ -10,6 +10,7 @@ from tests.conformance.faults import matrix
 from tests.conformance.scenarios import SCENARIOS
 from tests.conformance.scenarios.steps import finish, hold
 from tests.conformance.servers import Setup
+from tests.framework.tiers import sampled
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
 
@@ -34,7 +35,7 @@ def client(tmp_path_factory: pytest.TempPathFactory) -> Client:
     return build("typescript", tmp_path_factory.mktemp("typescript"))
 
 
-@pytest.mark.parametrize("name", SLICE)
+@pytest.mark.parametrize("name", sampled(SLICE, every=4, others=pytest.mark.slow))
 def test_typescript_sdk_passes_scenario(name: str, client: Client) -> None:
     harness.run(SCENARIOS[name], [client])
 
@@ -50,6 +51,7 @@ def test_new_connection_resumes_tls_session(client: Client) -> None:
     harness.run(scenario, [client])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scenario", ["wait", "cancel_acquire"])
 def test_late_and_duplicate_messages_do_not_mislead_client(scenario: str, client: Client) -> None:
     matrix.expect_no_failure(

@@ -26,6 +26,8 @@ from resplock.server.peers.handshake import (
 )
 from resplock.types import NodeId
 
+pytestmark = pytest.mark.fast
+
 ROUND_MS = 500
 NEVER_MS = 3 * FUTILE_MS
 UP = JoinReport()

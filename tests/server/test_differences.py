@@ -13,6 +13,8 @@ from resplock.resp.commands import find
 from resplock.server.recovery import differences
 from resplock.state.table import LockTable
 
+pytestmark = pytest.mark.fast
+
 
 def table_of(*lines: str) -> LockTable:
     table = LockTable()

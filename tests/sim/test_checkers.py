@@ -203,6 +203,7 @@ class TestLearnerBehindTinyWindow:
         assert simulation.run().violation == ""
         assert all(len(each.core.configuration.voters) == 2 for each in simulation.processes())
 
+    @pytest.mark.slow
     def test_learner_that_is_never_promoted_is_violation(self, monkeypatch):
         monkeypatch.setattr(Operator, "is_busy", True)
         assert "the membership is not" in self.simulation().run().violation

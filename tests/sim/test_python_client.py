@@ -8,6 +8,7 @@ from collections import Counter
 
 import pytest
 
+from tests.framework.tiers import sampled
 from tests.sim.python_client.application import KEYS
 from tests.sim.python_client.mutants import MUTANTS, mutant_applied
 from tests.sim.python_client.plans import Fault, describe, parse_faults
@@ -33,7 +34,9 @@ def test_cancellation_at_every_effect(name: str) -> None:
     assert_clean(list(outcomes), at_least=10)
 
 
-@pytest.mark.parametrize("name", ["named", "multi", "onclose"])
+@pytest.mark.parametrize(
+    "name", sampled(["named", "multi", "onclose"], every=3, others=pytest.mark.slow)
+)
 def test_late_arrival_and_copy_of_every_command(name: str) -> None:
     kinds = [Fault.LATER, Fault.CUT_LATE, Fault.COPY_LATE]
     assert_clean(list(sweep(SCRIPTS[name], kinds=kinds)), at_least=4)

@@ -15,6 +15,7 @@ from resplock.node.requests.backlog import RULES_CHANGED
 from resplock.operations import Eval, ScriptReply
 from resplock.server.clients.access_control.startup_gate import StartupGate
 from resplock.types import LockName
+from tests.framework.tiers import sampled
 from tests.sim import campaign
 from tests.sim.checkers.elements import script_reply
 from tests.sim.environment.world import MS, S, World
@@ -41,8 +42,7 @@ SLICE = (1, 2, 3, 4, 6, 7, 8, 10, 12, 70560)
 of another one's lock."""
 
 
-@pytest.mark.fast
-@pytest.mark.parametrize("seed", SLICE)
+@pytest.mark.parametrize("seed", sampled(SLICE, every=4, others=pytest.mark.slow))
 def test_seed_violates_no_invariant(seed: int) -> None:
     report = Simulation(seed).run()
     assert report.violation == ""
@@ -50,6 +50,7 @@ def test_seed_violates_no_invariant(seed: int) -> None:
     assert report.undecided == 0
 
 
+@pytest.mark.slow
 def test_script_may_get_busy_after_backlog_of_scripts_that_fail_to_compile() -> None:
     """Below level 16, 61 scripts that need the newer dialect spend the step budget of one entry."""
     assert Simulation(466342179862).run().violation == ""
@@ -70,6 +71,7 @@ def test_overdue_timeouts_precede_script_that_never_reads_their_key() -> None:
     assert Simulation(948464850076).run().violation == ""
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_status_login_waits_until_users_include_refilled_log() -> None:
     """A node has lost a user change with its last entry, and gets the entry again between two polls."""
@@ -117,14 +119,17 @@ def test_resync_follows_catch_up_of_slow_replica() -> None:
     assert Simulation(121738618893).run().violation == ""
 
 
+@pytest.mark.slow
 def test_busy_script_sets_no_key() -> None:
     assert Simulation(704216441781).run().violation == ""
 
 
+@pytest.mark.slow
 def test_overdue_expiry_precedes_multi_key_command_that_gets_oom() -> None:
     assert Simulation(123404188110).run().violation == ""
 
 
+@pytest.mark.slow
 def test_waiting_clients_cover_every_wait_outcome() -> None:
     """An invariant proves nothing about outcomes that never occur."""
     wanted = {
@@ -149,6 +154,7 @@ def test_waiting_clients_cover_every_wait_outcome() -> None:
     assert met["ended: Granted"] > 100
 
 
+@pytest.mark.slow
 def test_string_clients_cover_key_and_script_operations() -> None:
     met: Counter[str] = Counter()
     for seed, faults in enumerate(({"kill": 1500 * MS}, {"transfer": 1 * S}, PAUSES), 1):
@@ -189,6 +195,7 @@ def test_long_list_survives_an_upgrade_and_restarts() -> None:
     assert wanted - set(report.coverage) == set()
 
 
+@pytest.mark.slow
 def test_blocking_pop_clients_cover_every_outcome() -> None:
     met: Counter[str] = Counter()
     for seed in range(1, 4):
@@ -205,6 +212,7 @@ def test_blocking_pop_clients_cover_every_outcome() -> None:
     assert met["ItemOffered"] > 100
 
 
+@pytest.mark.slow
 def test_library_scripts_cover_success_rejection_and_retry() -> None:
     done, refused = set(), set()
     latches: Counter[LockName] = Counter()
@@ -220,6 +228,7 @@ def test_library_scripts_cover_success_rejection_and_retry() -> None:
     assert max(latches.values()) > 1
 
 
+@pytest.mark.fast
 def test_acl_changes_cover_stale_checks_and_script_denials() -> None:
     simulation = Simulation(1, knobs=replace(draw(World(1).rng("knobs")), **ACL_USERS))
     report = simulation.run()
@@ -244,6 +253,7 @@ def test_leadership_returns_to_a_preferred_node_that_crashes_in_a_loop() -> None
     assert report.coverage["handovers"] >= 3
 
 
+@pytest.mark.slow
 def test_flood_reaches_the_memory_limit_through_failovers_and_limit_changes() -> None:
     report = Simulation(1, knobs=replace(draw(World(1).rng("knobs")), **MEMORY)).run()
     assert report.violation == ""
@@ -290,6 +300,7 @@ def test_restore_of_one_image_is_safe_if_one_peer_remembers(servers: int) -> Non
     assert report.coverage["images known to one peer"] > 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("other", ["membership", "wipe", "update"])
 @pytest.mark.parametrize(
     ("fault", "outcome"), [("images", "stale majority"), ("lost-vote", "lost votes")]
@@ -325,6 +336,7 @@ def test_run_is_deterministic_across_hash_seeds() -> None:
     assert _digest("1") == _digest("2")
 
 
+@pytest.mark.fast
 def test_tracing_does_not_change_run() -> None:
     knobs = Knobs(faulty=5 * S, healed=8 * S, faults={"kill": 1 * S})
     lines: list[str] = []

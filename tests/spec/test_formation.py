@@ -19,7 +19,7 @@ from tests.sim.mutants.mutation import Mutation, Patch, edit_source
 from tests.spec.formation_replay import Divergence, Replay
 from tests.spec.spin import Event, Model, bound
 
-pytestmark = pytest.mark.timeout(bound(300, 3600))
+pytestmark = [pytest.mark.models, pytest.mark.timeout(bound(300, 3600))]
 
 PROPERTY = "earlier_cluster_never_serves"
 
@@ -140,6 +140,7 @@ def test_counterexample_replays(name: str, golden: Callable[[str, str], None]) -
     golden(f"formation_{name}", "\n".join(lines) + "\n")
 
 
+@pytest.mark.standard
 def test_legal_runs_replay() -> None:
     for events in legal_runs():
         Replay().run(events)

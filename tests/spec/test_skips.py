@@ -19,6 +19,8 @@ from tests.sim.mutants.mutation import Patch, edit_source
 from tests.spec.skips_replay import Replay, narrate
 from tests.spec.spin import Event, Model, bound
 
+pytestmark = pytest.mark.models
+
 
 def ignores_newer_snapshot(patch: Patch) -> None:
     edit_source(
@@ -141,6 +143,7 @@ def test_switch_gives_counterexample(
     golden(f"skips_{name}", f"# {each.switch} violates {each.violates}.\n\n{text}")
 
 
+@pytest.mark.standard
 def test_code_follows_legal_runs() -> None:
     replay_legal_runs()
 

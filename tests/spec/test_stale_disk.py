@@ -17,7 +17,7 @@ from tests.spec.spin import Event, Model, bound
 from tests.spec.stale_disk_replay import Mismatch, narrate, replay
 
 # The searches are bounded by states, not by time, and a busy machine can make them several times slower.
-pytestmark = pytest.mark.timeout(bound(300, 0))
+pytestmark = [pytest.mark.models, pytest.mark.timeout(bound(300, 0))]
 
 MODEL = Model.named(
     "stale_disk",
@@ -190,6 +190,7 @@ def test_real_code_follows_model_to_every_witness() -> None:
         replay(events)
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("wipe", [0, 1])
 def test_real_code_follows_random_runs(wipe: int) -> None:
     model = MODEL.where(TERMS=6, COMMANDS=3, IMAGES=3 - 2 * wipe, RESTARTS=2, WIPE=wipe)

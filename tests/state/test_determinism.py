@@ -9,6 +9,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from resplock.operations import Granted, WaitEnded, encode_batch
 from tests.state.harness import new_table
 from tests.state.twin import STEPS, Chance, image
@@ -36,6 +38,7 @@ def digest(seed: int) -> str:
     return seen.hexdigest()
 
 
+@pytest.mark.standard
 def test_results_do_not_depend_on_hash_seed() -> None:
     program = "from tests.state.test_determinism import digest; print(digest(7))"
     digests = {

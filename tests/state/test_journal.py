@@ -64,6 +64,7 @@ def test_releases_dropped_by_sampling_are_reported_as_gap():
     assert (gap.reason, gap.count, gap.threshold_ms) == ("sampled", 50, 1)
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("is_broken", [False, True], ids=["intact", "broken_when_patched"])
 @pytest.mark.parametrize("seed", range(10))
 def test_journal_changes_no_result_even_if_it_fails(seed, is_broken, monkeypatch):

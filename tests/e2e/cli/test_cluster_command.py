@@ -234,6 +234,7 @@ class TestCluster:
         assert master.execute_command("LOCK.ACQUIRE", "by the sentinel client", "me")
         assert sentinel.discover_master("resplock") == ("127.0.0.1", new)
 
+    @pytest.mark.slow
     def test_killed_node_is_reported_with_restart_command(self, make_cluster: MakeCluster) -> None:
         flags = ("--log-level=error", "--announce-cluster", "--no-protected-mode")
         cluster = make_cluster(*flags).start()
@@ -313,6 +314,7 @@ class TestCluster:
         assert "n1 exited with status 1" in cluster.everything
         assert not cluster.ready_line
 
+    @pytest.mark.slow
     def test_changed_node_count_is_rejected_with_advice(self, make_cluster: MakeCluster) -> None:
         cluster = make_cluster("--log-level=error", port=free_ports(5)).start()
         assert cluster.stop() == 0

@@ -292,6 +292,7 @@ class TestReload:
 
 
 class TestSecretFiles:
+    @pytest.mark.slow
     @pytest.mark.parametrize(
         "content", [b"s\xc3\xa9cret", b"s\xc3\xa9cret\n", b"\xef\xbb\xbfs\xc3\xa9cret\r\n"]
     )

@@ -92,6 +92,7 @@ def test_diverged_node_resyncs_from_majority(cluster: Cluster) -> None:
     assert (wrong.data_dir / "identity").read_bytes() == uuid
 
 
+@pytest.mark.slow
 def test_compare_trust_resolves_divergence_without_majority(make_cluster: MakeCluster) -> None:
     cluster = make_cluster(2).start()
     cluster.wait_for_newest_level()

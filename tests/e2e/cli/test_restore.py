@@ -170,6 +170,7 @@ def test_crash_during_backup_leaves_no_file(make_server: MakeServer, tmp_path: P
     assert list(tmp_path.glob("monday*")) == []
 
 
+@pytest.mark.slow
 def test_backup_writes_to_pipes_and_symlinks(make_server: MakeServer, tmp_path: Path) -> None:
     server = make_server().start()
     acquire(server, "a", "me")
@@ -241,6 +242,7 @@ def test_restoring_backup_twice_repeats_no_token(make_server: MakeServer, tmp_pa
     assert versions[-1] < VERSION_MAX / 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("harm", [flip_bit, truncate_half, Path.unlink])
 def test_restore_from_corrupt_log_needs_accept_data_loss(
     make_server: MakeServer, harm: Callable[[Path], object]

@@ -68,6 +68,7 @@ def test_implausible_maxmemory_causes_warning(tmp_path: Path, make_cluster: Make
     node.wait_for_log("only 2048 bytes")
 
 
+@pytest.mark.slow
 def test_check_reports_data_directory_and_peer_reachability(make_cluster: MakeCluster) -> None:
     cluster = make_cluster(3).start()
     node, *others = cluster

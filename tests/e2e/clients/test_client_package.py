@@ -66,15 +66,9 @@ def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return wheel
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)  # fetches redis-py and click
-@pytest.mark.parametrize(
-    "series",
-    [
-        "3.9",
-        pytest.param("3.10", marks=pytest.mark.slow),
-        pytest.param(f"3.{sys.version_info.minor}", marks=pytest.mark.slow),
-    ],
-)
+@pytest.mark.parametrize("series", ["3.9", "3.10", f"3.{sys.version_info.minor}"])
 def test_client_package_works_without_server_package(
     series: str, package: Path, server: ServerProcess, tmp_path: Path
 ) -> None:

@@ -35,6 +35,7 @@ def names_of_tests(done: ProcessResult) -> list[str]:
     return [row["test"] for row in rows]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", RESP)
 @pytest.mark.parametrize("pipeline", [[], ["-P", "16"]], ids=["one by one", "pipelined"])
 def test_benchmark_acquires_random_locks(

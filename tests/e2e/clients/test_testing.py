@@ -63,6 +63,7 @@ def test_single_node_serves_newest_commands_and_cleans_up(
         node.kill()
 
 
+@pytest.mark.fast
 def test_lock_survives_killing_pausing_and_restarting_nodes() -> None:
     with Cluster(nodes=3) as cluster:
         urls = cluster.urls
@@ -147,6 +148,7 @@ def test_the_cluster(resplock_cluster):
 """
 
 
+@pytest.mark.slow
 def test_fixtures_are_opt_in_and_isolate_tests(
     tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:

@@ -151,6 +151,7 @@ def test_unlisted_node_waits_until_it_is_listed(make_cluster: MakeCluster, ports
     site.wait_for_voters(2)
 
 
+@pytest.mark.slow
 def test_restored_node_serves_only_after_old_nodes_are_gone(
     make_cluster: MakeCluster, tmp_path: Path
 ) -> None:
@@ -199,6 +200,7 @@ def test_restored_node_serves_only_after_old_nodes_are_gone(
     assert site.acquire(n1, "lost") > restored
 
 
+@pytest.mark.slow
 def test_unverified_node_rejects_new_members_and_stays_unverified(
     make_cluster: MakeCluster, tmp_path: Path
 ) -> None:
@@ -231,6 +233,7 @@ def test_unverified_node_rejects_new_members_and_stays_unverified(
     site.wait_for(n1, "conflict", "includes n3")
 
 
+@pytest.mark.slow
 def test_verification_outlasts_rollback_that_adds_member(
     make_cluster: MakeCluster, tmp_path: Path
 ) -> None:
@@ -290,6 +293,7 @@ def test_nodes_that_disagree_on_initial_token_form_no_cluster(
     site.wait_for(n3, "forming", "needs 0.6.0 on all nodes")
 
 
+@pytest.mark.slow
 def test_upgraded_cluster_scales_by_rolling_restarts_and_rolls_back(
     make_cluster: MakeCluster, tmp_path: Path
 ) -> None:

@@ -37,7 +37,6 @@ def trial(cluster: Cluster) -> Trial:
     return Trial(cluster, random.Random(SEED))
 
 
-@pytest.mark.fast
 class TestKill9:
     @pytest.mark.timing
     def test_grants_resume_after_leader_is_killed(self, cluster: Cluster, trial: Trial) -> None:
@@ -77,6 +76,7 @@ class TestKill9:
             cluster.restore()
             load.run_until_replies(WARM_UP)
 
+    @pytest.mark.fast
     def test_cluster_survives_killing_all_nodes(self, cluster: Cluster, trial: Trial) -> None:
         with trial.load() as load:
             load.run_until_replies(WARM_UP)
@@ -87,6 +87,7 @@ class TestKill9:
             cluster.start()
             load.run_until_replies(WARM_UP)
 
+    @pytest.mark.slow
     def test_cluster_survives_repeated_leader_kills(self, cluster: Cluster, trial: Trial) -> None:
         with trial.load() as load:
             for _ in range(3):
@@ -166,6 +167,7 @@ class TestLostDisks:
             eventually(lambda: _is_voter(node), f"{node.id} votes again")
         node.wait_for_log("joins as a new server")
 
+    @pytest.mark.slow
     def test_cluster_survives_wiping_nodes_in_turn(self, cluster: Cluster, trial: Trial) -> None:
         for node in cluster:
             with trial.load() as load:
@@ -175,6 +177,7 @@ class TestLostDisks:
                 node.start()
                 load.run_until_replies(WARM_UP)
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("damage", ["a flipped bit", "the end cut off"])
     def test_node_with_corrupt_log_rejoins_as_new_server(
         self, cluster: Cluster, trial: Trial, damage: str
@@ -215,6 +218,7 @@ def _is_voter(node: ClusterNode) -> bool:
     return status is not None and status["role"] != "learner"
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_follower_behind_compacted_log_gets_snapshot(make_cluster: MakeCluster) -> None:
     """The entries that the follower lacks are neither on the leader's disk nor in its memory."""

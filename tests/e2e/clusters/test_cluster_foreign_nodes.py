@@ -178,6 +178,7 @@ class TestAnotherCluster:
         lost.exits_within(2 * ELECTION_TIMEOUT_MS / 1000)
         assert term_and_members(cluster) == before
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("how", ["--join", "--cluster"])
     def test_two_single_node_clusters_cannot_be_merged(self, make_stranger: Any, how: str) -> None:
         """Each could already have granted the same locks."""

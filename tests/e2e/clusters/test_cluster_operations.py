@@ -156,6 +156,7 @@ class TestMembership:
         first.restart()
         assert members(cluster) == {"n1"}
 
+    @pytest.mark.slow
     def test_former_single_node_recovers_like_any_member(self, make_cluster: MakeCluster) -> None:
         cluster = make_cluster(1).start()
         first, trial = cluster["n1"], Trial(cluster, random.Random(1))
@@ -173,6 +174,7 @@ class TestMembership:
             load.run_until_replies(WARM_UP)
         first.wait_for_log("has lost acknowledged data: it joins as a new server")
 
+    @pytest.mark.slow
     def test_former_single_node_never_reverts_to_alone(self, make_cluster: MakeCluster) -> None:
         """A single node notes which peers dial it, but links only with peers that it dials itself."""
         cluster = make_cluster(1, hosts={"n1": "127.0.0.5"})

@@ -182,6 +182,7 @@ class TestPartitions:
             assert now_ms() - began < 1000 * SILENCE_S
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(60 + 30 * ROUNDS)
 def test_partition_campaign_is_linearizable(spread: Cluster, net: Network, trial: Trial) -> None:
     """Links are cut and healed at random, sometimes while a node restarts."""

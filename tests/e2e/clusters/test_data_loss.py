@@ -82,6 +82,7 @@ def take_image(cluster: Cluster, node: ClusterNode) -> Path:
     return image
 
 
+@pytest.mark.slow
 def test_restore_from_stale_disk_images_repeats_no_token(
     make_cluster: MakeCluster,
 ) -> None:
@@ -121,6 +122,7 @@ def test_restore_from_stale_disk_images_repeats_no_token(
     assert acquire(n1, "lost/0") > highest
 
 
+@pytest.mark.slow
 def test_stale_single_node_copy_cannot_rejoin_grown_cluster(make_cluster: MakeCluster) -> None:
     """The copy elects itself in a term that the cluster has used, so its log looks like a prefix."""
     cluster = make_cluster(1).start()
@@ -150,6 +152,7 @@ def test_stale_single_node_copy_cannot_rejoin_grown_cluster(make_cluster: MakeCl
     eventually(lambda: n1.call("LOCK.CHECK", "later/19", highest) == 1, "n1 has rejoined")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [2, 3])
 def test_restore_after_majority_loses_log_tail_repeats_no_token(
     make_cluster: MakeCluster, count: int

@@ -35,6 +35,7 @@ def wait_for_exit(node: ClusterNode) -> None:
     eventually(lambda: not node.running, f"{node.id} exits", deadline_s=60)
 
 
+@pytest.mark.slow
 def test_sigterm_waits_for_repair_and_sigint_does_not(site: Site) -> None:
     n1, n2, n3 = site.nodes
     n1.kill9()
@@ -51,6 +52,7 @@ def test_sigterm_waits_for_repair_and_sigint_does_not(site: Site) -> None:
     wait_for_exit(n2)
 
 
+@pytest.mark.slow
 def test_shrinks_to_one_node_if_others_are_stopped_before_list_changes(site: Site) -> None:
     n1, n2, n3 = site.nodes
     token = site.acquire(n1, "held")

@@ -89,6 +89,7 @@ def test_earlier_volumes_wait_beside_new_cluster(
     assert site.call(n3, "LOCK.CHECK", "held", token) == 1
 
 
+@pytest.mark.slow
 def test_ignore_cluster_on_all_nodes_keeps_earlier_cluster(make_cluster: MakeCluster) -> None:
     """n1 restarts for the longer list, so it does not serve when the others find it."""
     site = make_site(make_cluster, is_secured=False)
@@ -115,6 +116,7 @@ def test_ignore_cluster_on_all_nodes_keeps_earlier_cluster(make_cluster: MakeClu
     site.wait_for_voters(3)
 
 
+@pytest.mark.slow
 def test_earlier_cluster_waits_until_ignored_cluster_stops(make_cluster: MakeCluster) -> None:
     """A StatefulSet restarts the highest IDs first."""
     site = make_site(make_cluster, is_secured=True)
@@ -135,6 +137,7 @@ def test_earlier_cluster_waits_until_ignored_cluster_stops(make_cluster: MakeClu
     assert site.acquire(n2, "new") > token
 
 
+@pytest.mark.slow
 def test_cluster_restarts_beside_stray_nodes(make_cluster: MakeCluster, tmp_path: Path) -> None:
     """Each restart costs the cluster its quorum, because the stray node has replaced a member."""
     site = make_site(make_cluster, is_secured=True)
@@ -169,6 +172,7 @@ def test_cluster_restarts_beside_stray_nodes(make_cluster: MakeCluster, tmp_path
         assert_survives(node)  # it even serves
 
 
+@pytest.mark.slow
 def test_cluster_upgrades_from_0_6_0_beside_stray_node(
     make_cluster: MakeCluster, tmp_path: Path
 ) -> None:

@@ -18,6 +18,8 @@ from tests.compat.running import Runner
 from tests.compat.servers import Servers
 from tests.compat.suite import PASSED, Suite
 
+pytestmark = pytest.mark.slow
+
 ROUNDS = int(os.environ.get("RESPLOCK_FAILOVER_ROUNDS", "0"))
 STALL_MAX_S = 1.0 if ROUNDS else 4.0
 """How long a lock may stand still; a machine that runs all tests has much else to do. One whose holder was

@@ -110,6 +110,7 @@ def test_leadership_moves_under_load_without_errors(
     )
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(400)
 def test_0_4_0_node_has_default_priority(make_cluster: MakeCluster, tmp_path: Path) -> None:
     cluster = make_cluster(3, "--election-timeout-ms=2000")

@@ -91,6 +91,7 @@ def test_pod_rejoins_with_new_address_and_empty_volume(pods: Cluster, net: Netwo
     eventually(lambda: pods["n1"].call("LOCK.CHECK", "kept", version) == 1, "an answer")
 
 
+@pytest.mark.slow
 def test_locks_survive_upgrade_that_moves_pods(pods: Cluster, net: Network, tmp_path: Path) -> None:
     """One of them loses its volume at the same time."""
     released = {"PYTHONPATH": str(check_out("0.3.0", tmp_path, "resplock"))}

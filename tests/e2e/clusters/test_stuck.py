@@ -12,6 +12,8 @@ from contextlib import contextmanager
 from threading import Thread
 from typing import Any
 
+import pytest
+
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.fixtures import MakeCluster, MakeServer
 from tests.framework.process import COMMAND, ServerProcess, run
@@ -108,6 +110,7 @@ def test_only_stuck_node_steps_down_and_resyncs(make_cluster: MakeCluster) -> No
         assert is_consistent(cluster)
 
 
+@pytest.mark.slow
 def test_node_that_is_stuck_repeatedly_compacts_its_log(make_cluster: MakeCluster) -> None:
     """It resyncs each time, and so never applies enough to take a snapshot of its own."""
     cluster = make_cluster(3, through={"n1": THROUGH}).start()
@@ -125,6 +128,7 @@ def test_node_that_is_stuck_repeatedly_compacts_its_log(make_cluster: MakeCluste
         assert is_consistent(cluster)
 
 
+@pytest.mark.slow
 def test_skip_needs_operator_while_node_is_down(make_cluster: MakeCluster) -> None:
     cluster = make_cluster(3, through=dict.fromkeys(("n1", "n2", "n3"), THROUGH)).start()
     cluster.wait_for_newest_level()

@@ -256,6 +256,7 @@ def test_every_node_publishes_same_events_in_log_order(cluster: Cluster) -> None
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["kill9", "pause"])
 def test_subscribers_miss_no_event_in_failover(make_cluster: MakeCluster, fault: str) -> None:
     cluster = make_cluster().start()
@@ -312,6 +313,7 @@ def test_push_on_follower_does_not_wait_for_heartbeat(make_cluster: MakeCluster)
     assert sorted(took_ms)[4] < 150, took_ms
 
 
+@pytest.mark.slow
 def test_installing_snapshot_disconnects_subscribers(
     make_cluster: MakeCluster,
 ) -> None:

@@ -130,6 +130,7 @@ def release_0_5(tmp_path: Path) -> dict[str, str]:
     return {"PYTHONPATH": str(check_out("0.5.0", tmp_path / "old", "resplock"))}
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_history_of_0_5_0_survives_upgrade_and_rollback(
     make_server: MakeServer, tmp_path: Path
@@ -264,6 +265,7 @@ def test_pool_that_adds_and_deletes_keys_loses_no_hold(own_server: ServerProcess
     assert [each.end for each in holds] == ["released"] * 200
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_abandoned_polling_wait_names_its_client(make_cluster: MakeCluster) -> None:
     """The leader rejects these attempts without a log entry, whichever node receives them."""

@@ -10,6 +10,7 @@ from tests.framework.wire import ErrorReply, Wire, by_field
 OWNERS = [f"owner-{number}" for number in range(4000)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["SHARED", "LIMIT 4000", "LIMIT 4000 SLOT"])
 def test_unrelated_lock_survives_mass_renewal_and_release(cluster: Cluster, kind: str) -> None:
     cluster.wait_for_newest_level()

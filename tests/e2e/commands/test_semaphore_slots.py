@@ -108,6 +108,7 @@ def workers(make_cluster: MakeCluster, tmp_path: Path) -> Iterator[tuple[Cluster
     made.end()
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(60 + 20 * ROUNDS)
 def test_no_slot_is_used_by_two_workers_at_same_time(workers: tuple[Cluster, Workers]) -> None:
     cluster, crowd = workers

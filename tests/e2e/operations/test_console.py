@@ -98,6 +98,7 @@ def test_operator_finds_lock_and_breaks_it_after_failover(
     assert event.endswith(b"reason=the%20host%20is%20gone")
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)  # it starts a browser, and a cluster twice
 def test_cluster_page_shows_outage_and_recovers_without_reload(
     cluster: Cluster, address: str, page: Page
@@ -152,6 +153,7 @@ def test_page_recovers_from_truncated_or_missing_api_response(
             expect(health).to_be_visible()
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_search_of_100_000_locks_fits_phone_and_escapes_html(
     make_server: MakeServer, tmp_path: Path, page: Page
@@ -176,6 +178,7 @@ def test_search_of_100_000_locks_fits_phone_and_escapes_html(
         assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_column_sort_spans_all_pages(make_server: MakeServer, tmp_path: Path, page: Page) -> None:
     server = make_server().start()
@@ -243,6 +246,7 @@ def _wait_for_a_later_timestamp(server: ServerProcess, key: str) -> None:
     eventually(is_later, "the cluster's clock to advance")
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_truncated_search_shows_notice_and_can_load_all(
     make_server: MakeServer, tmp_path: Path, page: Page
@@ -268,6 +272,7 @@ def test_truncated_search_shows_notice_and_can_load_all(
         expect(notice).to_be_hidden()
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_long_values_fit_viewport(make_server: MakeServer, tmp_path: Path, page: Page) -> None:
     server = make_server().start()
@@ -303,6 +308,7 @@ def test_long_values_fit_viewport(make_server: MakeServer, tmp_path: Path, page:
         assert_fits(".locks tbody tr", ".locks td:last-child", ".queues li")
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_contention_page_leads_to_timeline_of_incident(
     make_server: MakeServer, tmp_path: Path, page: Page
@@ -445,6 +451,7 @@ def test_incidents_page_and_search_lead_to_overlap(
         _assert_overlap_is_drawn(page)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_incidents_page_lists_rare_loss_before_expiring_keys(
     make_server: MakeServer, tmp_path: Path, page: Page
@@ -479,6 +486,7 @@ def test_incidents_page_lists_rare_loss_before_expiring_keys(
         assert token.evaluate(lines) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_link_to_day_old_overlap_survives_login_over_tls(
     make_server: MakeServer, tmp_path: Path, page: Page, ports: Ports

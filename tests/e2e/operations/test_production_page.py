@@ -17,6 +17,8 @@ from tests.framework.ports import Ports
 from tests.framework.process import COMMAND, run, spawn
 from tests.framework.waiting import eventually
 
+pytestmark = pytest.mark.slow
+
 USERS, SETTINGS = pages.read((pages.ROOT / "docs" / "production.md").read_text()).others
 PASSWORD = "a-long-password"
 CERTIFICATES = certificates.shared().directory

@@ -89,6 +89,7 @@ def accept_traceback(server: ServerProcess) -> None:
     server.log_file.write_text(server.log().replace("Traceback", "traceback"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "patch", [in_protocol, in_callback, in_thread, in_tick, in_delivery, in_task]
 )

@@ -48,6 +48,7 @@ def backed_up(node: ServerProcess, to: Path) -> Path:
     return to
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("harm", DELETIONS)
 def test_leader_steps_down_and_rejoins_after_restart(make_cluster: MakeCluster, harm: str) -> None:
     cluster = make_cluster().start()

@@ -12,6 +12,8 @@ from tests.framework.fixtures import MakeCluster
 from tests.framework.waiting import eventually
 from tests.releases.checkout import check_out
 
+pytestmark = pytest.mark.upgrade
+
 DISK_BYTES = 72 << 20
 LIMIT_BYTES = 6 << 20
 WARNING = "the data exceeds the default maxmemory for this disk"

@@ -198,6 +198,7 @@ def test_upgrade_can_be_rolled_back_before_level_rises(
     cluster.assert_clean_logs()
 
 
+@pytest.mark.upgrade
 def test_feature_level_errors_name_nodes_not_upgraded(from_the_first: Cluster) -> None:
     """On the leader and on followers, of commands alone, in transactions and in scripts."""
     cluster, here = from_the_first, from_the_first["n1"]
@@ -225,6 +226,7 @@ def test_feature_level_errors_name_nodes_not_upgraded(from_the_first: Cluster) -
     assert here.call_when_available("HSET", "k", "f", "v") == 1
 
 
+@pytest.mark.upgrade
 @pytest.mark.parametrize("old", ["0.5.0"])
 @pytest.mark.timeout(150)
 def test_option_with_new_field_is_rejected_until_all_nodes_support_it(cluster: Cluster) -> None:
@@ -270,6 +272,7 @@ def ways_to_call(words: list[str], key: str) -> Iterator[list[bytes]]:
         yield [" ".join(words).encode() + b"\r\n"]
 
 
+@pytest.mark.upgrade
 @pytest.mark.timeout(150)
 def test_no_command_crashes_node_of_old_release(from_the_first: Cluster) -> None:
     """Tries each command and option on each parsing path, with an upgraded leader and then an old one."""
@@ -319,6 +322,7 @@ def test_add_rejects_node_below_feature_level(
     assert f"levels up to {LEVELS[old]}, but this cluster is at level {levels.NEWEST}" in refused
 
 
+@pytest.mark.upgrade
 def test_0_1_0_cluster_needs_full_stop_to_upgrade(
     make_cluster: MakeCluster, first: dict[str, str]
 ) -> None:

@@ -12,6 +12,7 @@ from tests.explore.locks.space import LockSpace
 from tests.explore.locks.steps import Action, Fate
 from tests.explore.search import Search
 from tests.framework.belief_reader import ACQUIRES
+from tests.framework.tiers import sampled
 
 DEPTH = 3
 DEPTHS = {
@@ -76,7 +77,7 @@ def test_every_action_is_in_an_alphabet() -> None:
     assert {step.action for each in ALPHABETS.values() for step in each.steps} == set(Action)
 
 
-@pytest.mark.parametrize("name", ALPHABETS)
+@pytest.mark.parametrize("name", sampled(ALPHABETS, every=3, others=pytest.mark.slow))
 def test_short_sequences_break_no_rule(name: str) -> None:
     search = Search(name, LockSpace(ALPHABETS[name]), max_depth=DEPTHS.get(name, DEPTH))
     outcome = search.run()

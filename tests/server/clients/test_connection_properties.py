@@ -14,6 +14,7 @@ from structlog.testing import capture_logs
 from resplock import levels
 from resplock.server.clients import connection, fast_path
 from tests.framework.replies import parse_replies
+from tests.framework.tiers import sampled
 from tests.server.fakes import FakeClient, FakeServer, array
 
 
@@ -174,6 +175,7 @@ def one_at_a_time(requests: list[bytes], ending: bytes | None) -> FakeClient:
     return client
 
 
+@pytest.mark.standard
 @given(commands, endings, schedules, st.data())
 def test_replies_do_not_depend_on_input_splits_or_delays(
     requests: list[bytes], ending: bytes | None, schedule: list[list[int]], data: st.DataObject
@@ -207,6 +209,7 @@ def test_replies_do_not_depend_on_input_splits_or_delays(
     assert parse_replies(client.received)[1]
 
 
+@pytest.mark.standard
 @given(commands, st.integers(0, 60), schedules)
 def test_disconnect_at_any_point_does_not_affect_other_client(
     requests: list[bytes], when: int, schedule: list[list[int]]
@@ -256,8 +259,9 @@ ENDS = {
 }
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("end", ENDS)
-@pytest.mark.parametrize("first", STEPS)
+@pytest.mark.parametrize("first", sampled(STEPS, every=3, others=pytest.mark.slow))
 def test_closed_connection_runs_nothing_and_disconnects_once(first: str, end: str) -> None:
     """End a connection at each point of each pipelined pair of steps."""
     for second, moment in product(STEPS, range(5)):

@@ -70,6 +70,7 @@ def verdicts(server: FakeServer, user: str, words: list[str]) -> dict[str, str]:
     return found
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("level", [levels.FIRST, levels.NEWEST])
 def test_every_path_gives_same_acl_and_feature_level_verdict(level: int) -> None:
     rng = random.Random(13)

@@ -176,6 +176,7 @@ EVENTS = st.builds(
 )
 
 
+@pytest.mark.standard
 @given(st.lists(CHANNELS), st.lists(CHANNELS), st.lists(patterns()), st.lists(EVENTS), st.data())
 def test_deliveries_match_naive_publisher_model(
     channels: list[bytes],

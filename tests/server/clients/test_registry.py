@@ -229,6 +229,7 @@ def every_command() -> list[Command]:
     ]
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("command", every_command(), ids=lambda command: command.name)
 def test_unauthenticated_client_gets_noauth_for_other_commands(command: Command) -> None:
     server = FakeServer(requirepass="secret")

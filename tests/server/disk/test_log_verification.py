@@ -117,6 +117,7 @@ class TestReusedWriteAheadLog:
         assert wal(reused_wal).stat().st_size > 1 << 20
         assert recovered(reused_wal) == (VOTED, SAVED)
 
+    @pytest.mark.slow
     def test_bit_flip_loses_at_most_last_entry(self, reused_wal: Path, tmp_path: Path) -> None:
         outcomes = self.outcomes_of_flips(reused_wal, tmp_path)
         assert set(outcomes) <= {"whole", "refused", "the last one torn"}

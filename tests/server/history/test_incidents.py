@@ -153,6 +153,7 @@ async def test_late_attempts_are_recorded_for_any_number_of_holders(replica: Rep
 # --- budgets -------------------------------------------------------------------------------------
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize(
     "flood",
     [
@@ -183,6 +184,7 @@ def test_total_refill_rate_is_bounded_for_many_patterns() -> None:
     assert limiter.charge(names[0], 60_000, 0, 0) == 200 - 25 + 1
 
 
+@pytest.mark.standard
 async def test_late_attempt_is_recognized_after_other_keys_fill_the_memory(
     replica: Replica,
 ) -> None:

@@ -51,6 +51,7 @@ async def test_permission_filter_handles_3000_patterns_and_quotes(replica: Repli
     assert await replica.holds("key", readable=(*readable, b"x' OR 1 OR '\0")) == [(b"k1",)]
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("scan_ms", [0, 50_000])
 async def test_merged_pages_list_each_hold_once_despite_gaps(
     make_replica: MakeReplica, monkeypatch: pytest.MonkeyPatch, scan_ms: int
@@ -236,6 +237,7 @@ def instructions(store: Store, query: Query) -> tuple[int, Answer]:
     return len(ticks), answer
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "query",
     [

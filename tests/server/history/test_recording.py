@@ -142,6 +142,7 @@ async def test_sampling_of_short_holds_is_reported_as_gap(replica: Replica) -> N
     assert (await replica.ask("lost"))["complete"] == 1
 
 
+@pytest.mark.standard
 async def test_expiring_cache_keys_do_not_crowd_out_a_lock(replica: Replica) -> None:
     replica.run(*[f"SET dedupe/{n} v NX PX 500" for n in range(PATTERN_BURST + 70)])
     replica.run("LOCK.ACQUIRE orders/42 me TTL 501")
@@ -228,6 +229,7 @@ async def test_long_waits_are_logged_once_per_minute_by_the_leader(
 # --- restarts ------------------------------------------------------------------------------------
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("crash", [False, True])
 @pytest.mark.parametrize("snapshot_midway", [False, True])
 async def test_log_replay_restores_lost_records_without_duplicates(

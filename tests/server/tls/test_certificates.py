@@ -11,6 +11,8 @@ from cryptography import x509
 from resplock.server.tls.certificates import has_any_name, parse_pem
 from tests.framework import certificates
 
+pytestmark = pytest.mark.fast
+
 
 @pytest.mark.parametrize("days", [-3, 20, 365, 3650, 20_000])
 def test_parsed_expiry_matches_cryptography_library(tmp_path: Path, days: int) -> None:

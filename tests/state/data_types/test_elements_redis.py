@@ -18,6 +18,7 @@ from resplock.redis.data_types import GRAMMARS
 from resplock.resp.binder import LocalCall
 from resplock.resp.commands import find
 from resplock.resp.replies import encode_error, encode_result
+from tests.framework.tiers import sampled
 from tests.resp.real_redis import RealRedis, parsed
 from tests.state.data_types import test_hashes_redis, test_sorted_sets_redis
 from tests.state.data_types.test_strings_redis import Ours
@@ -228,7 +229,7 @@ def test_generators_cover_every_collection_command() -> None:
     assert GRAMMARS.keys() - drawn == set()
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sampled(range(3), every=3, others=pytest.mark.slow))
 @pytest.mark.parametrize("way", ["alone", "in_transaction", "in_script"])
 @pytest.mark.parametrize("draw", DRAWS)
 def test_random_collection_commands_match_redis(

@@ -76,6 +76,7 @@ class Iteration:
         return sorted(self.found)
 
 
+@pytest.mark.standard
 @both_commands
 @pytest.mark.parametrize(("clients", "tags", "keys"), [(5, 1, 9_000), (20, 6, 1_100)])
 def test_concurrent_iterations_all_end_without_extra_pages(
@@ -135,6 +136,7 @@ def test_cursors_are_exchangeable_with_release_0_5(command: str) -> None:
     assert iteration.finish(table) == jobs(range(2_000))
 
 
+@pytest.mark.standard
 @both_commands
 @pytest.mark.parametrize(
     ("keys", "level"), [(5_000, levels.RELEASE_0_5), (300, levels.RELEASE_0_6)]

@@ -102,6 +102,7 @@ class StringChance(Chance):
         return Eval(script, tuple(names), tuple(arguments), by_sha)
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("level", [levels.FIRST, levels.RELEASE_0_4, levels.NEWEST])
 @pytest.mark.parametrize("seeds", [range(12), range(12, 24)], ids=str)
 def test_string_commands_and_locks_match_model(seeds: range, level: int) -> None:

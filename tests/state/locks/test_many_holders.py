@@ -56,6 +56,7 @@ def index_from(monkeypatch: pytest.MonkeyPatch, holds: int, per_block: int) -> N
 # --- cost ----------------------------------------------------------------------------------------
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("name", WORKLOADS)
 def test_cost_per_holder_is_constant(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
     monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 2 * limits.WAITER_REMOVAL_COST)
@@ -142,6 +143,7 @@ def test_list_page_is_charged_for_filtered_holds(monkeypatch: pytest.MonkeyPatch
 # --- results -------------------------------------------------------------------------------------
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("seed", range(6))
 def test_hold_index_changes_no_result(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     """Replies, events, snapshots and digests are the same with and without it, also after rollbacks."""

@@ -113,6 +113,7 @@ entries = st.lists(
 Entries = list[tuple[int, list[Operation]]]
 
 
+@pytest.mark.standard
 @given(entries)
 def test_table_matches_model(run: Entries) -> None:
     """After every entry, the outcomes, ended waits, events and LOCK.GET replies match the model.
@@ -126,6 +127,7 @@ def test_table_matches_model(run: Entries) -> None:
         twin.step(elapsed, commands)
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("level", [levels.RELEASE_0_4, levels.RELEASE_0_6, levels.NEWEST])
 @given(st.integers(0, 2**32))
 @example(4986011)  # a wait with LIMIT 1 for a pool whose limit has been 2 is not a deadlock
@@ -133,6 +135,7 @@ def test_table_matches_model_with_cooldowns_and_slots(level: int, seed: int) -> 
     compare(seed, level=level)
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("level", [levels.RELEASE_0_4, levels.NEWEST])
 def test_table_matches_the_model_at_the_holder_limit(
     monkeypatch: pytest.MonkeyPatch, level: int
@@ -168,6 +171,7 @@ def test_grant_that_expires_immediately_hands_off_in_name_order() -> None:
     assert [end.owner for end in twin.untold] == [b"it", b"they"]
 
 
+@pytest.mark.standard
 @given(entries)
 def test_dry_run_matches_apply_and_changes_nothing(run: Entries) -> None:
     """A dry run may only give up on a rejected acquire if an expiry is due."""
@@ -210,6 +214,7 @@ def _without_totals(chunks: list[bytes]) -> list[bytes]:
     return [msgspec.msgpack.encode(replace(head, totals=totals)), *chunks[1:]]
 
 
+@pytest.mark.standard
 @given(entries, st.integers(0, 25))
 def test_restored_table_behaves_like_original(run: Entries, cut: int) -> None:
     table = new_table()
@@ -253,6 +258,7 @@ def test_snapshot_ignores_entries_applied_during_encoding(before: Entries, durin
     assert chunks == image(twin)
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("level", [levels.FIRST, levels.RELEASE_0_4, levels.NEWEST])
 @pytest.mark.parametrize("ends_max", [0, 1, 3, 20])
 def test_invariants_hold_when_expirations_are_deferred(

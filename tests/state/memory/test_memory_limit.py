@@ -63,6 +63,7 @@ def test_rejected_commands_change_nothing_and_restored_replicas_agree(seed: int)
         replica.table.check()
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("seed", range(4))
 def test_only_may_grow_operations_increase_memory(seed: int) -> None:
     """A new operation that adds data must join `MAY_GROW`, or it would bypass the limit."""

@@ -82,6 +82,7 @@ def flood_until_oom(server: Server, flood: Flood, sizes: tuple[int, ...]) -> int
     return server.table.memory.used_bytes - before_bytes
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize(("flood", "share_bytes"), FLOODS.values(), ids=FLOODS)
 def test_unlocks_succeed_after_flood_reaches_oom(flood: Flood, share_bytes: int) -> None:
     server = full_server()

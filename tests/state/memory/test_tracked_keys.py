@@ -44,6 +44,7 @@ def hold_for_unusual_times(run: Run, numbers: range) -> None:
     run.apply(*releases, at_ms=run.stamp_ms + 60_000)
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("flood", [watch, hold_for_unusual_times])
 @pytest.mark.parametrize(
     ("level", "limit_mib", "snapshot_mib"),

@@ -218,6 +218,7 @@ def test_dry_run_propagates_attribute_error_when_patched(
         try_dry_run(known_table(), Acquire(YOURS, b"me"))
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("level", [levels.FIRST, levels.RELEASE_0_4, levels.NEWEST])
 def test_dry_run_of_random_operation_gives_up_or_matches_apply(level: int) -> None:
     table, rng = new_table(level), random.Random(7)
@@ -257,6 +258,7 @@ def test_dry_run_treats_publish_as_write() -> None:
     assert try_dry_run(table, by_sha(source, YOURS)) is None
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("draw", [of_sets, of_sorted_sets, of_hashes_and_lists, of_sorting])
 def test_dry_run_of_collection_commands_matches_apply(
     draw: Callable[[random.Random], list[str]],

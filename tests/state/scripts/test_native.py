@@ -39,6 +39,7 @@ from resplock.state.redis.native_hashes import NATIVE_SCRIPTS as HASH_LOCKS
 from resplock.state.redis.native_strings import NATIVE_SCRIPTS as STRING_LOCKS
 from resplock.state.snapshots import TableSnapshot
 from resplock.types import TimestampMs, lock_name
+from tests.framework.tiers import sampled
 from tests.state.harness import new_table
 
 K, OTHER = lock_name(0, b"k"), lock_name(1, b"k")
@@ -143,12 +144,14 @@ def outcome_of(
     return outcomes, events, list(iter(TableSnapshot(table).next_chunk, None))
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("seed", range(40))
 @pytest.mark.parametrize("level", [levels.FIRST, levels.NEWEST])
 def test_native_string_scripts_match_interpreter(seed: int, level: int) -> None:
     assert_equal(steps(seed), level)
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("seed", range(60))
 def test_native_hash_scripts_match_interpreter(seed: int) -> None:
     assert_equal(hash_steps(seed), levels.NEWEST)
@@ -177,19 +180,24 @@ CALLED = {
 APPLICATION = "~k ~hash ~channel ~latch &* +@all -@dangerous"
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize(
     "rules",
-    [
-        APPLICATION,
-        *(f"~* &* +@all -{command}" for command in sorted(CALLED)),
-        *(APPLICATION.replace(key, "") for key in ("~k", "~hash", "~channel", "~latch")),
-        "%R~* &* +@all",
-        "%W~* &* +@all",
-        "%R~* %W~?* &* +@all",
-        "~* &other +@all",
-        "~other &* +@all (~*_&*_+get)",
-        "",
-    ],
+    sampled(
+        [
+            APPLICATION,
+            *(f"~* &* +@all -{command}" for command in sorted(CALLED)),
+            *(APPLICATION.replace(key, "") for key in ("~k", "~hash", "~channel", "~latch")),
+            "%R~* &* +@all",
+            "%W~* &* +@all",
+            "%R~* %W~?* &* +@all",
+            "~* &other +@all",
+            "~other &* +@all (~*_&*_+get)",
+            "",
+        ],
+        every=4,
+        others=pytest.mark.slow,
+    ),
 )
 def test_native_scripts_match_interpreter_for_restricted_user(rules: str) -> None:
     for seed in range(6):

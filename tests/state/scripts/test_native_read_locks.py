@@ -86,6 +86,7 @@ def _operation(chance: Random) -> Operation:
     )
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize("seed", range(30))
 def test_native_read_lock_release_matches_interpreter(seed: int) -> None:
     assert_equal(steps(seed), levels.NEWEST)

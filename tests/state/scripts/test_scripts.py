@@ -222,6 +222,7 @@ def test_script_cache_evicts_least_recently_used() -> None:
     assert known == [True, False, True]
 
 
+@pytest.mark.standard
 @pytest.mark.parametrize(("padding", "count"), [(0, 1_100), (16_000, 40)])
 @pytest.mark.parametrize("level", [levels.RELEASE_0_5, levels.RELEASE_0_6, levels.NEWEST])
 def test_single_use_scripts_do_not_evict_loaded_script_from_level_16(

@@ -135,6 +135,7 @@ def state_of(table: LockTable) -> tuple[Any, ...]:
     return (*image(table), *parts, table.scripts.sources(), [each.name for each in table.libraries])
 
 
+@pytest.mark.standard
 @given(st.integers(0, 2**32))
 def test_transaction_over_limit_is_rolled_back(seed: int) -> None:
     rng = random.Random(seed)
@@ -169,6 +170,7 @@ COMMANDS = b"""
 CALLS = [each.split() for each in COMMANDS.replace(b"\n", b"|").split(b"|") if each.strip()]
 
 
+@pytest.mark.standard
 @given(st.integers(0, 2**32))
 def test_script_over_limit_is_rolled_back(seed: int) -> None:
     rng = random.Random(seed)
