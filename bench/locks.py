@@ -40,21 +40,25 @@ class LockPair(NamedTuple):
     ours: type
     theirs: type
     client: Callable[..., Any]
-    take: Callable[[Any, type, int], Awaitable[None]]
+    take: Callable[[Any, type, int, float], Awaitable[None]]
 
 
-async def cycle_sync(client: Any, lock: type, count: int) -> None:
+async def cycle_sync(client: Any, lock: type, count: int, pause_s: float) -> None:
     """Acquire and release `count` locks, creating a new lock object for each."""
     for number in range(count):
         with lock(client, f"lock:{number}", TTL_S):
             pass
+        if pause_s:
+            time.sleep(pause_s)  # noqa: ASYNC251 - the loop has no other task
 
 
-async def cycle_async(client: Any, lock: type, count: int) -> None:
+async def cycle_async(client: Any, lock: type, count: int, pause_s: float) -> None:
     """Acquire and release `count` asyncio locks, creating a new lock object for each."""
     for number in range(count):
         async with lock(client, f"lock:{number}", TTL_S):
             pass
+        if pause_s:
+            await asyncio.sleep(pause_s)
 
 
 LOCK_PAIRS = (
@@ -69,12 +73,12 @@ async def measure_pair(kind: LockPair, port: int, options: argparse.Namespace) -
     name = f"resplock.{kind.ours.__name__}"
     costs_ms: dict[type, list[float]] = {kind.ours: [], kind.theirs: []}
     for lock in costs_ms:
-        await kind.take(client, lock, WARMUP_LOCKS)
+        await kind.take(client, lock, WARMUP_LOCKS, 0.0)
     for pair in range(options.pairs):
         progress(f"{name}, pair {pair + 1} of {options.pairs}")
         for lock in costs_ms if pair % 2 == 0 else reversed(costs_ms):
             before_s = time.process_time()
-            await kind.take(client, lock, options.locks)
+            await kind.take(client, lock, options.locks, options.pause)
             costs_ms[lock].append((time.process_time() - before_s) * 1000 / options.locks)
     progress("")
     if isinstance(client, redis.Redis):
@@ -106,6 +110,9 @@ def parse_options() -> argparse.Namespace:
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--locks", type=int, default=500, help="locks per run (default: 500)")
     parser.add_argument("--pairs", type=int, default=15, help="runs per class (default: 15)")
+    parser.add_argument(
+        "--pause", type=float, default=0.0, help="seconds between locks (default: 0)"
+    )
     parser.add_argument("--json", type=Path, metavar="FILE", help="also write the results to FILE")
     parser.add_argument(
         "--check", action="store_true", help=f"fail if a ratio is above {RATIO_MAX}"

@@ -60,12 +60,11 @@ def _short_gc_pauses() -> Iterator[None]:
 def _no_pending_cancellations() -> Iterator[None]:
     """Stop the client's background retries to a test's server, whose port a later test may use."""
     yield
-    if threads := sys.modules.get("resplock.client.runtime.threads"):
+    if drivers := sys.modules.get("resplock.client.runtime.sync_driver"):
         from resplock.client.protocol.abandoned import PendingCancellations
 
-        for shared in list(threads.current_threads().shared.values()):
-            if PendingCancellations in shared:
-                shared[PendingCancellations].clear()
+        for session in list(drivers.current_driver().sessions.values()):
+            session.shared(PendingCancellations).clear()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -173,7 +173,7 @@ class AsyncElection(_ElectionBase[Any], AsyncLockBase):
                 known = await self._async.run(self._next_leader(push_connection, known))
                 yield known
         finally:
-            await push_connection.close()
+            push_connection.close()
 
 
 def _with_candidate(options: LockOptions, candidate: str) -> LockOptions:

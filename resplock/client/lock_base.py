@@ -41,7 +41,13 @@ from resplock.client.protocol.effects import Dependencies, Mutex, PushConnection
 from resplock.client.protocol.hold import Hold
 from resplock.client.protocol.loss_listener import LossListener
 from resplock.client.protocol.named_owners import NamedOwners
-from resplock.client.protocol.options import TTL_MAX_S, Duration, ParsedOptions, to_seconds
+from resplock.client.protocol.options import (
+    TTL_MAX_S,
+    Duration,
+    LockSettings,
+    ParsedOptions,
+    to_seconds,
+)
 from resplock.client.protocol.renewal import HoldRules, HoldTimer, Scheduler
 from resplock.client.protocol.retries import send_with_retries
 
@@ -211,11 +217,14 @@ class LockBase(Generic[LostT]):
         blocking: bool | None,
         blocking_timeout: Duration | None,
         token: str | bytes | None,
+        sleep: Duration | None = None,
     ) -> Steps[bool]:
         """Return the rule that acquires the lock. The attempt is recorded even if the rule never starts."""
         site = CallSite(calling_frame())
         attempt = self._registry.start_attempt(caller, site)
         settings = self._settings
+        if sleep is not None:
+            settings = settings._replace(poll_interval_max_s=to_seconds(sleep))
         blocking = settings.blocking if blocking is None else blocking
         seconds = (
             settings.blocking_timeout if blocking_timeout is None else to_seconds(blocking_timeout)
@@ -225,7 +234,7 @@ class LockBase(Generic[LostT]):
         is_named = token is not None
         on_grant = partial(self._register_hold, caller, site, owner, is_named)
         timeout_s = seconds if blocking else 0.0
-        return self._run_attempt(caller, attempt, owner, is_named, timeout_s, on_grant)
+        return self._run_attempt(caller, attempt, owner, is_named, settings, timeout_s, on_grant)
 
     def _run_attempt(
         self,
@@ -233,6 +242,7 @@ class LockBase(Generic[LostT]):
         attempt: Attempt,
         owner: bytes,
         is_named: bool,
+        settings: LockSettings,
         timeout_s: float | None,
         on_grant: Callable[[Grant], None],
     ) -> Steps[bool]:
@@ -242,7 +252,7 @@ class LockBase(Generic[LostT]):
         acquisition = Acquisition(
             self._target,
             owner,
-            self._settings,
+            settings,
             self._dependencies,
             self._runtime,
             deadline=deadline,
@@ -469,7 +479,7 @@ class LockBase(Generic[LostT]):
         """Add the hold to the client's loss listener, and start the listener if necessary."""
         runtime, listener = self._runtime, self._runtime.shared(LossListener)
         if listener.add(hold, self._target.names):
-            runtime.start(
+            listener.job = runtime.start(
                 listener.listen(runtime.push_connection(), self._dependencies), lambda: None
             )
 

@@ -33,6 +33,8 @@ class SyncLock(LockBase[Lost]):
         blocking: bool | None = None,
         blocking_timeout: Duration | None = None,
         token: str | bytes | None = None,
+        *,
+        sleep: Duration | None = None,
     ) -> bool:
         """Acquire the lock. Return True on success, or False if it was not granted in time.
 
@@ -40,6 +42,7 @@ class SyncLock(LockBase[Lost]):
             blocking: Whether to wait for the lock. None uses the constructor's option.
             blocking_timeout: The maximum wait in seconds. None uses the constructor's option.
             token: The owner ID to use instead of a generated one. No other client may use the same ID.
+            sleep: The maximum delay between attempts with `queue=False`. None uses the constructor's option.
 
         Raises:
             DeadlockError: Waiting would deadlock. This is a subclass of LockError.
@@ -47,7 +50,7 @@ class SyncLock(LockBase[Lost]):
                 semaphore or read lock through this object.
             redis.RedisError: The server rejected the command, or no server replied.
         """
-        return self._sync.run(self._acquire(self._caller, blocking, blocking_timeout, token))
+        return self._sync.run(self._acquire(self._caller, blocking, blocking_timeout, token, sleep))
 
     def release(self) -> None:
         """Release the lock.
@@ -122,12 +125,16 @@ class AsyncLockBase(LockBase[AsyncLost]):
         blocking: bool | None = None,
         blocking_timeout: Duration | None = None,
         token: str | bytes | None = None,
+        *,
+        sleep: Duration | None = None,
     ) -> Coroutine[Any, Any, bool]:
         """Acquire the lock, and return whether it was granted in time. See `Lock.acquire`.
 
         If the task is canceled while waiting, it leaves the server's queue first.
         """
-        return self._async.run(self._acquire(self._caller, blocking, blocking_timeout, token))
+        return self._async.run(
+            self._acquire(self._caller, blocking, blocking_timeout, token, sleep)
+        )
 
     def release(self) -> Coroutine[Any, Any, None]:
         """Release the lock. Raises LockNotOwnedError if it was lost. See `Lock.release`."""

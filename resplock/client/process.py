@@ -30,7 +30,8 @@ def _count_fork() -> None:
     _fork_offset += _PID_RANGE
 
 
-os.register_at_fork(after_in_child=_count_fork)
+if hasattr(os, "register_at_fork"):  # Windows cannot fork
+    os.register_at_fork(after_in_child=_count_fork)
 
 
 class PerProcess(Generic[Value]):

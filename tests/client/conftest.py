@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from resplock.client.protocol import logs
 from tests.client.programs import Program
 from tests.framework.fixtures import (
     cluster,
@@ -52,3 +53,9 @@ def r(program: Program, server: ServerProcess) -> Any:
 def name(request: pytest.FixtureRequest) -> str:
     """A lock name that is unique to the test."""
     return f"{request.module.__name__}/{request.node.name}"
+
+
+@pytest.fixture(autouse=True)
+def _reset_log_limits() -> None:
+    logs.failover.reset()
+    logs.failed_renewal.reset()

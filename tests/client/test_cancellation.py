@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Coroutine
-from contextlib import suppress
+from collections.abc import AsyncIterator, Coroutine
 from typing import Any
 
 import pytest
 
 import resplock
-from resplock.client.runtime.cancellation import cancelable
 from tests.client.programs import Program
 from tests.framework.process import ServerProcess
-from tests.framework.waiting import DEADLINE_S
+from tests.framework.waiting import DEADLINE_S, eventually
 
 ITERATIONS = 60
-"""Enough iterations to connect, send the handshake and the probe, and then send the command."""
+"""Enough iterations to connect, send the handshake, and then send the command."""
 
 
 @pytest.fixture
@@ -66,25 +64,16 @@ async def test_canceled_observer_stops_waiting(
         await cancel_after(iterations, observe())
 
 
-async def test_cancelable_raises_cancellation_of_running_task() -> None:
-    async def ignore_cancellation() -> None:
-        with suppress(asyncio.CancelledError):
-            await asyncio.sleep(0)
-
+@pytest.mark.e2e
+async def test_cancellation_of_running_task_ends_acquire(
+    r: Any, server: ServerProcess, name: str
+) -> None:
     async def cancel_self() -> None:  # as the SIGINT handler of `asyncio.run` does
+        await lock.locked()
         task.cancel()
-        await cancelable(ignore_cancellation())
+        await lock.acquire()
 
-    task = asyncio.create_task(cancel_self())
+    lock, task = resplock.AsyncLock(r, name), asyncio.create_task(cancel_self())
     await asyncio.wait([task])
     assert task.cancelled()
-
-
-@pytest.mark.parametrize("finish", [lambda: "reply", lambda: 1 // 0], ids=["returns", "raises"])
-async def test_cancelable_raises_ignored_cancellation(finish: Callable[[], object]) -> None:
-    async def ignore_cancellation() -> object:
-        with suppress(asyncio.CancelledError):
-            await asyncio.Event().wait()
-        return finish()
-
-    await cancel_after(3, cancelable(ignore_cancellation()))
+    await asyncio.to_thread(eventually, lambda: server.call("LOCK.GET", name) is None)

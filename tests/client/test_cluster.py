@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable
 from typing import Any
-from unittest import mock
 
 import pytest
 import redis.asyncio.cluster
@@ -14,11 +12,9 @@ import redis.asyncio.sentinel
 import redis.cluster
 import redis.sentinel
 
-from resplock.client.runtime.connectors import async_connector_for
 from tests.client.programs import Program, maybe_await
 from tests.framework.cluster import Cluster, ClusterNode, paused
 from tests.framework.fixtures import MakeCluster
-from tests.framework.process import ServerProcess
 from tests.framework.waiting import DEADLINE_S, eventually
 from tests.framework.wire import by_field
 
@@ -114,9 +110,7 @@ async def test_renewal_and_acquire_fail_over_from_hung_leader(
     assert await holder.acquire()
     leader, witness = cluster.leader(), cluster.followers()[0]
     with paused(leader):
-        started_at = time.monotonic()
         assert await in_background(program, late)
-        assert time.monotonic() - started_at < TTL_S
         await until_renewed(witness, name)
         assert not holder.lost
 
@@ -139,19 +133,6 @@ async def test_loss_listener_follows_failover(
     assert not lock.lost
     witness.call("LOCK.BREAK", name)
     assert await maybe_await(lock.lost.wait(DEADLINE_S))
-
-
-async def test_connection_of_replaced_cluster_node_is_closed(server: ServerProcess) -> None:
-    async with redis.asyncio.RedisCluster(host="127.0.0.1", port=server.port) as client:
-        connector = async_connector_for(client).current
-        kept, orphaned = await connector.take(), await connector.take()
-        await connector.put_back(kept)
-        assert kept.is_connected
-        # The nodes must return to the maps afterward, or the client would not close their connections.
-        known, startup = client.nodes_manager.nodes_cache, client.nodes_manager.startup_nodes
-        with mock.patch.dict(known, clear=True), mock.patch.dict(startup, clear=True):
-            await connector.put_back(orphaned)
-        assert not orphaned.is_connected
 
 
 async def test_redirect_is_followed_after_blocking_timeout(

@@ -10,14 +10,13 @@ from typing import Any
 import pytest
 import redis
 
-from resplock.client.runtime.connectors import async_connector_for
-from resplock.client.runtime.sync_platform import open_extra
-from tests.client.programs import Program, maybe_await
+import resplock
+from tests.client.programs import Program, maybe_await, suspend
 from tests.client.test_waiting import background, until_waiting
 from tests.framework.fixtures import MakeServer
 from tests.framework.ports import Ports
 from tests.framework.process import ServerProcess
-from tests.framework.proxy import proxy
+from tests.framework.proxy import Proxy, proxy
 from tests.framework.waiting import DEADLINE_S, eventually
 
 pytestmark = pytest.mark.e2e
@@ -93,7 +92,7 @@ async def test_holder_takes_last_connection_from_waiters(
     await asyncio.to_thread(
         eventually, lambda: b"cmd=lock.check" in own_server.call("CLIENT", "LIST")
     )
-    own_server.call("ACL", "SETUSER", "app", "max-connections=2")
+    own_server.call("ACL", "SETUSER", "app", "max-connections=1")
     await maybe_await(client.connection_pool.disconnect())
     assert await holder.reacquire()
     own_server.call("ACL", "SETUSER", "app", "max-connections=10")
@@ -102,29 +101,94 @@ async def test_holder_takes_last_connection_from_waiters(
     await waiter.release()
 
 
-async def test_asyncio_reuses_connection_to_fallback_node(server: ServerProcess) -> None:
-    program = Program("asyncio")
-    client = program.client(server.port)
-    connector = async_connector_for(client).current
-    connector.failed(redis.exceptions.MovedError(f"1 127.0.0.1:{server.port}"))
-    first = await connector.take()
-    await connector.put_back(first)
-    assert await connector.take() is first
-    await connector.put_back(first)
-    await program.close()
-    assert not first.is_connected
-
-
-def test_extra_connections_resume_tls_session(make_server: MakeServer, ports: Ports) -> None:
+def test_connections_resume_tls_session(make_server: MakeServer, ports: Ports) -> None:
     certificates = pytest.importorskip(
         "tests.framework.certificates"
     )  # needs the server's packages
     files, port = certificates.shared(), ports.take()
     make_server(f"--tls-port={port}", *files.flags, port=ports.take()).start()
     resumed: list[Any] = []
-    with redis.Redis(host="localhost", port=port, **files.redis_py) as client:
-        for _ in range(2):
-            connection = open_extra(client.connection_pool)
-            resumed.append(connection._sock.session_reused)
-            connection.disconnect()
+
+    def on_connect(connection: Any) -> None:
+        connection.on_connect()
+        resumed.append(connection._sock.session_reused)
+
+    client = redis.Redis(
+        host="localhost", port=port, redis_connect_func=on_connect, **files.redis_py
+    )
+    for _ in range(2):
+        with client:
+            resplock.Lock(client, "a").locked()
     assert resumed == [False, True]
+
+
+async def test_plaintext_on_tls_port_names_likely_cause(
+    make_server: MakeServer, ports: Ports, program: Program
+) -> None:
+    files, port = pytest.importorskip("tests.framework.certificates").shared(), ports.take()
+    make_server(f"--tls-port={port}", *files.flags, port=ports.take()).start()
+    with pytest.raises(redis.ConnectionError, match="is a TLS port, use rediss://"):
+        await program.lock(program.client(port), "a", retry_timeout=0).acquire()
+
+
+async def test_three_connections_serve_holder_waiter_and_application(
+    own_server: ServerProcess, program: Program, name: str
+) -> None:
+    own_server.call("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all", "max-connections=3")
+    client = program.client(own_server.port, username="app", password="secret")
+    holder, waiter = (program.lock(client, name, 600, thread_local=False) for _ in range(2))
+    await holder.acquire()
+    await asyncio.to_thread(
+        eventually, lambda: b"cmd=lock.check" in own_server.call("CLIENT", "LIST")
+    )
+    waiting = asyncio.create_task(background(program, waiter))
+    await until_waiting(own_server, name)
+    await maybe_await(client.execute_command("LOCK.BREAK", name))
+    assert await waiting
+    assert await maybe_await(holder.lost.wait(DEADLINE_S))
+    await waiter.release()
+
+
+def test_command_after_pause_needs_no_thread_or_probe(
+    server: ServerProcess, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with Proxy([server.port]) as link, redis.Redis("127.0.0.1", link.port) as client:
+        lock = resplock.Lock(client, name)
+        lock.locked()
+        before, starters, start = len(link.commands()), [], threading.Thread.start
+        monkeypatch.setattr(
+            threading.Thread,
+            "start",
+            lambda it: (starters.append(threading.get_ident()), start(it)),
+        )
+        for _ in range(3):
+            suspend(monkeypatch, 0.15)
+            lock.locked()
+        assert [each[0] for each in link.commands()[before:]] == [b"LOCK.GET"] * 3
+        assert threading.get_ident() not in starters
+
+
+async def test_connection_class_with_own_io_sees_all_commands(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    sent = []
+
+    class Traced(program.module.Connection):
+        def send_packed_command(self, command: Any, check_health: bool = True) -> Any:
+            sent.extend(command)
+            return super().send_packed_command(command, check_health)
+
+    pool = program.module.ConnectionPool(connection_class=Traced, port=server.port)
+    lock = program.lock(
+        program.keep(program.module.Redis.from_pool(pool)), name, 600, thread_local=False
+    )
+    assert await lock.info() is None
+    server.call("LOCK.ACQUIRE", name, "other", "TTL", 0)
+    waiting = asyncio.create_task(background(program, lock))
+    await until_waiting(server, name)
+    server.call("LOCK.RELEASE", name, "other")
+    assert await waiting
+    server.call("LOCK.BREAK", name)
+    with pytest.raises(resplock.LockNotOwnedError):
+        await lock.release()
+    assert all(word in b"".join(sent) for word in (b"LOCK.GET", b"\nWAIT", b"LOCK.RELEASE"))

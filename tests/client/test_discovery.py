@@ -9,9 +9,9 @@ import pytest
 import redis
 
 from resplock.client.protocol.discovery import REFRESH_INTERVAL_S, MemberList
-from resplock.client.runtime.connectors import connector_for
-from tests.client.fakes import DISCONNECTED
+from resplock.client.runtime.nodes import Endpoint
 from tests.client.programs import Program
+from tests.client.test_nodes import POOL, fail
 from tests.framework.cluster import Cluster
 from tests.framework.process import ServerProcess
 from tests.framework.waiting import eventually
@@ -38,8 +38,8 @@ def discovered() -> MemberList:
 def test_other_members_are_listed_and_refreshed() -> None:
     members = discovered()
     assert members.others == [SECOND, THIRD]
-    assert not members.is_due(1.0)
-    assert members.is_due(REFRESH_INTERVAL_S)
+    assert not members.start_refresh(1.0)
+    assert members.start_refresh(REFRESH_INTERVAL_S)
     members.update(SECOND, nodes_reply("b"), 1.0)
     assert members.others == [SECOND, THIRD]
 
@@ -47,28 +47,21 @@ def test_other_members_are_listed_and_refreshed() -> None:
 @pytest.mark.parametrize("reply", [nodes_reply("stranger"), DENIED, b"OK"])
 def test_unrelated_server_at_advertised_address_is_not_used(reply: Any) -> None:
     members = discovered()
-    members.invalidate()
     with pytest.raises(redis.ConnectionError, match=r"10\.0\.0\.2:7379 is not a member"):
         members.update(SECOND, reply, 1.0)
-    assert members.is_due(1.0)
+    assert members.others == [SECOND, THIRD]
 
 
 def test_denied_discovery_is_not_retried() -> None:
     members = MemberList(CONFIGURED)
     members.update(CONFIGURED, DENIED, 0.0)
-    members.invalidate()
-    assert not members.is_due(1e9)
+    assert not members.is_available
 
 
 def test_unreachable_members_alternate_with_the_configured_node() -> None:
-    client = redis.Redis(*CONFIGURED)  # never connects
-    connector = connector_for(client).current
-    connector.members = discovered()
-    tried = []
-    for _ in range(4):
-        connector.failed(DISCONNECTED)
-        tried.append(connector.node)
-    assert tried == ["10.0.0.2:7379", "tunnel:17379", "fd00::3:7379", "tunnel:17379"]
+    endpoint = Endpoint(POOL)
+    endpoint.members = discovered()
+    assert [fail([endpoint]).address for _ in range(4)] == [SECOND, None, THIRD, None]
 
 
 @pytest.mark.e2e
@@ -93,5 +86,4 @@ async def test_locks_work_without_permission_to_discover(
     server.call("ACL", "SETUSER", "locks-only", "on", ">secret", "~*", "+@lock")
     client = program.client(server.port, username="locks-only", password="secret")
     async with program.lock(client, name, discover_nodes=True) as lock:
-        await asyncio.sleep(0.15)  # long enough for a PING to precede the next command
         assert await lock.owned()

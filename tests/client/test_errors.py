@@ -18,13 +18,13 @@ from redis.backoff import ConstantBackoff
 import resplock
 from tests.client.fakes import DISCONNECTED, NO_REPLY, After, FakeLock, FakeRuntime, granted
 from tests.client.programs import Program
-from tests.framework.waiting import DEADLINE_S, eventually
+from tests.framework.waiting import DEADLINE_S
 
 OOM = "command not allowed when used memory > 'maxmemory'."
 
 
 @contextmanager
-def stub_server(lock_reply: str, on_ping: Any = lambda: None) -> Iterator[tuple[int, list[bytes]]]:
+def stub_server(lock_reply: str, on_hello: Any = lambda: None) -> Iterator[tuple[int, list[bytes]]]:
     """Run a server that gives `lock_reply` to every LOCK command. Yield its port and those commands."""
     received: list[bytes] = []
 
@@ -37,8 +37,8 @@ def stub_server(lock_reply: str, on_ping: Any = lambda: None) -> Iterator[tuple[
                     self.request.sendall(self.reply(command[0]).encode() + b"\r\n")
 
         def reply(self, name: bytes) -> str:
-            if name == b"PING":
-                on_ping()
+            if name == b"HELLO":
+                on_hello()
             if name.startswith(b"LOCK."):
                 received.append(name)
                 return lock_reply
@@ -67,7 +67,7 @@ async def test_timeout_error_names_silent_server(program: Program) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         port = silent.getsockname()[1]
         lock = program.lock(program.client(port), "a", retry_timeout=0)
-        with pytest.raises(redis.TimeoutError, match=f"no reply to PING from 127.0.0.1:{port} "):
+        with pytest.raises(redis.TimeoutError, match=f"no reply to HELLO from 127.0.0.1:{port} "):
             await lock.locked()
 
 
@@ -98,24 +98,24 @@ def test_rejected_retry_cancels_earlier_in_doubt_request(earlier: Any) -> None:
     assert runtime.sent[2:] == ["LOCK.CANCEL lock me REQUEST r1"]
 
 
-def test_ctrl_c_while_connecting_returns_the_connection_to_its_pool() -> None:
-    interrupted, pinged = threading.Event(), threading.Event()
+def test_ctrl_c_while_connecting_leaves_client_usable() -> None:
+    interrupted, greeted = threading.Event(), threading.Event()
 
     def interrupt(*_: Any) -> None:
         interrupted.set()
         raise KeyboardInterrupt
 
-    def on_ping() -> None:
-        if not pinged.is_set():
-            pinged.set()
+    def on_hello() -> None:
+        if not greeted.is_set():
+            greeted.set()
             signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
             interrupted.wait(DEADLINE_S)
 
     previous = signal.signal(signal.SIGUSR1, interrupt)
     try:
-        with stub_server("_", on_ping) as (port, _), redis.Redis("127.0.0.1", port) as client:
+        with stub_server("_", on_hello) as (port, _), redis.Redis("127.0.0.1", port) as client:
             with pytest.raises(KeyboardInterrupt):
                 resplock.Lock(client, "a").locked()
-            eventually(lambda: not client.connection_pool._in_use_connections)
+            assert not resplock.Lock(client, "a", retry_timeout=0).locked()
     finally:
         signal.signal(signal.SIGUSR1, previous)

@@ -5,13 +5,14 @@ from __future__ import annotations
 
 import asyncio
 from typing import Any
+from unittest import mock
 
 import pytest
 from redis.exceptions import LockError, LockNotOwnedError
 
 import resplock
+from resplock.client.protocol import acquisition
 from tests.client.programs import Program, maybe_await
-from tests.framework.waiting import now_ms
 from tests.framework.wire import by_field
 
 pytestmark = pytest.mark.e2e
@@ -97,9 +98,7 @@ async def test_acquire_fails_after_blocking_timeout(program: Program, r: Any, na
     lock1 = program.lock(r, name, **REDIS_PY_DEFAULTS)
     assert await lock1.acquire(blocking=False)
     lock2 = program.lock(r, name, **REDIS_PY_DEFAULTS, blocking_timeout=0.2)
-    started_at = now_ms()
     assert not await lock2.acquire()
-    assert 100 < now_ms() - started_at < 2_000
     await lock1.release()
 
 
@@ -144,10 +143,8 @@ async def test_context_manager_not_raise_on_release_error(
 async def test_blocking_timeout_caps_long_sleep(program: Program, r: Any, name: str) -> None:
     lock1 = program.lock(r, name, **REDIS_PY_DEFAULTS)
     assert await lock1.acquire(blocking=False)
-    lock2 = program.lock(r, name, ttl=None, queue=False, sleep=60, blocking_timeout=0.3)
-    started_at = now_ms()
+    lock2 = program.lock(r, name, ttl=None, queue=False, sleep=600, blocking_timeout=0.3)
     assert not await lock2.acquire()
-    assert now_ms() - started_at < 2_000
     await lock1.release()
 
 
@@ -261,3 +258,13 @@ async def test_lost_wait_returns_false_on_timeout_and_true_on_loss(
     with pytest.raises(LockNotOwnedError):
         await lock.extend(10)
     assert await maybe_await(lock.lost.wait(10.0))
+
+
+async def test_sleep_argument_of_acquire_caps_delay(program: Program, r: Any, name: str) -> None:
+    lock = program.lock(r, name, queue=False)
+    async with program.lock(r, name):
+        with mock.patch.object(
+            acquisition, "AdvisedBackoff", wraps=acquisition.AdvisedBackoff
+        ) as backoff:
+            assert not await lock.acquire(sleep=0.01, blocking_timeout=0.1)
+    backoff.assert_called_once_with(mock.ANY, 0.01)

@@ -129,14 +129,13 @@ async def test_user_without_client_commands_is_named_and_denied_once(
     own_server.call("ACL", "SETUSER", user, "on", ">secret", "~*", "+@lock")
     for _ in range(3):
         client = program.client(own_server.port, username=user, password="secret")
+        await maybe_await(client.execute_command("LOCK.GET", name))  # opens a pooled connection
         async with program.lock(client, name):
             assert holder_name(own_server, name) == DEFAULT
     assert denials(own_server, user) == {"client|getname": 1}
 
 
-async def test_pooled_connection_is_named_once(
-    program: Program, server: ServerProcess, name: str
-) -> None:
+async def test_connection_is_named_once(program: Program, server: ServerProcess, name: str) -> None:
     requests: list[bytes] = []
     with proxy(server.port, requests.append) as port:
         client = program.client(port)
@@ -144,7 +143,7 @@ async def test_pooled_connection_is_named_once(
             async with program.lock(client, name):
                 pass
     sent = b"".join(requests)
-    assert [sent.count(each) for each in (b"GETNAME", b"SETNAME", b"LOCK.ACQUIRE")] == [1, 1, 5]
+    assert [sent.count(each) for each in (b"GETNAME", b"SETNAME", b"LOCK.ACQUIRE")] == [0, 1, 5]
 
 
 @pytest.mark.parametrize("rejected", [b"GETNAME", b"SETNAME"], ids=["get", "set"])
@@ -154,8 +153,10 @@ async def test_error_reply_to_naming_does_not_fail_lock(
     with proxy(
         server.port, lambda request: b"-ERR no\r\n" if rejected in request else None
     ) as port:
-        async with program.lock(program.client(port), name):
-            assert holder_name(server, name) is None
+        client = program.client(port)
+        await maybe_await(client.ping())
+        async with program.lock(client, name):
+            assert holder_name(server, name) == (DEFAULT if rejected == b"GETNAME" else None)
 
 
 async def test_timeout_while_naming_is_retried_without_sending_command(
@@ -168,8 +169,11 @@ async def test_timeout_while_naming_is_retried_without_sending_command(
         return b"" if b"GETNAME" in request and requests.count(request) == 1 else None
 
     with proxy(server.port, drop_first_getname) as port:
-        async with program.lock(program.client(port), name):
+        client = program.client(port)
+        await maybe_await(client.ping())
+        async with program.lock(client, name):
             assert holder_name(server, name) == DEFAULT
+    assert b"".join(requests).count(b"GETNAME") == 1
     assert b"".join(requests).count(b"LOCK.ACQUIRE") == 1
 
 

@@ -9,9 +9,10 @@ import pytest
 import redis
 
 import resplock
-from resplock.client.runtime.connectors import connector_for
-from tests.client.fakes import DISCONNECTED
+from resplock.client.protocol.named_owners import NamedOwners
+from resplock.client.runtime.sync_runtime import SyncRuntime
 from tests.client.programs import Program, maybe_await
+from tests.client.test_nodes import fail
 from tests.framework.process import ServerProcess
 from tests.framework.waiting import DEADLINE_S, eventually
 
@@ -62,10 +63,11 @@ def is_listening(server: ServerProcess) -> bool:
 def test_new_pool_keeps_discovery_and_drops_old_members() -> None:
     client = redis.Redis(host="127.0.0.1", port=1)  # never connects
     resplock.Lock(client, "a", discover_nodes=True)
-    old = connector_for(client).current
+    runtime = SyncRuntime(client)
+    [old], owners = runtime.session().connections.endpoints, runtime.shared(NamedOwners)
     old.members.update(("127.0.0.1", 1), "a 127.0.0.1:1@2 myself\nb 127.0.0.1:3@4 master", 0.0)
-    old.failed(DISCONNECTED)
-    assert old.node == "127.0.0.1:3"
+    assert fail([old]).address == ("127.0.0.1", 3)
     client.connection_pool = redis.ConnectionPool(host="127.0.0.1", port=5)
-    new = connector_for(client).current
-    assert (new.node, new.members.others) == ("127.0.0.1:5", [])
+    [new] = runtime.session().connections.endpoints
+    assert runtime.shared(NamedOwners) is owners, "a late release may still arrive"
+    assert (new.address, new.members.others) == (None, [])

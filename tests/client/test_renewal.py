@@ -483,3 +483,23 @@ class TestMultiLock:
         with pytest.raises(exceptions.LockNotOwnedError):
             lock.release()
         assert len(lock.runtime.sent) == 3
+
+
+def test_unexpected_exception_does_not_end_renewal() -> None:
+    runtime = FakeRuntime(granted(), RuntimeError("can't start new thread"), otherwise=renewed())
+    lock = FakeLock(runtime)
+    lock.acquire()
+    runtime.advance(100.0)
+    assert not lock.lost
+
+
+def test_renewal_that_cannot_start_is_retried_after_pause(monkeypatch: pytest.MonkeyPatch) -> None:
+    runtime = FakeRuntime(granted(), otherwise=renewed())
+    lock = FakeLock(runtime)
+    lock.acquire()
+    runtime.advance(5.0)
+    with monkeypatch.context() as patch:
+        patch.setattr(runtime, "start", lambda *_: 1 // 0)
+        runtime.advance(10.0)
+    runtime.advance(100.0)
+    assert not lock.lost

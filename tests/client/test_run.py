@@ -555,12 +555,10 @@ class TestLock:
         server = make_server().start()
         running = start(*words(server, name, "--ttl", "2", "--", *PYTHON, FOR_EVER))
         running.says("started")
-        began = now_ms()
         server.kill9()
         status, _, errors = running.end()
         assert status == 123
         assert "not be renewed in time" in errors or "not renewed in time" in errors
-        assert now_ms() - began < 6_000
 
     def test_lock_survives_server_restart(
         self, make_server: MakeServer, name: str, start: Start

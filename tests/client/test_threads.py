@@ -15,7 +15,6 @@ import redis
 import resplock
 from resplock.client.lock_base import new_id
 from resplock.client.protocol.effects import clock as now
-from resplock.client.runtime import sync_platform
 from resplock.client.runtime.threads import TimerThread, WorkerPool, current_threads
 from tests.framework.process import ServerProcess
 from tests.framework.waiting import DEADLINE_S, eventually
@@ -213,15 +212,6 @@ class TestLocks:
             os._exit(0)
         os.waitpid(child, 0)
         assert os.read(reader, 100).decode() != new_id()
-
-    def test_wait_works_without_per_reply_timeout(
-        self, client: Any, monkeypatch: pytest.MonkeyPatch
-    ) -> None:
-        """redis-py before version 8 has no timeout for a single reply."""
-        monkeypatch.setattr(sync_platform, "SUPPORTS_READ_TIMEOUT", False)
-        with resplock.Lock(client, "threads/older"):
-            other = resplock.Lock(client, "threads/older", thread_local=False)
-            assert not in_a_thread(lambda: other.acquire(blocking_timeout=0.01))
 
     def test_forked_child_renews_its_own_locks(self, server: ServerProcess, client: Any) -> None:
         """The timer thread does not survive the fork, so the child must start one."""

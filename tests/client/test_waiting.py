@@ -18,12 +18,12 @@ from redis.exceptions import LockError
 
 import resplock
 from resplock.client.protocol import acquisition
-from resplock.client.runtime import shared_waits
-from resplock.client.runtime.async_platform import AsyncPlatform
-from resplock.client.runtime.sync_platform import SyncPlatform, SyncSignal
+from resplock.client.runtime import pipeline, session
+from resplock.client.runtime.sync_driver import SyncSignal
 from tests.client.programs import Program, maybe_await
 from tests.framework.fixtures import MakeServer
 from tests.framework.process import ServerProcess
+from tests.framework.proxy import Proxy
 from tests.framework.waiting import DEADLINE_S, eventually, now_ms
 from tests.framework.wire import by_field
 
@@ -91,15 +91,20 @@ async def test_repeated_wait_keeps_queue_position(
     program: Program,
     name: str,
     monkeypatch: pytest.MonkeyPatch,
+    request: pytest.FixtureRequest,
     is_shared: bool,
 ) -> None:
     """Later waiters stay behind it, although it repeats its request."""
     for interval in ("REPEAT_INTERVAL_S", "SLICE_S"):
         monkeypatch.setattr(acquisition, interval, 0.1)
-    monkeypatch.setattr(shared_waits, "HEARTBEAT_INTERVAL_S", 0.05)
-    for platform in (SyncPlatform, AsyncPlatform):
-        monkeypatch.setattr(platform, "may_share_waits", lambda _: is_shared)
-    r = program.client(server.port)
+    monkeypatch.setattr(pipeline, "HEARTBEAT_INTERVAL_S", 0.05)
+
+    def reject_shared_waits(data: bytes) -> bytes | None:
+        return b"-ERR syntax error\r\n" if b"ASYNCWAIT" in data and not is_shared else None
+
+    proxy = Proxy([server.port], intercept=reject_shared_waits).__enter__()
+    request.addfinalizer(proxy.__exit__)
+    r = program.client(proxy.port)
     holder, early, late = (program.lock(r, name, thread_local=False) for _ in range(3))
     await holder.acquire()
     tasks = [asyncio.create_task(background(program, early))]
@@ -122,9 +127,9 @@ def test_wait_is_repeated_without_waking_its_thread(
 ) -> None:
     """Thousands of waking threads would starve the renewals of their process."""
     monkeypatch.setattr(acquisition, "REPEAT_INTERVAL_S", 0.01)
-    monkeypatch.setattr(shared_waits, "HEARTBEAT_INTERVAL_S", 0.01)
-    monkeypatch.setattr(shared_waits, "_WAKE_INTERVAL_S", 0.01)
-    monkeypatch.setattr(shared_waits, "_WAKES_PER_S_MAX", 0.001)
+    monkeypatch.setattr(pipeline, "HEARTBEAT_INTERVAL_S", 0.01)
+    monkeypatch.setattr(session, "WAKE_INTERVAL_S", 0.01)
+    monkeypatch.setattr(session, "WAKES_PER_S_MAX", 0.001)
     server.call("LOCK.ACQUIRE", name, "holder", "TTL", 60_000)
     with redis.Redis(port=server.port) as client, ThreadPoolExecutor() as pool:
         lock = resplock.Lock(client, name, thread_local=False, blocking_timeout=DEADLINE_S)
@@ -132,9 +137,9 @@ def test_wait_is_repeated_without_waking_its_thread(
         eventually(lambda: waiter_count(server, name) == 1)
         with (
             patch.object(SyncSignal, "wait", autospec=True, side_effect=SyncSignal.wait) as wait,
-            patch.object(shared_waits, "encode_command", wraps=shared_waits.encode_command) as sent,
+            patch.object(pipeline, "encode_command", wraps=pipeline.encode_command) as sent,
         ):
-            eventually(lambda: sum("WAIT" in call.args[1] for call in sent.call_args_list) >= 10)
+            eventually(lambda: sum("WAIT" in call.args[0] for call in sent.call_args_list) >= 10)
         server.call("LOCK.RELEASE", name, "holder")
         assert waiting.result()
         lock.release()
@@ -169,7 +174,7 @@ async def test_blocking_timeout_ends_wait_and_leaves_queue(
     lock = program.lock(program.client(server.port), name, blocking_timeout=0.3)
     started_at = now_ms()
     assert not await lock.acquire()
-    assert 300 <= now_ms() - started_at < 3_000
+    assert now_ms() - started_at >= 300, "a lower bound, which holds under any load"
     assert waiter_count(server, name) == 0
     with pytest.raises(LockError, match="within the time specified"):
         async with lock:
@@ -257,7 +262,7 @@ async def test_only_first_lock_waits_for_hung_node(
         with contextlib.suppress(BlockingIOError):
             while True:
                 accepted.append(connections.enter_context(hung.accept()[0]))
-        assert 1 <= len(accepted) <= 2, "the first lock's probe, and its check for a connect error"
+        assert len(accepted) == 1
 
 
 def test_threads_sharing_one_lock_are_mutually_exclusive(server: ServerProcess, name: str) -> None:

@@ -26,7 +26,7 @@ PACKAGES = (
     *("fastapi", "httpx", "django", "flask", "celery", "valkey"),
 )
 NEED_SERVER_PACKAGE = (
-    "tests/client/test_connectors.py::TestErrorKinds::test_every_server_error_code_is_classified",
+    "tests/client/test_nodes.py::TestErrorKinds::test_every_server_error_code_is_classified",
     "tests/client/test_import.py::test_package_and_server_do_not_import_redis_py[import resplock.server.app]",
     "tests/client/test_frameworks.py::test_documented_fastapi_application_passes_its_tests",
 )

@@ -31,6 +31,8 @@ FILES = {
 """The test files to run, without `test_` and `.py`."""
 
 _RULES = "runs the internal protocol rules on a fake runtime"
+_POOLED = "expects lock commands on connections from the application's pool"
+_PING = "expects a PING before a command"
 EXCLUDED = {
     "test_acquisition.py": _RULES,
     "test_hold.py": _RULES,
@@ -39,6 +41,11 @@ EXCLUDED = {
     "test_descriptors.py": "inspects the threads that read from pooled connections",
     "test_connectors.py::TestErrorKinds": _RULES,
     "test_connectors.py::TestBackoff": _RULES,
+    "test_errors.py::test_timeout_error_names_silent_server": _PING,
+    "test_errors.py::test_ctrl_c_while_connecting": _PING,
+    "test_naming.py::test_pooled_connection_is_named_once": _POOLED,
+    "test_naming.py::test_user_without_client_commands": "expects CLIENT GETNAME with an empty pool",
+    "test_naming.py::test_error_reply_to_naming": "expects no name after a failed CLIENT GETNAME",
     "test_cancellation.py::test_cancelable": "tests an internal function",
 }
 """The reason for each file or test ID prefix that does not run."""

@@ -15,5 +15,6 @@ These modules do no I/O. A rule is a generator that yields effects, which `respl
     options.py        the keyword arguments of a lock
     commands.py       building commands and parsing replies
     retries.py        error classification and backoff
+    logs.py           rate-limited warnings
     effects.py        the I/O that a rule can request
 """

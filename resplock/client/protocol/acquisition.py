@@ -43,7 +43,6 @@ from resplock.client.protocol.commands import (
 )
 from resplock.client.protocol.effects import (
     PATIENCE_S,
-    REPLY_TIMEOUT_S,
     Args,
     Attempts,
     Dependencies,
@@ -52,6 +51,7 @@ from resplock.client.protocol.effects import (
     SharedWait,
     Sleep,
     Steps,
+    patience_s,
 )
 from resplock.client.protocol.hold import margin_s
 from resplock.client.protocol.named_owners import NamedOwners
@@ -175,7 +175,7 @@ class Acquisition:
         now = self._clock()
         self._blocks = deadline > now
         self._give_up_at = deadline + OVERRUN_S if self._blocks else math.inf
-        self._patience_s = PATIENCE_S if self._blocks else REPLY_TIMEOUT_S
+        self._patience_s = PATIENCE_S if self._blocks else patience_s(settings.retry_timeout_s)
         """How long to wait for a reply before trying the next node."""
         # The nodes to try (0 without a deadline), the failed sends, and the grants that ended before use.
         self._nodes = self._errors = self._expired_grants = 0
@@ -367,11 +367,14 @@ class Acquisition:
                         try_for=try_for,
                     )
                 )
-            except Skipped:  # the lock is contended or connections are scarce, so queue directly
+            except Skipped:  # the lock is contended, so queue directly
                 self._is_queuing = True
         try:
             self._is_shared, command = True, self._shared_command
-            return (yield SharedWait(names, self._token, self._request, command, self._give_up_at))
+            wait = SharedWait(
+                names, self._token, self._request, command, self._give_up_at, self._patience_s
+            )
+            return (yield wait)
         except Skipped:  # there is no shared connection
             self._is_shared = False
         # With a deadline, a slice must leave time to try another node.

@@ -1,6 +1,6 @@
 """Discover a cluster's other nodes from one node, on a best-effort basis. Pure.
 
-When the list is due for a refresh, CLUSTER NODES replaces the PING that precedes a command.
+CLUSTER NODES is part of each handshake, and precedes a command when the list is due for a refresh.
 
 Invariant: a lock command is sent to a discovered address only after the node at that address has identified
 itself as a member. Behind NAT or a tunnel, an advertised address may lead to an unrelated server, which would
@@ -40,14 +40,16 @@ class MemberList:
             if node_id != self._configured_id and address != self._configured
         ]
 
-    def is_due(self, now: float) -> bool:
-        """Return whether the next command must be preceded by CLUSTER NODES."""
-        return now >= self._refresh_at
+    @property
+    def is_available(self) -> bool:
+        """Whether to keep asking. The user may lack the permission."""
+        return self._refresh_at < math.inf
 
-    def invalidate(self) -> None:
-        """Require a refresh, because the next command may go to another node."""
-        if self._refresh_at < math.inf:  # infinity means that discovery was given up
-            self._refresh_at = -math.inf
+    def start_refresh(self, now: float) -> bool:
+        """Return whether the caller must send CLUSTER NODES. True at most once per interval."""
+        if is_due := now >= self._refresh_at:
+            self._refresh_at = now + REFRESH_INTERVAL_S
+        return is_due
 
     def update(self, source: Address, reply: Any, now: float) -> None:
         """Record the reply or error reply to CLUSTER NODES from the node at `source`.

@@ -29,8 +29,13 @@ PATIENCE_S = 2.0
 """How long a node may be silent before the next one is tried as well."""
 
 
+def patience_s(retry_timeout_s: float) -> float:
+    """Return when to try the next node, so that a reply has REPLY_TIMEOUT_S even without retries."""
+    return max(PATIENCE_S, REPLY_TIMEOUT_S - retry_timeout_s)
+
+
 class Priority(IntEnum):
-    """The order in which commands get a connection, if there are too few."""
+    """The order in which queued commands are written."""
 
     RENEWAL = 0
     HOLDER = 1
@@ -78,7 +83,7 @@ class Send(NamedTuple):
     deadline: the local time at which to give up, however slow the link or busy the client is.
     attempts: shared by all retries of the command. Without it, a late reply is dropped.
     try_for: for an acquire that would otherwise wait, its keys. The runtime raises `Skipped` instead of
-        sending it if this process already waits for one of them, or has no connection to spare.
+        sending it if this process already waits for one of them.
     """
 
     args: Args
@@ -103,6 +108,7 @@ class SharedWait(NamedTuple):
 
     command: returns the acquire, given the time at which it is written. It is repeated after its timeout.
     deadline: the local time at which to give up.
+    patience_s: how long a node may take to accept a short wait, before the next one is tried.
     """
 
     names: tuple[str | bytes, ...]
@@ -110,6 +116,7 @@ class SharedWait(NamedTuple):
     request: str
     command: Callable[[float], Send]
     deadline: float
+    patience_s: float = PATIENCE_S
 
 
 class Sleep(NamedTuple):
@@ -159,7 +166,9 @@ class Dependencies(NamedTuple):
         return math.inf if timeout_s is None else self.clock() + timeout_s
 
 
-_MONOTONIC = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+_MONOTONIC: int | None = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
+if not hasattr(time, "clock_gettime"):  # Windows
+    _MONOTONIC = None
 
 
 def clock() -> float:
@@ -168,4 +177,4 @@ def clock() -> float:
     Where CLOCK_BOOTTIME exists, this includes time spent suspended. The server's clock keeps running during a
     suspend, so another client may hold the lock when this machine resumes.
     """
-    return time.clock_gettime(_MONOTONIC)
+    return time.monotonic() if _MONOTONIC is None else time.clock_gettime(_MONOTONIC)

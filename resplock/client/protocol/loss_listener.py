@@ -28,6 +28,8 @@ from resplock.client.protocol.effects import (
     Steps,
 )
 from resplock.client.protocol.hold import Hold
+from resplock.client.protocol.logs import describe
+from resplock.client.protocol.renewal import Cancellable
 from resplock.client.protocol.retries import (
     ErrorKind,
     RetryBackoff,
@@ -54,11 +56,16 @@ class LossListener:
         self._names: dict[Hold, tuple[Name, ...]] = {}
         self._is_listening = False
         self._mutex = threading.Lock()
+        self.job: Cancellable | None = None
+        """The background job that runs `listen`."""
+        self.stops_when_idle = False
+        """Whether the client has been closed since the last hold was added."""
 
     def add(self, hold: Hold, names: tuple[Name, ...]) -> bool:
         """Watch the hold until it ends. Return whether the caller must start `listen`."""
         with self._mutex:
             self._names[hold] = names
+            self.stops_when_idle = False
             must_start, self._is_listening = not self._is_listening, True
             return must_start
 
@@ -85,7 +92,9 @@ class LossListener:
             try:
                 yield from self._listen_once(connection, dependencies.clock, backoff)
             except Exception as error:  # noqa: BLE001 - renewals continue after any error
-                logger.debug("error on the lost-lock notification connection: %s", unwrap(error))
+                logger.debug(
+                    "error on the lost-lock notification connection: %s", describe(unwrap(error))
+                )
                 if classify(error) is ErrorKind.FINAL:
                     self._clear()
                     return
@@ -113,11 +122,12 @@ class LossListener:
         check_at = clock() + HEALTH_CHECK_INTERVAL_S
         while True:
             held = self._current_holds()
-            if not held and uwsgi.is_master():
-                return  # the thread must be gone before the fork
             owners = {hold.token for hold in held}
             if gone := {hold.token for hold in watched} - owners:
                 yield from self._send(connection, "LOCK.UNWATCH", *sorted(gone))
+            # In a uWSGI master, the thread must be gone before the fork.
+            if not held and (self.stops_when_idle or uwsgi.is_master()):
+                return
             watched &= held
             new = list(held - watched)[: self._owners_max - len(watched)]
             if new:

@@ -14,10 +14,10 @@ from typing import Any, Protocol
 
 from redis.exceptions import LockNotOwnedError, ResponseError
 
+from resplock.client.protocol import logs
 from resplock.client.protocol.commands import AnyTarget, Name, check_renewal, release, renew
 from resplock.client.protocol.effects import (
     PATIENCE_S,
-    REPLY_TIMEOUT_S,
     Args,
     Attempts,
     Dependencies,
@@ -26,11 +26,13 @@ from resplock.client.protocol.effects import (
     Send,
     Sleep,
     Steps,
+    patience_s,
 )
 from resplock.client.protocol.hold import Hold
 from resplock.client.protocol.named_owners import NamedOwners
 from resplock.client.protocol.options import LockSettings
 from resplock.client.protocol.retries import (
+    BACKOFF_MAX_S,
     COMMAND_ERRORS,
     ErrorKind,
     RetryBackoff,
@@ -73,7 +75,13 @@ class HoldRules:
         """Renew the hold to its full TTL, without ever shortening it. Retry after any error until the hold is
         renewed or lost.
         """
-        yield from self._set_ttl(hold, lambda: max(hold.ttl_s, hold.remaining_s))
+        while hold.is_held:
+            try:
+                yield from self._set_ttl(hold, lambda: max(hold.ttl_s, hold.remaining_s))
+                return
+            except Exception as error:  # noqa: BLE001 - such as a failure to start a thread
+                logs.failed_renewal.warn(self._clock(), hold.title, error)
+                yield Sleep(_pause_s(hold))
 
     def extend(self, hold: Hold, seconds: float, *, replaces: bool) -> Steps[None]:
         """Add `seconds` to the hold's guaranteed remaining time, or replace that time.
@@ -117,6 +125,8 @@ class HoldRules:
                 hold.mutex.release()
             if error is None or is_final(error):
                 return error
+            if not hold.is_ended:
+                logs.failed_renewal.warn(self._clock(), hold.title, error)
             delay_s = backoff.next_s(self._clock())
             if delay_s >= hold.remaining_s:
                 hold.lose(f"it could not be renewed in time: {error}")
@@ -181,10 +191,11 @@ class HoldRules:
             yield from self._release_lost(hold, retry_s=_CLEANUP_TIMEOUT_S)
             raise _not_owned(hold.title, hold.reason)
         gone: Exception | None = None
+        timeout_s = patience_s(self._settings.retry_timeout_s)
         try:
             for name in self._target.names:
                 args = release(name, hold.token, hold.version)
-                command = Send(args, REPLY_TIMEOUT_S, priority=Priority.HOLDER, attempts=Attempts())
+                command = Send(args, timeout_s, priority=Priority.HOLDER, attempts=Attempts())
                 gone = (yield from self._release_one(command, hold, may_be_released)) or gone
                 self._released(hold, name)
         except (*COMMAND_ERRORS, GeneratorExit):
@@ -248,6 +259,11 @@ class HoldRules:
                     yield Sleep(delay_s)
                     continue
             self._released(hold, names.pop(0))
+
+
+def _pause_s(hold: Hold) -> float:
+    """Return the pause before the next renewal attempt, after an unexpected exception."""
+    return min(hold.ttl_s * _BACKOFF_FRACTION, BACKOFF_MAX_S)
 
 
 def _is_final(error: Exception) -> bool:
@@ -346,7 +362,12 @@ class HoldTimer:
         if self._renew is None or self._renewal is not None or not hold.is_held:
             return
         if hold.renew_at <= self._scheduler.clock():
-            self._renewal = self._scheduler.start(self._renew(hold), self._renewed)
+            try:
+                self._renewal = self._scheduler.start(self._renew(hold), self._renewed)
+            except Exception as error:  # noqa: BLE001 - such as a failure to start a thread
+                now = self._scheduler.clock()
+                logs.failed_renewal.warn(now, hold.title, error)
+                self._renewal = self._scheduler.call_at(now + _pause_s(hold), self._renewed)
 
     def _start_listening_if_due(self) -> None:
         if self._listen and self._listen_at <= self._scheduler.clock() and self._hold.is_held:

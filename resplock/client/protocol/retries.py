@@ -15,7 +15,6 @@ from typing import Any
 from redis import exceptions
 
 from resplock.client.protocol.effects import (
-    REPLY_TIMEOUT_S,
     Args,
     Attempts,
     Dependencies,
@@ -23,6 +22,7 @@ from resplock.client.protocol.effects import (
     Send,
     Sleep,
     Steps,
+    patience_s,
 )
 
 # --- errors --------------------------------------------------------------------------------------
@@ -245,7 +245,9 @@ def send_with_retries(
     Raises redis-py's exception after that, or if the server rejects the command.
     """
     backoff = RetryBackoff(dependencies.rng, retry_timeout_s=retry_timeout_s)
-    command = Send(args, REPLY_TIMEOUT_S, priority=priority, deadline=deadline, attempts=Attempts())
+    command = Send(
+        args, patience_s(retry_timeout_s), priority=priority, deadline=deadline, attempts=Attempts()
+    )
     while True:
         try:
             return (yield command)

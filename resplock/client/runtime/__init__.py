@@ -1,22 +1,28 @@
 """The two runtimes that execute the effects of `resplock.client.protocol`: one blocks, and one uses asyncio.
 
-I/O layer.
+Locks use two pipelined connections of their own per redis-py pool: one for commands, and one for waits and
+loss notifications. redis-py opens each connection, and a driver then reads and writes its socket.
 
-    sync_runtime.py    the blocking runtime
-    async_runtime.py   the asyncio runtime
+    sync_runtime.py    running rules in threads
+    async_runtime.py   running rules in tasks
+    clients.py         finding a client's session, and closing it with the client
 
-    shared_waits.py    the connection that all waiters of a client share
-    link.py            sending a command, with failover and late replies
-    gate.py            limiting how many commands use or open a connection concurrently
-    leases.py          a borrowed connection, its probe and its name
-    connectors.py      node selection and failover
+Shared by both runtimes, without I/O:
+
+    session.py         sending a command or a wait, with timeouts and late replies
+    pushes.py          receiving push messages
+    connections.py     which connections to open, use and close
+    nodes.py           which node to connect to
+    pipeline.py        one connection's queue of requests, and its heartbeats
+    resp.py            encoding commands and parsing replies
+
+I/O:
+
+    driver.py          the interface of the two drivers
+    sync_driver.py     sockets, for threads and greenlets
+    async_driver.py    transports, for asyncio
+    threads.py         the timer and worker threads
+    dialing.py         opening a connection with redis-py
     tls.py             reusing TLS contexts and sessions
     naming.py          the default client name, PROGRAM@HOST
-
-    platform.py        the primitives with which those modules serve both runtimes
-    sync_platform.py   the primitives for threads and greenlets
-    threads.py         the blocking runtime's timer and worker threads
-    descriptors.py     protecting those threads from the reuse of a closed socket's descriptor
-    async_platform.py  the primitives for asyncio
-    cancellation.py    delivering cancellations that asyncio would lose before Python 3.12
 """

@@ -6,16 +6,15 @@ It mirrors `sync_runtime.py`, with tasks and event loop timers instead of thread
 from __future__ import annotations
 
 import asyncio
-import inspect
-import weakref
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
+from types import SimpleNamespace
 from typing import Any, TypeVar
 
 from resplock.client.ownership import HoldRegistry
-from resplock.client.process import ForkedError, PerProcess, process_key, stop_if_forked
+from resplock.client.process import ForkedError, process_key, stop_if_forked
 from resplock.client.protocol.effects import (
-    Args,
     Disconnect,
     LockMutex,
     Mutex,
@@ -27,25 +26,12 @@ from resplock.client.protocol.effects import (
     clock,
 )
 from resplock.client.protocol.hold import Hold, LostBase
+from resplock.client.protocol.loss_listener import LossListener
 from resplock.client.protocol.options import Duration, to_seconds_or_none
-from resplock.client.runtime.async_platform import (
-    AsyncPlatform,
-    read_response,
-    start_task,
-    timeout_after,
-)
-from resplock.client.runtime.cancellation import cancelable, cancellation_count, raise_if_canceled
-from resplock.client.runtime.connectors import (
-    AsyncConnector,
-    Clients,
-    async_connector_for,
-    check_pool,
-    get_or_create,
-    new_async_connector,
-    shared_instance,
-)
-from resplock.client.runtime.link import Link
-from resplock.client.runtime.shared_waits import SharedWaits
+from resplock.client.runtime.async_driver import AsyncDriver, current_driver
+from resplock.client.runtime.clients import PoolState, RuntimeBase
+from resplock.client.runtime.driver import Driver, resolved
+from resplock.client.runtime.session import Session
 
 Result = TypeVar("Result")
 
@@ -56,34 +42,52 @@ class AsyncLost(LostBase):
     It works like `Lost`, except that `wait` must be awaited.
     """
 
-    _event: asyncio.Event | None = None
-    """Created by the first call to `wait`, because Python 3.9 binds an event to the loop that creates it."""
+    _future: asyncio.Future[None] | None = None
+    """Created by the first call to `wait`."""
 
     async def wait(self, timeout: Duration | None = None) -> bool:
         """Wait until the lock is lost or `timeout` seconds have passed. Return whether the lock was lost."""
-        event = self._event = self._event or asyncio.Event()
         if not self:
-            await cancelable(_wait(event, self._wait_limit_s(to_seconds_or_none(timeout))))
+            future = self._future = self._future or asyncio.get_running_loop().create_future()
+            await asyncio.wait([future], timeout=self._wait_limit_s(to_seconds_or_none(timeout)))
         return bool(self)
 
     def set(self) -> None:
         """Wake all tasks that are blocked in `wait`. The client calls this when the lock is lost."""
-        if self._event is not None:
-            self._event.set()
+        if self._future is not None and not self._future.done():
+            self._future.set_result(None)
 
 
-async def _wait(event: asyncio.Event, timeout_s: float | None) -> None:
-    with suppress(asyncio.TimeoutError):
-        async with timeout_after(timeout_s):
-            await event.wait()
-
-
-class AsyncRuntime:
+class AsyncRuntime(RuntimeBase):
     """Runs the rules of an asyncio client's locks. Implements `lock_base.Runtime`."""
 
-    def __init__(self, client: Any) -> None:
-        self._client = client
-        self._connector = async_connector_for(client)
+    is_async = True
+
+    def driver(self) -> AsyncDriver:
+        return current_driver()
+
+    @staticmethod
+    async def close_pool(sessions: list[Session], close: Callable[[], Any]) -> Any:
+        driver = current_driver()
+        for session in (each for each in sessions if each.driver is driver):
+            session.close()
+            listener = session.shared(LossListener)
+            if listener.job is not None and not listener.is_watching:
+                del session.instances[
+                    LossListener
+                ]  # a new hold must not join the one that is ending
+                listener.job.cancel()
+        try:
+            return await resolved(close())
+        finally:
+            await driver.finish_closing()
+
+    def new_session(self, driver: Driver, states: list[PoolState]) -> Session:
+        for state in states:
+            if state.process != driver.process:
+                state.process = driver.process
+                _detach_inherited_streams(state)
+        return super().new_session(driver, states)
 
     async def run(self, steps: Steps[Result]) -> Result:
         """Run a rule in this task, and return its result.
@@ -101,16 +105,18 @@ class AsyncRuntime:
             while True:
                 try:
                     if isinstance(effect, Send):
-                        outcome = await cancelable(self._waits.send(self._connector, effect))
+                        outcome = await self.session().send(effect)
                     elif isinstance(effect, SharedWait):
-                        outcome = await cancelable(self._waits.wait(self._connector, effect))
+                        outcome = await self.session().wait(effect)
                     else:
                         outcome = await self._perform(effect)
                 except asyncio.CancelledError as cancelled:
                     if process != process_key():
                         steps.close()  # the cleanup would cancel the parent's request
                         raise
-                    await asyncio.shield(start_task(self._clean_up(steps, cancelled)))
+                    await asyncio.shield(
+                        current_driver().start_task(self._clean_up(steps, cancelled))
+                    )
                     raise
                 except BaseException as raised:  # noqa: BLE001 - the rule handles or re-raises it
                     stop_if_forked(steps, process)
@@ -121,10 +127,6 @@ class AsyncRuntime:
         except StopIteration as end:
             result: Result = end.value
             return result
-
-    @property
-    def _waits(self) -> SharedWaits:
-        return self.shared(_new_waits)
 
     async def _clean_up(self, steps: Steps[Any], cancelled: asyncio.CancelledError) -> None:
         """Throw the cancellation into the rule, and run its cleanup until it re-raises the cancellation."""
@@ -137,26 +139,12 @@ class AsyncRuntime:
         elif isinstance(effect, LockMutex):
             await effect.mutex.acquire()
         elif isinstance(effect, Receive):
-            return await cancelable(effect.connection.receive(effect.args, effect.timeout_s))
+            return await effect.connection.receive(effect.args, effect.timeout_s)
         else:
-            await effect.connection.close(effect.error)
+            effect.connection.close(effect.error)
         return None
 
     # --- Runtime ---
-
-    def enable_discovery(self) -> None:
-        """Let all locks of this client fail over to the other members of the cluster."""
-        self._connector.enable_discovery()
-
-    clock = staticmethod(clock)
-
-    def node_count(self) -> int:
-        """Return how many nodes the client can try."""
-        return sum(each.current.node_count for each in self._connector.members)
-
-    def reset_waits(self) -> None:
-        """Close the connection that the waiters share."""
-        self._waits.reset()
 
     def may_poll(self) -> bool:
         """Return True: tasks need no thread of their own."""
@@ -187,15 +175,16 @@ class AsyncRuntime:
 
         return act
 
-    def start(self, steps: Steps[Any], then: Callable[[], None]) -> asyncio.Task[None]:
-        """Run a rule in a new task, and then call `then`."""
+    def start(self, steps: Steps[Any], then: Callable[[], None]) -> Any:
+        """Run a rule in a new task, and then call `then`. Return a handle with a `cancel` method."""
+        runtime, driver = self.for_background(), current_driver()
 
         async def work() -> None:
             with suppress(ForkedError):  # this task's copy in a forked child
-                await self.run(steps)
+                await runtime.run(steps)
                 then()
 
-        return start_task(work())
+        return SimpleNamespace(cancel=partial(driver.cancel, driver.start_task(work())))
 
     def hold_registry(self, *, thread_local: bool) -> HoldRegistry[AsyncLost]:
         """Return a registry keyed by task. Tasks always see each other's holds."""
@@ -205,16 +194,6 @@ class AsyncRuntime:
         """Return the value of `lock.lost` for a hold."""
         return AsyncLost(hold)
 
-    def push_connection(self, on_connect: Args = ()) -> PushConnection:
-        """Return a new push connection. `on_connect` is the command to send first on each connect."""
-        return PushConnection(new_async_connector(self._client), on_connect)
-
-    def shared(self, kind: Callable[[], Result]) -> Result:
-        """Return the instance of `kind` that all locks of this client share in this event loop."""
-        loop = asyncio.get_running_loop()
-        by_client = get_or_create(_shared.get(), loop, lambda _: weakref.WeakKeyDictionary())
-        return shared_instance(by_client, self._connector, kind)
-
     def notify(self, lost: AsyncLost, callbacks: list[Callable[[AsyncLost], object]]) -> None:
         """Wake all waiters on `lost`, and run each callback in its own task."""
         lost.set()
@@ -223,60 +202,20 @@ class AsyncRuntime:
     def run_callbacks(self, callbacks: Sequence[Callable[[Any], object]], argument: Any) -> None:
         """Run each callback in its own task."""
         for callback in callbacks:
-            start_task(_run_callback(callback, argument))
+            current_driver().start_task(_run_callback(callback, argument))
 
 
-def _new_waits() -> SharedWaits:
-    return SharedWaits(Link(AsyncPlatform()))
+def _detach_inherited_streams(state: PoolState) -> None:
+    """Make the idle connections of a pool reconnect after a fork, which redis.asyncio does not detect.
+
+    The streams are never closed, because that would unregister them from the parent's selector.
+    """
+    for connection in getattr(state.pool(), "_available_connections", ()):
+        _inherited_streams.append(connection._writer)
+        connection._reader = connection._writer = None
 
 
-class PushConnection:
-    """The asyncio implementation of `effects.PushConnection`."""
-
-    def __init__(self, clients: Clients[AsyncConnector], on_connect: Args) -> None:
-        self._clients = clients
-        self._connector = clients.current
-        self._on_connect = on_connect
-        self._connection: Any = None
-
-    async def receive(self, args: Args, timeout_s: float) -> Any:
-        """Send `args`, if any, and return the next reply or push, or None on timeout."""
-        cancellations = cancellation_count()
-        if self._connection is not None:
-            check_pool(self._connector)
-        else:
-            self._connector = self._clients.current
-            self._connection = await self._connector.new_connection()
-            await self._connection.connect()
-            # A new connection needs `on_connect`, such as a subscription, unless the caller has a command.
-            args = args or self._on_connect
-        if args:
-            await self._connection.send_command(*args)
-        raise_if_canceled(cancellations)
-        return await read_response(
-            self._connection,
-            disable_decoding=True,
-            timeout=timeout_s,
-            disconnect_on_error=False,
-            push_request=True,
-        )
-
-    async def close(self, error: Exception | None = None) -> None:
-        """Close the connection. After an error, the next connection may go to another node."""
-        connection, self._connection = self._connection, None
-        if connection is not None:
-            await connection.disconnect(nowait=True)
-        if error is not None:
-            self._connector.failed(error)
-
-
-_shared: PerProcess[
-    weakref.WeakKeyDictionary[
-        asyncio.AbstractEventLoop,
-        weakref.WeakKeyDictionary[Clients[AsyncConnector], dict[Any, Any]],
-    ]
-] = PerProcess(weakref.WeakKeyDictionary)
-"""The objects that the locks of a client share, by event loop, client and class."""
+_inherited_streams: list[Any] = []
 
 
 # --- tasks ---------------------------------------------------------------------------------------
@@ -294,6 +233,4 @@ def _current_task() -> asyncio.Task[Any] | None:
 
 
 async def _run_callback(callback: Callable[[Any], object], argument: Any) -> None:
-    result = callback(argument)
-    if inspect.isawaitable(result):
-        await result
+    await resolved(callback(argument))

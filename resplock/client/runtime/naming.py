@@ -3,9 +3,7 @@
 The server records a connection's name with each hold. The format is the same as in the Go and TypeScript
 clients. It has no PID, so the workers of a service share one name, and a fork does not change it.
 
-The pool belongs to the application, so its settings are not changed: with `client_name`, redis-py would fail
-to connect as a user who may not run CLIENT SETNAME. Instead, each socket is named before its first lock
-command, with HELLO, which needs no permission. A name that the application has set is kept.
+The name is set with HELLO, which unlike CLIENT SETNAME needs no permission.
 """
 
 from __future__ import annotations
@@ -59,44 +57,17 @@ def _program() -> str:
 # --- connections ---------------------------------------------------------------------------------
 
 
-def is_first_use(connection: Any, transport: object) -> bool:
-    """Record that a lock uses `transport`, the connection's socket or stream. Return whether it is new.
-
-    redis-py reuses a connection object when it reconnects, but the server forgets the name.
-    """
-    if getattr(connection, "_resplock_transport", None) is transport:
-        return False
-    connection._resplock_transport = transport
-    return True
-
-
-def single_use(connection: Any) -> Any:
-    """Mark and return a connection that the application never sees, because it is outside the pool."""
-    connection._resplock_is_single_use = True
-    return connection
-
-
-def should_ask_for_name(connection: Any) -> bool:
-    """Return whether to send GETNAME, in case the application has run CLIENT SETNAME on the connection."""
-    # The application can name such a connection only in its connect callback.
-    if hasattr(connection, "_resplock_is_single_use") and not connection.redis_connect_func:
-        return False
+def may_ask_for_name(connection: Any) -> bool:
+    """Return whether the application may have run CLIENT SETNAME, and its user may run GETNAME."""
     return _wrapped_program is None and _user_at_node(connection) not in _denied_users
 
 
-def is_unnamed(connection: Any, reply: object) -> bool:
-    """Handle the reply or error reply to GETNAME. Return whether the connection needs the default name."""
+def parse_name(connection: Any, reply: object) -> str | bytes:
+    """Return the name in a reply or error reply to GETNAME, or "" if there is none."""
     if isinstance(reply, NoPermissionError):
         _denied_users.add(_user_at_node(connection))
-        return True
-    return not reply  # after another error, the name is unknown and is left alone
+    return reply if isinstance(reply, (str, bytes)) else ""
 
 
 def _user_at_node(connection: Any) -> tuple[object, ...]:
     return connection.username, getattr(connection, "host", None), getattr(connection, "port", None)
-
-
-def set_name_command(connection: Any) -> Args:
-    """Return the command that sets the default name, and keeps the connection's protocol version."""
-    protocol = connection.protocol or 2  # may be None in older versions of redis.asyncio
-    return ("HELLO", protocol, "SETNAME", default_name())

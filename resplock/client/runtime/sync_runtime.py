@@ -1,10 +1,8 @@
 """The sync runtime: runs rules (see `effects`) in threads, over redis.Redis, Sentinel and RedisCluster.
 
-`link` and `shared_waits` send the commands, with the primitives of `sync_platform`.
-
-All threads are daemons (see `threads`): one timer thread per process, a pool of renewal workers, one loss
-listener and one reader of shared waits per client, and one thread per callback. A lock that is released
-within 500 ms needs no renewal or listener thread.
+All threads are daemons: one timer thread per process, a pool of workers (see `threads`), one I/O thread per
+busy connection (see `sync_driver`), and one thread per callback. A lock that is released within 500 ms needs
+no worker.
 """
 
 from __future__ import annotations
@@ -21,7 +19,6 @@ from resplock.client import uwsgi
 from resplock.client.ownership import HoldRegistry
 from resplock.client.process import ForkedError, process_key, stop_if_forked
 from resplock.client.protocol.effects import (
-    Args,
     Disconnect,
     LockMutex,
     Mutex,
@@ -30,26 +27,13 @@ from resplock.client.protocol.effects import (
     SharedWait,
     Sleep,
     Steps,
-    clock,
 )
 from resplock.client.protocol.hold import LostBase
 from resplock.client.protocol.options import Duration, to_seconds_or_none
-from resplock.client.runtime.connectors import (
-    Clients,
-    Connector,
-    check_pool,
-    connector_for,
-    new_connector,
-    shared_instance,
-)
-from resplock.client.runtime.link import Link
-from resplock.client.runtime.shared_waits import SharedWaits
-from resplock.client.runtime.sync_platform import SyncPlatform, open_extra, run_blocking
-from resplock.client.runtime.threads import (
-    Timer,
-    current_threads,
-    start_daemon,
-)
+from resplock.client.runtime.clients import RuntimeBase
+from resplock.client.runtime.session import Session
+from resplock.client.runtime.sync_driver import SyncDriver, current_driver, run_blocking
+from resplock.client.runtime.threads import Timer, current_threads, start_daemon
 
 Result = TypeVar("Result")
 
@@ -78,12 +62,19 @@ class Lost(LostBase):
             self._event.set()
 
 
-class SyncRuntime:
+class SyncRuntime(RuntimeBase):
     """Runs the rules of a sync client's locks. Implements `lock_base.Runtime`."""
 
-    def __init__(self, client: Any) -> None:
-        self._client = client
-        self._connector = connector_for(client)
+    is_async = False
+
+    def driver(self) -> SyncDriver:
+        return current_driver()
+
+    @staticmethod
+    def close_pool(sessions: list[Session], close: Callable[[], Any]) -> Any:
+        for session in sessions:
+            session.close()
+        return close()
 
     def run(self, steps: Steps[Result]) -> Result:
         """Run a rule in this thread, and return its result."""
@@ -96,7 +87,7 @@ class SyncRuntime:
         finally:
             # uWSGI may fork as soon as this returns, and a thread that wants the GIL could hang the worker.
             if uwsgi.is_master():
-                current_threads().quiesce()
+                current_driver().quiesce()
 
     def _drive(self, steps: Steps[Result], error: BaseException | None = None) -> Result:
         """Run a rule from its start, or resume it by throwing `error` into it."""
@@ -106,9 +97,9 @@ class SyncRuntime:
             while True:
                 try:
                     if isinstance(effect, Send):
-                        outcome = run_blocking(self._waits.send, self._connector, effect)
+                        outcome = run_blocking(self.session().send, effect)
                     elif isinstance(effect, SharedWait):
-                        outcome = run_blocking(self._waits.wait, self._connector, effect)
+                        outcome = run_blocking(self.session().wait, effect)
                     else:
                         outcome = self._perform(effect)
                 except BaseException as raised:  # noqa: BLE001 - the rule handles or re-raises it
@@ -121,36 +112,18 @@ class SyncRuntime:
             result: Result = end.value
             return result
 
-    @property
-    def _waits(self) -> SharedWaits:
-        return self.shared(_new_waits)
-
     def _perform(self, effect: Sleep | LockMutex | Receive | Disconnect) -> Any:
         if isinstance(effect, Sleep):
             time.sleep(effect.seconds)
         elif isinstance(effect, LockMutex):
             effect.mutex.acquire()
         elif isinstance(effect, Receive):
-            return effect.connection.receive(effect.args, effect.timeout_s)
+            return run_blocking(effect.connection.receive, effect.args, effect.timeout_s)
         else:
             effect.connection.close(effect.error)
         return None
 
     # --- Runtime ---
-
-    def enable_discovery(self) -> None:
-        """Let all locks of this client fail over to the other members of the cluster."""
-        self._connector.enable_discovery()
-
-    clock = staticmethod(clock)
-
-    def node_count(self) -> int:
-        """Return how many nodes the client can try."""
-        return sum(each.current.node_count for each in self._connector.members)
-
-    def reset_waits(self) -> None:
-        """Close the connection that the waiters share."""
-        self._waits.reset()
 
     def may_poll(self) -> bool:
         """Return False where a thread that wakes up can hang a forked process. See `uwsgi`."""
@@ -170,21 +143,13 @@ class SyncRuntime:
 
     def start(self, steps: Steps[Any], then: Callable[[], None]) -> BackgroundJob:
         """Run a rule in a worker thread, and then call `then`."""
-        return BackgroundJob(self, steps, then)
+        return BackgroundJob(self.for_background(), steps, then)
 
     def hold_registry(self, *, thread_local: bool) -> HoldRegistry[Lost]:
         """Return a registry keyed by thread. Without `thread_local`, threads see each other's holds."""
         return HoldRegistry(_current_thread, is_shared=not thread_local)
 
     new_lost = Lost
-
-    def push_connection(self, on_connect: Args = ()) -> PushConnection:
-        """Return a new push connection. `on_connect` is the command to send first on each connect."""
-        return PushConnection(new_connector(self._client), on_connect)
-
-    def shared(self, kind: Callable[[], Result]) -> Result:
-        """Return the instance of `kind` that all locks of this client share."""
-        return shared_instance(current_threads().shared, self._connector, kind)
 
     def notify(self, lost: Lost, callbacks: list[Callable[[Lost], object]]) -> None:
         """Wake all waiters on `lost`, and run each callback in its own thread."""
@@ -200,43 +165,6 @@ class SyncRuntime:
 
 def _current_thread() -> threading.Thread:
     return threading.current_thread()  # looked up on each call, because eventlet replaces it
-
-
-def _new_waits() -> SharedWaits:
-    return SharedWaits(Link(SyncPlatform()))
-
-
-class PushConnection:
-    """The sync implementation of `effects.PushConnection`."""
-
-    def __init__(self, clients: Clients[Connector], on_connect: Args) -> None:
-        self._clients = clients
-        self._connector = clients.current
-        self._on_connect = on_connect
-        self._connection: Any = None
-
-    def receive(self, args: Args, timeout_s: float) -> Any:
-        """Send `args`, if any, and return the next reply or push, or None on timeout."""
-        if self._connection is not None:
-            check_pool(self._connector)
-        else:
-            self._connector = self._clients.current
-            self._connection = open_extra(self._connector.pool())
-            # A new connection needs `on_connect`, such as a subscription, unless the caller has a command.
-            args = args or self._on_connect
-        if args:
-            self._connection.send_command(*args)
-        if not self._connection.can_read(timeout=timeout_s):
-            return None
-        return self._connection.read_response(disable_decoding=True, push_request=True)
-
-    def close(self, error: Exception | None = None) -> None:
-        """Close the connection. After an error, the next connection may go to another node."""
-        connection, self._connection = self._connection, None
-        if connection is not None:
-            connection.disconnect()
-        if error is not None:
-            self._connector.failed(error)
 
 
 # --- threads -------------------------------------------------------------------------------------

@@ -18,7 +18,6 @@ import logging
 import queue
 import threading
 import time
-import weakref
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -26,7 +25,6 @@ from typing import Any
 from resplock.client import uwsgi
 from resplock.client.process import PerProcess, process_key
 from resplock.client.protocol.effects import clock
-from resplock.client.protocol.loss_listener import LossListener
 
 logger = logging.getLogger("resplock.client")
 
@@ -43,8 +41,6 @@ class Threads:
         """The process and the `threading.Lock` implementation that these threads belong to."""
         self.timers = TimerThread(self)
         self.workers = WorkerPool(owner=self)
-        self.shared: weakref.WeakKeyDictionary[Any, dict[Any, Any]] = weakref.WeakKeyDictionary()
-        """The objects that the locks of a client share, by client and class."""
         self._running: set[threading.Thread] = set()
         """The threads that were started in a uWSGI master."""
         self._has_started = False
@@ -58,23 +54,29 @@ class Threads:
             self._running -= {each for each in list(self._running) if not each.is_alive()}
             self._running.add(thread)
 
-    def quiesce(self) -> None:
+    def block_if_outdated(self) -> None:
+        """Keep a finished thread from exiting after a patch, or a greenlet's copy after a fork.
+
+        Its exit would raise a KeyError inside `threading`.
+        """
+        lock = self.key[1]()
+        while self.key != _threads_key():
+            lock.acquire(timeout=3600)
+
+    def quiesce(self, *, is_watching: bool) -> None:
         """Prepare a uWSGI master for a fork: stop idle threads, and wait for the timer thread to block."""
         # A background thread does not fork, and would wait for itself.
         if _this_thread.owner is self:
             return
         deadline = clock() + _QUIESCE_TIMEOUT_S
-        self._join_if_idle(deadline)
+        if not is_watching:  # the loss listener's thread runs for as long as a hold is watched
+            self._join_if_idle(deadline)
         # Poll, because a thread that signaled an event would still need the GIL afterward.
         while self.timers.is_runnable and clock() < deadline:
             time.sleep(_QUIESCE_POLL_S)
 
     def _join_if_idle(self, deadline: float) -> None:
         """Wait for all threads to exit, unless a hold still needs them."""
-        shared = [each for by_kind in list(self.shared.values()) for each in list(by_kind.values())]
-        # The loss listener's thread runs for as long as a hold is watched.
-        if any(isinstance(each, LossListener) and each.is_watching for each in shared):
-            return
         self.timers.stop_if_idle()
         for thread in list(self._running):
             # An action that was running may add a timer, which cancels the stop.
@@ -82,7 +84,7 @@ class Threads:
                 thread.join(_QUIESCE_POLL_S)
 
 
-def _threads_key() -> tuple[int, object]:
+def _threads_key() -> tuple[int, Callable[[], Any]]:
     """Return a value that changes with a fork, and when gevent or eventlet patches the threading module."""
     return process_key(), threading.Lock
 
@@ -127,6 +129,8 @@ def start_daemon(
         if owner is not None:
             _this_thread.owner = owner
         work()
+        if owner is not None:
+            owner.block_if_outdated()
 
     thread = threading.Thread(target=run, name=name, daemon=True)
     thread.start()
@@ -173,7 +177,7 @@ class WorkerPool:
                 work = inbox.get(timeout=self._idle_s)
             except queue.Empty:
                 with self._mutex:
-                    # After a patch, the exit of a native thread raises a KeyError inside `threading`.
+                    # After a patch, no native thread could replace this one.
                     if inbox in self._idle and not is_unpatched_thread():
                         self._idle.remove(inbox)
                         return
@@ -206,15 +210,19 @@ class TimerThread:
         self._is_running = self._is_blocked = self.is_stopping = False
         self._heap: list[tuple[float, int, Timer]] = []
         self._sequence = itertools.count()
-        self._mutex = threading.RLock()
-        """Acquired directly: Ctrl-C inside the Condition's `__enter__` or `__exit__` could leave it
-        locked."""
+        self._mutexes = (threading.RLock(),)
+        """In a tuple, because eventlet's patch would replace an attribute under the Condition."""
         self._changed = threading.Condition(self._mutex)
         self._sweep_at_size = self._SWEEP_SIZE_MIN
 
     def __len__(self) -> int:
         """Return the number of timers in the heap, including canceled ones."""
         return len(self._heap)
+
+    @property
+    def _mutex(self) -> threading.RLock:
+        """Acquired directly: Ctrl-C in the Condition's `__enter__` or `__exit__` could leave it locked."""
+        return self._mutexes[0]
 
     @property
     def is_runnable(self) -> bool:

@@ -1,4 +1,4 @@
-"""Reuse TLS contexts and sessions for the connections that locks open outside a pool.
+"""Reuse TLS contexts and sessions for the connections that locks open.
 
 Before version 8.2, redis-py builds a context for each connection, which loads all CA certificates. No version
 resumes sessions. asyncio cannot resume them either, so its connections share only the context.
@@ -6,12 +6,13 @@ resumes sessions. asyncio cannot resume them either, so its connections share on
 
 from __future__ import annotations
 
+import socket
 import ssl
 import weakref
-from functools import partial
+from functools import cache, partial
 from typing import Any, NamedTuple
 
-import redis
+import redis.utils
 
 from resplock.client.process import PerProcess
 from resplock.client.protocol.effects import clock
@@ -31,31 +32,38 @@ class _Entry(NamedTuple):
 _entries: PerProcess[weakref.WeakKeyDictionary[Any, _Entry]] = PerProcess(weakref.WeakKeyDictionary)
 
 
-def connect(connection: Any, pool: Any) -> None:
-    """Connect a sync connection that has the settings of `pool`."""
-    if not _is_plain_tls(connection):
-        connection.connect()
-        return
-    entry = _current(pool)
-    # gevent replaces the class when it patches, and cannot use an older context.
-    if entry is not None and isinstance(entry.context, ssl.SSLContext):
-        connection._wrap_socket_with_ssl = partial(_wrap, weakref.proxy(connection), entry)
-    else:
-        entry = None
-    connection.connect()
-    own = connection._sock
-    expires_at = clock() + REUSE_S if entry is None else entry.expires_at
-    address = (connection.host, connection.port)
-    _entries.get()[pool] = _Entry(expires_at, own.context, own.session, address)
-
-
-def share_context(connection: Any, owner: Any) -> None:
-    """Give an asyncio connection the context of the earlier connections of `owner`, before it connects."""
-    # Only a TLS connection has redis-py's wrapper, whose `get` builds the context once.
-    if hasattr(own := getattr(connection, "ssl_context", None), "get"):
-        if (entry := _current(owner)) is None:
-            entry = _entries.get()[owner] = _Entry(clock() + REUSE_S, own)
+def reuse(connection: Any, owner: object) -> None:
+    """Give a new connection the context and session of the earlier connections of `owner`."""
+    if socket.socket.__module__.startswith(("gevent", "eventlet")):
+        _forget_unpatched_contexts()
+    entry = _current(owner)
+    # An asyncio TLS connection has redis-py's wrapper, whose `get` builds the context once.
+    if hasattr(wrapper := getattr(connection, "ssl_context", None), "get"):
+        entry = _entries.get()[owner] = entry or _Entry(clock() + REUSE_S, wrapper)
         connection.ssl_context = entry.context
+    # gevent replaces the class when it patches, and cannot use an older context.
+    elif entry is not None and isinstance(entry.context, ssl.SSLContext):
+        connection._wrap_socket_with_ssl = partial(_wrap, weakref.proxy(connection), entry)
+
+
+def remember(connection: Any, owner: object) -> None:
+    """Keep the context and session of a sync connection that has just logged in."""
+    if _is_plain_tls(connection):
+        own, wrap = connection._sock, vars(connection).get("_wrap_socket_with_ssl")
+        expires_at = clock() + REUSE_S if wrap is None else wrap.args[1].expires_at
+        address = (connection.host, connection.port)
+        _entries.get()[owner] = _Entry(expires_at, own.context, own.session, address)
+
+
+def forget(owner: object) -> None:
+    """Make the next connection read the certificate files, and do a full handshake."""
+    _entries.get().pop(owner, None)
+
+
+@cache
+def _forget_unpatched_contexts() -> None:
+    """Clear redis-py 8.2's cache of TLS contexts, once. A context from before the patch raises TypeError."""
+    getattr(redis.utils, "_SHARED_SSL_CONTEXTS", {}).clear()
 
 
 def _current(owner: Any) -> _Entry | None:

@@ -7,6 +7,7 @@ A failed assertion, or a hang if anything blocks all greenlets, fails the test.
 
 import os
 import queue
+import socket
 import sys
 import threading
 import time
@@ -97,6 +98,7 @@ def check_fork_copies_no_work(client, new_lock):
         return
     sent = []
     redis.Connection.send_packed_command = lambda _, command, **__: sent.append(command)
+    socket.socket.send = lambda _, data: sent.append(data)
     is_granted = waiter()
     time.sleep(TTL_S / 2)
     os._exit(1 if is_granted or sent else 0)

@@ -199,8 +199,16 @@ class Cluster(Simulation):
             raise Violation("a waiter is left in a queue, although its call has returned")
 
     def _check_idle(self) -> None:
-        """Check that an idle client keeps no task running, and has returned every connection."""
+        """Check that an idle client keeps no task running, and that closing it closes its connections."""
         apps = self.apps.values()
+        for app in apps:
+            for client in app.clients:
+                app.loop.create_task(client.aclose())
+        self._run_until(
+            lambda: all(each.client.is_closing() for each in self.sockets), _CLEANUP_MAX
+        )
+        if not all(each.client.is_closing() for each in self.sockets):
+            raise Violation("a closed client has left a connection open")
         for host in self.hosts():  # their ticks would take most of the time
             host.kill()
             host.is_retired = True
@@ -209,9 +217,6 @@ class Cluster(Simulation):
             if app.loop.tasks:
                 names = [task.get_coro().__qualname__ for task in app.loop.tasks]
                 raise Violation(f"{app.name} is idle, but still runs {names}")
-            for client in app.clients:
-                if client.connection_pool._in_use_connections:
-                    raise Violation(f"{app.name} is idle, but has not returned a pooled connection")
 
     def _shut_down(self) -> None:
         """End all tasks and connections, so that no finalizer runs after the clock is restored."""

@@ -85,6 +85,9 @@ class VirtualLoop(asyncio.BaseEventLoop):
     async def create_connection(self, factory: Any, host: str, *_: Any, **__: Any) -> Any:
         return await self._connect(host, factory)
 
+    async def getaddrinfo(self, *_: Any, **__: Any) -> list[Any]:
+        return []  # a host name is a node's ID
+
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         # Futures also call this from their finalizers, at no reproducible time.
         if "handle" in context:

@@ -6,10 +6,9 @@ the sweep. If a change outdates them, list others with `--mutant NAME --sweep SC
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import Any
 
 import pytest
 
@@ -18,8 +17,10 @@ from resplock.client.lock_base import LockBase
 from resplock.client.protocol.acquisition import Acquisition
 from resplock.client.protocol.named_owners import NamedOwners
 from resplock.client.protocol.renewal import HoldRules
-from resplock.client.runtime import async_platform, async_runtime
-from resplock.client.runtime.link import Link
+from resplock.client.runtime import session
+from resplock.client.runtime.async_driver import AsyncSignal
+from resplock.client.runtime.connections import Connections
+from resplock.client.runtime.session import Session
 from resplock.state.table import LockTable
 from tests.framework.mutation import Registry
 from tests.sim.knobs import Knobs
@@ -148,16 +149,28 @@ def cancellation_is_not_retried(patch: Patch) -> None:
 
 @mutant("lock", "cancel:before LOCK.ACQUIRE:2", finds="ignored its task's cancellation")
 def cancellation_during_write_is_lost(patch: Patch) -> None:
-    """A canceled task keeps waiting and gets the lock, because `asyncio.wait_for` hides the cancellation."""
-
-    def cancelable(work: Coroutine[Any, Any, Any]) -> Coroutine[Any, Any, Any]:
-        return work
-
-    patch.setattr(async_runtime, "cancelable", cancelable)
-    patch.setattr(async_platform, "raise_if_canceled", lambda count: None)
+    """A canceled task keeps waiting and gets the lock, as when `asyncio.wait_for` hides the cancellation."""
+    old, new = "await self._future", "with suppress(asyncio.CancelledError): await self._future"
+    edit_source(patch, AsyncSignal.wait, old, new)
 
 
-@mutant("lock", "reset:reply to LOCK.RENEW:2", finds="has not returned a pooled connection")
-def connection_leaks_after_error(patch: Patch) -> None:
-    """A connection that has failed never returns to the application's pool."""
-    edit_source(patch, Link._end_after_error, "await lease.end(is_reusable=is_reply)", "pass")
+# --- connections ----------------------------------------------------------------------------------
+
+
+@mutant("lock", finds="left a connection open")
+def connection_outlives_its_client(patch: Patch) -> None:
+    """Closing a client leaves the locks' connections open."""
+    patch.setattr(Connections, "close_when_unused", lambda self: None)
+
+
+@mutant("lock", "lost:LOCK.RENEW:2", finds="could have been retried")
+def silent_connection_is_reused(patch: Patch) -> None:
+    """A renewal is retried on the connection that has gone silent."""
+    patch.setattr(Connections, "failed", lambda *_: None)
+
+
+@mutant("no-ttl", "cut-late:LOCK.ACQUIRE:3", "cancel:before Sleep:1", finds="no orphan")
+def written_command_is_reported_as_unsent(patch: Patch) -> None:
+    """An acquire is not canceled after its connection failed, although it may still arrive."""
+    edit_source(patch, Session.exchange, "Unsent(error) if is_unsent else error", "Unsent(error)")
+    patch.setattr(session, "CONNECTIONS_PER_SEND", 1)

@@ -18,11 +18,10 @@ import redis.backoff
 from redis.asyncio import Connection
 
 from resplock.client import lock_base, locks
-from resplock.client.process import PerProcess
 from resplock.client.protocol import effects
 from resplock.client.protocol.effects import Dependencies, Effect, LockMutex, Send, Sleep, Steps
 from resplock.client.protocol.hold import Hold
-from resplock.client.runtime import async_platform, async_runtime, connectors, naming, shared_waits
+from resplock.client.runtime import naming
 from resplock.client.runtime.async_runtime import AsyncRuntime
 from resplock.server import clocks
 from resplock.server.clients import turn_budget
@@ -119,16 +118,11 @@ def simulated_client(cluster: Cluster) -> Iterator[None]:
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Connection, "_connect", remember_and_connect)
-        # A simulated stream refers to its whole cluster, so these weak maps would keep every run in memory.
-        patch.setattr(async_platform, "_streams", PerProcess(dict))
-        patch.setattr(async_runtime, "_shared", PerProcess(dict))
-        patch.setattr(connectors, "_async_connectors", {})
         patch.setattr(locks, "AsyncRuntime", new_runtime)
         patch.setattr(effects, "time", SimpleNamespace(clock_gettime=clock_gettime))
         patch.setattr(lock_base, "DEFAULT_DEPENDENCIES", Dependencies(effects.clock, rng, new_id))
         patch.setattr(lock_base, "new_token", lambda: b"o%d" % next(ids))
         patch.setattr(naming, "default_name", lambda: "app")
-        patch.setattr(shared_waits, "random", SimpleNamespace(Random=lambda: rng))
         patch.setattr(redis.backoff, "random", random.Random(rng.random()))
         patch.setattr(Hold, "__hash__", lambda hold: hold.version)  # the client iterates over sets
         patch.setattr(logging.getLogger("resplock.client"), "disabled", True)

@@ -70,7 +70,7 @@ class _Transport(asyncio.Transport):
         self._protocol = protocol
         self._send = send
         self._call_soon = call_soon
-        self._is_closing = False
+        self._is_closing = self._is_buffered = False
         self.socket: Socket | None = None
 
     def write(self, data: Any) -> None:
@@ -97,10 +97,16 @@ class _Transport(asyncio.Transport):
         """Pass a write of the other end to the protocol."""
         if self._is_closing:
             return
-        if data:
+        if data and self._is_buffered:
+            self._protocol.get_buffer(len(data))[: len(data)] = data
+            self._protocol.buffer_updated(len(data))
+        elif data:
             self._protocol.data_received(data)
         elif not self._protocol.eof_received():
             self.close()
+
+    def set_protocol(self, protocol: Any) -> None:
+        self._protocol, self._is_buffered = protocol, isinstance(protocol, asyncio.BufferedProtocol)
 
     def is_closing(self) -> bool:
         return self._is_closing

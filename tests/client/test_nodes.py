@@ -17,7 +17,8 @@ from resplock.client.protocol.retries import (
     Unsent,
     classify,
 )
-from resplock.client.runtime.connectors import connector_for, encode_command, new_connector
+from resplock.client.runtime.nodes import Endpoint, Node
+from resplock.client.runtime.resp import encode_command
 from tests.client.fakes import (
     DISCONNECTED,
     IN_DOUBT,
@@ -31,63 +32,31 @@ from tests.client.fakes import (
 MOVED = MovedError("1234 10.0.0.2:7380")
 
 
-def client(host: str = "10.0.0.1") -> Any:
-    """Return a client that never connects: tests look only at its pool."""
-    return redis.Redis(host=host, port=7379, password="secret", db=3, socket_timeout=1.5)
+POOL = redis.ConnectionPool()  # never connects
 
 
-class TestConnectors:
-    def test_plain_client_uses_own_pool_and_shares_connector(self) -> None:
-        one = client()
-        assert connector_for(one).current.pool() is one.connection_pool
-        assert connector_for(one) is connector_for(one), "all locks of a client learn together"
+def fail(endpoints: list[Endpoint], error: Exception = DISCONNECTED) -> Node:
+    """Fail the current node, and return the next one."""
+    node = Node(endpoints)
+    node.endpoint.failed(node, error)
+    return Node(endpoints)
 
-    def test_moved_is_followed_with_same_settings(self) -> None:
-        one = client()
-        connector = connector_for(one).current
-        connector.failed(MOVED)
-        settings = connector.pool().connection_kwargs
-        assert (settings["host"], settings["port"]) == ("10.0.0.2", 7380)
-        assert (settings["password"], settings["db"], settings["socket_timeout"]) == (
-            "secret",
-            3,
-            1.5,
-        )
 
-    def test_failed_redirect_target_falls_back_to_configured_node(self) -> None:
-        one = client()
-        connector = connector_for(one).current
-        connector.failed(MOVED)
-        connector.failed(DISCONNECTED)
-        assert connector.pool() is one.connection_pool
+class TestNodeChoice:
+    def test_moved_is_followed_until_its_target_fails(self) -> None:
+        endpoints = [Endpoint(POOL), Endpoint(POOL)]
+        assert fail(endpoints, MOVED).address == ("10.0.0.2", 7380)
+        assert [fail(endpoints).address for _ in range(2)] == [None, None]
 
     def test_client_list_rotates_on_failure(self) -> None:
-        nodes = [client(f"10.0.0.{number}") for number in (1, 2, 3)]
-        several = connector_for(nodes)
-        asked = []
-        for _ in range(4):
-            asked.append(several.current.pool())
-            several.current.failed(DISCONNECTED)
-        assert asked == [nodes[place].connection_pool for place in (0, 1, 2, 0)]
+        endpoints = [Endpoint(POOL) for _ in range(3)]
+        assert [endpoints.index(fail(endpoints).endpoint) for _ in range(4)] == [1, 2, 0, 1]
 
-    def test_client_list_stays_on_working_node(self) -> None:
-        nodes = [client(f"10.0.0.{number}") for number in (1, 2)]
-        several = connector_for(nodes)
-        several.current.failed(DISCONNECTED)
-        assert {id(several.current.pool()) for _ in range(3)} == {id(nodes[1].connection_pool)}
-
-    def test_failure_in_client_list_is_shared_by_all_locks(self) -> None:
-        nodes = [client(f"10.0.0.{number}") for number in (1, 2, 3)]
-        hung = [connector_for(nodes).current for _ in range(5)]
-        for each in hung:  # commands that were sent before the failure was known
-            each.failed(DISCONNECTED)
-        for later in (connector_for(nodes), new_connector(nodes)):
-            assert later.current.pool() is nodes[1].connection_pool
-
-    def test_client_list_follows_moved(self) -> None:
-        several = connector_for([client("10.0.0.1"), client("10.0.0.3")])
-        several.current.failed(MOVED)
-        assert several.current.pool().connection_kwargs["host"] == "10.0.0.2"
+    def test_failures_of_several_connections_skip_no_node(self) -> None:
+        endpoints = [Endpoint(POOL) for _ in range(3)]
+        for node in [Node(endpoints) for _ in range(5)]:
+            node.endpoint.failed(node, DISCONNECTED)
+        assert Node(endpoints).endpoint is endpoints[1]
 
     @pytest.mark.parametrize(
         ("lock", "module"), [(resplock.Lock, redis.asyncio), (resplock.AsyncLock, redis)]
@@ -101,12 +70,12 @@ class TestConnectors:
 def test_arguments_use_encoding_of_client(encoding: str) -> None:
     connection = redis.Connection(encoding=encoding)
     words = ("LOCK.RELEASE", "café", b"me", "VERSION", 7)
-    assert b"".join(encode_command(connection, words)) == b"".join(connection.pack_command(*words))
+    assert encode_command(words, connection.encoder) == b"".join(connection.pack_command(*words))
 
 
 def test_none_argument_raises_data_error() -> None:
     with pytest.raises(redis.DataError, match=r"Invalid input|must be str"):
-        encode_command(redis.Connection(), ("LOCK.RELEASE", None, b"me"))
+        encode_command(("LOCK.RELEASE", None, b"me"), redis.Connection().encoder)
 
 
 class TestErrorKinds:

@@ -1,0 +1,256 @@
+"""Open a connection with the settings of a redis-py pool, outside that pool.
+
+redis-py connects and logs in, so that its credential providers, Sentinel, TLS settings and connect callbacks
+all apply. This runs in the background, so that neither a hung node nor a callback can block a failover.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import weakref
+from contextlib import suppress
+from typing import Any
+
+import redis.asyncio
+from redis import exceptions
+from redis.exceptions import ConnectionError, ResponseError
+
+from resplock.client.protocol.effects import Arg, clock
+from resplock.client.protocol.retries import is_node_error
+from resplock.client.runtime import naming, tls
+from resplock.client.runtime.driver import Driver, overrides, resolved
+from resplock.client.runtime.nodes import Endpoint, Node
+from resplock.client.runtime.pipeline import Pipeline
+
+TIMEOUT_S = 10.0
+"""The limit for each step of the handshake, if the client has no socket timeout."""
+_POOLED_TIMEOUT_S = 0.5
+
+
+async def dial(driver: Driver, pipeline: Pipeline, *, for_waits: bool) -> None:
+    """Connect `pipeline.connection`, or fail the pipeline."""
+    endpoint = pipeline.node.endpoint
+    try:
+        await _connect(driver, pipeline)
+        await _say_hello(pipeline, for_waits)
+        if (members := endpoint.members) is not None and members.is_available:
+            reply = await _call(pipeline.connection, "CLUSTER", "NODES")
+            members.update((pipeline.connection.host, pipeline.connection.port), reply, clock())
+    except Exception as error:  # noqa: BLE001 - the callers retry or raise it
+        if isinstance(error, exceptions.AuthenticationError) or "SSL" in str(error):
+            tls.forget(endpoint)  # the certificate files may have been replaced
+        pipeline.fail(_with_likely_cause(error, pipeline))
+    except BaseException as error:  # a cancellation, or SystemExit from a callback
+        pipeline.mark_broken(type(error).__name__)
+        raise
+
+
+async def _connect(driver: Driver, pipeline: Pipeline) -> None:
+    node = pipeline.node
+    kind, settings = await _settings_of(node)
+    # Locks do their own retries, and can switch to another node.
+    settings.update(retry=None, retry_on_error=[], retry_on_timeout=False, health_check_interval=0)
+    settings["socket_timeout"] = settings.get("socket_timeout") or TIMEOUT_S
+    if pipeline.has_pushes:
+        settings.update(protocol=3, decode_responses=False)
+    connection = pipeline.connection = kind(**settings)
+    ips = []
+    if not hasattr(connection, "connect_to"):  # with Sentinel, the address is not known yet
+        node.name = _name_of(connection)
+        ips = node.endpoint.sort_ips(node, await _look_up(driver, connection))
+    tls.reuse(connection, node.endpoint)
+    if len(ips) > 1:
+        _connect_to_each(connection, node, ips)
+    await resolved(connection.connect())
+    node.name = _name_of(connection)
+    tls.remember(connection, node.endpoint)
+
+
+def _name_of(connection: Any) -> str:
+    return getattr(connection, "path", None) or f"{connection.host}:{connection.port}"
+
+
+def _with_likely_cause(error: Exception, pipeline: Pipeline) -> Exception:
+    is_tls = isinstance(pipeline.connection, (redis.SSLConnection, redis.asyncio.SSLConnection))
+    is_cut_off = any(each in str(error) for each in ("closed by server", "reset by peer"))
+    if is_tls or not (is_cut_off or isinstance(error, exceptions.InvalidResponse)):
+        return error
+    hint = f"if {pipeline.node.name} is a TLS port, use rediss:// or ssl=True"
+    error.args = (f"{error} ({hint})",)
+    return error
+
+
+# --- settings ------------------------------------------------------------------------------------
+
+
+async def _settings_of(node: Node) -> tuple[Any, dict[str, Any]]:
+    """Return the connection class for a node, and its arguments."""
+    pool: Any = node.endpoint.pool()
+    if node.endpoint.is_cluster:
+        pool = await _pool_in_cluster(pool, node)
+        return pool.connection_class, dict(pool.connection_kwargs)
+    kind, settings = pool.connection_class, dict(pool.connection_kwargs)
+    if node.address is not None:
+        settings["host"], settings["port"] = node.address
+        if hasattr(kind, "connect_to"):  # a Sentinel connection would look up the leader
+            kind = next(base for base in kind.__mro__ if not hasattr(base, "connect_to"))
+            del settings["connection_pool"]
+    return kind, settings
+
+
+async def _pool_in_cluster(client: Any, node: Node) -> Any:
+    """Return the object with the connection settings of a fallback node, or else of the leader."""
+    manager, found = client.nodes_manager, None
+    is_async = isinstance(client, redis.asyncio.RedisCluster)
+    try:
+        if node.address is not None:
+            name = "{}:{}".format(*node.address)
+            found = client.get_node(*node.address) or manager.startup_nodes.get(name)
+        if found is None:
+            if is_async:  # it loads the slot map on first use
+                await client.initialize()
+            if node.endpoint.is_slot_map_stale:
+                await resolved(manager.initialize())
+                node.endpoint.is_slot_map_stale = False
+            found = client.get_node_from_key("")
+        return found if is_async else client.get_redis_connection(found).connection_pool
+    except exceptions.RedisClusterException as error:
+        raise ConnectionError(str(error)) from error
+
+
+# --- host names with several addresses -----------------------------------------------------------
+
+
+async def _look_up(driver: Driver, connection: Any) -> list[str]:
+    """Return the IP addresses of the connection's host name, or [] to leave the lookup to redis-py."""
+    if getattr(connection, "path", None) or overrides(connection, "_connect"):
+        return []
+    with suppress(ValueError):
+        return [str(ipaddress.ip_address(connection.host))]
+    try:
+        found = driver.getaddrinfo(connection.host, connection.port, connection.socket_type)
+        return [each[4][0] for each in await resolved(found)]
+    except OSError:
+        return []
+
+
+def _connect_to_each(connection: Any, node: Node, ips: list[str]) -> None:
+    """Make the connection try `ips` in this order, and record its choice. TLS still verifies the name."""
+    kind, host, own = type(connection), connection.host, weakref.ref(connection)
+
+    def connect() -> Any:
+        it: Any = own()
+        for node.ip in ips:
+            try:
+                it.host = node.ip
+                plain = redis.Connection._connect(it)  # type: ignore[no-untyped-call]
+                break
+            except OSError:
+                if node.ip == ips[-1]:
+                    raise
+            finally:
+                it.host = host
+        try:
+            return (
+                it._wrap_socket_with_ssl(plain) if issubclass(kind, redis.SSLConnection) else plain
+            )
+        except BaseException:
+            plain.close()
+            raise
+
+    async def connect_async() -> None:
+        for node.ip in ips:
+            try:
+                await kind._connect(own())
+                return
+            except OSError as error:
+                if node.ip == ips[-1] or "SSL" in str(error):
+                    raise
+
+    def arguments() -> dict[str, Any]:
+        usual = kind._connection_arguments(own())
+        return {"server_hostname": host if "ssl" in usual else None, **usual, "host": node.ip}
+
+    if isinstance(connection, redis.asyncio.Connection):
+        vars(connection).update(_connect=connect_async, _connection_arguments=arguments)
+    else:
+        connection._connect = connect
+
+
+# --- the handshake -------------------------------------------------------------------------------
+
+
+async def _call(connection: Any, *args: Arg) -> Any:
+    """Return a command's reply, or its error reply if the command itself was rejected."""
+    await resolved(connection.send_command(*args, check_health=False))
+    try:
+        return await resolved(connection.read_response())
+    except ResponseError as error:
+        if is_node_error(error):
+            raise
+        return error
+
+
+async def _say_hello(pipeline: Pipeline, for_waits: bool) -> None:
+    """Name the connection, and enable shared waits. The reply also shows that the node is responsive."""
+    connection = pipeline.connection
+    hello: tuple[Arg, ...] = ("HELLO", connection.protocol or 2)
+    if name := await _missing_name(connection, pipeline.node.endpoint):
+        hello += ("SETNAME", name)
+    sent_at = clock()
+    reply = await _call(connection, *hello, *["ASYNCWAIT"] * for_waits)
+    pipeline.heard_at = clock()
+    pipeline.round_trip_s = pipeline.heard_at - sent_at
+    pipeline.shares_waits = for_waits and not isinstance(reply, ResponseError)
+    if for_waits and not pipeline.shares_waits:  # an older server
+        await _call(connection, *hello)
+
+
+async def _missing_name(connection: Any, endpoint: Endpoint) -> str | bytes | None:
+    """Return the name to give to the connection, or None if it has the right one."""
+    may_ask = naming.may_ask_for_name(connection)
+    if endpoint.client_name is None:
+        endpoint.client_name = ""
+        if may_ask:
+            with suppress(
+                Exception
+            ):  # the pooled connection may be stale, or belong to another loop
+                endpoint.client_name = await _pooled_name(endpoint.pool())
+    if endpoint.client_name or connection.client_name:
+        return endpoint.client_name
+    if may_ask and (
+        connection.redis_connect_func or overrides(connection, "on_connect_check_health")
+    ):
+        if naming.parse_name(connection, await _call(connection, *naming.GETNAME)):
+            return None
+    return naming.default_name()
+
+
+async def _pooled_name(pool: Any) -> str | bytes:
+    """Return the name of the pool's next connection, if it is open. The application may have set one."""
+    # A sync blocking pool has a queue, and the others have a list. Neither is public.
+    idle = pool.pool.queue if hasattr(pool, "pool") else getattr(pool, "_available_connections", [])
+    if not any(
+        getattr(it, "_sock", None) or getattr(it, "_writer", None) for it in list(idle)[-1:]
+    ):
+        return ""
+    connection, is_reusable = await resolved(pool.get_connection()), False
+    try:
+        await resolved(connection.send_command(*naming.GETNAME, check_health=False))
+        if isinstance(pool, redis.asyncio.ConnectionPool):
+            reply = await asyncio.wait_for(connection.read_response(), _POOLED_TIMEOUT_S)
+        elif connection.can_read(timeout=_POOLED_TIMEOUT_S):
+            reply = connection.read_response()
+        else:
+            return ""
+        is_reusable = True
+    except ResponseError as error:
+        reply, is_reusable = error, True
+    finally:
+        try:
+            if not is_reusable:
+                await resolved(connection.disconnect())
+        finally:
+            await resolved(pool.release(connection))
+    return naming.parse_name(connection, reply)

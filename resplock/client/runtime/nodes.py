@@ -1,0 +1,122 @@
+"""Choose the node for a new connection. Pure, but it reads the settings of redis-py's objects.
+
+A pool leads to its configured node or, with Sentinel or RedisCluster, to the leader. Every node forwards
+commands to the leader, so when that default node fails, the other known nodes are tried in turn, instead of
+waiting for redis-py to discover the new leader. Redirects are followed. Of several clients, and of the IP
+addresses of one host name, the one that failed least recently is used.
+"""
+
+from __future__ import annotations
+
+import itertools
+import weakref
+from collections.abc import Sequence
+from typing import Any
+
+from redis.exceptions import MovedError, RedisClusterException
+
+from resplock.client.protocol.discovery import Address, MemberList
+
+_failure_sequence = itertools.count(1)
+
+
+class Endpoint:
+    """What locks know about one redis-py pool, or one RedisCluster, which counts as its own pool."""
+
+    def __init__(self, pool: Any) -> None:
+        self.pool: weakref.ref[Any] = weakref.ref(pool)
+        """Weak, because a cycle would keep the sockets of a discarded pool open."""
+        self.clients: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()
+        self.is_cluster = hasattr(pool, "nodes_manager")
+        self.last_failure = 0
+        """The sequence number of the last failure, counted across all endpoints."""
+        self.address: Address | None = None
+        """The fallback or redirect address in use, or None for the default node."""
+        self.members: MemberList | None = None
+        """The discovered members of the cluster, or None if discovery is off."""
+        self.is_slot_map_stale = False
+        self.client_name: str | bytes | None = None
+        """The name that the application has set with CLIENT SETNAME: empty if none, and None if unknown."""
+        self._ip_failures: dict[Address | None, dict[str, int]] = {}
+        self._untried: list[Address] = []
+        self._member_turns = itertools.count()
+
+    @property
+    def node_count(self) -> int:
+        """How many nodes are tried in turn."""
+        return max(len(self._ip_failures.get(None, ())), 1) + len(self._fallbacks())
+
+    def enable_discovery(self) -> None:
+        """Also fail over to the nodes that the configured node reports, unless redis-py finds them."""
+        pool: Any = self.pool()
+        if self.members or self.is_cluster or hasattr(pool, "sentinel_manager"):
+            return
+        if "path" not in (settings := pool.connection_kwargs):
+            host, port = settings.get("host", "localhost"), int(settings.get("port", 6379))
+            self.members = MemberList((host, port))
+
+    def sort_ips(self, node: Node, ips: Sequence[str]) -> list[str]:
+        """Return the distinct IP addresses of a node's host name, in the order in which to try them."""
+        known = self._ip_failures.get(node.address, {})
+        failures = self._ip_failures[node.address] = {ip: known.get(ip, 0) for ip in ips}
+        return sorted(failures, key=failures.__getitem__)
+
+    def failed(self, node: Node, error: Exception) -> None:
+        """Follow a -MOVED redirect, or switch to the next fallback node, or else to the default node."""
+        self.is_slot_map_stale = True
+        if isinstance(error, MovedError):  # a redirect does not count as a failure
+            self.address = (error.host, error.port)
+            return
+        self.last_failure = next(_failure_sequence)
+        if node.ip is not None:
+            self._ip_failures[node.address][node.ip] = self.last_failure
+        if node.address != self.address:  # another connection has already reported this node
+            return
+        untried = self._untried
+        if self.address is None:  # the default node has failed, so a new round starts
+            untried = self._fallbacks()
+            # Discovered members alternate with the configured node. They may all be unreachable, and trying
+            # them in a row could use up a lock's TTL after a transient error.
+            if self.members and untried:
+                untried = [untried[next(self._member_turns) % len(untried)]]
+        self.address, self._untried = untried[0] if untried else None, untried[1:]
+
+    def _fallbacks(self) -> list[Address]:
+        """Return the known nodes other than the default one."""
+        pool: Any = self.pool()
+        if self.members is not None:
+            return self.members.others
+        if hasattr(pool, "nodes_manager"):
+            try:
+                leader = pool.get_node_from_key("")  # it owns all hash slots
+            except RedisClusterException:
+                leader = None
+            known = pool.get_nodes() or list(pool.nodes_manager.startup_nodes.values())
+            return [(node.host, node.port) for node in known if node != leader]
+        if hasattr(pool, "sentinel_manager"):  # each sentinel is a node of the cluster
+            sentinels = pool.sentinel_manager.sentinels
+            settings = [each.connection_pool.connection_kwargs for each in sentinels]
+            nodes = [(each["host"], each["port"]) for each in settings]
+            return [node for node in nodes if node != pool.master_address]
+        return []
+
+
+class Node:
+    """The destination of one connection."""
+
+    def __init__(self, endpoints: Sequence[Endpoint]) -> None:
+        """Choose the next node to try."""
+        self.endpoint = min(endpoints, key=lambda each: each.last_failure)
+        self.address = self.endpoint.address
+        self.ip: str | None = None
+        """The IP address in use, if the host name has several."""
+        self.name = "the server"
+        """The address for messages, once redis-py has chosen it."""
+
+    def is_same(self, other: Node) -> bool:
+        return (self.endpoint, self.name, self.ip) == (other.endpoint, other.name, other.ip)
+
+
+def pool_of(client: Any) -> Any:
+    """Return a client's current pool. The application may replace it."""
+    return getattr(client, "connection_pool", client)

@@ -1,0 +1,295 @@
+"""Send commands and waits, with timeouts and late replies. The driver does the I/O.
+
+Invariant: a command is written at most once per `Send`, and never after it was reported as `Unsent`. After a
+hidden retry, the reply to the duplicate would be indistinguishable from a rejection.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+from collections import Counter, deque
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from itertools import islice
+from typing import Any, TypeVar
+
+from redis.exceptions import AuthenticationError, ConnectionError, ResponseError, TimeoutError
+
+from resplock.client.process import process_key
+from resplock.client.protocol.acquisition import OVERRUN_S
+from resplock.client.protocol.commands import Name
+from resplock.client.protocol.effects import Attempts, Priority, Send, SharedWait, clock
+from resplock.client.protocol.loss_listener import LossListener
+from resplock.client.protocol.retries import (
+    Skipped,
+    Unsent,
+    explain,
+    is_about_one_request,
+    is_node_error,
+    reply_timeout_error,
+)
+from resplock.client.runtime.connections import Channel, Connections, copy_of
+from resplock.client.runtime.driver import Driver, Signal
+from resplock.client.runtime.nodes import Endpoint
+from resplock.client.runtime.pipeline import Pipeline, Request
+from resplock.client.runtime.resp import decode_strings
+
+Value = TypeVar("Value")
+
+UNSUPPORTED_S = 60.0
+"""How long to assume that the server lacks ASYNCWAIT. It may be upgraded."""
+WAKE_INTERVAL_S = 15.0
+"""The shortest interval at which a waiter wakes to notice a fork."""
+WAKES_PER_S_MAX = 10
+"""For all waiters together. Thousands of waking threads queue for the GIL, and starve the renewals."""
+_SHORT_WAIT_S = 10.0
+"""With less time left, a waiter cannot rely on heartbeats to detect a hung node."""
+_SLICE_DIALS_MAX = 4
+_SLICE_SILENCE_MAX_S = 120.0
+CONNECTIONS_PER_SEND = 3
+
+
+class Call:
+    """Collects the replies to all copies of one command."""
+
+    channel: Channel | None = None
+    """The connections of a wait on a server without ASYNCWAIT."""
+    pipeline: Pipeline
+    """The connection of the latest copy."""
+
+    def __init__(self, signal: Signal) -> None:
+        self.signal = signal
+        self.replies: deque[tuple[Request, Any]] = deque()
+
+    def on_reply(self, request: Request, reply: Any) -> None:
+        self.replies.append((request, reply))
+        self.signal.set()
+
+    def has_reply(self, current: Request | None = None) -> bool:
+        """Return whether there is a reply to use. The failure of an earlier copy's node is of no use."""
+        while self.replies:
+            request, reply = self.replies[0]
+            if request is current or not (isinstance(reply, Exception) and is_node_error(reply)):
+                return True
+            self.replies.popleft()
+        return False
+
+
+class Session:
+    """What the locks of one pool, or list of pools, share in one process and event loop. Thread-safe."""
+
+    def __init__(self, driver: Driver, endpoints: Sequence[Endpoint]) -> None:
+        self.driver = driver
+        self.connections = Connections(driver, endpoints)
+        self.instances: dict[Any, Any] = {}
+        self._waiter_counts: Counter[Name] = Counter()
+        self._slice_queue: dict[Signal, None] = {}
+        self._mutex = threading.RLock()  # a signal handler may use a lock
+
+    def shared(self, kind: Callable[[], Value]) -> Value:
+        """Return the session's only instance of `kind`."""
+        found: Value | None = self.instances.get(kind)
+        return self.instances.setdefault(kind, kind()) if found is None else found
+
+    def close(self) -> None:
+        """Close the connections once they are unused. A held lock reconnects. Safe in a finalizer."""
+        if self.driver.process == process_key() and not self.driver.is_closed:
+            self.shared(LossListener).stops_when_idle = True
+            self.connections.close_when_unused()
+
+    async def send(self, command: Send) -> Any:
+        """Execute a `Send`."""
+        if self._waiter_counts and any(map(self._waiter_counts.__contains__, command.try_for)):
+            raise Skipped
+        call = self._call_of(command.attempts)
+        if command.waits:
+            return await self._send_slice(call, command)
+        return await self._send(self.connections.commands, call, command)
+
+    async def wait(self, wait: SharedWait) -> Any:
+        """Execute a `SharedWait`."""
+        command = wait.command(clock())._replace(timeout_s=wait.patience_s)
+        self._count_waiter(wait, 1)
+        try:
+            return await self._send(
+                self.connections.waits, self._call_of(command.attempts), command, wait
+            )
+        except Unsent as unsent:
+            if isinstance(unsent.error, ResponseError) and not is_node_error(unsent.error):
+                raise Skipped from unsent  # a proxy may lack RESP3
+            raise
+        finally:
+            self._count_waiter(wait, -1)
+
+    def _count_waiter(self, wait: SharedWait, change: int) -> None:
+        with self._mutex:
+            for name in wait.names:
+                self._waiter_counts[name] += change
+                if self._waiter_counts[name] <= 0:
+                    del self._waiter_counts[name]
+
+    def _call_of(self, attempts: Attempts | None) -> Call:
+        attempts = attempts or Attempts()
+        call: Call = attempts.state or Call(self.driver.signal())
+        attempts.state = call
+        return call
+
+    async def _send(
+        self, channel: Channel, call: Call, command: Send, wait: SharedWait | None = None
+    ) -> Any:
+        """Send the command on the channel's connection, unless an earlier copy has been answered."""
+        tries = 0
+        while not call.has_reply():
+            pipeline = channel.current() or await self.connections.get(
+                channel, command, call.signal, call.has_reply
+            )
+            if pipeline is None:
+                break
+            if wait is not None and not pipeline.shares_waits:
+                if clock() - pipeline.created_at > UNSUPPORTED_S:
+                    pipeline.retire()
+                raise Skipped
+            try:
+                return await self.exchange(channel, pipeline, call, command, wait)
+            except (
+                Unsent
+            ) as unsent:  # unless it timed out, the connection had ended while it was idle
+                tries += 1
+                if isinstance(unsent.error, TimeoutError) or tries == CONNECTIONS_PER_SEND:
+                    raise
+        return self._use_reply(channel, call, command)
+
+    async def exchange(
+        self,
+        channel: Channel,
+        pipeline: Pipeline,
+        call: Call,
+        command: Send,
+        wait: SharedWait | None = None,
+    ) -> Any:
+        """Write the command, and return the first reply to it or to an earlier copy."""
+        now = clock()
+        if wait is not None:
+            command = wait.command(now)
+        request = Request(pipeline.encode(command.args), now, call.on_reply)
+        timeout_s = command.reply_timeout_s(pipeline.connection.socket_timeout)
+        timeout_s = max(timeout_s, 2 * pipeline.round_trip_s)
+        # A caller that reads the socket itself would miss the reply to an earlier copy.
+        may_read = not channel.has_pushes and (command.waits or not hasattr(call, "pipeline"))
+        call.pipeline = pipeline
+        if wait is not None:
+            request.wait, request.repeat_at = wait, now + timeout_s
+        elif pipeline.node.endpoint.members is not None and channel is self.connections.commands:
+            _refresh_members(pipeline, now)
+        try:
+            pipeline.callers[call.signal] = None
+            pipeline.submit(request, command.priority)
+            if may_read:
+                pipeline.transport.exchange(request, min(now + timeout_s, command.deadline))
+            else:
+                pipeline.transport.flush()
+            while not (call.has_reply(request) or pipeline.error):
+                left_s = (
+                    min(_timeout_at(pipeline, request, command, timeout_s), command.deadline)
+                    - clock()
+                )
+                if left_s <= 0:
+                    break
+                wake_s = max(WAKE_INTERVAL_S, len(pipeline.callers) / WAKES_PER_S_MAX)
+                await call.signal.wait(min(left_s, wake_s))
+        finally:
+            pipeline.callers.pop(call.signal, None)
+            is_unsent = not request.is_answered and request.withdraw()
+            request.abandoned_at = pipeline.used_at = clock()
+            error = pipeline.error
+            if pipeline.is_retired or pipeline.closes_when_unused:
+                pipeline.transport.close_if_due()
+        if call.has_reply(request):
+            return self._use_reply(channel, call, command)
+        # Neither the end of a slice nor that of an idle connection says anything about the node.
+        is_normal = is_unsent if error else channel is call.channel
+        waited_s = round(clock() - now, 1)
+        error = copy_of(error or reply_timeout_error(command.args[0], waited_s, pipeline.node.name))
+        if not is_normal:
+            self.connections.failed(channel, pipeline, error)
+        raise Unsent(error) if is_unsent else error
+
+    def _use_reply(self, channel: Channel, call: Call, command: Send) -> Any:
+        (request, reply), pipeline = call.replies.popleft(), call.pipeline
+        if command.attempts is not None:
+            command.attempts.sent_at = request.sent_at
+        if not isinstance(reply, Exception):
+            is_shown = command.args[0] == "LOCK.GET"  # the only reply that applications see
+            return decode_strings(reply, pipeline.connection.encoder) if is_shown else reply
+        explain(reply, command, pipeline.node.name)
+        if isinstance(reply, AuthenticationError):  # the next connection logs in again
+            pipeline.retire()
+        elif not (command.waits and is_about_one_request(reply)):
+            self.connections.failed(channel, pipeline, reply)
+        raise reply
+
+    async def _send_slice(self, call: Call, command: Send) -> Any:
+        """Wait on a new connection, whose handshake shows that the node is alive.
+
+        The previous connection keeps the queue position until the new request supersedes its own.
+        """
+        channel = call.channel = call.channel or Channel(_SLICE_SILENCE_MAX_S)
+        try:
+            await self._connect_in_turn(channel, call, command)
+            return await self._send(channel, call, command)
+        except BaseException as error:
+            if not isinstance(error, (Unsent, TimeoutError)) or clock() >= command.deadline:
+                channel.close("to end its wait")
+            raise
+        finally:
+            for each in channel.pipelines[:]:
+                if each.is_open:
+                    each.retire()
+
+    async def _connect_in_turn(self, channel: Channel, call: Call, command: Send) -> None:
+        """Limit concurrent handshakes. A thousand would delay each other until all of them time out."""
+        try:
+            self._slice_queue[call.signal] = None
+            while call.signal not in self._connecting():
+                if call.has_reply():
+                    return
+                if clock() >= command.deadline:
+                    raise Unsent(TimeoutError("timed out behind other waiters that are connecting"))
+                await call.signal.wait(min(command.deadline - clock(), _SLICE_SILENCE_MAX_S))
+            channel.dial_at = self.connections.waits.dial_at
+            await self.connections.get(channel, command, call.signal, call.has_reply)
+        finally:
+            self._slice_queue.pop(call.signal, None)
+            for signal in self._connecting():
+                signal.set()
+
+    def _connecting(self) -> list[Signal]:
+        return list(islice(self._slice_queue.copy(), _SLICE_DIALS_MAX))
+
+
+def _timeout_at(pipeline: Pipeline, request: Request, command: Send, timeout_s: float) -> float:
+    """Return when to try the next node. While other replies arrive, the node is only busy."""
+    silent_since = max(request.sent_at, pipeline.heard_at)
+    if request.wait is None:
+        return silent_since + timeout_s
+    if not request.is_answered and command.deadline - request.sent_at < _SHORT_WAIT_S:
+        patience_s = max(request.wait.patience_s, 2 * pipeline.round_trip_s)
+        return silent_since + min(timeout_s, patience_s)
+    # The pipeline repeats a long wait, but the last reply must leave time for another node.
+    is_last = command.deadline - request.sent_at - timeout_s < OVERRUN_S
+    return request.sent_at + timeout_s if is_last else math.inf
+
+
+def _refresh_members(pipeline: Pipeline, now: float) -> None:
+    """Queue CLUSTER NODES if the list of members is due for a refresh."""
+    members, connection = pipeline.node.endpoint.members, pipeline.connection
+    if members is None or not members.start_refresh(now):
+        return
+
+    def update(_: Request, reply: Any) -> None:
+        if not (isinstance(reply, Exception) and is_node_error(reply)):
+            with suppress(ConnectionError):  # the handshake has already identified this node
+                members.update((connection.host, connection.port), reply, now)
+
+    pipeline.submit(Request(pipeline.encode(("CLUSTER", "NODES")), now, update), Priority.OTHER)

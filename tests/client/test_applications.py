@@ -1,0 +1,38 @@
+"""Ordinary applications leak no threads, tasks, descriptors or connections, however they manage clients."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.framework.process import ServerProcess, run
+
+pytestmark = pytest.mark.e2e
+
+
+@pytest.mark.parametrize(
+    "scenario",
+    [
+        "client_per_request_with_shared_pool",
+        "closed_client_per_request",
+        "dropped_client_per_request",
+        pytest.param(
+            "dropped_pool_per_request", marks=pytest.mark.slow
+        ),  # waits for the idle limit
+        "closed_client_per_event_loop",
+        "dropped_asyncio_client_per_request",
+        "without_unix_functions",
+        "interrupts_do_not_crash_or_mix_up_replies",
+    ],
+)
+def test_scenario(server: ServerProcess, scenario: str) -> None:
+    program = (
+        sys.executable,
+        "-Walways::ResourceWarning",
+        "-m",
+        "tests.client.application_scenarios",
+    )
+    result = run(*program, scenario, str(server.port), cwd=Path(__file__).parents[2])
+    assert (result.status, result.errors) == (0, ""), result.errors
