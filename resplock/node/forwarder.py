@@ -429,7 +429,7 @@ class Forwarder:
         """Time out requests to the leader, because a reply can be lost even while the link is up.
 
         A connection can stall without breaking. Also, a leader before 0.8.0 drops its pending replies when
-        either of a link's sessions ends, and keeps the other one open.
+        either of a link's sessions ends, which this node may notice much later.
         """
         if self._oldest_command.is_overdue(self.pipeline.serial, now_ms):
             self.pipeline.mark_in_doubt()

@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from resplock import limits
+from resplock import levels, limits
 from resplock.raft import messages
 from resplock.raft.messages import PeerError
 from resplock.server.clocks import now_ms
@@ -183,12 +183,15 @@ class Link:
         return self.receiving is None or self.receiving.incarnation != session.incarnation
 
     def session_ended(self, session: Session, reason: str) -> None:
-        """Handle a closed session. If it was in use, take the link down."""
+        """Handle a closed session. If messages may have been lost, take the link down."""
         if self.dialed is session:
             self.dialed = None
         if self.accepted is session:
             self.accepted = None
-        if session is self.sending or session is self.receiving:
+        # A peer before 0.8.0 drops its pending replies even if the session was unused.
+        has_lost_replies = session.up and session.peer_hello.level < levels.RELEASE_0_8
+        is_in_use = session is self.sending or session is self.receiving
+        if self.sending is not None and (is_in_use or has_lost_replies):
             self._take_down(reason)
         self.peers.discard_if_idle(self)
 
