@@ -21,10 +21,10 @@ def clock_token(unix_ms: int) -> int:
     return min(unix_ms * 1000, limits.CLOCK_TOKEN_MAX)
 
 
-def propose_floor(leader: Leader, stamp_ms: TimestampMs, floor: int, *, has_granted: bool) -> None:
+def propose_floor(leader: Leader, stamp_ms: TimestampMs, floor: int, *, is_revival: bool) -> None:
     """Take the next step toward tokens above `floor`. Call this instead of proposing the backlog.
 
-    has_granted: whether the cluster has issued tokens before.
+    is_revival: whether the next acquire of each existing hold must get a new token.
     """
     core = leader.core
     if not core.has_applied_committed or core.last_index > core.commit_index:
@@ -37,6 +37,6 @@ def propose_floor(leader: Leader, stamp_ms: TimestampMs, floor: int, *, has_gran
     # Like any batch, it must wait until the commands that were sent to a previous leader are resolved.
     elif leader.backlog.can_dispatch():
         batch = Batch()
-        is_revival = has_granted and core.configuration.level >= levels.RELEASE_0_8
+        is_revival = is_revival and core.configuration.level >= levels.RELEASE_0_8
         batch.add(None, [RaiseTokenFloor(floor, is_revival)])
         leader.propose(batch, stamp_ms)

@@ -114,6 +114,8 @@ class Node:
         """While the last fencing token is below this one, the node as leader first raises the tokens to the
         wall clock; see `initial_token`. Set it before the node can lead.
         """
+        self.is_reviving = False
+        """Whether another cluster may have served since the existing holds were granted."""
         self._is_caught_up = False
         self._committed_at_start = 0
         """The first reliable commit index that a leader reported after startup; 0 until then."""
@@ -451,7 +453,7 @@ class Node:
         elif self.awaits_token_floor:
             self.backlog.enforce_limit()
             floor = max(clock_token(unix_ms), self.token_floor)
-            propose_floor(leader, stamp_ms, floor, has_granted=self.table.last_version > 0)
+            propose_floor(leader, stamp_ms, floor, is_revival=self.is_reviving)
         elif replacement is None:  # new state may have other users: `on_acl_change` must run first
             if self.memory_limits.is_due:
                 self.memory_limits.submit_if_changed(self.table.memory)

@@ -24,7 +24,7 @@ from resplock.server.peers import Hello, Identity, handshake
 from resplock.server.peers.handshake import ConnectionKind, JoinReport
 from resplock.server.topology import Topology
 from resplock.types import NodeId
-from tests.node.servers import Server, member_of
+from tests.node.servers import Caller, Server, acquire, member_of
 from tests.server.disk.tools import opened
 
 LISTED = parse_cluster("n1=host-n1:1@2,n2=host-n2:1@2,n3=host-n3:1@2")
@@ -167,7 +167,7 @@ class TestRivals:
 
     def test_ignored_rival_is_remembered_until_tokens_have_risen(self) -> None:
         server, stored = Server().lead(), [Rivalry("other")]
-        server.node.token_floor = 1_000
+        server.node.token_floor, server.node.is_reviving = 1_000, True
         rivals = RivalCheck(server.node, stored.append, "other")
         rivals.load("c", stored[-1])
         rivals.begin()
@@ -177,6 +177,24 @@ class TestRivals:
         server.pass_time(200)
         rivals.poll()
         assert (stored[-1].rival_id, rivals.report().has_served) == ("", True)
+
+    @pytest.mark.parametrize("has_served", [True, False])
+    def test_restart_beside_serving_peer_keeps_tokens_of_live_holds(self, has_served: bool) -> None:
+        server, caller = Server().lead(), Caller()
+        server.node.submit(caller, [acquire("a")])
+        server.pass_time(200)
+        rivals = RivalCheck(server.node, lambda _: None, "other")
+        rivals.load("c", Rivalry())
+        auto_join = AutoJoin(server.node, N1, LISTED, lambda _: None, rivals, is_enabled=False)
+        auto_join.start("c", server.unix_ms, was_verified=True, is_restart=True)
+        rivals.begin()
+        n2 = reply(N2, "c", service=handshake.ServiceReport(has_served=has_served))
+        assert not self.waits(rivals, n2, reply(N3))
+        server.node.submit(caller, [acquire("a"), acquire("b")])
+        server.pass_time(200)
+        first, again, new = (each.version for each in caller.take())
+        assert (again == first) == has_served
+        assert new > server.node.token_floor > first
 
     def test_ignore_cluster_needs_auto_join(self) -> None:
         with pytest.raises(ConfigError, match="--auto-join"):

@@ -115,6 +115,7 @@ class AutoJoin:
         if is_restart and self.rivals.ignored_id:
             # The ignored cluster's tokens are behind the clock, but may be above this cluster's.
             self._node.token_floor = clock_token(unix_ms)
+            self._node.is_reviving = True
         elif has_clock_tokens(cluster_id):
             self._node.token_floor = 1  # only the first token follows the clock
         if not self._is_enabled:

@@ -99,7 +99,7 @@ class RivalCheck:
             and core.leader_id is not None
             and not core.is_removed
         )
-        if self._is_serving and not (self._stored.rival_id and self._node.awaits_token_floor):
+        if self._is_serving and not (self._node.is_reviving and self._node.awaits_token_floor):
             self._has_served = True
             self._store(Rivalry())
 
@@ -131,6 +131,8 @@ class RivalCheck:
         silent = {node.id for node in others if not _is_conclusive(replies.get(node.id))}
         rivals = serving or [id for id, hellos in clusters.items() if _has_quorum(hellos)]
         if any(map(self.vouches, replies.values())):
+            # The holds are live, so a new token would fail the renewals of their owners.
+            self._node.is_reviving = False
             self._pass(Rivalry())
         elif rivals:
             self._wait_for(rivals[0], [each.server.id for each in clusters[rivals[0]]])

@@ -219,7 +219,7 @@ def revived_cluster_keeps_its_tokens(patch: Patch) -> None:
 @mutant("J3", seed=1)
 def revived_hold_keeps_its_token(patch: Patch) -> None:
     """An owner that acquires a lock of the revived cluster again gets its old token."""
-    edit_source(patch, Node.start_turn, "self.table.last_version > 0", "False")
+    edit_source(patch, Node.start_turn, "self.is_reviving", "False")
 
 
 if __name__ == "__main__":
