@@ -28,7 +28,7 @@ from resplock.errors import StorageError
 from resplock.node import Client, Node
 from resplock.node.admin_requests import AdminRequest, TransferLeadership
 from resplock.node.batches import Replies
-from resplock.node.messages import FanoutMessage, FanoutReply, FanoutRequest, NodeMessage
+from resplock.node.messages import FanoutMessage, FanoutReply, FanoutRequest, NodeMessage, Results
 from resplock.node.turn import TurnDriver, TurnIO
 from resplock.operations import (
     Acquire,
@@ -307,7 +307,8 @@ class Engine(TurnIO):
 
     def send_node_messages(self, messages: list[tuple[NodeId, NodeMessage]]) -> None:
         for peer_id, message in messages:
-            self.peers.send_node(peer_id, message)
+            # A batch of pops can return any amount of data. The follower also finds it in its own log.
+            self.peers.send_node(peer_id, message, may_drop=type(message) is Results)
         self.peers.flush()
 
     def send_snapshot(self, peer_id: NodeId) -> None:

@@ -104,7 +104,7 @@ class FakePeers:
         self.sent.append(message)
         self._events.append(f"send {type(message).__name__}")
 
-    def send_node(self, peer_id: NodeId, message: Any) -> None:
+    def send_node(self, peer_id: NodeId, message: Any, *, may_drop: bool = False) -> None:
         self.sent.append((peer_id, message))
         self._events.append(f"send {type(message).__name__}")
 

@@ -2,7 +2,8 @@
 
 I/O layer. The receiving node sends the command to all other nodes, merges their responses with its own, and
 replies. Nodes that are down or do not respond within limits.FANOUT_TIMEOUT_MS are omitted, since their
-clients cannot do anything either. Inside a transaction, a command covers only the local node's clients.
+clients cannot do anything either. So is a node whose response fits no message. Inside a transaction, a
+command covers only the local node's clients.
 """
 
 from __future__ import annotations
@@ -139,7 +140,9 @@ class Fanout:
 
     def _respond(self, peer_id: NodeId, request: FanoutRequest, response: Any) -> None:
         payload = msgspec.Raw(msgspec.msgpack.encode(response))
-        self._context.engine.peers.send_node(peer_id, FanoutReply(request.serial, payload))
+        self._context.engine.peers.send_node(
+            peer_id, FanoutReply(request.serial, payload), may_drop=True
+        )
         self._context.engine.peers.flush()
 
     def _send(self, argv: list[bytes]) -> set[NodeId]:

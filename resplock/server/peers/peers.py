@@ -240,11 +240,13 @@ class Peers:
         self._queue(stream, messages.encode(message))
         return True
 
-    def send_node(self, peer_id: NodeId, message: Any) -> bool:
+    def send_node(self, peer_id: NodeId, message: Any, *, may_drop: bool = False) -> bool:
         """Queue a node message. Return False if it will definitely not be sent.
 
         That happens if there is no link, or if the message cannot be encoded or exceeds
         `PEER_COMMANDS_BYTES_MAX`. The last two cases also close the link.
+
+        may_drop: the peer can do without this message, so an oversized one leaves the link open.
         """
         stream = self._commands.get(peer_id)
         if stream is None:
@@ -258,6 +260,13 @@ class Peers:
             self._loop.call_soon(self.link(peer_id).end, "a message could not be encoded")
             return False
         if len(payload) > limits.PEER_COMMANDS_BYTES_MAX:
+            if may_drop:
+                self.warnings.warn_peer(
+                    "reply to a peer dropped: it exceeds the size limit",
+                    peer_id,
+                    bytes=len(payload),
+                )
+                return False
             self.warnings.warn_peer(
                 "link closed: a message exceeds the size limit", peer_id, bytes=len(payload)
             )

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import random
+from unittest.mock import Mock
 
+import msgspec
 import pytest
 
 from resplock import limits
+from resplock.node.messages import FanoutRequest
+from resplock.server.handlers.fanout import Fanout, FanoutCommand
 from resplock.server.peers.dialer import backoff_ms
 from resplock.server.peers.handshake import ConnectionKind
 from tests.server.peers.nodes import eventually, nodes, on_uvloop
@@ -88,3 +92,20 @@ def test_reconnect_backoff_doubles_up_to_cap_with_jitter() -> None:
     assert shortest == [wait / 2 for wait in longest]
     drawn = [backoff_ms(3, random.Random(seed).uniform) for seed in range(50)]
     assert len(set(drawn)) == 50
+
+
+@on_uvloop
+async def test_oversized_fanout_reply_leaves_link_open(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "PEER_COMMANDS_BYTES_MAX", 1000)
+    async with nodes("n1", "n2") as (one, two):
+        await one.linked(two)
+        monkeypatch.setattr(
+            one.peers, "_encode", lambda reply: msgspec.msgpack.decode(reply.payload).encode()
+        )
+        listing = FanoutCommand(Mock(side_effect=["a" * 1001, "b" * 1000, "c" * 999]), Mock())
+        fanout = Fanout(Mock(engine=one), {"CLIENT LIST": listing})
+        for serial in range(3):
+            fanout.receive(two.id, FanoutRequest(serial, [b"CLIENT", b"LIST"]))
+        await eventually(lambda: "c" * 999 in str(two.events))
+        assert "b" * 1000 in str(two.events)
+        assert one.events_of("down") == []
