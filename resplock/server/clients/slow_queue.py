@@ -13,10 +13,16 @@ from collections.abc import Callable, Sequence
 
 from resplock import limits
 from resplock.node.requests.backlog import RULES_CHANGED
-from resplock.operations import KeepAlive, Query, Result
+from resplock.operations import KeepAlive, Query, Result, keys_read_by
 from resplock.server.clients.connection import Connection
 from resplock.server.engine import Engine
 from resplock.state.redis.transactions import step_cost
+from resplock.state.table import LockTable
+
+_FULL_COLLECTION_STEPS = 64
+"""The cost of reading a full collection, which takes up to 10 ms. It is less than that of a page of keys,
+because a range may cover only a few of the elements.
+"""
 
 
 class SlowQueue:
@@ -52,7 +58,7 @@ class SlowQueue:
             if not slow.is_allowed():
                 slow.connection.deliver([RULES_CHANGED])
                 continue
-            slow.steps = step_cost(self._engine.node.table, slow.command)
+            slow.steps = _estimate_steps(self._engine.node.table, slow.command)
             self._inflight_steps += slow.steps
             if isinstance(slow.command, KeepAlive):
                 self._engine.submit(slow, [slow.command])
@@ -63,6 +69,18 @@ class SlowQueue:
         """Subtract a completed command's steps from the in-flight total."""
         self._inflight_steps -= slow.steps
         slow.steps = 0  # `abort` can follow a failed `deliver`, and must not subtract again
+
+
+def _estimate_steps(table: LockTable, command: KeepAlive | Query) -> int:
+    """Estimate a command's work. `step_cost`, which is replicated, counts even HGETALL as one step."""
+    steps = step_cost(table, command)
+    names = () if isinstance(command, KeepAlive) else keys_read_by(command)
+    if len(names) != 1 or (collection := table.collections.get(names[0])) is None:
+        return steps
+    share = max(
+        len(collection) / limits.ELEMENTS_MAX, collection.size_bytes / limits.COLLECTION_BYTES_MAX
+    )
+    return max(steps, int(min(share, 1.0) * _FULL_COLLECTION_STEPS))
 
 
 class _SlowCommand:

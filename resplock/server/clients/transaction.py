@@ -21,11 +21,15 @@ from resplock.operations import (
     Acquire,
     AcquireAll,
     Answer,
+    FunctionRestore,
     LoggedQuery,
     Operation,
     Query,
+    Restore,
+    RestoreCollection,
     ScriptReply,
 )
+from resplock.raft.messages import PAYLOAD_BYTES_MAX
 from resplock.resp.commands import BoundCommand, Command, LocalCall, Route
 from resplock.resp.replies import ENCODERS, encode, encode_error
 from resplock.server.clients.access_control.access import Access
@@ -45,6 +49,9 @@ _QUEUEABLE_LOCAL_COMMANDS = frozenset(
 """The local commands that may be queued, because each produces exactly one immediate reply."""
 
 _NOT_ALLOWED = "Command not allowed inside a transaction"
+_REPLIES_TOO_LONG = (
+    f"not run: the replies of EXEC are limited to {limits.TRANSACTION_REPLY_BYTES_MAX} bytes"
+)
 _WAIT_NOT_ALLOWED = (
     "a transaction cannot wait: WAIT and LOCK.ENQUEUE are not allowed between MULTI and EXEC"
 )
@@ -60,9 +67,11 @@ class Transaction:
     """The commands that a client has queued since MULTI, in order."""
 
     __slots__ = (
+        "_argument_bytes",
         "_db",
         "_items",
         "_node",
+        "_restored_bytes",
         "_slow_count",
         "access",
         "bytes",
@@ -81,8 +90,10 @@ class Transaction:
         """The arguments of the queued commands, for checking them again when permissions change."""
         self._slow_count = 0
         """The number of queued commands that are expensive (not batchable)."""
+        self._argument_bytes = 0
+        self._restored_bytes = 0
         self.bytes = 0
-        """The approximate memory used by the queued commands."""
+        """The approximate memory used by the queued commands, including their decompressed payloads."""
         self.has_failed = False
         """Whether a command was rejected, in which case EXEC aborts."""
 
@@ -105,7 +116,7 @@ class Transaction:
         self.has_failed = True
         self._items.clear()
         self.commands.clear()
-        self.bytes = 0
+        self.bytes = self._argument_bytes = self._restored_bytes = 0
 
     def _admit(self, command: Command, argv: list[bytes]) -> BoundCommand | CommandError:
         if not command.matches_arity(argv):
@@ -116,6 +127,8 @@ class Transaction:
         if _may_enqueue(bound):
             raise CommandError(_WAIT_NOT_ALLOWED)
         self._charge(command, argv)
+        if restored := _restored_strings(bound):
+            self._charge_restored(restored)
         if isinstance(bound, LocalCall) and command.name == "SELECT":
             self._db = bound.values["index"]
         return bound
@@ -139,11 +152,23 @@ class Transaction:
                 f"a transaction is limited to {limits.TRANSACTION_SLOW_MAX} expensive commands such as "
                 f"{command.name}"
             )
-        self.bytes += sum(map(len, argv)) + limits.TRANSACTION_ARGUMENT_BYTES * len(argv)
-        if self.bytes > limits.TRANSACTION_BYTES_MAX:
+        size = sum(map(len, argv)) + limits.TRANSACTION_ARGUMENT_BYTES * len(argv)
+        self.bytes += size
+        self._argument_bytes += size
+        if self._argument_bytes > limits.TRANSACTION_BYTES_MAX:
             raise CommandError(
                 f"a transaction is limited to {limits.TRANSACTION_BYTES_MAX} bytes, including "
                 f"{limits.TRANSACTION_ARGUMENT_BYTES} bytes of overhead per argument"
+            )
+
+    def _charge_restored(self, strings: Sequence[bytes]) -> None:
+        """Count a decompressed payload. Raises CommandError once the transaction can fit no log entry."""
+        size = sum(map(len, strings))
+        self.bytes += size + limits.TRANSACTION_ARGUMENT_BYTES * len(strings)
+        self._restored_bytes += size
+        if self._restored_bytes > PAYLOAD_BYTES_MAX:
+            raise CommandError(
+                f"a transaction is limited to {PAYLOAD_BYTES_MAX} bytes of decompressed RESTORE payloads"
             )
 
     def steps(self) -> Iterator[Operation]:
@@ -164,11 +189,17 @@ class Transaction:
         """
         parts = [b"*%d\r\n" % len(self._items)]
         remaining = iter(results)
+        local_bytes = 0
         for item in self._items:
             if isinstance(item, CommandError):
                 parts.append(encode_error(item))
             elif isinstance(item, LocalCall):
-                parts.append(_reply_to(item, output, handle_local))
+                # With many clients, each CLIENT LIST takes megabytes, and nothing yields in between.
+                if local_bytes < limits.TRANSACTION_REPLY_BYTES_MAX or item.command.is_batchable:
+                    parts.append(_reply_to(item, output, handle_local))
+                else:
+                    parts.append(encode_error(CommandError(_REPLIES_TOO_LONG)))
+                local_bytes += len(parts[-1])
             else:
                 result = next(remaining)
                 reply = ENCODERS[output.protocol][type(result)](result)
@@ -177,6 +208,15 @@ class Transaction:
                 parts.append(reply)
             output.errors.record(parts[-1])
         return b"".join(parts)
+
+
+def _restored_strings(bound: BoundCommand | CommandError) -> Sequence[bytes]:
+    """Return the contents of a command's DUMP payload, which can be 88 times as large as the payload."""
+    if isinstance(bound, Restore):
+        return (bound.value,)
+    if isinstance(bound, RestoreCollection):
+        return bound.words
+    return bound.sources if isinstance(bound, FunctionRestore) else ()
 
 
 def _may_enqueue(bound: BoundCommand | CommandError) -> bool:
