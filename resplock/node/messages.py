@@ -1,8 +1,8 @@
 """Peer messages other than Raft's: forwarded requests, client queries, consistency checks and resyncs.
 
 Pure. While a link is up, messages are delivered in order and at most once. When a link breaks, the outcome of
-outstanding requests is unknown. `decode` returns only messages whose fields are in range, and otherwise
-raises `PeerError`.
+outstanding requests is unknown. An oversized reply to commands or to a fan-out is dropped. `decode` returns
+only messages whose fields are in range, and otherwise raises `PeerError`.
 
 The tags and the field order are the wire format. New fields are only appended, with a default that preserves
 the old behavior.
@@ -297,8 +297,8 @@ def pack(results: Sequence[Result]) -> list[_Packed]:
 def pack_query_results(results: Sequence[Result]) -> list[_Packed]:
     """Like `pack`, but replace the largest results with errors until the others fit into one message.
 
-    Most replies have a limit of their own, but HMGET can repeat a long value. An oversized message would
-    close the link, after which the peer would repeat its queries.
+    Each reply fits, but several of HMGET may not. The peer would repeat its queries indefinitely if they got
+    no reply. Measuring a result takes 0.1 microseconds, or 2 for a value of 64 KiB.
     """
     packed = pack(results)
     sizes = [len(_encoder.encode(each)) for each in packed]

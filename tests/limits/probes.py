@@ -11,6 +11,7 @@ from resplock import levels, limits
 from resplock.acl.users_file import parse_users_file
 from resplock.errors import ConfigError
 from resplock.node import messages
+from resplock.node.requests import reads
 from resplock.operations import Bulk, Busy, encode_batch, pack_sender
 from resplock.raft.configurations import with_tombstones
 from resplock.raft.entries import SnapshotMeta
@@ -114,6 +115,14 @@ def onclose_clients(n: int) -> bool:
 def values_bytes(n: int) -> bool:
     writes = [f"SET w{at} {value}" for at, value in enumerate(pieces(n))]
     return accepts(*writes, f"MGET {words(len(writes))}")
+
+
+def hmget_bytes(n: int) -> bool:
+    session, (repeats, rest) = Session(), divmod(n, 60_000)
+    assert session.accepts(f"HSET h f {'x' * 60_000} rest {'x' * rest}")
+    argv = [b"HMGET", b"h", b"missing", b"rest", *[b"f"] * repeats]
+    result = reads.evaluate(session.server.engine.table, find(argv).bind(argv, 0), 0)
+    return not isinstance(result, Exception)
 
 
 def rewritten_bytes(n: int) -> bool:
@@ -307,6 +316,7 @@ PROBES: dict[str, Probe] = {
     "DATABASES": lambda n: accepts(f"SELECT {n - 1}"),
     "ELEMENTS_MAX": lambda n: accepts(*spread("SADD k", n)),
     "EXPIRY_MS_MAX": lambda n: accepts(f"SET k v PX {n}"),
+    "HMGET_BYTES_MAX": hmget_bytes,
     "INTEGER_MAX": lambda n: accepts(f"INCRBY k {n}"),
     "KEYS_EXAMINED_MAX": lambda n: accepts(*each("SET k@ v", n), "KEYS *"),
     "KEY_BYTES_MAX": lambda n: accepts(f"SET {'k' * n} v"),

@@ -63,7 +63,7 @@ def test_command_that_fits_no_entry_fails_alone(trio: Trio, id: str, size: int) 
 
 
 @pytest.mark.parametrize("excess", [-1, 0, 1])
-@pytest.mark.parametrize("queries", [1, 2])
+@pytest.mark.parametrize("queries", [7, 11])
 def test_forwarded_query_with_oversized_reply_fails_alone(
     trio: Trio, queries: int, excess: int
 ) -> None:
@@ -82,3 +82,16 @@ def test_forwarded_query_with_oversized_reply_fails_alone(
     trio.settle()
     failed = [isinstance(result, CommandError) for result in caller.take()]
     assert failed == [excess > 0] + [False] * queries
+
+
+def test_hmget_cannot_repeat_long_value_without_limit(trio: Trio) -> None:
+    write, read = [b"HSET", b"h", b"f", bytes(60_000)], [b"HMGET", b"h", *[b"f"] * 100]
+    trio["n1"].node.submit(Caller(), [find(write).bind(write, 0)])
+    trio.settle()
+    trio.pass_time(100)
+    caller, query = Caller(), find(read).bind(read, 0)
+    for id in ("n1", "n2"):
+        trio[id].node.submit_query(caller, query)
+        caller.deliver([trio[id].node.query_stale(query)])
+    trio.settle()
+    assert [type(result) for result in caller.take()] == [CommandError] * 4

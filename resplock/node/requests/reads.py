@@ -17,7 +17,7 @@ from typing import TypeAlias, final
 from resplock import limits
 from resplock.errors import CommandError
 from resplock.node.batches import Client, Replies
-from resplock.operations import Query, Result, keys_read_by
+from resplock.operations import HGet, Query, Result, Values, keys_read_by
 from resplock.raft.core import RaftCore
 from resplock.raft.ready import ReadState
 from resplock.state import queries
@@ -148,9 +148,16 @@ class Reads:
 def evaluate(table: LockTable, query: Query, stamp_ms: TimestampMs) -> Result:
     """Evaluate a query on the applied state. Return a `CommandError` instead of raising it."""
     try:
-        return queries.evaluate(table, query, stamp_ms)
+        answer = queries.evaluate(table, query, stamp_ms)
     except CommandError as error:
         return error
+    # The state machine limits all other replies. It charges a logged HMGET to its entry's budget instead.
+    if type(query) is HGet and type(answer) is Values:
+        if sum([len(value) for value in answer.values if value]) > limits.HMGET_BYTES_MAX:
+            return CommandError(
+                f"the reply would have more than {limits.HMGET_BYTES_MAX} bytes: request each field once"
+            )
+    return answer
 
 
 def _is_overdue(table: LockTable, query: Query, stamp_ms: TimestampMs) -> bool:
