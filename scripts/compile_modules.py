@@ -100,6 +100,7 @@ GROUPS = {
         "server/clients/output.py",
         "server/clients/fast_path.py",
         "server/clients/turn_budget.py",
+        "server/clients/write_window.py",
         "server/clocks.py",
         "server/disk/log.py",
         "server/disk/vote_and_mark.py",

@@ -84,6 +84,11 @@ PIPELINE_BYTES_MAX: Final = 256 * 1024
 """Bytes of commands after which a connection waits for all its replies before it runs more. Until it is
 applied, a command exists in several copies, even if it is then rejected.
 """
+WRITE_WINDOW_COMMANDS = 4096
+WRITE_WINDOW_BYTES_PER_COMMAND: Final = 1024
+"""Pipelined writes in flight from all of a node's clients: this many, or 4 MiB. Further ones wait."""
+PARSED_COMMANDS_MAX = 128 * 1024
+"""Parsed commands that wait for earlier ones, about 200 bytes each. Each connection gets an equal share."""
 QUERY_BUFFER_BYTES_MAX: Final = 256 * 1024
 """Unparsed bytes per connection. At this limit, the node stops reading the socket."""
 COMMAND_BYTES_MAX = 1 << 20
@@ -302,6 +307,8 @@ FORWARDED_COMMANDS_MAX = 2048
 an answer has at most a name and an owner, or counts toward `ANSWER_BYTES_PER_ENTRY`. Pops and HMGET can
 exceed that, in which case the follower takes the answers from its own log.
 """
+QUERY_WINDOW_BYTES = 8 << 20
+"""Estimated reply bytes of a follower's forwarded queries. Further queries wait."""
 FORWARD_TIMEOUT_MS: Final = 10_000
 """Timeout for the leader's reply to a follower, while both nodes appear healthy."""
 OVERDUE_LOCKS_PER_ENTRY = 4096

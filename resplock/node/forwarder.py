@@ -26,6 +26,7 @@ from resplock.node.cluster.peers import PeerLink, PeerLinks, ReplyTimeout
 from resplock.node.messages import ForwardAdminRequest, ForwardCommands, ForwardQueries
 from resplock.node.requests.client_requests import ClientRequests
 from resplock.node.requests.contended_fast_path import fast_path_ranges_of
+from resplock.node.requests.query_window import QueryWindow
 from resplock.node.requests.reads import PendingQuery
 from resplock.node.requests.senders import senders_of
 from resplock.node.settings import NodeSettings
@@ -72,6 +73,7 @@ class Forwarder:
         "disconnects",
         "pipeline",
         "queries",
+        "query_window",
         "reads",
         "rejected_by",
         "replies",
@@ -97,6 +99,7 @@ class Forwarder:
         self.disconnects = requests.disconnects
         self.queries: dict[int, list[PendingQuery]] = {}
         """The forwarded queries that await a reply, by message serial number, in order."""
+        self.query_window = QueryWindow()
         self.requests: dict[int, PendingRequest] = {}
         """The forwarded operator requests that await a reply, by message serial number."""
         self._settings = settings
@@ -160,22 +163,20 @@ class Forwarder:
         self.backlog.enforce_limit()
 
     def forward(self, leader: PeerLink) -> None:
-        """Forward all queries and commands, unless this node must first apply a user change."""
+        """Forward the queued queries and commands, unless this node must first apply a user change."""
         if not self._has_current_acl:
             return
-        term = self.core.term
-        pending_queries = self.reads.queued
-        while pending_queries:
-            part, pending_queries = (
-                pending_queries[: limits.READS_FORWARDED_MAX],
-                pending_queries[limits.READS_FORWARDED_MAX :],
-            )
+        queued = self.reads.queued
+        sent = 0
+        while sent < len(queued) and self.query_window.has_room:
             serial = self._next_serial()
-            self.queries[serial] = part
-            leader.send(
-                ForwardQueries(term, serial, [query for _, query in part], self.backlog.acl_index)
-            )
-        self.reads.queued = []
+            part = self.queries[serial] = queued[sent : sent + limits.READS_FORWARDED_MAX]
+            queries = [query for _, query in part]
+            self.query_window.add(serial, queries, self.table)
+            leader.send(ForwardQueries(self.core.term, serial, queries, self.backlog.acl_index))
+            sent += len(part)
+        if sent:
+            self.reads.queued = queued[sent:]
         if self.backlog.batch.clients and self.backlog.can_dispatch():
             self._forward_batch(self.backlog.take_batch(), leader)
 
@@ -338,6 +339,7 @@ class Forwarder:
                 self.requeue_idempotent()
                 return
             pending_queries = self.queries.pop(serial)
+            self.query_window.remove(serial)
             if len(results) != len(pending_queries):
                 results = [InDoubt()] * len(pending_queries)
             self.replies.extend(
@@ -401,6 +403,7 @@ class Forwarder:
         requeued = [pending_queries for part in self.queries.values() for pending_queries in part]
         self.reads.queued[:0] = requeued
         self.queries.clear()
+        self.query_window.clear()
 
     # --- timeouts --------------------------------------------------------------------------------
 

@@ -577,7 +577,9 @@ class Node:
         backlog = self.backlog
         if backlog.batch.clients and backlog.can_dispatch() and self._can_serve:
             return not (self.core.is_leader and self._leader.should_delay_batch())
-        return bool(self._reads.queued) and not self.core.is_leader and self._can_serve
+        if not self._reads.queued or self.core.is_leader:
+            return False
+        return self._can_serve and self._forwarder.query_window.has_room
 
     @property
     def is_batching(self) -> bool:
@@ -692,6 +694,11 @@ class Node:
     def resolved(self) -> int:
         """The number of proposed or forwarded commands that are resolved."""
         return self.proposals.added - self.unresolved
+
+    @property
+    def next_sequence(self) -> int:
+        """The sequence number of the next submitted command. It is resolved once `resolved` exceeds that."""
+        return self.proposals.added + len(self.backlog.batch.operations)
 
     @property
     def submitted(self) -> int:

@@ -158,6 +158,8 @@ class Engine(TurnIO):
         self._disconnects_done: asyncio.Future[None] | None = None
         self.on_tick: Callable[[], None] = _no_op
         """Called by `_poll`, every `_POLL_INTERVAL_MS` while the node is busy, to poll for changes."""
+        self.on_turn: Callable[[], None] = _no_op
+        """Called after each turn, which may have resolved commands."""
         self.on_events: Callable[[list[LockEvent | PublishedMessage]], None] = _drop
         """Called with a turn's events after the replies are sent, while `node.keeps_events` is set.
 
@@ -530,6 +532,7 @@ class Engine(TurnIO):
         except Exception as error:
             self._fatal(error)
             raise
+        self.on_turn()
         self._start_background_work()
         self._schedule_next_turn(stamp_ms)
 

@@ -266,6 +266,8 @@ class FakeEngine:
             snapshots=SimpleNamespace(newest=SnapshotMeta()),
             proposals=ProposalCounters(),
             unresolved=0,
+            resolved=0,
+            next_sequence=0,
             incarnation=0,
             settings=NodeSettings(),
             client_id=lambda serial: ClientId(NodeId("n1"), 1, serial),
@@ -292,6 +294,7 @@ class FakeEngine:
             query_stale=lambda query: self._execute(query, False),
         )
         self.on_users_changed: Callable[[], None] = lambda: None
+        self.on_turn: Callable[[], None] = lambda: None
         self.latencies = SimpleNamespace(
             average_ms=0.0, max_ms=0.0, slowest_per_turn=DurationHistogram()
         )
@@ -325,6 +328,7 @@ class FakeEngine:
 
     def submit(self, client: Client, operations: list[Operation]) -> None:
         assert operations
+        self.node.next_sequence += len(operations)
         self.waiting.extend((client, operation, True) for operation in operations)
 
     def submit_waiting(self, client: Client, operation: Operation) -> None:
@@ -357,7 +361,7 @@ class FakeEngine:
             client = self.waiting[0][0]
             results: list[Result] = []
             while answered < count and self.waiting and self.waiting[0][0] is client:
-                result = self._execute(*self.waiting.popleft()[1:])
+                result = self._execute(*self._resolve_next()[1:])
                 answered += 1
                 if isinstance(result, Blocked):
                     self.blocked[result.ticket] = client
@@ -368,7 +372,13 @@ class FakeEngine:
             if results:
                 client.deliver(results)
             self._deliver_ended_waits()
+        self.on_turn()
         return answered
+
+    def _resolve_next(self) -> tuple[Client, Operation | Query, bool]:
+        client, command, is_operation = self.waiting.popleft()
+        self.node.resolved += is_operation
+        return client, command, is_operation
 
     def _deliver_ended_waits(self) -> None:
         """Deliver the outcomes of waits that have ended."""
@@ -382,8 +392,9 @@ class FakeEngine:
         """Complete the oldest pending commands with these results, without executing them."""
         client = self.waiting[0][0]
         for _ in results:
-            assert self.waiting.popleft()[0] is client
+            assert self._resolve_next()[0] is client
         client.deliver(results)
+        self.on_turn()
 
     def _execute(self, command: Any, is_operation: bool) -> Result:
         if is_operation:

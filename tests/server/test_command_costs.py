@@ -10,7 +10,6 @@ import sys
 import tracemalloc
 from collections.abc import Callable
 from functools import partial
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -171,8 +170,6 @@ def test_user_at_its_limit_is_rejected_cheaply_until_it_has_room(
     servers = [Server(20), Server(200)]
     works = []
     for server in servers:
-        node = server.fake.engine.node
-        node.resolved, node.backlog = 1, SimpleNamespace(batch=SimpleNamespace(operations=[]))
         server.run("MSET held[0..$(n)],1 heldmore 1")
         server.run(f"ACL SETUSER u on nopass ~* +@all {rule}=$(n)", "AUTH u x")
         server.run(*map(command.format, range(server.size)))

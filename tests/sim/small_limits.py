@@ -44,6 +44,7 @@ INDEPENDENT: dict[str, tuple[int, ...]] = {
     "INFLIGHT_BYTES_MAX": (2_000, 8_000),
     "ONCLOSE_CLIENTS_PER_SHARED_HOLD": (1, 2),
     "PROMOTION_LAG_MAX": (5, 50),
+    "QUERY_WINDOW_BYTES": (1, 5_000),
     "WAITERS_MAX": (2, 4),
     "raft.config.READS_PENDING_MAX": (1, 2),
     # eviction

@@ -20,7 +20,7 @@ connection, that counts as a disconnect. After HELLO 3 ASYNCWAIT, lock waits do 
 Backpressure never closes a connection. A client's commands stop running while PIPELINE_DEPTH_MAX of them,
 or about PIPELINE_BYTES_MAX, are outstanding, or while more than OUTPUT_PAUSE_BYTES of replies are unsent. The
 socket is read at most QUERY_BUFFER_BYTES_MAX ahead. `Clients` closes connections that use far too much
-memory.
+memory. Bulk input also waits for room in the `WriteWindow` that all connections share.
 
 A protocol error closes the connection after an error reply; see `_linger`. An oversized command only gets an
 error reply, like an unknown command.
@@ -87,6 +87,11 @@ _SHORT_READ_BYTES: Final = 256
 must fit, because checking the budget costs an extra iteration of the event loop.
 """
 
+_SHORT_PIPELINE_DEPTH: Final = 2
+"""The commands from short reads that a connection may have in flight outside of the `WriteWindow`. With
+CLIENTS_MAX connections on each of three nodes, they still fit into the leader's PROPOSALS_QUEUED_MAX.
+"""
+
 _LARGE_READ_BYTES: Final = 32 * 1024
 """Larger reads count toward the client memory limit immediately; smaller ones at the `Clients` sweep."""
 
@@ -116,6 +121,7 @@ class Connection(asyncio.Protocol):
         self._registry = registry
         self._engine = engine
         self._dispatch = dispatch
+        self._window = registry.write_window
         self.id = 0
         self.address = ""
         self.local_address = ""
@@ -153,6 +159,7 @@ class Connection(asyncio.Protocol):
         """Whether `data_received` may take the fast path: `_is_normal_mode` and not `_monitored`."""
         self._backlog: deque[list[bytes]] = deque()
         """The parsed commands that must wait before they can start."""
+        self._backlog_bytes = 0  # their estimated size if they are bulk input, otherwise 0
         self._outstanding = 0
         """The number of commands that have started, but have no reply yet."""
         self._pipeline_bytes = 0  # input buffered or received since no command was outstanding
@@ -169,7 +176,7 @@ class Connection(asyncio.Protocol):
         self._state = ConnectionState.OPEN
         self._protocol_error: ProtocolError | None = None  # sent after all earlier replies
         self._linger_timer: asyncio.TimerHandle | None = None
-        self._yielding = False  # waiting for the next turn
+        self._yielding = False  # waiting for the next turn, or for the write window
         self._yield_at = PIPELINE_DEPTH_MAX  # yield when `commands_run` reaches this
         self.was_authenticated = False
         """Whether the client has ever presented credentials. RESET does not clear this."""
@@ -266,9 +273,14 @@ class Connection(asyncio.Protocol):
         operations = self._fast_path.decode(repeated, data, self.db)
         if operations is None:
             return False
+        is_bulk = len(data) > _SHORT_READ_BYTES or len(operations) > _SHORT_PIPELINE_DEPTH
+        if is_bulk and not self._window.try_enter():
+            return False
         self.last = repeated.name
         self.outstanding_commands = data
         self._run_batch(operations)
+        if is_bulk:
+            self._window.charge(self._engine.node.next_sequence - len(operations), len(data))
         self._count(len(operations))
         return True
 
@@ -278,23 +290,28 @@ class Connection(asyncio.Protocol):
         try:
             while True:
                 capacity = PIPELINE_DEPTH_MAX - self._outstanding
+                buffered = parser.buffered
                 if not self._outstanding:
-                    self._pipeline_bytes = parser.buffered
-                elif self._pipeline_bytes - parser.buffered > PIPELINE_BYTES_MAX:
+                    self._pipeline_bytes = buffered
+                elif self._pipeline_bytes - buffered > PIPELINE_BYTES_MAX:
                     capacity = 0
+                is_bulk = buffered > _SHORT_READ_BYTES and self.authenticated
                 if (
                     capacity <= 0
                     or self._backlog
                     or self._yielding
                     or (self._state is not _OPEN and self.is_closed)
                     or not self._writable
+                    or (is_bulk and not self._enter_window())
                 ):
                     self._has_more = True
                     break
+                if is_bulk:
+                    if commands := parser.commands(min(capacity, self._window.quantum)):
+                        self._run_bulk(commands, buffered - parser.buffered)
                 # One at a time before AUTH, which lifts the parser's limits for the next command.
-                commands = parser.commands(capacity if self.authenticated else 1)
-                if commands:
-                    self._run(commands)
+                elif commands := parser.commands(capacity if self.authenticated else 1):
+                    self._run_short(commands, buffered)
                 if not parser.has_more:
                     self._has_more = bool(self._backlog)
                     break
@@ -306,6 +323,23 @@ class Connection(asyncio.Protocol):
         self.output.flush()
         if self._state is not _OPEN:
             self._close_if_drained()
+
+    def _run_short(self, commands: list[list[bytes]], size_bytes: int) -> None:
+        """Run the commands of a short read. They are bulk input only as part of a deeper pipeline."""
+        if self._outstanding + len(commands) <= _SHORT_PIPELINE_DEPTH:
+            self._run(commands)
+        elif self._enter_window():
+            self._run_bulk(commands, size_bytes)
+        else:
+            self._backlog.extend(commands)
+            self._backlog_bytes = size_bytes
+
+    def _run_bulk(self, commands: list[list[bytes]], size_bytes: int) -> None:
+        """Like `_run`, and charge the commands that start to the write window."""
+        first_sequence = self._engine.node.next_sequence
+        self._run(commands)
+        self._backlog_bytes = size_bytes * len(self._backlog) // len(commands)
+        self._window.charge(first_sequence, size_bytes - self._backlog_bytes)
 
     def _run(self, commands: list[list[bytes]]) -> None:
         """Run commands until one has to wait, and move the remaining commands to the backlog."""
@@ -606,6 +640,13 @@ class Connection(asyncio.Protocol):
             self._yielding = True
             self._registry.turn_budget.defer(self._start_turn)
 
+    def _enter_window(self) -> bool:
+        """Return whether bulk input may run now. If not, `_start_turn` is called later."""
+        if not self._yielding and not self._window.try_enter():
+            self._yielding = True
+            self._window.wait(self._start_turn)
+        return not self._yielding
+
     def _start_turn(self) -> None:
         self._yielding = False
         self._yield_at = self.commands_run + PIPELINE_DEPTH_MAX
@@ -636,9 +677,13 @@ class Connection(asyncio.Protocol):
         if self._state is ConnectionState.SHUTTING_DOWN:
             self._close_if_drained()
             return
-        if self._backlog and self._writable:
-            backlog, self._backlog = self._backlog, deque()
-            self._run(list(backlog))
+        is_bulk = self._backlog_bytes > 0
+        if self._backlog and self._writable and (not is_bulk or self._enter_window()):
+            commands, self._backlog = list(self._backlog), deque()
+            if is_bulk:
+                self._run_bulk(commands, self._backlog_bytes)
+            else:
+                self._run(commands)
         self._run_parsed()
         self._update_read_pause()
 
@@ -886,7 +931,7 @@ class Connection(asyncio.Protocol):
             total += self.async_waits.memory_bytes
         if self._backlog:
             # An estimate: the input that the backlog was parsed from, plus overhead for each argument.
-            total += QUERY_BUFFER_BYTES_MAX + 64 * sum(map(len, self._backlog))
+            total += self._backlog_bytes + 64 * sum(map(len, self._backlog))
         return total
 
     @property
@@ -907,6 +952,8 @@ class Connection(asyncio.Protocol):
     @property
     def idle(self) -> bool:
         """Whether the client has no command that is outstanding, waiting or in the backlog."""
+        if self._yielding and self._has_more:
+            return False
         return not self._outstanding and not self._backlog and not self.async_waits
 
     @property

@@ -44,6 +44,7 @@ from resplock.server.clients.pause import Pause
 from resplock.server.clients.traffic import Traffic
 from resplock.server.clients.transaction import transaction_bytes
 from resplock.server.clients.turn_budget import TurnBudget
+from resplock.server.clients.write_window import WriteWindow
 from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.engine import Engine
 from resplock.server.reporting.audit import record_failed_login
@@ -153,6 +154,8 @@ class Clients:
         self.call_later: Callable[[float, Callable[[], None]], asyncio.TimerHandle]
         self.call_later = self._loop.call_later
         self.turn_budget = TurnBudget(self.call_soon)
+        self.write_window = WriteWindow(engine.node, self.turn_budget, self._connections)
+        engine.on_turn = self.write_window.poll
         self.monitors = Monitors(self._node_mode_changed, self._loop.call_soon)
         self.pause = Pause(self._loop, self._node_mode_changed)
         self.lock_events = LockEvents(self.pubsub, self._set_event_collection, self.call_soon)

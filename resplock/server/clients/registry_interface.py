@@ -22,6 +22,7 @@ from resplock.server.clients.messaging.pubsub import PubSub
 from resplock.server.clients.pause import Pause
 from resplock.server.clients.traffic import Traffic
 from resplock.server.clients.turn_budget import TurnBudget
+from resplock.server.clients.write_window import WriteWindow
 from resplock.server.reporting.error_counts import ErrorCounts
 
 C = TypeVar("C", contravariant=True)
@@ -42,6 +43,7 @@ class Registry(Protocol[C]):
     pubsub: PubSub
     traffic: Traffic
     turn_budget: TurnBudget
+    write_window: WriteWindow
     call_soon: Callable[[Callable[[], None]], object]
     call_later: Callable[[float, Callable[[], None]], asyncio.TimerHandle]
 

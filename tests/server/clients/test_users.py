@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -174,8 +173,6 @@ def test_max_connections_applies_to_certificate_logins(monkeypatch: pytest.Monke
 
 
 def test_max_waiters_counts_each_waiter_of_a_lock(server: FakeServer) -> None:
-    node = server.engine.node
-    node.resolved, node.backlog = 1, SimpleNamespace(batch=SimpleNamespace(operations=[]))
     client = server.connect()
     for line in ("ACL SETUSER u on nopass +@all ~* max-waiters=2", "AUTH u x", "SET held 1"):
         assert call(server, client, line) == b"OK"

@@ -74,10 +74,7 @@ class UserQuotas:
             return ""
         untyped: Any = operation
         names, table = ops.keys_read_by(untyped), node.table
-        # The sum numbers the command on this node, so that pruning can tell whether it is still in flight.
-        reservation = _Reservation(
-            _owner_of(operation), node.proposals.added + len(node.backlog.batch.operations)
-        )
+        reservation = _Reservation(_owner_of(operation), node.next_sequence)
         new = [name for name in names if table.locks.get(name) is None]
         if self._locks_max and new:
             if len(self._locks) + len(new) > self._locks_max:

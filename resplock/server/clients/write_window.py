@@ -1,0 +1,97 @@
+"""Limits the pipelined writes that all of a node's clients have in flight together.
+
+I/O layer, but does no I/O. `Connection` limits each client's pipeline, but 100 full pipelines would overflow
+the node's queues, and a renewal would wait behind all of them. So *bulk* input, which is anything but two
+short commands, runs only while the window has room. Otherwise it stays unparsed, its connections take turns
+in FIFO order, and TCP slows their clients down. Other input neither waits nor counts.
+
+A write leaves the window when the node has resolved it, whatever has become of its connection. A command that
+blocks is resolved once it is queued, so waiters cannot fill the window. Writes that peers forward to a leader
+count only on those peers, so every node's clients get a share.
+
+Invariant: while a connection waits, the node has unresolved commands, or `_admit` is scheduled.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sized
+from time import monotonic
+from typing import Final, final
+
+from resplock import limits
+from resplock.node import Node
+from resplock.server.clients.turn_budget import TurnBudget
+
+_QUANTUM_MIN: Final = 16
+"""With fewer commands at a time, the system calls for their replies would dominate."""
+
+
+@final
+class WriteWindow:
+    """The bulk writes in flight on one node, and the connections that wait for room."""
+
+    def __init__(self, node: Node, turn_budget: TurnBudget, connections: Sized) -> None:
+        self._node = node
+        self._turn_budget = turn_budget
+        self._connections = connections
+        self._charges: deque[tuple[int, int]] = deque()
+        """(`Node.next_sequence` after the writes, their cost), oldest first."""
+        self._used = 0
+        self._waiting: deque[Callable[[], None]] = deque()
+        self._is_scheduled = False
+        self._is_admitting = False
+        """Whether the running connection has just left the queue, and may pass the others once."""
+
+    @property
+    def quantum(self) -> int:
+        """The number of commands that a connection may parse at a time."""
+        fair_share = limits.WRITE_WINDOW_COMMANDS // (len(self._waiting) + 1)
+        memory_share = limits.PARSED_COMMANDS_MAX // max(len(self._connections), 1)
+        return max(min(fair_share, memory_share), _QUANTUM_MIN)
+
+    def try_enter(self) -> bool:
+        """Return whether bulk input may run now. It may overfill the window, so that any command fits."""
+        if self._is_admitting:
+            self._is_admitting = False
+            return True
+        return not self._waiting and self._has_room()
+
+    def charge(self, first_sequence: int, size_bytes: int) -> None:
+        """Count the writes, if any, that bulk input has submitted since `Node.next_sequence` was read."""
+        end = self._node.next_sequence
+        if end > first_sequence:
+            cost = max(end - first_sequence, size_bytes // limits.WRITE_WINDOW_BYTES_PER_COMMAND)
+            self._charges.append((end, cost))
+            self._used += cost
+
+    def wait(self, resume: Callable[[], None]) -> None:
+        """Call `resume` once there is room, after the connections that already wait."""
+        self._waiting.append(resume)
+
+    def poll(self) -> None:
+        """Schedule the waiting connections if there is room. Call this after each turn of the engine."""
+        if self._waiting and not self._is_scheduled and self._has_room():
+            self._is_scheduled = True
+            self._turn_budget.defer(self._admit)
+
+    def _has_room(self) -> bool:
+        charges, resolved = self._charges, self._node.resolved
+        # Redirected commands give their sequence numbers back, so `resolved` may never reach a charge.
+        is_idle = resolved == self._node.next_sequence
+        while charges and (is_idle or charges[0][0] <= resolved):
+            self._used -= charges.popleft()[1]
+        assert charges or not self._used, "the window has leaked"
+        return self._used < limits.WRITE_WINDOW_COMMANDS
+
+    def _admit(self) -> None:
+        deadline_s = monotonic() + limits.CLIENTS_MS_PER_TURN / 1000
+        try:
+            while self._waiting and self._has_room():
+                self._is_admitting = True
+                self._waiting.popleft()()
+                if monotonic() >= deadline_s:
+                    break
+        finally:
+            self._is_admitting = self._is_scheduled = False
+            self.poll()

@@ -1,0 +1,55 @@
+"""The limit on the reply bytes of a follower's forwarded queries."""
+
+from __future__ import annotations
+
+import pytest
+
+from resplock import limits
+from resplock.resp.commands import find
+from tests.node.servers import Caller, Trio
+
+VALUE = "x" * 60_000
+QUERIES = 600
+
+
+def submit_reads(trio: Trio, write: str, read: str) -> Caller:
+    """Store a large value, and let a follower forward many reads of it."""
+    lines = f"{write} {VALUE}".encode().split(), read.encode().split()
+    operation, query = (find(argv).bind(argv, 0) for argv in lines)
+    trio["n1"].node.submit(Caller(), [operation])
+    trio.pass_time(200)
+    caller = Caller()
+    for _ in range(QUERIES):
+        trio["n2"].node.submit_query(caller, query)
+    trio["n2"].settle()  # fails if the waiting queries keep the node busy
+    return caller
+
+
+def forwarded(trio: Trio) -> int:
+    return sum(len(message.queries) for _, message in trio["n2"].node_outbox)
+
+
+@pytest.mark.parametrize(
+    ("write", "read"), [("SET k", "GET k"), ("HSET k f", "HGET k f"), ("RPUSH k", "LRANGE k 0 -1")]
+)
+def test_large_replies_fit_into_link(trio: Trio, write: str, read: str) -> None:
+    caller = submit_reads(trio, write, read)
+    assert forwarded(trio) * len(VALUE) < limits.PEER_UNSENT_BYTES_MAX < QUERIES * len(VALUE)
+    trio.settle()
+    assert caller.results == [caller.results[0]] * QUERIES
+    assert VALUE in repr(caller.results[0])
+
+
+@pytest.mark.parametrize("read", ["LLEN k", "GET other"])
+def test_short_replies_take_one_round_trip(trio: Trio, read: str) -> None:
+    submit_reads(trio, "RPUSH k", read)
+    assert forwarded(trio) == QUERIES
+
+
+def test_broken_link_empties_window(trio: Trio) -> None:
+    caller = submit_reads(trio, "SET k", "GET k")
+    trio["n2"].node_outbox.clear()
+    trio.link(trio["n2"])
+    trio.pass_time(200)
+    trio.settle()
+    assert len(caller.results) == QUERIES
