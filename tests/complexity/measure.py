@@ -4,7 +4,8 @@ usage: .venv/bin/python -m tests.complexity.measure [--all] [TEXT]
 
 Each case of `tests.complexity.cases` runs at its limit and at 10% of it, on the in-process server of the
 tests: real connections, handlers and state machine, without sockets, Raft or disk. Commands on keys also run
-in a script, in a transaction, with a snapshot open, and in a script that is rolled back.
+in a script, in a transaction, with a snapshot open, and in a script that is rolled back. The caches in
+`tests.complexity.evictions` are measured in the same way, while they are full.
 
 A case is a mismatch if its time grows faster than the command's documented complexity allows. The times
 include parsing and the reply, so growth of a few microseconds, such as moving 10,000 pointers, passes as
@@ -24,9 +25,11 @@ from typing import NamedTuple
 
 import structlog
 
+from resplock import limits
 from resplock.resp.commands import COMMANDS, Command, find
 from resplock.state.snapshots.frozen_table import FrozenTable
 from tests.complexity.cases import FIXED_SIZE, WORKLOADS, Workload
+from tests.complexity.evictions import CACHES, evicting_us
 from tests.complexity.server import Server, Words
 
 DIRECT, COPY, ROLLBACK = "direct", "copy", "rollback"
@@ -170,6 +173,21 @@ def measure(workload: Workload, wanted: list[Case]) -> Iterator[Row]:
             yield from rows[-1:]
 
 
+def check_evictions(text: str) -> Iterator[str]:
+    """Print a row for each full cache whose name contains `text`, and yield an error for each mismatch."""
+    for cache in CACHES:
+        name, capacity = f"evicting {cache.name}", getattr(limits, cache.limit)
+        if text not in name:
+            continue
+        for _ in range(1 + RETRIES):
+            small_us, large_us = evicting_us(cache, capacity // 10), evicting_us(cache, capacity)
+            if large_us / small_us <= RATIO_MAX[cache.degree]:
+                break
+        else:
+            yield f"{name} is a mismatch"
+        print(f"{name:79} {small_us:9.1f} {large_us:9.1f} {large_us / small_us:6.1f}", flush=True)
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description="Check the documented complexity of commands.")
     parser.add_argument("text", nargs="?", default="", help="run the cases that contain this text")
@@ -192,6 +210,8 @@ def main() -> int:
             if row.is_mismatch or row.mode == DIRECT or arguments.all:
                 print(row, flush=True)
         gc.collect()
+    print()
+    errors += check_evictions(arguments.text)
     print(f"\n{time.process_time():.0f} s of CPU time")
     for error in errors:
         print(error, file=sys.stderr)

@@ -6,6 +6,7 @@ upper bound, so the mean hold time is a better predictor of when a lock becomes 
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable
 from typing import Final
 
@@ -37,12 +38,14 @@ class MeanHoldTimes:
     replicas therefore evict the same entry when the map is full.
     """
 
-    __slots__ = ("_key_bytes", "_memory", "_totals", "by_lock")
+    __slots__ = ("_key_bytes", "_memory", "_order", "_totals", "by_lock")
 
     def __init__(self, totals: Totals, memory: MemoryMeter) -> None:
         self._memory = memory
         self._totals = totals
         self.by_lock: dict[LockName, int] = {}
+        self._order: deque[LockName] = deque()
+        """The keys of `by_lock`. Asking the dict for its oldest key would scan all of its deleted entries."""
         self._key_bytes = 0
         """The total length of the keys in `by_lock`."""
 
@@ -50,6 +53,7 @@ class MeanHoldTimes:
         """Add the means from a snapshot's chunk."""
         for name, mean_us in items:
             self.by_lock[name] = mean_us
+            self._order.append(name)
             self._key_bytes += len(name)
 
     def observe(self, name: LockName, held_ms: int) -> None:
@@ -72,15 +76,10 @@ class MeanHoldTimes:
         by_lock, bytes_max = self.by_lock, self._memory.tracked_key_bytes_max
         by_lock[name] = mean_us
         self._key_bytes += len(name)
-        # Collected in one pass, because each new iterator first skips the dict's deleted entries.
-        evicted: list[LockName] = []
-        for oldest in by_lock:
-            count = len(by_lock) - len(evicted)
-            if count <= limits.MEAN_HOLD_TIMES_MAX and self._key_bytes <= bytes_max:
-                break
-            evicted.append(oldest)
+        self._order.append(name)
+        while len(by_lock) > limits.MEAN_HOLD_TIMES_MAX or self._key_bytes > bytes_max:
+            oldest = self._order.popleft()
             self._key_bytes -= len(oldest)
-        for oldest in evicted:
             del by_lock[oldest]
 
     def mean_ms(self, name: LockName) -> int:
