@@ -87,6 +87,8 @@ applied, a command exists in several copies, even if it is then rejected.
 WRITE_WINDOW_COMMANDS = 4096
 WRITE_WINDOW_BYTES_PER_COMMAND: Final = 1024
 """Pipelined writes in flight from all of a node's clients: this many, or 4 MiB. Further ones wait."""
+QUOTA_WAIT_MS_MAX = 1_000
+"""How long a command at `max-locks` or `max-waiters` waits for a follower's state, before it gets -BUSY."""
 PARSED_COMMANDS_MAX = 128 * 1024
 """Parsed commands that wait for earlier ones, about 200 bytes each. Each connection gets an equal share."""
 QUERY_BUFFER_BYTES_MAX: Final = 256 * 1024

@@ -95,6 +95,8 @@ class Results(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4):
 
     serial: Natural
     packed: Annotated[list[_Packed], Meta(min_length=1, max_length=BATCH_COMMANDS_MAX)]
+    applied_index: Natural = 0
+    """A log index that includes the effects of the commands; 0 for queries, and before 0.8.0."""
 
 
 class NotProposed(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=5):

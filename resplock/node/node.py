@@ -50,6 +50,7 @@ from resplock.node.recovery import Recovery, StateRebuild
 from resplock.node.requests.backlog import RULES_CHANGED, unchanged
 from resplock.node.requests.client_requests import ClientRequests
 from resplock.node.requests.proposal_counters import ProposalCounters
+from resplock.node.requests.reply_lag import ReplyLag
 from resplock.node.settings import NodeSettings
 from resplock.node.snapshots import SnapshotManager
 from resplock.operations import (
@@ -159,6 +160,7 @@ class Node:
             self.readiness,
         )
         self._forwarder = Forwarder(core, table, settings, peers, requests, admission)
+        self._reply_lag = ReplyLag()
         self.applier = Applier(
             core, table, snapshot.term, requests, self.recovery, self._leader, self._forwarder
         )
@@ -331,7 +333,8 @@ class Node:
         if link is None:
             return
         match message:
-            case Results(serial, packed):
+            case Results(serial, packed, leader_index):
+                self._reply_lag.add(leader_index, self.resolved, self.core.applied_index)
                 self._forwarder.on_results(serial, unpack(packed))
             # A reachability probe is a query that every node rejects, so its reply is a `NotProposed`. Probes
             # use a range of serial numbers that real requests never reach.
@@ -694,6 +697,13 @@ class Node:
     def resolved(self) -> int:
         """The number of proposed or forwarded commands that are resolved."""
         return self.proposals.added - self.unresolved
+
+    @property
+    def visible(self) -> int:
+        """The number of resolved commands whose effects are in the local state. A follower's can lag."""
+        if self.core.is_degraded:  # its state may never catch up
+            return self.resolved
+        return self._reply_lag.visible(self.resolved, self.core.applied_index)
 
     @property
     def next_sequence(self) -> int:

@@ -267,6 +267,7 @@ class FakeEngine:
             proposals=ProposalCounters(),
             unresolved=0,
             resolved=0,
+            visible=0,
             next_sequence=0,
             incarnation=0,
             settings=NodeSettings(),
@@ -378,6 +379,7 @@ class FakeEngine:
     def _resolve_next(self) -> tuple[Client, Operation | Query, bool]:
         client, command, is_operation = self.waiting.popleft()
         self.node.resolved += is_operation
+        self.node.visible += is_operation
         return client, command, is_operation
 
     def _deliver_ended_waits(self) -> None:

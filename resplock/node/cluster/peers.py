@@ -32,7 +32,17 @@ from resplock.types import NodeId
 class PeerLink:
     """One link to a peer. A reconnect creates a new instance."""
 
-    __slots__ = ("_outbox", "incarnation", "is_up", "level", "peer", "reads", "release", "round")
+    __slots__ = (
+        "_core",
+        "_outbox",
+        "incarnation",
+        "is_up",
+        "level",
+        "peer",
+        "reads",
+        "release",
+        "round",
+    )
 
     def __init__(
         self,
@@ -41,6 +51,7 @@ class PeerLink:
         outbox: list[tuple[NodeId, NodeMessage]],
         level: int = levels.FIRST,
         release: str = "",
+        core: RaftCore | None = None,
     ) -> None:
         """level: the newest feature level that the peer supports.
         release: the peer's version; empty for 0.3.0 and older.
@@ -56,6 +67,12 @@ class PeerLink:
         """
         self.reads = RemoteReads(self)
         self._outbox = outbox
+        self._core = core
+
+    @property
+    def applied_index(self) -> int:
+        """This node's applied index, which its replies report; 0 without a core."""
+        return 0 if self._core is None else self._core.applied_index
 
     def send(self, message: NodeMessage) -> None:
         """Send a message to the peer, unless the link has broken."""
@@ -100,7 +117,7 @@ class PeerLinks:
 
     def connect(self, id: NodeId, incarnation: int, level: int, release: str) -> int:
         """Add a new link. Return the peer's previous incarnation, or `incarnation` if there was none."""
-        link = self.links[id] = PeerLink(id, incarnation, self._outbox, level, release)
+        link = self.links[id] = PeerLink(id, incarnation, self._outbox, level, release, self._core)
         previous = self._incarnations.get(id, incarnation)
         self._incarnations[id] = incarnation
         # A restarted peer counts its rounds from 0 again.
@@ -202,7 +219,7 @@ class RemoteBatch(RemoteClient):
         self.senders = senders
 
     def deliver(self, results: Sequence[Result]) -> None:
-        self._link.send(Results(self._serial, pack(results)))
+        self._link.send(Results(self._serial, pack(results), self._link.applied_index))
 
     def reject(self) -> None:
         self._link.send(NotProposed(self._serial))

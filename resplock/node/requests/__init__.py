@@ -10,6 +10,7 @@ is applied. A read waits until a quorum has confirmed the leader.
     query_window.py         flow control for forwarded reads
     contended_fast_path.py  rejecting contended acquires without a log entry
     forwarded_outcomes.py   recovering the outcomes of forwarded batches from the local log
+    reply_lag.py            how far a follower's state lags behind its replies
     idempotent_set.py       making SET NX idempotent
     senders.py              the client identities that are logged with a batch
     proposal_counters.py    command counters by outcome

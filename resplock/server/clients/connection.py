@@ -514,6 +514,8 @@ class Connection(asyncio.Protocol):
             return False
         if self._yielding or not self._writable or self._is_delayed(command, argv):
             return False
+        if self._awaits_quota(command, argv):
+            return False
         if not command.is_batchable and self._registry.turn_budget.is_spent():
             self.end_turn()
             return False
@@ -521,6 +523,17 @@ class Connection(asyncio.Protocol):
             self._apply_skip()
         self._dispatch(self, command, argv)
         return True
+
+    def _awaits_quota(self, command: Command, argv: list[bytes]) -> bool:
+        """Return whether a write must wait until this node can tell if it exceeds a quota of its user."""
+        quotas = self.access.quotas
+        if quotas is None or command.route is not _PROPOSE or not self.authenticated:
+            return False
+        try:
+            operation: Any = command.bind(argv, self.db)
+        except CommandError:
+            return False  # the dispatcher reports it
+        return self._registry.quota_waits.delays(self.id, quotas, operation, self._resume)
 
     def _is_delayed(self, command: Command, argv: list[bytes]) -> bool:
         """Return whether a command must wait for earlier lock waits, CLIENT PAUSE or this node's startup."""

@@ -29,6 +29,7 @@ from resplock.resp.replies import Encoder
 from resplock.resp.values import ErrorValue
 from resplock.server.clients.access_control.access import check_connection_limit
 from resplock.server.clients.access_control.auth import Authenticator
+from resplock.server.clients.access_control.quota_waits import QuotaWaits
 from resplock.server.clients.access_control.rate_limit import RateLimit
 from resplock.server.clients.access_control.startup_gate import StartupGate
 from resplock.server.clients.connection import Connection
@@ -156,6 +157,7 @@ class Clients:
         self.turn_budget = TurnBudget(self.call_soon)
         self.write_window = WriteWindow(engine.node, self.turn_budget, self._connections)
         engine.on_turn = self.write_window.poll
+        self.quota_waits = QuotaWaits(engine.node, self.call_later)
         self.monitors = Monitors(self._node_mode_changed, self._loop.call_soon)
         self.pause = Pause(self._loop, self._node_mode_changed)
         self.lock_events = LockEvents(self.pubsub, self._set_event_collection, self.call_soon)
@@ -293,6 +295,7 @@ class Clients:
             self.pubsub.remove(connection)
             self.lock_events.remove(connection)
             self.monitors.remove(connection)
+            self.quota_waits.remove(connection.id)
             self.liveness.unregister(connection)
             if self.on_closed is not None:
                 self.on_closed(connection)

@@ -14,6 +14,7 @@ from resplock.config import Settings
 from resplock.resp.replies import Encoders
 from resplock.resp.values import ErrorValue
 from resplock.server.clients.access_control.auth import Authenticator
+from resplock.server.clients.access_control.quota_waits import QuotaWaits
 from resplock.server.clients.access_control.startup_gate import StartupGate
 from resplock.server.clients.messaging.liveness import LivenessWatches
 from resplock.server.clients.messaging.lock_events import LockEvents
@@ -41,6 +42,7 @@ class Registry(Protocol[C]):
     liveness: LivenessWatches
     startup_gate: StartupGate
     pubsub: PubSub
+    quota_waits: QuotaWaits
     traffic: Traffic
     turn_budget: TurnBudget
     write_window: WriteWindow

@@ -10,9 +10,10 @@ from msgspec.structs import replace
 from redis.lock import Lock
 from structlog.testing import capture_logs
 
-from resplock import levels
+from resplock import levels, limits
 from resplock.operations import Del, Eval, Exec, KeepAlive
 from resplock.server.clients import registry
+from resplock.server.clients.access_control import quota_waits
 from tests.server.fakes import FakeClient, FakeServer, array
 
 
@@ -323,3 +324,19 @@ def test_script_in_flight_stays_valid_when_user_gains_full_access(server: FakeSe
     call(server, admin, "ACL SETUSER u +@all &*")
     assert client.connection.access.has_full_access
     assert client.connection.acl_index == before
+
+
+def test_pipeline_at_max_locks_waits_once_for_lagging_state(
+    server: FakeServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client = server.connect()
+    for line in ("ACL SETUSER u on nopass +@all ~* max-locks=1", "AUTH u x", "SET a 1"):
+        assert call(server, client, line) == b"OK"
+    server.engine.node.visible -= 1
+    for elapsed_ms in (0, limits.QUOTA_WAIT_MS_MAX - 1, limits.QUOTA_WAIT_MS_MAX):
+        assert client.take() == []
+        monkeypatch.setattr(quota_waits, "now_ms", lambda now_ms=elapsed_ms: now_ms)
+        client.call(b"SET", b"b", b"1")
+        server.loop.fire_timers()
+        server.settle()
+    assert [str(reply)[:4] for reply in client.take()] == ["BUSY"] * 3

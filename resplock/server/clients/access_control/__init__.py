@@ -10,6 +10,7 @@ users_marker      what a starting node must know about its earlier users
 latest_users      the newest known users, applied or not
 auth              ACL users and authentication
 access            per-user permission and limit checks
+quota_waits       delays commands at a quota until a follower's state has caught up
 user_quotas       per-user quotas on locks and waiters
 rate_limit        per-second rate limiter
 """

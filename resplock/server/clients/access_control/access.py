@@ -70,7 +70,6 @@ class Access:
     """One user's permissions and limits, shared by all of the user's connections."""
 
     __slots__ = (
-        "_quotas",
         "_rate_limit",
         "acl_index",
         "has_full_access",
@@ -79,6 +78,7 @@ class Access:
         "may_use_key",
         "permissions",
         "query_binders",
+        "quotas",
         "script_binders",
         "user",
         "write_binders",
@@ -114,7 +114,7 @@ class Access:
         self.may_use_key: Callable[[bytes], bool] | None = None
         """Tests whether the fast path may use a key; None if all keys are allowed."""
         self._rate_limit = RateLimit(bounds.commands)
-        self._quotas = (
+        self.quotas = (
             UserQuotas(bounds.locks, bounds.waiters) if bounds.locks or bounds.waiters else None
         )
         if has_limits:
@@ -213,8 +213,8 @@ class Access:
 
         Raises BUSY if a quota would be exceeded, or CommandError as `_apply_permissions` does.
         """
-        if self._quotas is not None and not isinstance(bound, LocalCall | Query):
-            if exceeded := self._quotas.reserve(node, bound):
+        if self.quotas is not None and not isinstance(bound, LocalCall | Query):
+            if exceeded := self.quotas.reserve(node, bound):
                 raise _limit_error(self.user, exceeded)
         return self._apply_permissions(bound)
 

@@ -3,12 +3,15 @@
 I/O layer, but does no I/O. Each request makes a reservation. Stale reservations are pruned against the state
 machine only when a quota would be exceeded. Locks obtained through other nodes, or before this node started,
 do not count.
+
+A request is *in flight*, and keeps its reservation, until the local state shows its outcome. On a follower,
+that is later than its reply; see `quota_waits`.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from resplock import operations as ops
 from resplock.node import Node
@@ -24,6 +27,8 @@ _RELEASING_OPERATIONS: Final = (
     ops.GetDel,
 )
 """Operations that never increase a user's quota usage."""
+
+_QueueKey: TypeAlias = tuple[LockName, bytes]
 
 
 class _Reservation(NamedTuple):
@@ -44,12 +49,12 @@ class _Progress(NamedTuple):
     applied_index: int
     applying: int
     """The index of the latest applied command, which advances while an entry is applied incrementally."""
-    replied: int
-    """The number of this node's commands that have a result. Lower `sequence` numbers are finished."""
+    visible: int
+    """`Node.visible`: the state shows the outcomes of lower `sequence` numbers."""
 
     @classmethod
     def of(cls, node: Node) -> _Progress:
-        return cls(node.core.applied_index, node.table.applying_index, node.resolved)
+        return cls(node.core.applied_index, node.table.applying_index, node.visible)
 
 
 class UserQuotas:
@@ -61,47 +66,72 @@ class UserQuotas:
         self._waiters_max = waiters_max
         self._locks: dict[LockName, _Reservation] = {}
         """Reservations for keys that did not exist at the time of the request."""
-        self._queue_entries: dict[tuple[LockName, bytes], _Reservation] = {}
+        self._queue_entries: dict[_QueueKey, _Reservation] = {}
         """Reservations for queue entries, by lock and owner. An owner has at most one entry in a queue."""
         self._in_flight: OrderedDict[LockName, int] = OrderedDict()
         """The keys that requests in flight may create, with the latest `sequence` of each, oldest first."""
         self._locks_pruned_at: _Progress | None = None
         self._queue_entries_pruned_at: _Progress | None = None
+        self.reserved_through = 0
+        """The value of `Node.visible` from which the state shows the outcome of every reservation."""
+
+    def exceeded_by(self, node: Node, operation: ops.Operation) -> str:
+        """Return a description of the quota that an operation would exceed, or an empty string."""
+        return self._exceeded(node, *self._demand(node, operation))
 
     def reserve(self, node: Node, operation: ops.Operation) -> str:
-        """Reserve quota for an operation. Return a description of the exceeded quota, or an empty string."""
-        if isinstance(operation, _RELEASING_OPERATIONS):
-            return ""
-        untyped: Any = operation
-        names, table = ops.keys_read_by(untyped), node.table
-        reservation = _Reservation(_owner_of(operation), node.next_sequence)
-        new = [name for name in names if table.locks.get(name) is None]
-        if self._locks_max and new:
-            if len(self._locks) + len(new) > self._locks_max:
-                self._prune_locks(table, _Progress.of(node))
-            if len(self._locks) + len(new) > self._locks_max:
-                return f"{self._locks_max} locks per node"
-            self._locks.update(dict.fromkeys(new, reservation))
-        if not self._waiters_max:
-            return ""
-        # A request can only have to wait if one of its keys exists, or an earlier request creates one.
-        may_be_held = self._is_in_flight(new, node.resolved) or len(new) < len(names)
-        if may_be_held and _may_enqueue(operation):
-            key = names[0], reservation.owner
-            if key not in self._queue_entries and len(self._queue_entries) >= self._waiters_max:
-                self._prune_queue_entries(table, _Progress.of(node))
-                if len(self._queue_entries) >= self._waiters_max:
-                    return f"{self._waiters_max} queue entries per node"
-            self._queue_entries[key] = reservation
+        """Like `exceeded_by`, and reserve quota for the operation if it is within both limits."""
+        new, entry = self._demand(node, operation)
+        if exceeded := self._exceeded(node, new, entry):
+            return exceeded
+        owner, sequence = _owner_of(operation), node.next_sequence
+        if entry is not None:
+            self._queue_entries[entry] = _Reservation(owner, sequence)
+            self.reserved_through = sequence + 1
         for name in new:
-            self._in_flight[name] = reservation.sequence
-            self._in_flight.move_to_end(name)
+            if self._locks_max:
+                rival = self._locks.get(name)
+                # Either of two concurrent requests may get the lock.
+                is_raced = (
+                    rival is not None and rival.sequence >= node.visible and rival.owner != owner
+                )
+                self._locks[name] = _Reservation(b"" if is_raced else owner, sequence)
+                self.reserved_through = sequence + 1
+            if self._waiters_max:
+                self._in_flight[name] = sequence
+                self._in_flight.move_to_end(name)
         return ""
 
-    def _is_in_flight(self, names: list[LockName], replied: int) -> bool:
-        """Return whether an unanswered request may create one of these keys."""
+    def _demand(
+        self, node: Node, operation: ops.Operation
+    ) -> tuple[list[LockName], _QueueKey | None]:
+        """Return the keys that an operation may create, and the queue entry that it may add."""
+        if isinstance(operation, _RELEASING_OPERATIONS):
+            return [], None
+        names = ops.keys_read_by(operation)
+        new = [name for name in names if node.table.locks.get(name) is None]
+        # A request can only have to wait if one of its keys exists, or an earlier request creates one.
+        may_be_held = self._is_in_flight(new, node.visible) or len(new) < len(names)
+        if self._waiters_max and may_be_held and _may_enqueue(operation):
+            return new, (names[0], _owner_of(operation))
+        return new, None
+
+    def _exceeded(self, node: Node, new: list[LockName], entry: _QueueKey | None) -> str:
+        locks, entries = self._locks, self._queue_entries
+        if self._locks_max and len(locks) + len(new) > self._locks_max:
+            self._prune_locks(node.table, _Progress.of(node))
+            if len(locks) + sum(name not in locks for name in new) > self._locks_max:
+                return f"{self._locks_max} locks per node"
+        if entry is not None and entry not in entries and len(entries) >= self._waiters_max:
+            self._prune_queue_entries(node.table, _Progress.of(node))
+            if len(entries) >= self._waiters_max:
+                return f"{self._waiters_max} queue entries per node"
+        return ""
+
+    def _is_in_flight(self, names: list[LockName], visible: int) -> bool:
+        """Return whether a request in flight may create one of these keys."""
         in_flight = self._in_flight
-        while in_flight and next(iter(in_flight.values())) < replied:
+        while in_flight and next(iter(in_flight.values())) < visible:
             in_flight.popitem(last=False)
         return any(name in in_flight for name in names)
 
@@ -113,7 +143,7 @@ class UserQuotas:
             lock = table.locks.get(name)
             is_gone = lock is None or (owner and lock.hold_of(owner) is None)
             # A request that is still in flight keeps its reservation, although its lock does not exist yet.
-            if is_gone and sequence < progress.replied:
+            if is_gone and sequence < progress.visible:
                 del self._locks[name]
 
     def _prune_queue_entries(self, table: LockTable, progress: _Progress) -> None:
@@ -121,7 +151,7 @@ class UserQuotas:
             return
         self._queue_entries_pruned_at = progress
         for (name, owner), (_, sequence) in list(self._queue_entries.items()):
-            if table.queues.find_waiter((name,), owner) is None and sequence < progress.replied:
+            if table.queues.find_waiter((name,), owner) is None and sequence < progress.visible:
                 del self._queue_entries[name, owner]
 
 
