@@ -35,6 +35,7 @@
 #   make explore           Check every short sequence of commands and faults on the real state machine and Raft core.
 #   make spec              Check the models in spec/ with Spin at full bounds, and replay them on the real classes.
 #   make safety            Check real nodes under faults for ten minutes, with Redis as a control.
+#   make overload          Overload real nodes with redis-benchmark and redis-cli --pipe for eight minutes.
 #   make fuzz              Run the property tests with many more examples.
 #   make drills            Run the documented operator procedures and crash drills. Needs root.
 #   make compat            Test Redis clients and lock libraries, and write docs/compatibility.md.
@@ -241,6 +242,10 @@ spec: $(DEV_READY)
 safety: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis || true
 	@exec $(BIN)/python -m tests.safety $(ARGS)
+
+overload: $(DEV_READY) $(COMPILED)
+	@scripts/fetch-redis
+	@exec $(BIN)/python -m tests.overload $(ARGS)
 
 compat: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis

@@ -36,6 +36,7 @@ CI = (
     ),
     Gate("redis-py", "make compat ARGS=\"--only redis-py --mode 'one node'\""),
     Gate("safety-slice", "make safety ARGS='--minutes 0.5 --seed 1'"),
+    Gate("overload-slice", "make overload ARGS=--slice"),
 )
 
 _PYTHON = ".venv/bin/python -m"
@@ -74,6 +75,7 @@ RELEASE = (
     ),
     Gate("exploration", "make explore", ("explore",), reads_docs=False),
     Gate("faults", "make safety ARGS='--seed {seed}'", ("safety",), reads_docs=False),
+    Gate("overload", "make overload ARGS='--seed {seed}'", ("overload",), reads_docs=False),
     Gate("upgrade", "make test-update", ("e2e",)),
     Gate("drills", "make drills ARGS=--tier=drills", ("drills",)),
     Gate("deployments", "make test-deployments ARGS=--tier=deployments", ("deployments",)),

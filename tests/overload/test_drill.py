@@ -1,0 +1,82 @@
+"""The drill's loads stay within their cap, and each of its checks fails on a broken server."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable
+from itertools import islice
+from pathlib import Path
+
+import pytest
+
+from resplock import limits
+from resplock.server.engine import Engine
+from resplock.state.store import Store
+from tests.framework.mutation import with_patches
+from tests.overload import drill, loads
+from tests.overload.loads import Load
+
+_LEAKED: list[bytes] = []
+
+
+def test_loads_stay_within_cap_and_cover_every_dimension() -> None:
+    sample = list(islice(loads.sample(1), 300))
+    assert max(load.inflight_bytes for load in (*loads.FIXED, *sample)) <= loads.INFLIGHT_BYTES_MAX
+    for field in ("kind", "target", "tls"):
+        assert {getattr(each, field) for each in loads.FIXED} == {
+            getattr(each, field) for each in sample
+        }
+    assert {1, 4000} <= {load.connections for load in loads.FIXED}
+    assert {1, 4096} <= {load.depth for load in loads.FIXED}
+
+
+def test_only_key_budget_of_large_default_load_is_tolerated() -> None:
+    error = "BUSY commands name more than 10000 keys at once"
+    assert drill.is_documented(Load("default", "leader", 1001, 1), error)
+    assert not drill.is_documented(Load("default", "leader", 1000, 1), error)
+    assert not drill.is_documented(Load("set", "leader", 1001, 1), error)
+    assert not drill.is_documented(Load("default", "leader", 1001, 1), "BUSY too many commands")
+
+
+def exit_on_pipeline() -> None:
+    submit = Engine.submit
+    Engine.submit = lambda *call: os._exit(1) if len(call[2]) > 8 else submit(*call)
+
+
+def short_queue() -> None:
+    limits.PROPOSALS_QUEUED_MAX = 8
+
+
+def early_expiry() -> None:
+    deadline_after = Store.deadline_after
+    Store.deadline_after = lambda store, ttl_ms: deadline_after(store, ttl_ms // 100)
+
+
+def divergence() -> None:
+    if "--node-id=n3" in sys.argv:
+        deadline_after = Store.deadline_after
+        Store.deadline_after = lambda store, ttl_ms: deadline_after(store, ttl_ms + 600_000)
+
+
+def memory_leak() -> None:
+    if "--node-id=n3" in sys.argv:
+        _LEAKED.append(b"x" * (380 << 20))
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize(
+    ("mutant", "problem"),
+    [
+        (exit_on_pipeline, "exited"),
+        (short_queue, "BUSY too many commands"),
+        (early_expiry, "lost its lock"),
+        (divergence, "not consistent"),
+        (memory_leak, "MiB of memory"),
+    ],
+)
+def test_broken_server_fails(mutant: Callable[[], None], problem: str, tmp_path: Path) -> None:
+    setup = drill.Setup(is_noisy=True, through=with_patches(mutant))
+    outcome = drill.run(Load("lock", "followers", 1, 16, seconds=1), setup, tmp_path)
+    assert problem in "\n".join(outcome.problems)
