@@ -113,9 +113,13 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    if collection_path.match("test_*.py"):
-        if possible_tiers(collection_path, config.rootpath).isdisjoint(config.option.tier):
-            return True
+    # A directory is ignored too, since its conftest.py may import what only its own tiers install.
+    if collection_path.is_dir():
+        files = list(collection_path.rglob("test_*.py"))
+    else:
+        files = [collection_path] if collection_path.match("test_*.py") else []
+    if all(possible_tiers(each, config.rootpath).isdisjoint(config.option.tier) for each in files):
+        return True
     return None  # False would override --ignore
 
 

@@ -64,6 +64,14 @@ def test_closest_marker_decides_tier(tmp_path: Path, option: str, expected: str)
     assert sorted(re.findall(r"::test_(\S+)", output)) == expected.split()
 
 
+def test_files_of_other_tiers_are_not_imported(tmp_path: Path) -> None:
+    files = dict.fromkeys(("test_a.py", "suite/conftest.py", "suite/test_b.py"), "import missing")
+    done = run_pytest(
+        tmp_path, {**files, "test_c.py": "@m.fast\ndef test_c(): pass"}, "--tier=fast"
+    )
+    assert done.returncode == 0, done.stdout
+
+
 def test_marker_from_another_file_is_rejected(tmp_path: Path) -> None:
     files = {
         "shared.py": "pytestmark = m.slow",
