@@ -17,6 +17,7 @@ import pytest
 
 from resplock import limits
 from tests.attacks.server import LATENCY_S_MAX, Link, Server, array
+from tests.framework.tiers import sampled
 from tests.framework.waiting import DEADLINE_S, eventually
 
 LARGE_OWNER = b"o" * limits.OWNER_BYTES_MAX
@@ -79,7 +80,9 @@ def test_flood_from_stalled_reader_uses_bounded_memory(full: Server, flood: byte
         link.reset()
 
 
-@pytest.mark.parametrize("flood", FLOODS.values(), ids=FLOODS)
+@pytest.mark.parametrize(
+    "flood", sampled(FLOODS.values(), every=3, others=pytest.mark.slow), ids=FLOODS
+)
 def test_pipelined_flood_does_not_starve_other_clients(full: Server, flood: bytes) -> None:
     with full.watched(grows_mb_max=40) as bystander, full.connect() as link:
         reader = Reader(link)

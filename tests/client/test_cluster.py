@@ -15,6 +15,7 @@ import redis.sentinel
 from tests.client.programs import Program, maybe_await
 from tests.framework.cluster import Cluster, ClusterNode, paused
 from tests.framework.fixtures import MakeCluster
+from tests.framework.tiers import sampled
 from tests.framework.waiting import DEADLINE_S, eventually
 from tests.framework.wire import by_field
 
@@ -71,7 +72,7 @@ async def until_renewed(witness: ClusterNode, name: str) -> None:
 
 
 @pytest.mark.parametrize("end", [ClusterNode.kill9, ClusterNode.terminate], ids=["dies", "stops"])
-@pytest.mark.parametrize("connect", CONNECT)
+@pytest.mark.parametrize("connect", sampled(CONNECT, every=2, others=pytest.mark.slow))
 async def test_holder_and_waiter_survive_leader_exit(
     cluster: Cluster, program: Program, name: str, connect: Connect, end: End
 ) -> None:

@@ -196,6 +196,7 @@ def holder(server: ServerProcess, name: str) -> Any:
 
 
 class TestCommand:
+    @pytest.mark.fast
     def test_command_gets_lock_name_token_and_owner_in_environment(
         self, server: ServerProcess, name: str
     ) -> None:

@@ -205,6 +205,7 @@ class TestInheritance:
 
 
 class TestExecution:
+    @pytest.mark.slow
     @pytest.mark.parametrize(
         ("command", "status", "output", "message"),
         [
@@ -300,6 +301,7 @@ class TestExit:
         job = start(*bash('"$@" | head -n 1; exit "${PIPESTATUS[0]}"', *wrapper, "yes"))
         assert (job.output.rest(), job.wait(), job.errors) == ("y\n", 128 + signal.SIGPIPE, "")
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("kill", [os.kill, os.killpg])
     @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGALRM])
     def test_fatal_signal_sets_status_and_releases_lock(

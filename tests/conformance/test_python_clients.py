@@ -10,6 +10,7 @@ import pytest
 from tests.conformance import harness, mutants
 from tests.conformance.clients import build
 from tests.conformance.scenarios import SCENARIOS
+from tests.framework.tiers import sampled
 
 PAGE = Path(__file__).parents[2] / "docs" / "other-languages.md"
 SLICE = [
@@ -28,7 +29,7 @@ pytestmark = pytest.mark.timeout(300)
 
 
 @pytest.mark.e2e
-@pytest.mark.parametrize("name", SLICE)
+@pytest.mark.parametrize("name", sampled(SLICE, every=2, others=pytest.mark.slow))
 def test_python_clients_pass_scenario(name: str, tmp_path: Path) -> None:
     clients = [build(client, tmp_path) for client in ("python", "asyncio", "run")]
     harness.run(SCENARIOS[name], clients)

@@ -131,6 +131,7 @@ def test_cluster_page_shows_outage_and_recovers_without_reload(
     expect(nodes.locator("tr.leader")).to_have_count(1)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_page_recovers_from_truncated_or_missing_api_response(
     make_server: MakeServer, tmp_path: Path, page: Page

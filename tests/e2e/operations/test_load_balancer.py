@@ -32,6 +32,7 @@ def settings(bind: int, servers: dict[str, tuple[int, int]]) -> str:
     return text
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(HAPROXY is None, reason="HAProxy is not tried: install the package haproxy")
 def test_haproxy_routes_around_killed_leader(
     make_cluster: MakeCluster, ports: Ports, tmp_path: Path

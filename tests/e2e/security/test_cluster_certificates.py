@@ -110,6 +110,7 @@ def peers_of(node: ClusterNode) -> set[str]:
     return {line.rpartition("peer=")[2] for line in lines}
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_rolling_upgrade_from_0_3_0_keeps_locks(
     cluster: Cluster, tmp_path_factory: pytest.TempPathFactory

@@ -103,6 +103,7 @@ def test_tls_clients_discover_tls_ports(
     found.close()
 
 
+@pytest.mark.slow
 def test_running_cluster_switches_to_tls_node_by_node(
     make_cluster: MakeCluster, tls_ports: dict[str, int], client: Connect
 ) -> None:
@@ -186,6 +187,7 @@ def test_tls_cluster_requires_key_file(make_cluster: MakeCluster, tmp_path: Path
     assert "--tls-cluster yes requires --tls-key-file" in node.log()
 
 
+@pytest.mark.slow
 def test_status_addresses_of_tls_only_nodes_work_with_join(
     make_cluster: MakeCluster, make_server: MakeServer, tls_ports: dict[str, int], ports: Ports
 ) -> None:

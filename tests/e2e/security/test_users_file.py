@@ -160,6 +160,7 @@ def wait_for_cycles(cycles: list[int]) -> None:
     eventually(lambda: all(map(int.__ge__, cycles, wanted)), "lock cycles on every node")
 
 
+@pytest.mark.slow
 def test_rotation_over_tls_fails_no_client(make_cluster: MakeCluster, ports: Ports) -> None:
     cluster = make_cluster(3, "--tls-cluster=yes", "--election-timeout-ms=2000")
     tls_ports = [ports.take() for _ in cluster]
@@ -300,6 +301,7 @@ def test_file_owns_its_users_and_deletes_dropped_ones(standalone: ServerProcess)
     assert standalone.call("ACL", "USERS") == [b"app", b"default", b"manual"]
 
 
+@pytest.mark.slow
 def test_follower_commits_file_with_most_users(make_cluster: MakeCluster) -> None:
     cluster = start(make_cluster(2, "--election-timeout-ms=2000"), users(1, "old"))
     rules = f"on {hashed('pw')} ~* +@all -@dangerous"
@@ -373,6 +375,7 @@ def test_restored_node_with_invalid_file_rejects_passwords_of_backup(
     assert log_in(restored, "app", "new") == "OK", "only the first start after a restore waits"
 
 
+@pytest.mark.slow
 def test_node_that_joins_restored_cluster_needs_valid_file(
     standalone: ServerProcess, make_cluster: MakeCluster
 ) -> None:
@@ -397,6 +400,7 @@ def test_node_that_joins_restored_cluster_needs_valid_file(
     eventually(lambda: log_in(joined, "app", "new") == "OK", "the corrected file")
 
 
+@pytest.mark.slow
 def test_verifying_node_checks_status_logins_against_its_file(
     standalone: ServerProcess, make_cluster: MakeCluster
 ) -> None:
@@ -413,6 +417,7 @@ def test_verifying_node_checks_status_logins_against_its_file(
     assert by_field(restored.call("RAFT.STATUS"))["state"] == b"verifying"
 
 
+@pytest.mark.slow
 def test_committed_revision_with_rules_in_comment_does_not_stop_node(
     make_server: MakeServer, ports: Ports, tmp_path: Path
 ) -> None:
@@ -464,6 +469,7 @@ def test_acl_load_says_how_to_reload_file(standalone: ServerProcess) -> None:
     assert "SIGHUP" in standalone.call("ACL", "LOAD")
 
 
+@pytest.mark.slow
 def test_file_waits_for_level_16_beside_0_5_0_nodes(
     make_cluster: MakeCluster, tmp_path: Path
 ) -> None:

@@ -69,6 +69,7 @@ def test_leader_steps_down_and_rejoins_after_restart(make_cluster: MakeCluster, 
     assert held_by(node, "a") == "me"
 
 
+@pytest.mark.slow
 def test_node_stays_deleted_after_its_cluster_has_formed(make_cluster: MakeCluster) -> None:
     n1, *others = make_cluster()
     n1.spawn()
@@ -94,6 +95,7 @@ def _wait_for_status_warning(asked: ClusterNode, node: ClusterNode) -> None:
     eventually(shown, "`resplock status` says so")
 
 
+@pytest.mark.slow
 def test_backup_works_after_all_directories_are_deleted(
     make_cluster: MakeCluster, make_server: MakeServer
 ) -> None:

@@ -111,6 +111,7 @@ def test_status_shows_usage_and_limit(server: ServerProcess) -> None:
     assert node["memory_used"] >= LIMIT_BYTES
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)  # it starts a browser
 def test_console_shows_usage_and_limit(
     server: ServerProcess, client: redis.Redis, tmp_path: Path
@@ -179,6 +180,7 @@ def test_restart_with_lower_limit_keeps_data_and_reload_raises_it(make_server: M
     eventually(lambda: memory(server)["maxmemory_effective"] == 0)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)  # 0.4.0 starts without cached bytecode
 def test_limit_only_warns_until_level_rises(make_server: MakeServer, tmp_path: Path) -> None:
     server = make_server(settings={"PYTHONPATH": str(check_out("0.4.0", tmp_path, "resplock"))})

@@ -54,6 +54,7 @@ def test_idle_server_stops_cleanly_and_keeps_locks(make_server: MakeServer, way:
     assert by_field(server.start().call("LOCK.GET", "a"))["version"] == granted["version"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", list(STOP_METHODS)[:3])
 @pytest.mark.parametrize("snapshot_entries", [1, 1_000_000])
 def test_stop_under_load_keeps_history_linearizable(
