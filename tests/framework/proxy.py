@@ -294,20 +294,20 @@ class _Link:
                 self._server.sendall(encoded)
 
     def _apply_to_command(self, rule: Rule, command: Command) -> None:
-        match rule.fault:
-            case Fault.DELAY_COMMAND:
-                self._stall(rule)
-            case Fault.CLOSE_BEFORE_COMMAND:
-                self._close(rule)
-            case Fault.DUPLICATE:
-                commands = [*self._handshake, command]
-                rule.send_copy = partial(_send_alone, self._server.getpeername(), commands)
-                rule.fired.set()
-            case Fault.DROP_COMMAND:
-                self._silenced_by = rule
-                rule.fired.set()
-            case Fault.DROP_REPLY | Fault.CLOSE_BEFORE_REPLY:
-                self._silenced_by = rule
+        fault = rule.fault
+        if fault is Fault.DELAY_COMMAND:
+            self._stall(rule)
+        elif fault is Fault.CLOSE_BEFORE_COMMAND:
+            self._close(rule)
+        elif fault is Fault.DUPLICATE:
+            commands = [*self._handshake, command]
+            rule.send_copy = partial(_send_alone, self._server.getpeername(), commands)
+            rule.fired.set()
+        elif fault is Fault.DROP_COMMAND:
+            self._silenced_by = rule
+            rule.fired.set()
+        elif fault in (Fault.DROP_REPLY, Fault.CLOSE_BEFORE_REPLY):
+            self._silenced_by = rule
 
     def _handle_replies(self, data: bytes) -> None:
         self._proxy.answered |= self._forwarded
@@ -325,14 +325,14 @@ class _Link:
             else:
                 # In RESP2, a subscriber's messages look like replies, but have no command.
                 rule = self._unanswered.popleft() if self._unanswered else None
-            match rule and rule.fault:
-                case Fault.CLOSE_BEFORE_REPLY:
-                    self._close(rule)
-                case Fault.DELAY_REPLY:
-                    self._stall(rule)
-                case Fault.DROP_REPLY:
-                    self._silenced_by = rule
-                    rule.fired.set()
+            fault = rule and rule.fault
+            if fault is Fault.CLOSE_BEFORE_REPLY:
+                self._close(rule)
+            elif fault is Fault.DELAY_REPLY:
+                self._stall(rule)
+            elif fault is Fault.DROP_REPLY:
+                self._silenced_by = rule
+                rule.fired.set()
             if not self._silenced_by:
                 # Even if the client has gone, the server must still get the commands that it has sent.
                 with contextlib.suppress(OSError):
