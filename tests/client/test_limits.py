@@ -108,3 +108,13 @@ def test_late_renewal_reply_counts_unless_ttl_was_set_since(is_extended: bool) -
     first, *_, retry = (call for _, call in runtime.calls if call.args[0] == "LOCK.RENEW")
     assert first.args == retry.args
     assert (first.attempts is retry.attempts) != is_extended
+
+
+@pytest.mark.parametrize("owner", [None, b"me"], ids=["generated", "named"])
+def test_late_cancellation_on_old_server_releases_only_generated_owner(owner: Any) -> None:
+    """The first cancellation follows the acquire on a connection that has gone silent."""
+    runtime = FakeRuntime(KeyboardInterrupt(), NO_REPLY, error_reply("syntax error"), otherwise=1)
+    with pytest.raises(KeyboardInterrupt):
+        FakeLock(runtime).acquire(token=owner)
+    runtime.advance(10.0)
+    assert runtime.sent[-1].startswith("LOCK.RELEASE") == (owner is None)

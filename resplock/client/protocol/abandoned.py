@@ -39,12 +39,14 @@ class Cancellation(NamedTuple):
     """An abandoned acquire of the locks `names`.
 
     on_failure: called if the request cannot be canceled, and may therefore stay in the queue.
+    has_named_owner: whether the application may have reused the owner since.
     """
 
     names: Sequence[Name]
     owner: bytes
     request: str
     on_failure: Callable[[], None] = lambda: None
+    has_named_owner: bool = True
 
     def steps(
         self, named_owners: NamedOwners | None, *, was_queued: bool, deadline: float = math.inf
@@ -60,8 +62,13 @@ class Cancellation(NamedTuple):
             return True
         if is_node_error(error):
             return False
-        # The server has rejected LOCK.CANCEL with REQUEST, so fall back to the older commands.
         self.on_failure()
+        yield from self.fall_back(named_owners, was_queued=was_queued)
+        return True
+
+    def fall_back(self, named_owners: NamedOwners | None, *, was_queued: bool) -> Steps[None]:
+        """Send the older commands, because the server has rejected LOCK.CANCEL with REQUEST."""
+        error = None
         if was_queued:
             error = yield from _try(("LOCK.CANCEL", self.names[0], self.owner))
         for name in self.names:
@@ -71,7 +78,6 @@ class Cancellation(NamedTuple):
                 error = yield from _try(("LOCK.RELEASE", name, self.owner))
             else:
                 error = yield from self._release_by_token(name, named_owners)
-        return True
 
     def _release_by_token(self, name: Name, named_owners: NamedOwners) -> Steps[Exception | None]:
         """Release the owner's hold on `name`, unless another lock object uses it. Return any error."""
@@ -155,6 +161,8 @@ class PendingCancellations:
                     # OOM means that the server had no trace of the request, and so nothing to undo.
                     if error is not None and not isinstance(error, OutOfMemoryError):
                         cancellation.on_failure()
+                        if not cancellation.has_named_owner:
+                            yield from cancellation.fall_back(None, was_queued=True)
         except BaseException:  # the task was canceled, so the next `add` must start another one
             self._is_retrying = False
             raise
