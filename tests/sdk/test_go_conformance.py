@@ -18,7 +18,7 @@ from tests.framework.tiers import sampled
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
 
 SLICE = ["delayed_acquire", "prompt_loss", "lost_replies", "mutual_tls", "close", "hung_leader"]
-SLICE += ["wait_limit_with_hung_node", "waiters_at_connection_limit"]
+SLICE += ["wait_limit_with_hung_node", "waiters_at_connection_limit", "hung_address"]
 
 
 @pytest.fixture(scope="module")

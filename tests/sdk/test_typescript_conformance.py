@@ -25,6 +25,7 @@ SLICE = [
     "cycle_cost",
     "killed_leader",
     "waiters_at_connection_limit",
+    "hung_address",
     "wait_ended_by_operator",
     "late_commands",
 ]
