@@ -17,7 +17,7 @@ __all__ = ["make_server", "server"]
 @pytest.mark.e2e
 @pytest.mark.parametrize("kind", LOCK_PAIRS, ids=["sync", "asyncio"])
 def test_benchmark_measures_both_locks_and_ratio(kind: LockPair, server: ServerProcess) -> None:
-    options = argparse.Namespace(pairs=2, locks=5)
+    options = argparse.Namespace(pairs=2, locks=5, pause=0)
     ours, theirs, ratio = asyncio.run(measure_pair(kind, server.port, options))
     assert ours.value > 0
     assert theirs.value > 0
