@@ -91,7 +91,7 @@ def run(load: Load, setup: Setup, directory: Path) -> Outcome:
             outcome.problems.append(f"the cluster does not serve: {error!r:.300}")
         for node in nodes:
             if not node.running:
-                outcome.problems.append(f"{node.id} exited: {node.log().splitlines()[-1]:.200}")
+                outcome.problems.append(f"{node.id} exited with status {node.wait()}")
             elif "Traceback" in node.log():
                 outcome.problems.append(f"{node.id} logged a traceback")
     return outcome

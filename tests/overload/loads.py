@@ -123,6 +123,9 @@ def sample(seed: int) -> Iterator[Load]:
             rng.choice((3, 1_000, 60_000)) if kind in ("set", "get", "pipe") else 3,
             tls=rng.random() < 0.5,
         )
+        # redis-benchmark spins on one TLS handshake at a time, so the others can reach the server's timeout.
+        if load.tls and load.connections > 1000:
+            continue
         commands_max = _INFLIGHT_COMMANDS_MAX.get(kind, 1_000_000)
         if load.inflight_bytes <= INFLIGHT_BYTES_MAX and load.inflight_commands <= commands_max:
             yield load
