@@ -1,13 +1,15 @@
-"""Generate the command reference, docs/reference.md, from the command table.
+"""Generate the command reference from the command table.
 
     python -m resplock.resp.reference                            write to stdout
-    python -m resplock.resp.reference docs/reference.md          write to the file
-    python -m resplock.resp.reference --check docs/reference.md  exit with status 1 if the file is stale
+    python -m resplock.resp.reference docs/reference.md          write both pages
+    python -m resplock.resp.reference --check docs/reference.md  exit with status 1 if a page is stale
 
-Pure, except for `main`. The whole file is generated, in the order of the command table, so the output is
-deterministic.
+The LOCK commands have their own page, which is written to the same directory as the main one.
+
+Pure, except for `main`. The pages follow the order of the command table, so the output is deterministic.
 """
 
+import re
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -35,7 +37,9 @@ from resplock.resp.reply_schemas import Field, Reply, RespType
 
 _UNSUPPORTED = "Unsupported Redis commands"
 
-DEFAULT_PATH = Path("docs/reference.md")
+MAIN_PAGE = "reference.md"
+LOCK_PAGE = "lock-commands.md"
+DEFAULT_PATH = Path("docs", MAIN_PAGE)
 
 _FIRST_RELEASE = "0.1.0"
 _SHARED_FIELDS_MIN = 3
@@ -43,7 +47,7 @@ _SHARED_FIELDS_MIN = 3
 them."""
 
 _SECTIONS = {
-    Group.LOCK: ("Locks", "The native lock API. Locks are replicated to every node."),
+    Group.LOCK: ("Locks", "Locks are replicated to every node."),
     Group.STRING: (
         "Strings",
         (
@@ -106,8 +110,9 @@ _ROUTES = {Route.LOCAL: "local", Route.LOG: "log", Route.READ: "read"}
 """The label of each route in the last line of a command's section."""
 
 _PREFACE = f"""
-This page describes every command, with its arguments, replies and errors. It is generated from the command
-table (`python -m resplock.resp.reference docs/reference.md`).
+This page describes the Redis and RAFT commands, with their arguments, replies and errors. The
+[LOCK commands]({LOCK_PAGE}) have their own page. Both pages are generated from the command table
+(`python -m resplock.resp.reference docs/reference.md`), and use the following conventions.
 
 **Syntax.** Command names and upper-case keywords are case-insensitive. `...` marks a repeatable argument, `<
 | >` a choice, and `[ ]` an optional argument. Options follow the positional arguments in any order, and can
@@ -118,43 +123,86 @@ and {limits.COMMAND_BYTES_MAX} bytes in total.
 **Keys.** A `key` is the name of a lock, from 1 to {limits.KEY_BYTES_MAX} bytes. SELECT chooses one of
 {limits.DATABASES} databases; the same key in two databases refers to two independent locks.
 
-**Replies.** This page lists RESP3 types. Every connection starts in RESP2, where doubles and verbatim strings
-are sent as bulk strings, sets and pushes as arrays, and maps as flat arrays of fields and values.
+**Replies.** The reference lists RESP3 types. Every connection starts in RESP2, where doubles and verbatim
+strings are sent as bulk strings, sets and pushes as arrays, and maps as flat arrays of fields and values.
 
 **Footer.** The last line of each section gives the command's execution path, time complexity and ACL
 categories, the release that introduced it (if later than {_FIRST_RELEASE}), and its specific
 [errors](#errors). Any command can also return ERR, NOAUTH if authentication is required, and
-NOPERM if the user's ACL rules deny it.
+NOPERM if the user's ACL rules deny it. A command that adds data can return OOM at the
+[memory limit](sizing.md#at-the-limit).
 The execution paths are:
 """
 
+_LOCK_PREFACE = f"""
+This page describes the native lock API. For an introduction, see [Locking and fencing](locking.md). The
+[command reference]({MAIN_PAGE}) explains the notation, and has the other commands, the [events](#events)
+and the [error codes](#errors). Both pages are generated from the command table.
+"""
 
-def render() -> str:
-    """Return the complete reference as Markdown."""
-    return "\n".join(_lines()).rstrip() + "\n"
+
+def render() -> dict[str, str]:
+    """Return the Markdown of each page by its file name."""
+    pages = {MAIN_PAGE: "\n".join(_main_page()), LOCK_PAGE: "\n".join(_lock_page())}
+    page_by_anchor = {
+        anchor(heading): name
+        for name, text in pages.items()
+        for heading in re.findall(r"^##+ (.+)$", text, re.MULTILINE)
+    }
+    return {name: _resolve_links(text, name, page_by_anchor) + "\n" for name, text in pages.items()}
 
 
-def _lines() -> Iterator[str]:
+def _resolve_links(text: str, name: str, page_by_anchor: dict[str, str]) -> str:
+    """Add the file name to links whose heading is on the other page. Declarations give only an anchor."""
+
+    def resolve(link: re.Match[str]) -> str:
+        page = page_by_anchor[link[1]]
+        return link[0] if page == name else f"]({page}#{link[1]})"
+
+    return re.sub(r"\]\(#([^)]+)\)", resolve, text)
+
+
+def _lock_page() -> Iterator[str]:
+    yield "# LOCK commands"
+    yield from _paragraphs(_LOCK_PREFACE)
+    rows = [(_link(command.name), command.summary) for command in _commands_in(Group.LOCK)]
+    yield from _table(("Command", "Description"), rows)
+    yield from _sections([Group.LOCK])
+
+
+def _main_page() -> Iterator[str]:
     yield "# Command reference"
-    for paragraph in _PREFACE.strip().split("\n\n"):
-        yield ""
-        yield from wrap(paragraph, 99)
+    yield from _paragraphs(_PREFACE)
     rows = [
         (f"*{word}*", route.value, ", ".join(ERRORS_BY_ROUTE[route]))
         for route, word in _ROUTES.items()
     ]
     yield from _table(("Path", "Description", "Additional errors"), rows)
     yield from _contents()
+    yield from _sections([group for group in _SECTIONS if group is not Group.LOCK])
+    yield from _events()
+    yield from _errors()
+    yield from _unsupported()
+
+
+def _paragraphs(text: str) -> Iterator[str]:
+    """Yield the lines of a text, with every paragraph rewrapped unless it is a table."""
+    for paragraph in text.strip().split("\n\n"):
+        yield ""
+        is_table = paragraph.startswith("|")
+        # A line break at a hyphen would break a link.
+        yield from [paragraph] if is_table else wrap(paragraph, 99, break_on_hyphens=False)
+
+
+def _sections(groups: list[Group]) -> Iterator[str]:
     linked_fields: dict[tuple[Field, ...], str] = {}
-    for group, (title, about) in _SECTIONS.items():
+    for group in groups:
+        title, about = _SECTIONS[group]
         yield from ("", f"## {title}", "", about)
         for command in _commands_in(group):
             for each in command.walk():
                 if not _is_help(each):
                     yield from _command(each, linked_fields)
-    yield from _events()
-    yield from _errors()
-    yield from _unsupported()
 
 
 def _contents() -> Iterator[str]:
@@ -375,9 +423,7 @@ arrives.
 
 def _events() -> Iterator[str]:
     yield from ("", "## Events")
-    for paragraph in _EVENTS.strip().split("\n\n"):
-        yield ""
-        yield from [paragraph] if paragraph.startswith("|") else wrap(paragraph, 99)
+    yield from _paragraphs(_EVENTS)
     rows = ((f"`{kind.name}`", kind.description, kind.reasons) for kind in EVENT_TYPES.values())
     yield from _table(("Event", "Description", "Reason"), list(rows))
 
@@ -390,6 +436,17 @@ def _errors() -> Iterator[str]:
     )
     rows = [(f"`{error.code}`", error.meaning, error.remedy) for error in ERROR_CODES.values()]
     yield from _table(("Code", "Meaning", "What to do"), rows)
+    yield from _paragraphs(
+        "resplock never uses Redis's codes `TRYAGAIN`, `MASTERDOWN` and `READONLY`, which clients may retry."
+    )
+
+
+# These are not in UNSUPPORTED_GROUPS, because a new entry there changes the error that a script gets, which
+# is replicated state.
+_UNSUPPORTED_WITHOUT_REASON = """
+Some recent additions to Redis are not supported either, and their errors give no reason: the commands MSETEX,
+DIGEST and INCREX, and the IFDEQ and IFDNE options of SET and DELEX. To compare a value, use IFEQ or IFNE.
+"""
 
 
 def _unsupported() -> Iterator[str]:
@@ -401,6 +458,7 @@ def _unsupported() -> Iterator[str]:
         (f"resplock {kind.why}.", ", ".join(kind.names)) for kind in unsupported.UNSUPPORTED_GROUPS
     ]
     yield from _table(("Reason", "Commands"), rows)
+    yield from _paragraphs(_UNSUPPORTED_WITHOUT_REASON)
 
 
 def _table(header: tuple[str, ...], rows: Sequence[tuple[str, ...]]) -> Iterator[str]:
@@ -419,17 +477,21 @@ def main(arguments: list[str]) -> int:
     if any(str(path).startswith("-") for path in paths):
         print("usage: python -m resplock.resp.reference [--check] [PATH]", file=sys.stderr)
         return 2
-    if not check:
-        if not paths:
-            sys.stdout.write(render())
-            return 0
-        paths[0].write_text(render(), encoding="utf-8")
+    pages = render()
+    if not check and not paths:
+        sys.stdout.write("\n".join(pages.values()))
         return 0
-    path = paths[0] if paths else DEFAULT_PATH
-    if path.is_file() and path.read_text(encoding="utf-8") == render():
-        return 0
-    print(f"{path} is stale: python -m resplock.resp.reference {path}", file=sys.stderr)
-    return 1
+    main_path = paths[0] if paths else DEFAULT_PATH
+    for name, text in pages.items():
+        path = main_path if name == MAIN_PAGE else main_path.with_name(name)
+        if not check:
+            path.write_text(text, encoding="utf-8")
+        elif not path.is_file() or path.read_text(encoding="utf-8") != text:
+            print(
+                f"{path} is stale: python -m resplock.resp.reference {main_path}", file=sys.stderr
+            )
+            return 1
+    return 0
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""docs/reference.md is generated from the command table, and is complete."""
+"""The command reference is generated from the command table, and is complete."""
 
 import ast
 import re
@@ -10,17 +10,22 @@ from resplock.resp import reference
 from resplock.resp.commands import COMMANDS
 from resplock.resp.error_codes import ERROR_CODES
 
-COMMITTED = Path(__file__).parents[2] / "docs" / "reference.md"
+DOCS = Path(__file__).parents[2] / "docs"
+
+
+def both_pages() -> str:
+    return "\n".join(reference.render().values())
 
 
 def test_committed_reference_is_up_to_date() -> None:
-    assert COMMITTED.read_text(encoding="utf-8") == reference.render(), (
+    pages = reference.render()
+    assert {name: (DOCS / name).read_text(encoding="utf-8") for name in pages} == pages, (
         "docs/reference.md is stale: python -m resplock.resp.reference docs/reference.md"
     )
 
 
 def test_reference_covers_every_command_argument_reply_and_error() -> None:
-    page = reference.render()
+    page = both_pages()
     headings = re.findall(r"^### (.+)$", page, re.MULTILINE)
     every = [command for top in COMMANDS.values() for command in top.walk()]
     every = [command for command in every if not command.name.endswith(" HELP")]
@@ -57,7 +62,7 @@ def test_every_error_code_in_the_server_source_is_documented() -> None:
 
 def test_shared_reply_fields_are_described_once() -> None:
     """Later replies with the same fields refer to the first."""
-    page = reference.render()
+    page = both_pages()
     assert page.count("`version` (integer): The current holder's fencing token") == 1
     assert "- the other fields as in the `held` reply of [LOCK.ACQUIRE](#lockacquire)" in page
     for command in COMMANDS.values():
@@ -67,7 +72,7 @@ def test_shared_reply_fields_are_described_once() -> None:
 
 
 def test_reference_links_point_to_existing_headings() -> None:
-    page = reference.render()
+    page = both_pages()
     headings = re.findall(r"^##+ (.+)$", page, re.MULTILINE)
     anchors = [reference.anchor(heading) for heading in headings]
     assert len(set(anchors)) == len(anchors)
@@ -75,8 +80,22 @@ def test_reference_links_point_to_existing_headings() -> None:
     assert set(links) <= set(anchors)
 
 
+def test_lock_commands_have_their_own_page() -> None:
+    pages = reference.render()
+    main, locks = pages["reference.md"], pages["lock-commands.md"]
+    headings = re.findall(r"^### (.+)$", locks, re.MULTILINE)
+    assert headings == [each.name for each in COMMANDS.values() if each.name.startswith("LOCK.")]
+    assert "[LOCK.ACQUIRE](lock-commands.md#lockacquire)" in main
+    assert "[event](reference.md#events)" in locks
+
+
+@pytest.mark.parametrize("word", ["MSETEX", "DIGEST", "INCREX", "IFDEQ", "IFDNE", "TRYAGAIN"])
+def test_name_listed_as_absent_appears_nowhere_else(word: str) -> None:
+    assert len(re.findall(rf"\b{word}\b", both_pages())) == 1
+
+
 def test_reference_shows_ranges_and_defaults() -> None:
-    page = reference.render()
+    page = both_pages()
     assert "| 0 to 86400000 milliseconds (0 = no expiry) | 30000 |" in page
     assert "| 0 to 86400000 milliseconds (0 = no expiry) | the lock's current TTL |" in page
     assert "| `COUNT n` | The maximum number of locks per page. | 1 to 1000 | 100 |" in page
@@ -84,15 +103,16 @@ def test_reference_shows_ranges_and_defaults() -> None:
     assert "| `RELEASE` or `KEEP` | KEEP |" in page
 
 
+@pytest.mark.parametrize("stale", ["reference.md", "lock-commands.md"])
 def test_generator_writes_checks_and_prints_reference(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    stale: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     path = tmp_path / "reference.md"
     assert reference.main(["--check", str(path)]) == 1
     assert "is stale" in capsys.readouterr().err
     assert reference.main([str(path)]) == 0
     assert reference.main(["--check", str(path)]) == 0
-    path.write_text("old", encoding="utf-8")
+    (tmp_path / stale).write_text("old", encoding="utf-8")
     assert reference.main(["--check", str(path)]) == 1
     assert reference.main([]) == 0
-    assert capsys.readouterr().out == reference.render()
+    assert capsys.readouterr().out == both_pages()

@@ -22,7 +22,8 @@ _NO_LEADER = ("CLUSTERDOWN",)
 _STATE_FIELDS = """
         - state (bulk string): `leading` or `following`; `forming` (waiting for the other nodes of a new
           cluster), `joining` (waiting to be added), `unlisted` (not in its own `--cluster` list), `verifying`
-          (restored, and waiting for the listed nodes), `conflict` (a listed node belongs to another cluster),
+          (checking that no listed node serves another cluster; a node that was restored or has run alone
+          waits for all listed nodes), `conflict` (a listed node belongs to another cluster),
           `loading` (applying its log), `leaderless` (there is no leader), `unlinked` (disconnected from the
           leader), `removed`, `claimed` (another cluster lists this node as a member, so it does not take part
           in consensus), `differing` (its state has diverged from the other nodes), `stuck` (it failed to

@@ -18,7 +18,7 @@ PAGES = {
     str(path.relative_to(ROOT)): pages.read(path.read_text())
     for path in [ROOT / "README.md", *sorted(ROOT.glob("docs/*.md"))]
     # The reference has only syntax. `make recipes` and `make test-kubernetes` run the other two.
-    if path.name not in ("reference.md", "recipes.md", "kubernetes.md")
+    if path.name not in ("reference.md", "lock-commands.md", "recipes.md", "kubernetes.md")
 }
 
 COMMENTS = re.findall(
