@@ -6,6 +6,7 @@ tests/e2e/operations/test_pages.py runs the examples.
 from __future__ import annotations
 
 import re
+import subprocess
 from collections import Counter
 from functools import cache
 from pathlib import Path
@@ -16,6 +17,7 @@ import pytest
 from resplock.cli import main
 from resplock.resp.commands import find_by_full_name
 from resplock.resp.commands.server_commands import MUTABLE_PARAMETERS
+from tests.releases.checkout import COMMITS
 
 pytestmark = pytest.mark.fast
 
@@ -33,6 +35,8 @@ FLAGS = {"--help", "--version"} | {
 }
 PAGES_WITH_OTHER_FLAGS = {"application-servers.md", "kubernetes.md", "tools.md"}
 """Pages that name the flags of other programs, such as uWSGI and redis-cli."""
+SHIPPED = ("resplock", "deploy", "sdk", "client", "examples")
+"""The directories whose messages, alerts and comments reach users."""
 CITED = re.compile(r"\b([IH]\d{1,2})\b(?! =)|[Pp]itfalls? (\d+(?:(?:, | and )\d+)*)")
 
 
@@ -78,14 +82,54 @@ def test_table_rows_have_as_many_cells_as_their_header(page: Path) -> None:
         assert [row for row, count in bars.items() if count != header] == []
 
 
-def test_pages_that_messages_and_alerts_name_exist() -> None:
-    named = {"docs/memory.md"}  # by `resplock status` of 0.5.0 and 0.6.0
-    for source in [*ROOT.glob("resplock/**/*.py"), *ROOT.glob("deploy/**/*.y*ml")]:
-        named.update(re.findall(r"docs/[\w-]+\.md(?:#[\w-]+)?", source.read_text()))
-    for link in named:
-        name, _, anchor = link.partition("#")
-        assert (ROOT / name).exists(), link
-        assert not anchor or anchor in anchors(ROOT / name), link
+def addresses_in(text: str) -> set[str]:
+    """Return the docs that a source text refers to, each as `page.md` or `page.md#anchor`."""
+    # `COMMAND DOCS` has Markdown links, which are relative to docs/.
+    found = set(re.findall(r"(?:docs/|\]\()([\w-]+\.md(?:#[\w-]+)?)", text))
+    # Messages refer to a runbook by the name of its alert.
+    alerts = re.findall(r"\bResplock[A-Z]\w+(?= in docs/)|(?<=runbooks\.md: )Resplock\w+", text)
+    return found | {f"runbooks.md#{alert.lower()}" for alert in alerts}
+
+
+def unresolved(addresses: set[str]) -> list[str]:
+    broken = []
+    for address in sorted(addresses):
+        name, _, anchor = address.partition("#")
+        page = ROOT / "docs" / name
+        if not page.exists() or (anchor and anchor not in anchors(page)):
+            broken.append(address)
+    return broken
+
+
+def test_missing_pages_and_anchors_are_detected() -> None:
+    text = """see docs/gone.md, docs/cluster.md#gone. [Waits](waiting.md#gone), docs/sizing.md#disk.
+        ResplockOne in docs/runbooks.md, docs/runbooks.md: ResplockTwo, ResplockStuck in docs/runbooks.md"""
+    assert unresolved(addresses_in(text)) == [
+        "cluster.md#gone",
+        "gone.md",
+        "runbooks.md#resplockone",
+        "runbooks.md#resplocktwo",
+        "waiting.md#gone",
+    ]
+
+
+def test_addresses_in_messages_and_alerts_resolve() -> None:
+    sources = [*ROOT.glob("resplock/**/*.py"), *ROOT.glob("deploy/**/*.y*ml")]
+    addresses = addresses_in("\n".join(source.read_text() for source in sources))
+    assert "runbooks.md#resplocknoleader" in addresses
+    assert unresolved(addresses) == []
+
+
+@pytest.mark.standard  # needs the Git history
+@pytest.mark.parametrize("version", COMMITS)
+def test_addresses_in_released_messages_and_alerts_resolve(version: str) -> None:
+    """Installed servers and alert rules keep sending their users to these addresses."""
+    command = ["git", "grep", "-hIF", ".md", COMMITS[version], "--", *SHIPPED]
+    found = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert found.returncode == 0, f"try `git fetch --unshallow`: {found.stderr}"
+    addresses = addresses_in(found.stdout)
+    assert "reference.md" in addresses
+    assert unresolved(addresses) == []
 
 
 def exists(code: str) -> bool:
@@ -106,7 +150,7 @@ def test_commands_and_flags_in_the_text_exist() -> None:
     unknown = [
         f"{page.name}: {each}"
         for page in PAGES
-        if page.name != "reference.md"  # generated
+        if page.name not in ("reference.md", "lock-commands.md")  # generated
         for each in re.findall(r"`([^`]+)`", without_code(page))
         if not exists(each) and not (each.startswith("--") and page.name in PAGES_WITH_OTHER_FLAGS)
     ]
