@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -62,14 +63,17 @@ async def test_holder_keeps_lock_while_other_calls_hang(
     with Proxy([server.port]) as first:
         clients = [program.client(first.port), program.client(server.port)]
         others = [program.lock(clients, f"{name}/{n}", thread_local=False) for n in range(32)]
-        assert all([await each.acquire() for each in others])
+
+        def call_all(method: str) -> list[Any]:
+            calls = [getattr(each.lock, method) for each in others]
+            return [call() if program.is_async else asyncio.to_thread(call) for call in calls]
+
+        first.latency_s = 0.02  # so that many commands are in flight, as in a busy application
+        for method in ("acquire", "owned", "owned", "owned"):
+            assert all(await asyncio.gather(*call_all(method)))
         async with program.lock(clients, name, TTL_S, thread_local=False) as lock:
             first.freeze()
-            releases = [
-                it.release() if program.is_async else asyncio.to_thread(it.lock.release)
-                for it in others
-            ]
-            await asyncio.gather(*releases, until_renewed(lock))
+            await asyncio.gather(*call_all("release"), until_renewed(lock))
 
 
 @pytest.mark.parametrize("is_queued", [False, True])
@@ -203,3 +207,16 @@ def test_connection_that_closed_while_idle_needs_no_retry(server: ServerProcess,
         resplock.Lock(client, name, retry_timeout=0),
     ):
         proxy.disconnect()
+
+
+def test_caller_does_not_pack_with_hiredis(server: ServerProcess, name: str) -> None:
+    """hiredis crashes the process if a signal handler raises while it packs an int."""
+    called = set()
+    with redis.Redis(port=server.port) as client, resplock.Lock(client, name) as lock:
+        sys.setprofile(lambda _, event, it: event == "c_call" and called.add(it.__name__))
+        try:
+            lock.reacquire()
+        finally:
+            sys.setprofile(None)
+    assert called
+    assert "pack_command" not in called
