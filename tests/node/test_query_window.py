@@ -53,3 +53,8 @@ def test_broken_link_empties_window(trio: Trio) -> None:
     trio.pass_time(200)
     trio.settle()
     assert len(caller.results) == QUERIES
+
+
+def test_repeated_fields_count_each_time(trio: Trio) -> None:
+    submit_reads(trio, "HSET k f", "HMGET k" + " f" * 10)
+    assert 0 < forwarded(trio) * 10 * len(VALUE) < limits.PEER_UNSENT_BYTES_MAX

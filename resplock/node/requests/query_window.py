@@ -59,7 +59,13 @@ def _estimate_bytes(query: ops.Query, table: LockTable) -> int:
         elif (collection := table.collections.get(name)) is None:
             size += lock_bytes(name, lock)
         elif isinstance(query, ops.HGet):
-            size += min(collection.size_bytes, len(query.fields) * limits.ARGUMENT_BYTES_MAX)
+            # HMGET can repeat a field, so the size of the hash does not bound its reply.
+            for field in query.fields:
+                element = collection.elements.get(field)
+                size += len(field)
+                if element is not None and isinstance(element.value, bytes):
+                    size += len(element.value)
+            return min(max(size, _QUERY_BYTES), limits.HMGET_BYTES_MAX)
         else:
             size += collection.size_bytes
     return min(max(size, _QUERY_BYTES), limits.VALUES_BYTES_MAX)
