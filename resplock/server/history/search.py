@@ -123,7 +123,7 @@ class _Scan:
         if not self._is_short:
             lowest = self._store.value(
                 f"""SELECT {position} FROM {self._source} AND {position} <= {highest}
-                ORDER BY {position} DESC LIMIT 1 OFFSET {size}""",
+                ORDER BY {position} DESC LIMIT 1 OFFSET {size - 1}""",
                 self._parameters,
             )
         rows = self._select(lowest or 0, highest, count)
