@@ -1,22 +1,35 @@
-"""Each limit that has a probe admits exactly its value."""
+"""Each limit that has a probe takes effect at exactly its value."""
 
 from __future__ import annotations
 
+import asyncio
+import inspect
 import sys
+from pathlib import Path
 
 import pytest
 
-from resplock import limits
 from resplock.server.clients import turn_budget
-from tests.limits.probes import PROBES, SCALED
+from tests.limits.probes import PROBES
+from tests.sim.small_limits import locate
 
 
 @pytest.mark.parametrize("name", PROBES)
-def test_just_below_at_and_above_limit(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_just_below_at_and_above_limit(
+    name: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     monkeypatch.setattr(turn_budget, "monotonic", lambda: 1.0)
-    if name in SCALED:
-        for path, module in list(sys.modules.items()):  # some modules import the name
+    monkeypatch.chdir(tmp_path)
+    (fits, scaled, is_threshold), (owner, constant) = PROBES[name], locate(name)
+    if scaled is not None:
+        monkeypatch.setattr(owner, constant, scaled)
+        for path, module in list(sys.modules.items()):  # some modules import a name from `limits`
             if path.startswith("resplock.") and name in vars(module):
-                monkeypatch.setattr(module, name, SCALED[name])
-    limit, step = getattr(limits, name), -1 if name.endswith("_MIN") else 1
-    assert [PROBES[name](n) for n in (limit - step, limit, limit + step)] == [True, True, False]
+                monkeypatch.setattr(module, name, scaled)
+    limit = getattr(owner, constant)
+    step = 1 if limit > 0 else -1
+    results = [
+        asyncio.run(fits(n)) if inspect.iscoroutinefunction(fits) else fits(n)
+        for n in (limit - step, limit, limit + step)
+    ]
+    assert results == [True, not is_threshold, False]

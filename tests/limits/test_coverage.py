@@ -1,4 +1,4 @@
-"""Some test reaches each size and count in `resplock.limits`, and the relations between them hold."""
+"""Some test reaches each of the server's sizes and counts, and the relations between them hold."""
 
 from __future__ import annotations
 
@@ -10,29 +10,34 @@ from pathlib import Path
 from resplock import limits
 from tests.limits.probes import PROBES
 from tests.limits.relations import violated_relations
-from tests.limits.sources import KINDS, PACKAGE, ROOT, defined_in, nodes_of
+from tests.limits.sources import KINDS, PACKAGE, defined_in, module_constants, nodes_of
 from tests.sim.knobs import Knobs
-from tests.sim.small_limits import PIPELINE_DEPTH, SMALLEST, locate
+from tests.sim.small_limits import PIPELINE_DEPTH, REACHED, SMALLEST, locate
 
 ACCOUNTS = tomllib.loads(Path(__file__).with_name("accounts.toml").read_text())
-NOT_A_SIZE = re.compile(r"_(S|MS|US)(_|$)|_DEFAULT$|_STEPS?$")
-"""Matches the names of durations, defaults and step costs."""
+EXEMPT = {name for names in ACCOUNTS["exempt"].values() for name in names}
+NOT_A_SIZE = re.compile(
+    r"_(S|MS|US|NS)(_|$)|_(DEFAULT|STEPS?|COST|OVERHEAD)$"
+    r"|[._](FORMAT|VERSION|BITS|MASK|SHIFT|OFFSET|TAG|FD|TCP_INFO|NEVER|CRC_BYTES|HEADER_BYTES|FIELDS_0_\d)$"
+)
+"""Matches the names of durations, defaults, costs and parts of formats."""
 
 
 def test_no_limit_is_unaccounted_for() -> None:
-    defined = {*defined_in(*KINDS)}
-    listed = {name for section in ACCOUNTS.values() for name in section}
-    assert listed <= defined
-    missing = {
-        name for name in defined - {*listed, *PROBES, *SMALLEST} if not NOT_A_SIZE.search(name)
-    }
-    assert not missing, "add each to probes.py, tests/sim/small_limits.py or accounts.toml"
+    defined = {*defined_in(*KINDS)} | module_constants("node", "raft", "resp", "server", "state")
+    tested = {*PROBES, *REACHED, *ACCOUNTS["knobs"]}
+    assert tested | EXEMPT <= defined
+    assert not tested & EXEMPT
+    missing = {name for name in defined - tested - EXEMPT if not NOT_A_SIZE.search(name)}
+    assert not missing, "add each to tests/limits/probes or tests/limits/accounts.toml"
 
 
-def test_accounts_refer_to_existing_tests() -> None:
+def test_each_lowered_limit_is_reached_or_has_probe() -> None:
+    assert {*SMALLEST} <= {*REACHED, *PROBES}
+
+
+def test_accounts_refer_to_existing_knobs() -> None:
     assert {*ACCOUNTS["knobs"].values()} <= {*vars(Knobs())}
-    for name, file in ACCOUNTS["files"].items():
-        assert re.search(rf"\b{name}\b", (ROOT / "tests" / file).read_text()), name
 
 
 def test_real_and_smallest_limits_satisfy_relations() -> None:

@@ -71,6 +71,14 @@ def batch_limits(forwarded: int, entry: int, queued: int) -> dict[str, int]:
 
 SMALLEST = {name: values[0] for name, values in INDEPENDENT.items()}
 SMALLEST |= batch_limits(PIPELINE_DEPTH, PIPELINE_DEPTH + 1, PIPELINE_DEPTH + 1)
+REACHED = {
+    "BATCH_BYTES_MAX", "BATCH_COMMANDS_MAX", "BATCH_COMMANDS_TARGET", "DEADLINES_PRESORTED_PER_TICK",
+    "DIGEST_KEYS_BYTES_MAX", "DISCONNECTS_PER_COMMAND", "DRY_RUN_ALWAYS_BATCH_MAX", "FORWARDED_COMMANDS_MAX",
+    "MEAN_HOLD_TIMES_MAX", "PROPOSALS_QUEUED_MAX", "QUORUM_ONLY_CLIENTS_MAX", "SLOW_COMMITS",
+    "SNAPSHOT_LOG_BYTES_MIN", "WAITERS_MAX", "WATCHED_MAX", "raft.config.READS_PENDING_MAX",
+    "state.snapshots.codec._CHUNK_BYTES",
+}  # fmt: skip
+"""The limits that test_small_limits.py must reach. The others have a probe in `tests/limits`."""
 
 
 def draw_small_limits(world: World, *, has_deep_pipelines: bool) -> dict[str, int]:

@@ -8,7 +8,7 @@ from tests.sim.environment.world import S
 from tests.sim.knobs import Knobs
 from tests.sim.mutants.mutation import STRINGS
 from tests.sim.simulation import Simulation, simulate
-from tests.sim.small_limits import SMALLEST
+from tests.sim.small_limits import REACHED, SMALLEST
 
 MIXED = STRINGS | {
     "strings": 0.3,
@@ -22,14 +22,6 @@ MIXED = STRINGS | {
     "faulty": 4 * S,
     "healed": 6 * S,
 }
-REACHED = {
-    "BATCH_BYTES_MAX", "BATCH_COMMANDS_MAX", "BATCH_COMMANDS_TARGET", "DEADLINES_PRESORTED_PER_TICK",
-    "DIGEST_KEYS_BYTES_MAX", "DISCONNECTS_PER_COMMAND", "DRY_RUN_ALWAYS_BATCH_MAX", "FORWARDED_COMMANDS_MAX",
-    "MEAN_HOLD_TIMES_MAX", "PROPOSALS_QUEUED_MAX", "QUORUM_ONLY_CLIENTS_MAX", "SLOW_COMMITS",
-    "SNAPSHOT_LOG_BYTES_MIN", "WAITERS_MAX", "WATCHED_MAX", "raft.config.READS_PENDING_MAX",
-    "state.snapshots.codec._CHUNK_BYTES",
-}  # fmt: skip
-"""The limits that this run must reach. The others need rarer events, or are not used in a comparison."""
 
 
 class WatchedLimit(int):

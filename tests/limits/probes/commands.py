@@ -1,18 +1,18 @@
-"""A probe for each limit, which uses exactly `n` of it and returns whether all of it fit."""
+"""Probes of the limits on commands and their arguments."""
 
 from __future__ import annotations
 
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 from resplock import levels, limits
 from resplock.acl.users_file import parse_users_file
 from resplock.errors import ConfigError
 from resplock.node import messages
 from resplock.node.requests import reads
-from resplock.operations import Bulk, Busy, encode_batch, pack_sender
+from resplock.operations import Bulk, encode_batch, pack_sender
 from resplock.raft.configurations import with_tombstones
 from resplock.raft.entries import SnapshotMeta
 from resplock.raft.messages import PeerError
@@ -24,60 +24,20 @@ from resplock.script.run import Run
 from resplock.server.disk.snapshot_files import read_part, snapshot_path
 from resplock.server.reporting.latency_events import LatencyEvents
 from resplock.state.components.collections import ELEMENT_BYTES
-from tests.server.fakes import FakeServer, ask
-
-
-class Session:
-    """A connection to a new server, with the real parser, handlers and state machine."""
-
-    def __init__(self, level: int = levels.NEWEST, **settings: Any) -> None:
-        self.server = FakeServer(**settings)
-        self.server.engine.raise_level(level)
-        self.client = self.server.connect()
-
-    def send(self, line: str) -> Any:
-        """Return the last reply to a command. Spaces separate its arguments, so scripts use tabs."""
-        return ask(self.server, self.client, *line.encode().split(b" "))[-1]
-
-    def accepts(self, *lines: str) -> bool:
-        """Return whether the last command succeeds. The others must."""
-        for line in lines[:-1]:
-            assert not isinstance(reply := self.send(line), Exception), reply
-        return not isinstance(self.send(lines[-1]), Exception)
-
-
-def accepts(*lines: str) -> bool:
-    return Session().accepts(*lines)
-
-
-def last_reply(*lines: str) -> Any:
-    session = Session()
-    assert session.accepts(*lines[:-1])
-    return session.send(lines[-1])
-
-
-def each(template: str, count: int) -> list[str]:
-    """Return `count` copies of a text, with a different number for `@` in each."""
-    return [template.replace("@", str(number)) for number in range(count)]
-
-
-def words(count: int, template: str = "w@") -> str:
-    return " ".join(each(template, count))
-
-
-def pieces(total: int, size: int = 60_000) -> list[str]:
-    """Return strings of at most `size` bytes, and `total` bytes together."""
-    return ["x" * min(size, total - start) for start in range(0, total, size)]
-
-
-def spread(command: str, count: int) -> list[str]:
-    """Return commands that have `count` distinct arguments together."""
-    names = each("w@", count)
-    return [" ".join([command, *names[at : at + 1_000]]) for at in range(0, count, 1_000)]
-
-
-def lua(source: str, *keys: str) -> str:
-    return " ".join(["EVAL", source.replace(" ", "\t"), str(len(keys)), *keys])
+from tests.limits.probes.harness import (
+    Session,
+    accepts,
+    each,
+    fits_entry,
+    last_reply,
+    lua,
+    pieces,
+    probe,
+    spread,
+    succeeds,
+    words,
+)
+from tests.server.fakes import FakeServer
 
 
 def library(name: str, description: str = "") -> str:
@@ -197,26 +157,11 @@ def pipeline_depth(n: int) -> bool:
     return len(session.server.engine.waiting) == n
 
 
-def fits_entry(*lines: str) -> bool:
-    """Return whether one log entry executes all of these commands."""
-    operations = [find(argv).bind(argv, 0) for argv in (line.encode().split() for line in lines)]
-    outcomes = Session().server.engine.table.apply(1, 1, operations)
-    return not any(isinstance(outcome, Busy) for outcome in outcomes)
-
-
 def answer_bytes(n: int) -> bool:
     values = pieces(n - 1)  # the last command starts while one byte is left
     return fits_entry(
         *[line for value in [*values, "x"] for line in (f"SET k {value}", "GETDEL k")]
     )
-
-
-def succeeds(error: type[Exception], function: Callable[..., object], *arguments: object) -> bool:
-    try:
-        function(*arguments)
-    except error:
-        return False
-    return True
 
 
 def new_run() -> Run:
@@ -248,9 +193,7 @@ def snapshot_part_bytes(n: int) -> bool:
         return len(read_part(Path(directory), 1, 1, 0)) == n
 
 
-Probe: TypeAlias = Callable[[int], bool]
-
-PROBES: dict[str, Probe] = {
+BY_LIMIT: dict[str, Callable[[int], bool]] = {
     # the protocol
     "ARGUMENTS_MAX": lambda n: accepts(f"DEL {words(n - 1)}"),
     "ARGUMENTS_UNAUTHENTICATED_MAX": lambda n: reaches_login_check(f"DEL {words(n - 1)}"),
@@ -395,3 +338,6 @@ SCALED = {"LONG_LIST_BYTES_MAX": 2 << 20, "LONG_LIST_ITEMS_MAX": 12_000} | dict.
     20,
 )
 """Lower values for the limits that take long to reach, or whose probe would reach another limit first."""
+
+for name, fits in BY_LIMIT.items():
+    probe(name, SCALED.get(name))(fits)
