@@ -17,11 +17,12 @@ from resplock.server.history.filters import Filter
 from resplock.server.history.rows import Answer, ContentionRow, GapRow, Progress, Query
 from resplock.server.history.store import MINUTES, RELEASED_HOLDS, Store
 from resplock.state.journal.records import RELEASED, Gap
-from tests.limits.probes.harness import (, succeeds
+from tests.limits.probes.harness import (
     Session,
     each,
     new_directory,
     probe,
+    succeeds,
 )
 from tests.server.history.replica import Replica, cycles
 
