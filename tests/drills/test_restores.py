@@ -1,4 +1,4 @@
-"""Rebuild a cluster from a surviving node or a backup, following docs/cluster.md."""
+"""Rebuild a cluster from a surviving node or a backup, following docs/recovery.md."""
 
 from __future__ import annotations
 
@@ -14,9 +14,11 @@ from tests.framework.pages import Example
 pytestmark = pytest.mark.drills
 
 ADD = step("cluster.md", "RAFT.ADD n4")
-ASIDE, FROM_NODE = step("cluster.md", "mv /var/lib/resplock "), step("cluster.md", "-old --data")
-PASSWORD, BACKUP = step("cluster.md", "RESPLOCK_REQUIREPASS_FILE="), step("cluster.md", "5 3 * * *")
-FROM_BACKUP = step("cluster.md", "resplock restore /var/backups")
+ASIDE = step("recovery.md", "mv /var/lib/resplock ")
+FROM_NODE = step("recovery.md", "-old --data")
+PASSWORD = step("recovery.md", "RESPLOCK_REQUIREPASS_FILE=")
+BACKUP = step("recovery.md", "5 3 * * *")
+FROM_BACKUP = step("recovery.md", "resplock restore /var/backups")
 STATUS = "resplock status --host n1.example.com"
 OUTAGE = "INDOUBT|ClusterDownError|Timeout|Connection|Unreachable|MasterNotFound|renewed in time|no reply"
 """What programs are told while no node can grant a lock. They cannot renew theirs, either."""

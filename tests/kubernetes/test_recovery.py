@@ -38,9 +38,9 @@ def test_restore_keeps_locks_of_backup(release: Release, workload: Workload) -> 
         assert release.acquire("after-backup")
     with workload.step("restore", Impact.NEW_CLUSTER):
         release.follow("helm uninstall")
-        release.follow("restore=true")
-        release.follow("restore /backups/")
-        release.follow("kubectl delete pod resplock-restore")
+        release.follow("restore=true", "recovery.md")
+        release.follow("restore /backups/", "recovery.md")
+        release.follow("kubectl delete pod resplock-restore", "recovery.md")
         release.wait_until_healthy()
     assert (release.acquire("before-backup"), release.acquire("after-backup")) == (False, True)
 

@@ -40,8 +40,8 @@ def test_restore_from_local_file(release: Release, workload: Workload) -> None:
         site.run(
             "kubectl delete -f deploy/kubernetes.yaml; kubectl delete pvc --selector app=resplock"
         )
-        release.follow("restore=true")
-        release.follow("kubectl cp resplock.backup")
+        release.follow("restore=true", "recovery.md")
+        release.follow("kubectl cp resplock.backup", "recovery.md")
         site.run("kubectl delete pod resplock-restore")
         apply(release)
     assert not release.acquire("saved")

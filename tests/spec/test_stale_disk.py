@@ -167,7 +167,7 @@ def test_real_code_needs_documented_assumption(
     limit = LIMITS[name]
     text, violation = narrate(MODEL.where(**limit.switches).counterexample(limit.violated))
     assert isinstance(violation, Violation), text
-    header = f"# {limit.story}\n# docs/cluster.md lists this case as undetectable.\n{START}"
+    header = f"# {limit.story}\n# docs/recovery.md lists this case as undetectable.\n{START}"
     golden(f"stale_disk_{name}", f"{header}\n\n{text}")
 
 

@@ -32,6 +32,7 @@ ELSEWHERE = {
     r"^git clone|^make (test|compile|safety)\b": "`.ci/run` does this in a new clone",
     r"^apt |^systemctl |^pipx? |^uv |new/bin": "`make test-packages` does this, with a package index",
     r"^podman |^docker |^kubectl ": "scripts/test-packages follows the Containerfile instead",
+    r"^helm ": "`make test-kubernetes` does this",
     r"^resplock certs certs": "test_deploy.py starts a server with these certificates",
     r"^redis-benchmark ": "test_redis_benchmark.py runs it for a shorter time",
     r"^resplock serve --check": "test_self_check.py does this with nodes of its own",
@@ -100,24 +101,26 @@ BEFORE = {
     "--node-id n1 --data-dir /var/lib/resplock ": """
         for n in 1 2 3; do ip address add 10.0.0.$n dev lo; done
         for id in n2 n3; do
-            resplock serve --node-id $id --data-dir $id 2>>errors \\
+            resplock serve --node-id $id --data-dir $id --auto-join --initial-token clock 2>>errors \\
                 --cluster n1=10.0.0.1:7379,n2=10.0.0.2:7379,n3=10.0.0.3:7379 &
+        done""",
+    "resplock status --host 10.0.0.1": """
+        for n in 1 2 3; do
+            until redis-cli -h 10.0.0.$n -p 7379 RAFT.HEALTH | grep -x SERVING; do sleep 0.02; done
         done""",
     "resplock status --host n1": """
         echo 127.0.0.1 n1.example.com > hosts; mount --bind hosts /etc/hosts""",
     "RESPLOCK_REQUIREPASS_FILE=": "set -a; echo secret > var/lib/resplock-password",
     "resplock backup ": """
-        echo 10.0.0.1 n1.example.com > hosts; mount --bind hosts /etc/hosts
+        echo 127.0.0.1 n1.example.com > hosts; mount --bind hosts /etc/hosts
         date() { echo Mon; }
-        until redis-cli -h 10.0.0.1 -p 7379 INFO raft | grep 'last_applied:[1-9]'; do sleep 0.02; done
-        redis-cli -h 10.0.0.1 -p 7379 ACL SETUSER default '>secret'""",
-    "resplock restore /var/backups/": """
-        for n in 1 2 3; do
-            server=$(redis-cli -h 10.0.0.$n -p 7379 -a secret INFO server)
-            pid=$(echo "$server" | grep -o 'process_id:[0-9]*' | cut -d: -f2)
-            kill -9 $pid; tail --pid=$pid -f /dev/null
-        done
-        rm -r var/lib/resplock""",
+        until redis-cli -p 7379 RAFT.HEALTH | grep -x SERVING; do sleep 0.02; done
+        redis-cli -p 7379 ACL SETUSER default '>secret'""",
+    "mv /var/lib/resplock ": """
+        pid=$(redis-cli -p 7379 -a secret INFO server | grep -o 'process_id:[0-9]*' | cut -d: -f2)
+        kill -9 $pid; tail --pid=$pid -f /dev/null
+        mv data var/lib/resplock""",
+    "resplock restore /var/backups/": "rm -r var/lib/resplock",
     "resplock restore --empty": "rm -r var/lib/resplock",
     "LOCK.GET orders/42": "redis-cli -p 7379 HSET orders/42 285475da-9152-4c83-822a-67ee2f116a79:52 1",
     "observe()": "redis-cli -p 7379 LOCK.ACQUIRE scheduler me META 1 candidate web-1",

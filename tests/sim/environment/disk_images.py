@@ -1,7 +1,7 @@
 """Restores from disk images: what makes one detectable, and a fault that restores several machines.
 
 Detection is promised only if a peer that remembers the loss connects before the restored server votes
-(docs/cluster.md). So the faults need one such peer, and `Disk.first_report` makes it the first to connect.
+(docs/recovery.md). So the faults need one such peer, and `Disk.first_report` makes it the first to connect.
 
 `DiskImageFault` takes images of different ages, each after the disk of a machine that has not been imaged yet
 has recorded that the previous machine acknowledged more than its image contains.

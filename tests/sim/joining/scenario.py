@@ -9,7 +9,7 @@ the documented steps: lists reach the pods at different times, old pods survive 
 a reinstall, and a second node may be restored by mistake, or be sent RAFT.ADD too early. Meanwhile pods
 crash, pause, lose their volumes and are partitioned.
 
-Only the cases that docs/cluster.md lists as undetectable are left out: see `_on_round` and `_lose_volume`.
+Only the cases that docs/recovery.md lists as undetectable are left out: see `_on_round` and `_lose_volume`.
 """
 
 from __future__ import annotations
