@@ -55,7 +55,7 @@ def test_rollback_to_previous_chart_after_its_jobs_fail(
         site.run(
             """kubectl patch secret resplock -p '{"stringData": {"password": "first-password"}}'"""
         )
-        release.follow("--no-hooks --wait")
+        release.follow("--no-hooks --wait", "upgrading.md")
         release.wait_until_healthy()
     assert release.revision()
 

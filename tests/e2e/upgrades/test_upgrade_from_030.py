@@ -99,7 +99,7 @@ class Terminal:
         at: the node that the page calls n1. names: substitutions for other words.
         """
         command = example.command.replace("--host n1", f"--port {at.port}")
-        for name, instead in {"-h n1": f"-p {at.port}", **(names or {})}.items():
+        for name, instead in {"-h n1 -p 7379": f"-p {at.port}", **(names or {})}.items():
             command = command.replace(name, instead)
         process = subprocess.Popen(
             command,
@@ -178,7 +178,11 @@ def test_documented_repair_fixes_lists_corrupted_by_restart(
                 break
     damaged = re.search(r"^(jobs/\d+) \(list\)$", found, re.MULTILINE)
     assert damaged, f"the load does no damage: {found}"
-    names = {'"n3"': f"port={right.port}", '"n1"': f"port={wrong.port}", "jobs": damaged[1]}
+    names = {
+        '"n3", 7379': f"port={right.port}",
+        '"n1", 7379': f"port={wrong.port}",
+        "jobs": damaged[1],
+    }
     terminal.type(COPY, right, names)
     assert f"{damaged[1]} (list)" not in compare(right)
     terminal.type(LEAD, right)
