@@ -82,6 +82,14 @@ def test_table_rows_have_as_many_cells_as_their_header(page: Path) -> None:
         assert [row for row, count in bars.items() if count != header] == []
 
 
+def test_index_lists_every_page() -> None:
+    listed = set(LINK.findall((ROOT / "docs" / "README.md").read_text()))
+    pages = [
+        page for page in ROOT.glob("docs/*.md") if "This page has moved" not in page.read_text()
+    ]
+    assert {page.name for page in pages} - listed == {"README.md"}
+
+
 def addresses_in(text: str) -> set[str]:
     """Return the docs that a source text refers to, each as `page.md` or `page.md#anchor`."""
     # `COMMAND DOCS` has Markdown links, which are relative to docs/.
