@@ -89,7 +89,11 @@ RELEASE = (
     Gate("packages", "make test-packages"),
 )
 
-GENERATED_FILES = ("docs/compatibility.json", "docs/compatibility.md")
+GENERATED_FILES = (
+    "docs/compatibility.json",
+    "docs/compatibility.md",
+    "tests/compat/skipped_redis_tests.md",
+)
 """What the gates write. These files are not inputs, or the check would invalidate its own passes."""
 
 EXPECTED_SKIPS = (

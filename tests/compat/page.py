@@ -42,7 +42,7 @@ def render(every: Sequence[Result]) -> str:
         ("failures", _failures(every)),
     ):
         text = text.replace(f"{{{place}}}", part)
-    return f"{text}\n{_SUITES}{PAGE.read_text().partition(_SUITES)[2]}"
+    return f"{text.rstrip()}\n\n{_SUITES}{PAGE.read_text().partition(_SUITES)[2]}"
 
 
 def write_suites(section: str) -> None:

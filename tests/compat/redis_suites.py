@@ -3,7 +3,7 @@
 These are the Tcl tests of Redis 7.2, in external server mode. The runner fetches Tcl and, unless --source
 names a Redis release, the Debian source package of Redict, a fork of Redis 7.2 with the same tests. Tests
 that do not apply are skipped and listed with a reason. A run of all suites updates the last section of
-docs/compatibility.md.
+docs/compatibility.md, and skipped_redis_tests.md.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ USERS = ("acl", "acl-v2")
 SCRIPTS = ("scripting", "functions")
 SUITES = (*TYPES, *USERS, *SCRIPTS)
 ADAPTER = PROGRAMS / "redis_suites.tcl"
+SKIPPED_PAGE = Path(__file__).with_name("skipped_redis_tests.md")
 REDICT = ("redict", "bookworm-backports")
 """The Debian package that contains the tests, and its Debian release."""
 SILENCE_S_MAX = 600
@@ -66,7 +67,7 @@ INAPPLICABLE_TO_SCRIPTS = {
     r"_G$|metatable|cmsgpack|minimal bitop|bit\.tohex|bit table|os\.clock|dangerous [Ll]ua|are not available"
     r"|Binary code loading|insecure API|PRNG|random numbers|math\.random|RESP3 map|setresp|set_repl"
     r"|acl_check_cmd|Script ACL check|version api|version is hard-coded": (
-        "the script uses a feature outside the [Lua subset](scripts.md#supported-lua-subset)"
+        "the script uses a feature outside the [Lua subset](../../docs/scripts.md#supported-lua-subset)"
     ),
     r"[Gg]lobals? protection|malicious access|LUA test pcall with error": (
         "a script that uses a global variable is rejected before it runs"
@@ -135,6 +136,7 @@ def main() -> int:
             _tell(suite, outcomes)
     if not (arguments.suites or arguments.source):
         write_suites(section(results))
+        SKIPPED_PAGE.write_text(skipped_page(results))
     return int(any(_failed(outcomes) for outcomes in results.values()))
 
 
@@ -260,9 +262,14 @@ def section(results: Mapping[str, Sequence[Outcome]]) -> str:
         f"| `{_path(suite)}` | {_passed(outcomes)} | {_failed(outcomes)} | {_skipped(outcomes)} |"
         for suite, outcomes in results.items()
     ]
+    return _SECTION.format(rows="\n".join(rows))
+
+
+def skipped_page(results: Mapping[str, Sequence[Outcome]]) -> str:
+    """Return the page that lists the skipped tests by reason."""
     every = [each for outcomes in results.values() for each in outcomes]
     reasons = [f"| {why} | {'; '.join(names)} |" for why, names in _reasons(every).items()]
-    return _SECTION.format(rows="\n".join(rows), reasons="\n".join(reasons))
+    return _SKIPPED.format(reasons="\n".join(reasons))
 
 
 _SECTION = """
@@ -274,7 +281,14 @@ Redis 7.2.
 | --- | --- | --- | --- |
 {rows}
 
-These tests are skipped:
+The [list of skipped tests](../tests/compat/skipped_redis_tests.md) gives the reason for each.
+"""
+
+_SKIPPED = """\
+# Skipped tests of Redis's own suites
+
+`make redis-suites` skips these tests, and generates this page. The
+[compatibility page](../../docs/compatibility.md#rediss-own-tests) has the results of the others.
 
 | Reason | Tests |
 | --- | --- |

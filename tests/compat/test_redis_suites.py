@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.compat.redis_suites import Outcome, outcomes_in, reason_of, section
+from tests.compat.redis_suites import Outcome, outcomes_in, reason_of, section, skipped_page
 
 PRINTED = """
 [ready]: 4711
@@ -39,5 +39,6 @@ def test_page_shows_counts_and_skip_reasons() -> None:
     ]
     shown = section({"list": outcomes, "acl": outcomes[:1]})
     assert "\n| `unit/type/list` | 1 | 1 | 2 |\n| `unit/acl` | 1 | 0 | 0 |\n" in shown
+    shown = skipped_page({"list": outcomes})
     assert "\n| SWAPDB is not supported | SWAPDB awakes blocked client |\n" in shown
     assert "\n| the test needs a dedicated server | a group of tests |\n" in shown

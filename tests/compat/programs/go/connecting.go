@@ -15,7 +15,7 @@ func connectGoRedis(way string, addresses []string) redis.UniversalClient {
 	encryption := readTLS()
 	switch way {
 	case "cluster":
-		// docs/compatibility.md explains the interval.
+		// docs/lock-libraries.md explains the interval.
 		return redis.NewClusterClient(&redis.ClusterOptions{
 			Addrs: addresses, TLSConfig: encryption, ClusterStateReloadInterval: 2 * time.Second,
 		})
