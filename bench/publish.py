@@ -161,6 +161,17 @@ def summary_section(results: Dataset, deployed: Dataset) -> str:
         if {system, baseline} <= set(results.versions) and not baseline.startswith("resplock")
     )
     parts = [table(["Throughput of", "Relative to", *workloads], rows, 2)]
+    if rates := [
+        deployed.median(dataset.COMPILED_CLUSTER, point, lambda run: run.cycles_per_s)
+        for point in deployed.points
+        if deployed.runs_of(dataset.COMPILED_CLUSTER, point)
+    ]:
+        text = (
+            f"In the production setup, three nodes grant and release {min(rates):,.0f} to "
+            f"{max(rates):,.0f} locks per second. That benchmark starts with an empty reply cache, so "
+            "[sustained throughput](docs/figures.md#production-setup) can be lower."
+        )
+        parts.append(paragraph(text))
     if failover := results.failovers.get(dataset.COMPILED_CLUSTER):
         killed_ms, paused_ms = (statistics.median(failover.times_ms[fault]) for fault in FAULTS)
         text = (

@@ -67,6 +67,7 @@ def test_readme_range_includes_lowest_load_point(results: Dataset) -> None:
         "| resplock, 3 nodes | Redis, 1 node | 0.20 to 0.60 | Not measured | 0.20 to 0.60 |"
         in summary
     )
+    assert "20 to 700 locks per second" in summary
     assert "after 2 ms" in summary
 
 
