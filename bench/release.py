@@ -43,6 +43,7 @@ from bench.systems.servers import (
 
 Pair = tuple[Run, Run]
 """The runs of the release and of the checkout."""
+LAST_RELEASE = "0.7.0"
 TURN_S = 0.05
 WORKLOADS = {"lock": (), "client": OFFICIAL_CLIENTS, "script": REDIS_PY}
 """The `scripts` argument of `Lockbench.command`, by workload."""
@@ -177,7 +178,10 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.release", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument(
-        "release", nargs="?", default="0.4.0", help="a version or a checkout (default: 0.4.0)"
+        "release",
+        nargs="?",
+        default=LAST_RELEASE,
+        help="a version or a checkout (default: %(default)s)",
     )
     parser.add_argument("--nodes", type=int, default=1, help="number of nodes (default: 1)")
     parser.add_argument("--pairs", type=int, default=10, help="runs per version (default: 10)")

@@ -14,6 +14,7 @@ from bench.output import chart
 from bench.output.dataset import COMPILED_CLUSTER, ETCD, REDIS, REDISRAFT, Dataset, Failover
 from bench.output.report import Point, Run, confidence_interval
 from bench.systems.servers import PURE_PYTHON, BenchError
+from tests.releases.checkout import COMMITS
 
 SVG = "{http://www.w3.org/2000/svg}"
 SCRIPT_RUNS = [Run(REDIS, "64", 800, 1, 2, [20]), Run(COMPILED_CLUSTER, "64", 320, 3, 4, [9, 9, 9])]
@@ -146,6 +147,10 @@ def test_confidence_interval_of_median_uses_sign_test_ranks(
     count: int, expected: tuple[int, int]
 ) -> None:
     assert confidence_interval(list(range(count, 0, -1))) == expected
+
+
+def test_default_baseline_is_last_release() -> None:
+    assert list(COMMITS)[-1] == release.LAST_RELEASE
 
 
 def test_release_ratio_uses_the_cpu_time_of_all_nodes() -> None:
