@@ -310,7 +310,7 @@ an answer has at most a name and an owner, or counts toward `ANSWER_BYTES_PER_EN
 exceed that, in which case the follower takes the answers from its own log.
 """
 QUERY_WINDOW_BYTES = 8 << 20
-"""Estimated reply bytes of a follower's forwarded queries. Further queries wait."""
+"""Estimated reply bytes of the queries that a node has forwarded or started. Further queries wait."""
 FORWARD_TIMEOUT_MS: Final = 10_000
 """Timeout for the leader's reply to a follower, while both nodes appear healthy."""
 OVERDUE_LOCKS_PER_ENTRY = 4096

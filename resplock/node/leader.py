@@ -125,7 +125,7 @@ class Leader:
             self._submit_rejection_count(stamp_ms)
         backlog = self.backlog
         if self._reads.queued and not backlog.awaits_acl_barrier:
-            self._reads.start(self.core)
+            self._reads.start(self.core, self.table)
         if not backlog.batch.clients:
             self._propose_clock(stamp_ms)
         elif backlog.can_dispatch() and not self.should_delay_batch():

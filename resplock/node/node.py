@@ -578,6 +578,8 @@ class Node:
         if self.pipeline.returned or self._disconnects.is_due or self.is_apply_budget_spent:
             return True
         backlog = self.backlog
+        if self._reads.can_resume and self.core.is_leader and self._can_serve:
+            return not backlog.awaits_acl_barrier
         if backlog.batch.clients and backlog.can_dispatch() and self._can_serve:
             return not (self.core.is_leader and self._leader.should_delay_batch())
         if not self._reads.queued or self.core.is_leader:

@@ -1,4 +1,4 @@
-"""The limit on the reply bytes of a follower's forwarded queries."""
+"""The limit on the reply bytes of outstanding queries."""
 
 from __future__ import annotations
 
@@ -58,3 +58,18 @@ def test_broken_link_empties_window(trio: Trio) -> None:
 def test_repeated_fields_count_each_time(trio: Trio) -> None:
     submit_reads(trio, "HSET k f", "HMGET k" + " f" * 10)
     assert 0 < forwarded(trio) * 10 * len(VALUE) < limits.PEER_UNSENT_BYTES_MAX
+
+
+def test_leader_spreads_large_reads_over_turns(trio: Trio) -> None:
+    submit_reads(trio, "SET k", "GET other")
+    trio.settle()
+    leader, callers = trio["n1"], [Caller() for _ in range(QUERIES)]
+    query = find([b"GET", b"k"]).bind([b"GET", b"k"], 0)
+    for caller in callers:
+        leader.node.submit_query(caller, query)
+    replies, take_replies = [], leader.node.take_replies
+    leader.node.take_replies = lambda: replies.append(take_replies()) or replies[-1]
+    leader.settle()
+    trio.settle()
+    assert [client for turn in replies for client, _ in turn] == callers
+    assert (max(map(len, replies)) - 1) * len(VALUE) < limits.QUERY_WINDOW_BYTES

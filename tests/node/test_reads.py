@@ -79,7 +79,7 @@ class Fixture:
 
     def ask(self, *asked: tuple[Client, Query]) -> ReadState:
         self.reads.queued += asked
-        self.reads.start(self.core)
+        self.reads.start(self.core, self.table)
         assert self.reads.queued == []
         return ReadState(self.round(), Index(2))
 
@@ -134,7 +134,7 @@ def test_finishing_round_twice_replies_once(fixture: Fixture) -> None:
 def test_queries_stay_queued_on_non_leader(fixture: Fixture) -> None:
     fixture.core.step_down()
     fixture.reads.queued.append((ONE, check_token("a", 1)))
-    fixture.reads.start(fixture.core)
+    fixture.reads.start(fixture.core, fixture.table)
     assert fixture.reads.queued == [(ONE, check_token("a", 1))]
 
 

@@ -1,8 +1,8 @@
-"""Limits the replies that a follower awaits for its forwarded queries.
+"""Limits the replies to the queries that a follower has forwarded, or that the leader has started.
 
-Pure. The leader replies to all queries of a turn together, and closes a link with more than
-`limits.PEER_UNSENT_BYTES_MAX` unsent. The follower would then repeat the same queries. A fixed number of
-queries would have to allow for 1 MiB each, and would throttle small reads over distant links, so the follower
+Pure. The leader evaluates all confirmed queries in one turn, which must not stall its event loop. It also
+closes a link with more than `limits.PEER_UNSENT_BYTES_MAX` unsent. A fixed number of queries would have to
+allow for 1 MiB each, and would throttle small reads over distant links, so a node
 estimates each reply from its own state. A wrong estimate affects only flow control.
 """
 
@@ -12,6 +12,7 @@ from typing import Final, final
 
 from resplock import limits
 from resplock import operations as ops
+from resplock.node.batches import Client
 from resplock.state.store import lock_bytes
 from resplock.state.table import LockTable
 
@@ -28,7 +29,7 @@ _NUMERIC_QUERIES: Final = frozenset(
 
 @final
 class QueryWindow:
-    """The estimated sizes of the outstanding replies, by message serial number."""
+    """The estimated sizes of the outstanding replies, by message serial number or read ID."""
 
     def __init__(self) -> None:
         self._sizes: dict[int, int] = {}
@@ -42,8 +43,17 @@ class QueryWindow:
         size = self._sizes[serial] = sum([_estimate_bytes(query, table) for query in queries])
         self._total_bytes += size
 
+    def fill(self, serial: int, pending: list[tuple[Client, ops.Query]], table: LockTable) -> int:
+        """Add the first pending queries until the window is full, and return their number."""
+        count, before = 0, self._total_bytes
+        while count < len(pending) and self.has_room:
+            self._total_bytes += _estimate_bytes(pending[count][1], table)
+            count += 1
+        self._sizes[serial] = self._total_bytes - before
+        return count
+
     def remove(self, serial: int) -> None:
-        self._total_bytes -= self._sizes.pop(serial)
+        self._total_bytes -= self._sizes.pop(serial, 0)
 
     def clear(self) -> None:
         self._sizes.clear()

@@ -17,6 +17,7 @@ from typing import TypeAlias, final
 from resplock import limits
 from resplock.errors import CommandError
 from resplock.node.batches import Client, Replies
+from resplock.node.requests.query_window import QueryWindow
 from resplock.operations import HGet, Query, Result, Values, keys_read_by
 from resplock.raft.core import RaftCore
 from resplock.raft.ready import ReadState
@@ -31,13 +32,16 @@ PendingQuery: TypeAlias = tuple[Client, Query]
 class Reads:
     """The outstanding queries of one node."""
 
-    __slots__ = ("_deferred", "_rounds", "_serial", "errors", "queued")
+    __slots__ = ("_deferred", "_is_throttled", "_rounds", "_serial", "_window", "errors", "queued")
 
     def __init__(self) -> None:
         self.queued: list[PendingQuery] = []
         """The queries that wait for the next ReadIndex round, or to be forwarded to the leader."""
         self._rounds: dict[int, list[PendingQuery]] = {}
         """The queries of each started ReadIndex round, by read ID."""
+        self._window = QueryWindow()
+        self._is_throttled = False
+        """Whether the last `start` filled the window."""
         self._serial = 0
         """The last read ID. IDs start at 1, so that 0 can mean none."""
         self._deferred: dict[Client, deque[tuple[Query, TimestampMs]]] = {}
@@ -57,6 +61,11 @@ class Reads:
         """Whether any query is waiting for an entry to end an overdue hold."""
         return bool(self._deferred)
 
+    @property
+    def can_resume(self) -> bool:
+        """Whether queries have waited for the window, which has room again."""
+        return self._is_throttled and self._window.has_room and bool(self.queued)
+
     def withdraw(self, is_withdrawn: Callable[[Client], bool]) -> list[Client]:
         """Drop the queries of the clients that match `is_withdrawn`. Return one client per dropped query."""
         withdrawn: list[Client] = []
@@ -67,13 +76,19 @@ class Reads:
             withdrawn += [client] * len(self._deferred.pop(client))
         return withdrawn
 
-    def start(self, core: RaftCore) -> None:
-        """Start one ReadIndex round for all queued queries."""
+    def start(self, core: RaftCore, table: LockTable) -> None:
+        """Start one ReadIndex round for the queued queries that fit into the window."""
         assert not core.is_degraded, "an unusable state must not serve queries"
         # A new or overloaded leader declines. The queries then stay queued for a later turn.
-        if core.read_index(self._serial + 1):
+        if self._window.has_room and core.read_index(self._serial + 1):
             self._serial += 1
-            self._rounds[self._serial], self.queued = self.queued, []
+            count = self._window.fill(self._serial, self.queued, table)
+            self._rounds[self._serial], self.queued = self.queued[:count], self.queued[count:]
+        self._is_throttled = not self._window.has_room
+
+    def _take_round(self, read_id: int) -> list[PendingQuery]:
+        self._window.remove(read_id)
+        return self._rounds.pop(read_id, [])
 
     def confirm_leadership(self, core: RaftCore) -> int:
         """Start a ReadIndex round without queries, to confirm this node's leadership. Return the read ID, or
@@ -96,7 +111,7 @@ class Reads:
         names: dict[LockName, None] = {}
         any_overdue = False
         # A round has no queries if it came from `confirm_leadership`, or if they were requeued.
-        for client, query in self._rounds.pop(read.read_id, ()):
+        for client, query in self._take_round(read.read_id):
             is_overdue = _is_overdue(table, query, stamp_ms)
             if is_overdue:
                 any_overdue = True
@@ -132,7 +147,7 @@ class Reads:
 
     def requeue(self, read_ids: Iterable[int]) -> None:
         """Requeue the queries of lost rounds, ahead of newer ones."""
-        requeued = [pending for read_id in read_ids for pending in self._rounds.pop(read_id, ())]
+        requeued = [pending for read_id in read_ids for pending in self._take_round(read_id)]
         self.queued[:0] = requeued
 
     def requeue_all(self) -> None:
