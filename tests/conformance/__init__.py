@@ -1,6 +1,6 @@
 """The conformance suite: the same scenarios for every lock client that resplock ships. See README.md.
 
-scenarios/              the scenarios, which docs/other-languages.md lists
+scenarios/              the scenarios, which its README.md lists
 faults/                 the fault matrix: drops, delays and duplicates each message of short scenarios
 harness.py              runs one scenario against several clients concurrently
 servers.py              starts the cluster that a scenario asks for

@@ -12,7 +12,7 @@ from tests.conformance.clients import build
 from tests.conformance.scenarios import SCENARIOS
 from tests.framework.tiers import sampled
 
-PAGE = Path(__file__).parents[2] / "docs" / "other-languages.md"
+PAGE = Path(__file__).parent / "scenarios" / "README.md"
 SLICE = [
     "cancel_while_working",
     "delayed_acquire",
@@ -42,8 +42,7 @@ def test_mutant_fails_its_scenario(name: str) -> None:
 
 
 def test_docs_list_every_scenario() -> None:
-    section = PAGE.read_text().partition("## Conformance suite")[2]
-    listed = re.findall(r"^\| `([a-z_]+)` \|", section, re.MULTILINE)
+    listed = re.findall(r"^\| `([a-z_]+)` \|", PAGE.read_text(), re.MULTILINE)
     assert sorted(listed) == sorted(
         name for name, scenario in SCENARIOS.items() if not scenario.setup.release
     )

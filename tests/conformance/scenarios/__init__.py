@@ -1,4 +1,4 @@
-"""The scenarios that every client must pass. docs/other-languages.md lists them.
+"""The scenarios that every client must pass. README.md lists them.
 
 A scenario sleeps only to test that something does not happen, where no event marks the end of that time.
 """
