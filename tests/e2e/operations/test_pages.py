@@ -43,7 +43,7 @@ ELSEWHERE = {
     r"\n# (conftest|test_app)\.py\n": "tests/client/test_frameworks.py runs these files with pytest",
     r"^// \S+\.mts\n|sdk/typescript": "tests/sdk/test_typescript.py installs the package and runs these",
     r"^package (main|app)\n": "tests/sdk/test_go.py compiles and runs these",
-    r"^RFencedLock |^Config config |^LockProvider |^RedisLockRegistry ": "Java libraries of tests/compat",
+    r"^Config config |^LockProvider |^RedisLockRegistry ": "Java libraries of tests/compat",
     r"^List<URI> nodes ": "Java: `make conformance` runs examples/Lock.java",
     r"^export RESPLOCK_TLS=|new-ca.crt|RAFT.REMOVE n3|RAFT.ADD n4|^node-id = ": "tests/drills does this",
     r"^SELECT version, ": "test_history_command.py runs it on a stopped node's file",
