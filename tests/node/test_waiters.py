@@ -377,6 +377,8 @@ def test_known_restart_ends_old_incarnation_immediately() -> None:
     failure_detector = FailureDetector(N1, INCARNATION)
     assert failed_nodes(failure_detector, 0, ("n2", 5)) == []
     failure_detector.on_restart(N2, 5)
+    assert failed_nodes(failure_detector, 5, ("n2", 5), n2=6) == [], "the handshake may be late"
+    failure_detector.on_reply(N2)
     assert failed_nodes(failure_detector, 10, ("n2", 5), ("n2", 6), n2=6) == [NodeGone(N2, 6)]
 
 
