@@ -192,3 +192,20 @@ async def test_connection_class_with_own_io_sees_all_commands(
     with pytest.raises(resplock.LockNotOwnedError):
         await lock.release()
     assert all(word in b"".join(sent) for word in (b"LOCK.GET", b"\nWAIT", b"LOCK.RELEASE"))
+
+
+async def test_connection_closed_while_loop_was_blocked_needs_no_retry(
+    server: ServerProcess,
+    program: Program,
+    name: str,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    client_name = f"idle-{program.is_async}"
+    lock = program.lock(program.client(server.port, client_name=client_name), name, retry_timeout=0)
+    await lock.locked()
+    server.call("CLIENT", "KILL", "ID", *connections_named(server, client_name))
+    eventually(lambda: not connections_named(server, client_name))
+    suspend(monkeypatch, 1)
+    async with lock:
+        assert "failing over" not in caplog.text

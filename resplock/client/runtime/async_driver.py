@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import select
 import socket
 import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine
@@ -23,6 +24,9 @@ Result = TypeVar("Result")
 
 _READ_BYTES = 16384
 _CLOSE_TIMEOUT_S = 1.0
+_PAUSE_S = 0.1
+"""After this much silence, the socket is checked before a write."""
+_READ_FIRST_S = 0.01
 
 
 class AsyncSignal:
@@ -137,11 +141,25 @@ class AsyncTransport(asyncio.BufferedProtocol):
         self._task.add_done_callback(self._on_task_done)
 
     def flush(self) -> None:
-        if not self._pipeline.is_reply_due:
+        if self._pipeline.is_reply_due:
+            if not self._is_flush_due:  # one write for all commands of this iteration
+                self._is_flush_due = True
+                self._driver.loop.call_soon(self._poll)
+        elif clock() - self._pipeline.heard_at > _PAUSE_S and self._is_readable():
+            # The server may have closed the connection while the loop was stopped or blocked. If the loop
+            # reads first, the command is unsent instead of in doubt.
+            self._driver.loop.call_later(_READ_FIRST_S, self._poll)
+        else:
             self._poll()
-        elif not self._is_flush_due:  # one write for all commands of this iteration
-            self._is_flush_due = True
-            self._driver.loop.call_soon(self._poll)
+
+    def _is_readable(self) -> bool:
+        writer = self._pipeline.connection._writer
+        own = None if writer is None or writer.is_closing() else writer.get_extra_info("socket")
+        if own is None or own.fileno() < 0 or not hasattr(select, "poll"):  # Windows has no poll
+            return False
+        poll = select.poll()
+        poll.register(own.fileno(), select.POLLIN)
+        return bool(poll.poll(0))
 
     def exchange(self, request: Request, until: float) -> None:
         self.flush()
