@@ -8,6 +8,8 @@ of a pool that is only dropped close when they are idle, or when ORPHANS_MAX new
 from __future__ import annotations
 
 import copy
+import inspect
+import os
 import sys
 import weakref
 from collections.abc import Callable, Iterator
@@ -49,6 +51,13 @@ class PoolState(Endpoint):
         return [
             it for it in sessions if it.driver.process == process_key() and not it.driver.is_closed
         ]
+
+    def reconnect(self) -> None:
+        """Make later calls use new connections, with the pool's current settings and name."""
+        self.client_name = None
+        for session in self.own_sessions():
+            for pipeline in session.connections.pipelines.copy():
+                pipeline.retire()
 
 
 class RuntimeBase:
@@ -120,8 +129,10 @@ class RuntimeBase:
         if state is new:
             name = "disconnect" if not state.is_cluster else "aclose" if self.is_async else "close"
             setattr(
-                pool, name, partial(_on_close, self.close_pool, state, name, vars(pool).get(name))
+                pool, name, partial(_on_close, self.close_pool, state, _weak_method(pool, name))
             )
+            if hasattr(pool, "reset"):
+                pool.reset = partial(_on_reset, state, _weak_method(pool, "reset"))
         return state
 
     def for_background(self: RuntimeT) -> RuntimeT:
@@ -172,30 +183,47 @@ def _add_client(state: PoolState, client: Any) -> None:
 
 def _on_rename(state: PoolState, parse: Callable[..., Any], reply: Any, **options: Any) -> Any:
     """Reconnect after the application's `client_setname`, so that later holders have the new name."""
-    state.client_name = None
-    for session in state.own_sessions():
-        for pipeline in session.connections.pipelines.copy():
-            pipeline.retire()
+    state.reconnect()
     return parse(reply, **options)
+
+
+def _weak_method(pool: Any, name: str) -> Callable[..., Any]:
+    """Return a pool's method in a form that can be stored on the pool without a reference cycle."""
+    method: Callable[..., Any] = getattr(pool, name)
+    if name in vars(pool) or not inspect.ismethod(method):
+        return method
+    function, reference = method.__func__, weakref.ref(method.__self__)
+
+    def call(*args: Any, **options: Any) -> Any:
+        # None during garbage collection, when redis-py's connections close themselves.
+        owner = reference()
+        return None if owner is None else function(owner, *args, **options)
+
+    return call
+
+
+def _on_reset(state: PoolState, reset: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
+    """Reconnect after `reset`, which is how an application applies changed `connection_kwargs`."""
+    # redis-py also resets a pool when a child first uses it, and that changes no setting.
+    is_inherited = getattr(state.pool(), "pid", os.getpid()) != os.getpid()
+    result = reset(*args, **options)
+    if not is_inherited:
+        state.reconnect()
+    return result
 
 
 def _on_close(
     close_pool: Callable[..., Any],
     state: PoolState,
-    name: str,
-    patched: Any,
+    close: Callable[..., Any],
     /,
     *args: Any,
     **options: Any,
 ) -> Any:
-    pool = (
-        state.pool()
-    )  # None during garbage collection, when redis-py's connections close themselves
-    method = patched or (pool is not None and partial(getattr(type(pool), name), pool))
     # Sentinel closes only the idle connections, whenever it finds a new leader.
     closes_all = args[0] if args else options.get("inuse_connections", True)
     sessions = state.own_sessions() if closes_all and not sys.is_finalizing() else []
-    return close_pool(sessions, lambda: method(*args, **options) if method else None)
+    return close_pool(sessions, partial(close, *args, **options))
 
 
 def _flatten(client: Any) -> Iterator[Any]:

@@ -14,8 +14,10 @@ from typing import Any
 
 import redis.asyncio
 from redis import exceptions
+from redis.backoff import NoBackoff
 from redis.exceptions import ConnectionError, ResponseError
 
+from resplock.client.process import process_key
 from resplock.client.protocol.effects import Arg, clock
 from resplock.client.protocol.retries import is_node_error
 from resplock.client.runtime import naming, tls
@@ -48,13 +50,8 @@ async def dial(driver: Driver, pipeline: Pipeline, *, for_waits: bool) -> None:
 
 async def _connect(driver: Driver, pipeline: Pipeline) -> None:
     node = pipeline.node
-    kind, settings = await _settings_of(node)
-    # Locks do their own retries, and can switch to another node.
-    settings.update(retry=None, retry_on_error=[], retry_on_timeout=False, health_check_interval=0)
-    settings["socket_timeout"] = settings.get("socket_timeout") or TIMEOUT_S
-    if pipeline.has_pushes:
-        settings.update(protocol=3, decode_responses=False)
-    connection = pipeline.connection = kind(**settings)
+    connection = pipeline.connection = await _new_connection(node)
+    _configure(connection, has_pushes=pipeline.has_pushes)
     ips = []
     if not hasattr(connection, "connect_to"):  # with Sentinel, the address is not known yet
         node.name = _name_of(connection)
@@ -84,19 +81,66 @@ def _with_likely_cause(error: Exception, pipeline: Pipeline) -> Exception:
 # --- settings ------------------------------------------------------------------------------------
 
 
-async def _settings_of(node: Node) -> tuple[Any, dict[str, Any]]:
-    """Return the connection class for a node, and its arguments."""
+async def _new_connection(node: Node) -> Any:
+    """Return a redis-py connection for a node, not yet connected."""
     pool: Any = node.endpoint.pool()
     if node.endpoint.is_cluster:
-        pool = await _pool_in_cluster(pool, node)
-        return pool.connection_class, dict(pool.connection_kwargs)
-    kind, settings = pool.connection_class, dict(pool.connection_kwargs)
+        return _make_outside(await _pool_in_cluster(pool, node))
+    if node.address is not None and hasattr(kind := pool.connection_class, "connect_to"):
+        # A Sentinel connection would look up the leader.
+        kind = next(base for base in kind.__mro__ if not hasattr(base, "connect_to"))
+        settings = dict(pool.connection_kwargs, host=node.address[0], port=node.address[1])
+        del settings["connection_pool"]
+        return kind(**settings)
+    if node.address is None and overrides(pool, "get_connection"):
+        await _refresh_settings(pool, node.endpoint)
+    connection = _make_outside(pool)
     if node.address is not None:
-        settings["host"], settings["port"] = node.address
-        if hasattr(kind, "connect_to"):  # a Sentinel connection would look up the leader
-            kind = next(base for base in kind.__mro__ if not hasattr(base, "connect_to"))
-            del settings["connection_pool"]
-    return kind, settings
+        connection.host, connection.port = node.address
+    return connection
+
+
+async def _refresh_settings(pool: Any, endpoint: Endpoint) -> None:
+    """Run the application's `get_connection`, which may update the pool's settings, such as its password."""
+    if endpoint.was_refreshed and endpoint.refreshing_in == process_key():
+        return  # an earlier attempt is blocked by an exhausted pool or a hung node
+    try:
+        endpoint.refreshing_in = process_key()
+        with suppress(ConnectionError, exceptions.TimeoutError):  # the locks may still connect
+            await resolved(pool.release(await resolved(pool.get_connection())))
+        endpoint.was_refreshed = True
+    finally:
+        endpoint.refreshing_in = None
+
+
+def _make_outside(pool: Any) -> Any:
+    """Create a connection as the pool would, but one that the pool neither counts nor closes."""
+    if not (hasattr(pool, "make_connection") and overrides(pool, "make_connection")):
+        return pool.connection_class(**pool.connection_kwargs)
+    # The override may choose the address, database or login. redis-py's sync pools record its result.
+    if hasattr(pool, "_created_connections"):
+        pool._checkpid()
+        with pool._lock:
+            count, pool._created_connections = pool._created_connections, 0
+            try:
+                return pool.make_connection()
+            finally:
+                pool._created_connections = count
+    connection = pool.make_connection()
+    with suppress(AttributeError, ValueError):
+        pool._connections.remove(connection)
+    return connection
+
+
+def _configure(connection: Any, *, has_pushes: bool) -> None:
+    """Apply the locks' own settings. Not as arguments, which an application's class may not accept."""
+    # Locks do their own retries, and can switch to another node.
+    module: Any = redis.asyncio if hasattr(connection, "_writer") else redis
+    connection.retry, connection.health_check_interval = module.retry.Retry(NoBackoff(), 0), 0
+    connection.socket_timeout = connection.socket_timeout or TIMEOUT_S
+    connection.socket_connect_timeout = connection.socket_connect_timeout or TIMEOUT_S
+    if has_pushes:
+        connection.protocol, connection.encoder.decode_responses = 3, False
 
 
 async def _pool_in_cluster(client: Any, node: Node) -> Any:

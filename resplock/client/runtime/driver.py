@@ -69,9 +69,9 @@ async def resolved(result: Any) -> Any:
     return await result if inspect.isawaitable(result) else result
 
 
-def overrides(connection: Any, *methods: str) -> bool:
-    """Return whether the application has replaced any of these methods of a redis-py connection."""
-    modules = (getattr(getattr(connection, name, None), "__module__", "") for name in methods)
+def overrides(target: Any, *methods: str) -> bool:
+    """Return whether the application has replaced any of these methods of a redis-py object."""
+    modules = (getattr(getattr(target, name, None), "__module__", "") for name in methods)
     return not all(str(module).startswith("redis.") for module in modules)
 
 

@@ -37,6 +37,10 @@ class Endpoint:
         self.is_slot_map_stale = False
         self.client_name: str | bytes | None = None
         """The name that the application has set with CLIENT SETNAME: empty if none, and None if unknown."""
+        self.was_refreshed = False
+        """Whether the application's override of `get_connection` has had a chance to configure the pool."""
+        self.refreshing_in: int | None = None
+        """The process in which that override is running for a new connection."""
         self._ip_failures: dict[Address | None, dict[str, int]] = {}
         self._untried: list[Address] = []
         self._member_turns = itertools.count()
