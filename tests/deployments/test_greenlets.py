@@ -30,9 +30,18 @@ pytestmark = [
     ],
 )
 def test_locks_work_after_patch(server: ServerProcess, library: str, moment: str) -> None:
+    run_program(server, library, moment)
+
+
+@pytest.mark.parametrize("library", ["gevent", "eventlet"])
+def test_locks_work_if_select_is_not_patched(server: ServerProcess, library: str) -> None:
+    run_program(server, library, "before_import", "--keep-select")
+
+
+def run_program(server: ServerProcess, library: str, moment: str, *flags: str) -> None:
     program = Path(__file__).parent / "app" / "greenlets.py"
     result = subprocess.run(
-        [sys.executable, program, library, moment, str(server.port)],
+        [sys.executable, program, library, moment, str(server.port), *flags],
         env=environment({"PYTHONPATH": str(fetch(GREENLETS).packages)}),
         capture_output=True,
         text=True,

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import _thread
 import atexit
+import importlib
 import select
 import socket
 import ssl
@@ -94,7 +95,8 @@ class SyncDriver:
         self.io_threads: dict[threading.Thread, Pipeline] = {}
         self._threads = threads
         self._new_lock, self._start_native = threading.Lock, _thread.start_new_thread
-        self._select, self._new_poll = select.select, getattr(select, "poll", None)
+        module = _select_module()
+        self._select, self._new_poll = module.select, getattr(module, "poll", None)
 
     def signal(self) -> SyncSignal:
         return SyncSignal(self._new_lock(), self.process)
@@ -152,6 +154,13 @@ class SyncDriver:
                 thread.join(_LINGER_S)
             if not thread.is_alive():
                 self.io_threads.pop(thread, None)
+
+
+def _select_module() -> Any:
+    """Return a `select` that blocks only its caller. An application may patch threads, but not `select`."""
+    library = str(_thread.start_new_thread.__module__).partition(".")[0]
+    cooperative = {"gevent": "gevent.select", "eventlet": "eventlet.green.select"}
+    return importlib.import_module(cooperative[library]) if library in cooperative else select
 
 
 def current_driver() -> SyncDriver:

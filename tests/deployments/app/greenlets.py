@@ -1,6 +1,6 @@
 """Patch with gevent or eventlet at one point of the client's life, and then use locks from many greenlets.
 
-usage: python greenlets.py LIBRARY MOMENT PORT
+usage: python greenlets.py LIBRARY MOMENT PORT [--keep-select]
 
 A failed assertion, or a hang if anything blocks all greenlets, fails the test.
 """
@@ -13,7 +13,8 @@ import threading
 import time
 import warnings
 
-LIBRARY, MOMENT, PORT = sys.argv[1:]
+LIBRARY, MOMENT, PORT = sys.argv[1:4]
+PATCHES_SELECT = "--keep-select" not in sys.argv
 TTL_S = 4.0
 
 if LIBRARY == "eventlet":
@@ -28,11 +29,11 @@ def patch_at(moment):
     if LIBRARY == "gevent":
         from gevent import monkey
 
-        monkey.patch_all()
+        monkey.patch_all(select=PATCHES_SELECT)
     else:
         import eventlet
 
-        eventlet.monkey_patch()
+        eventlet.monkey_patch(all=True, select=PATCHES_SELECT)
 
 
 def spawn(work):
