@@ -77,15 +77,11 @@ def test_tls_clients_discover_tls_ports(
     assert sentinel.discover_master("resplock") == ("127.0.0.1", tls_ports[leader.id])
     with sentinel.master_for("resplock") as master:
         assert master.set("a", "b")
-    for each in sentinel.sentinels:
-        each.close()
     found = RedisCluster("127.0.0.1", tls_ports[follower.id], **FILES.redis_py)
     assert found.get("a") == b"b"
 
     plain = redis.Redis(port=follower.port)
-    with Sentinel(nodes, sentinel_kwargs=FILES.redis_py, **FILES.redis_py).master_for(
-        "resplock"
-    ) as master:
+    with sentinel.master_for("resplock") as master:
         for each in (encrypted, master, found):
             with resplock.Lock(each, "orders", ttl=10) as lock:
                 assert lock.version
@@ -99,8 +95,8 @@ def test_tls_clients_discover_tls_ports(
         message = eventually(lambda each=each: each.get_message(timeout=1))
         assert str(message["data"]).strip("'").endswith(f" {new}")
         each.close()
-    plain.close()
-    found.close()
+    for each in (plain, found, *sentinel.sentinels):
+        each.close()
 
 
 @pytest.mark.slow
