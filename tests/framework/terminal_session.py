@@ -33,6 +33,8 @@ _LOCK_NAME = re.compile(r"(?:ACQUIRE|--lock) (\S+)")
 _SERVERS = re.compile(r"make run|(\S*/)?resplock (cluster|console|serve)\b")
 _CRON = re.compile(r"(?:[\d*]+ +){5}")
 _OWN = re.compile(r"/(?=(?:tmp|var)/)")
+_KILL_NOTICE = re.compile(r"^(bash: .*Killed|failing over from ).*\n", re.MULTILINE)
+"""What the shell, or a client that happened to use the node, reports when an example kills a node."""
 _DONE = re.compile(r"\[done (\d+)\]\n")
 _COLORS = re.compile(r"\x1b\[\d*m")
 _CHANGING = re.compile(r"\b(?:version|pid)\b\D{0,16}(\d+)")
@@ -122,8 +124,7 @@ class Terminal:
             raise AssertionError(f"{command} has failed: {self.text[begin:]}")
 
         def printed() -> str:
-            text = re.sub(r"^bash: .*Killed.*\n", "", self.text[begin:], flags=re.MULTILINE)
-            return _DONE.sub("", text)
+            return _DONE.sub("", _KILL_NOTICE.sub("", self.text[begin:]))
 
         if not shown:
             assert "(error)" not in printed()
