@@ -13,6 +13,8 @@ from tests.sim.mutants.mutation import MUTANTS, knobs_for
 from tests.sim.mutants.search import find, recorded_seeds
 from tests.sim.simulation import Simulation
 
+pytestmark = pytest.mark.timeout(300)
+
 MUTANTS_MIN = 150
 SLICES = 8
 """CI runs one in this many mutants. `make test-checkers` runs all."""

@@ -37,6 +37,8 @@ from tests.sim.mutants.stale_disks import IMAGES
 from tests.sim.simulation import Report, Simulation
 from tests.sim.workloads.library_scripts import NAMES, is_success
 
+pytestmark = pytest.mark.timeout(300)
+
 SLICE = (1, 2, 3, 4, 6, 7, 8, 10, 12, 70560)
 """Seeds that cost little: `make sim` has all. In the last one a client renames a key whose value is the owner
 of another one's lock."""
@@ -57,7 +59,6 @@ def test_script_may_get_busy_after_backlog_of_scripts_that_fail_to_compile() -> 
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_waiter_may_get_in_doubt_from_node_that_catches_up_through_tiny_window() -> None:
     """A wiped node gets 1,600 bytes per tick, and is still 1,000 log indexes behind after 30 seconds."""
     assert Simulation(229194464277).run().violation == ""
@@ -72,7 +73,6 @@ def test_overdue_timeouts_precede_script_that_never_reads_their_key() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_status_login_waits_until_users_include_refilled_log() -> None:
     """A node has lost a user change with its last entry, and gets the entry again between two polls."""
     assert Simulation(206699791992).run().violation == ""

@@ -10,6 +10,8 @@ from tests.sim.mutants.mutation import STRINGS
 from tests.sim.simulation import Simulation, simulate
 from tests.sim.small_limits import REACHED, SMALLEST
 
+pytestmark = pytest.mark.timeout(300)
+
 MIXED = STRINGS | {
     "strings": 0.3,
     "clients": 24,
