@@ -92,18 +92,20 @@ FIXED = (
 """The loads of every full drill, which include both ends of each dimension."""
 
 STEPS = tuple(
-    Load("set", "all", connections, depth, seconds=25)
-    for connections, depth in (
-        (50, 128),
-        (250, 128),
-        (250, 1024),
-        (1000, 1024),
-        (4000, 256),
-        (4000, 1024),
-        (4000, 2048),
+    Load(kind, "all", connections, depth, seconds=25)
+    for kind, connections, depth in (
+        ("set", 50, 128),
+        ("set", 1000, 1024),
+        ("set", 4000, 1024),
+        ("set", 4000, 2048),
+        ("script", 50, 1024),
+        ("script", 1000, 256),
+        ("script", 4000, 64),
+        ("lock", 4000, 256),
+        ("wait", 4000, 64),
     )
 )
-"""Rising loads for `--find-limit`. They exceed the cap: the last has 1.1 GB of requests in flight."""
+"""Rising loads for `--find-limit`. They exceed the cap: up to 1.1 GB of requests are in flight."""
 
 _INFLIGHT_COMMANDS_MAX = {"default": 8_000, "wait": 50_000, "script": 200_000, "get": 400_000}
 """Lower caps for the slow kinds, so that one load does not take the time of the whole sample."""
