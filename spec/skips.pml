@@ -1,4 +1,4 @@
-/* Skipped commands, taint, rebuild and resync: rules 5 to 8 of docs/recovery-rules.md.
+/* Skipped commands, taint, rebuild and resync: rules 5 to 8 of recovery-rules.md.
  *
  * Three nodes share a log of three entries: the commands X and Y, and the SKIP entry that leaves out X. Each
  * attempt to apply a command may fail, and then leaves the state partially modified. The SKIP entry comes

@@ -1,6 +1,6 @@
 """Detects and repairs unusable state machines: consistency checks, resyncs, rebuilds and skipped commands.
 
-Pure. docs/recovery-rules.md lists the rules. Terms:
+Pure. spec/recovery-rules.md lists the rules. Terms:
 
 - A node has *diverged* if its state differs from the majority's. It is *stuck* if applying an entry raised
   an internal error. Either makes it *degraded*. It is *suspended* while it applies no entries.
