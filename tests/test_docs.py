@@ -40,10 +40,12 @@ SHIPPED = ("resplock", "deploy", "sdk", "client", "examples")
 """The directories whose messages, alerts and comments reach users."""
 CITED = re.compile(r"\b([IH]\d{1,2})\b(?! =)|[Pp]itfalls? (\d+(?:(?:, | and )\d+)*)")
 
+
 def without_code(page: Path) -> str:
     """The page without its examples, in which brackets and number signs mean something else."""
     text = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
     return re.sub(r"^ {4}.*$", "", text, flags=re.MULTILINE)
+
 
 @cache
 def anchors(page: Path) -> set[str]:
@@ -58,6 +60,7 @@ def anchors(page: Path) -> set[str]:
         seen[slug] += 1
     return found
 
+
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_every_link_resolves(page: Path) -> None:
     broken = []
@@ -70,6 +73,7 @@ def test_every_link_resolves(page: Path) -> None:
             broken.append(link)
     assert broken == []
 
+
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_table_rows_have_as_many_cells_as_their_header(page: Path) -> None:
     for table in re.findall(r"(?:^\|.*\n)+", without_code(page), re.MULTILINE):
@@ -78,12 +82,14 @@ def test_table_rows_have_as_many_cells_as_their_header(page: Path) -> None:
         header = next(iter(bars.values()))
         assert [row for row, count in bars.items() if count != header] == []
 
+
 def test_index_lists_every_page() -> None:
     listed = set(LINK.findall((ROOT / "docs" / "README.md").read_text()))
     pages = [
         page for page in ROOT.glob("docs/*.md") if "This page has moved" not in page.read_text()
     ]
     assert {page.name for page in pages} - listed == {"README.md"}
+
 
 def addresses_in(text: str) -> set[str]:
     """Return the docs that a source text refers to, each as `page.md` or `page.md#anchor`."""
@@ -93,6 +99,7 @@ def addresses_in(text: str) -> set[str]:
     alerts = re.findall(r"\bResplock[A-Z]\w+(?= in docs/)|(?<=runbooks\.md: )Resplock\w+", text)
     return found | {f"runbooks.md#{alert.lower()}" for alert in alerts}
 
+
 def unresolved(addresses: set[str]) -> list[str]:
     broken = []
     for address in sorted(addresses):
@@ -101,6 +108,7 @@ def unresolved(addresses: set[str]) -> list[str]:
         if not page.exists() or (anchor and anchor not in anchors(page)):
             broken.append(address)
     return broken
+
 
 def test_missing_pages_and_anchors_are_detected() -> None:
     text = """see docs/gone.md, docs/cluster.md#gone. [Waits](waiting.md#gone), docs/sizing.md#disk.
@@ -113,11 +121,13 @@ def test_missing_pages_and_anchors_are_detected() -> None:
         "waiting.md#gone",
     ]
 
+
 def test_addresses_in_messages_and_alerts_resolve() -> None:
     sources = [*ROOT.glob("resplock/**/*.py"), *ROOT.glob("deploy/**/*.y*ml")]
     addresses = addresses_in("\n".join(source.read_text() for source in sources))
     assert "runbooks.md#resplocknoleader" in addresses
     assert unresolved(addresses) == []
+
 
 @pytest.mark.standard  # needs the Git history
 @pytest.mark.parametrize("version", COMMITS)
@@ -129,6 +139,7 @@ def test_addresses_in_released_messages_and_alerts_resolve(version: str) -> None
     addresses = addresses_in(found.stdout)
     assert "reference.md" in addresses
     assert unresolved(addresses) == []
+
 
 def exists(code: str) -> bool:
     """Return whether there is the command or flag that a piece of code begins with, if it is one of ours."""
@@ -143,6 +154,7 @@ def exists(code: str) -> bool:
             return find_by_full_name(name.encode()) is not None
     return True
 
+
 def test_commands_and_flags_in_the_text_exist() -> None:
     unknown = [
         f"{page.name}: {each}"
@@ -153,10 +165,12 @@ def test_commands_and_flags_in_the_text_exist() -> None:
     ]
     assert unknown == []
 
+
 def test_tools_page_lists_mutable_config_parameters() -> None:
     text = (ROOT / "docs" / "tools.md").read_text()
     row = next(line for line in text.splitlines() if line.startswith("| `CONFIG SET` |"))
     assert sorted(re.findall(r"`([a-z-]+)`", row)) == sorted(MUTABLE_PARAMETERS)
+
 
 def test_every_rule_that_tests_cite_is_listed() -> None:
     rules = (ROOT / "tests" / "README.md").read_text()

@@ -14,15 +14,18 @@ README = Path(__file__).with_name("README.md")
 CHECKS, _, BUG_TESTS = README.read_text().partition("\n## Tests of past safety bugs\n")
 TEST_DEFINITIONS = {".py": "def {}(", ".go": "func {}(", ".ts": '("{}",'}
 
+
 def rows_of(text: str) -> list[list[str]]:
     rows = re.findall(r"^\| (?!Bug |---)(.*) \|$", text, re.MULTILINE)
     assert rows
     return [row.split(" | ") for row in rows]
 
+
 def test_each_documented_safety_bug_has_row_with_its_test() -> None:
     rows = rows_of((DOCS / "safety-bugs.md").read_text())
     bugs = [re.split(r"(?<=\.) ", bug)[0] for bug, *_ in rows]
     assert sorted(bugs) == sorted(bug for bug, _, _ in rows_of(BUG_TESTS))
+
 
 def test_each_documented_safety_bug_links_existing_test() -> None:
     for bug, _, test in rows_of(BUG_TESTS):
@@ -31,17 +34,20 @@ def test_each_documented_safety_bug_links_existing_test() -> None:
         source = README.parent / link[2]
         assert TEST_DEFINITIONS[source.suffix].format(link[1]) in source.read_text(), link[0]
 
+
 def test_each_documented_safety_bug_names_known_checks() -> None:
     section = CHECKS.partition("\n## Systematic checks\n")[2]
     known = {name.lower() for name in re.findall(r"^\| \[([\w ]+)\]", section, re.MULTILINE)}
     cells = [checks for _, checks, _ in rows_of(BUG_TESTS)]
     assert {name for cell in cells for name in cell.lower().split(", ")} == {*known, "none"}
 
+
 def test_rules_cited_by_safety_page_exist() -> None:
     rules = (DOCS.parent / "tests" / "README.md").read_text()
     cited = set(re.findall(r"\b[IH]\d+\b", PAGE))
     assert cited
     assert [each for each in cited if f"| {each} |" not in rules] == []
+
 
 def test_documented_example_history_is_linearizable(tmp_path: Path) -> None:
     (tmp_path / "history.jsonl").write_text(re.search(r"```json\n(.*?)```", PAGE, re.DOTALL)[1])

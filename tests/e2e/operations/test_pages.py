@@ -136,22 +136,27 @@ MEANWHILE = {
 }
 """What happens during an example that goes on until it is interrupted."""
 
+
 def is_run_here(shown: str) -> bool:
     return not any(re.search(each, shown) for each in ELSEWHERE)
+
 
 def run_here(page: str) -> list[Example]:
     """Return the examples of a page that are run here."""
     return [each for each in PAGES[page].examples if is_run_here(each.command)]
 
+
 def of(steps: dict[str, str], example: Example) -> str:
     """Return the steps for an example."""
     return next((steps[each] for each in steps if each in example.command), "")
+
 
 @pytest.fixture
 def terminal(tmp_path: Path) -> Iterator[Terminal]:
     opened = Terminal(tmp_path)
     yield opened
     opened.close()
+
 
 @pytest.mark.skipif(bool(WHY_NOT), reason=f"no command of a page is run: {WHY_NOT}")
 @pytest.mark.timeout(150)  # a page may start ten processes, one after another
@@ -165,11 +170,13 @@ def test_documented_commands_print_documented_output(page: str, terminal: Termin
             terminal.do(before)
         terminal.run(example, meanwhile=of(MEANWHILE, example))
 
+
 def test_every_example_is_run_or_exempted_with_reason() -> None:
     others = [*COMMENTS, *(each for page in PAGES.values() for each in page.others)]
     assert [each for each in others if is_run_here(each)] == []
     shown = [*others, *(each.command for page in PAGES.values() for each in page.examples)]
     assert [each for each in ELSEWHERE if not any(re.search(each, it) for it in shown)] == []
+
 
 def test_parser_reads_multiline_examples() -> None:
     page = """
