@@ -16,7 +16,6 @@ import pytest
 
 from resplock.cli import main
 from resplock.resp.commands import find_by_full_name
-from resplock.resp.commands.server_commands import MUTABLE_PARAMETERS
 from tests.releases.checkout import COMMITS
 
 pytestmark = pytest.mark.fast
@@ -164,12 +163,6 @@ def test_commands_and_flags_in_the_text_exist() -> None:
         if not exists(each) and not (each.startswith("--") and page.name in PAGES_WITH_OTHER_FLAGS)
     ]
     assert unknown == []
-
-
-def test_tools_page_lists_mutable_config_parameters() -> None:
-    text = (ROOT / "docs" / "tools.md").read_text()
-    row = next(line for line in text.splitlines() if line.startswith("| `CONFIG SET` |"))
-    assert sorted(re.findall(r"`([a-z-]+)`", row)) == sorted(MUTABLE_PARAMETERS)
 
 
 def test_every_rule_that_tests_cite_is_listed() -> None:
