@@ -57,7 +57,7 @@ REQUESTS_PER_OWNER = 128
 REQUESTS_PER_LIGHT_USER = 1_024
 """In a full cache, an owner or a connection with more REQUEST IDs than this loses its oldest first."""
 REQUESTS_MAX = 400_000
-"""REQUEST IDs kept in total, about 0.7 kB each. Clients retry within 15 s, so this covers 26,000 grants per
+"""REQUEST IDs kept in total, about 200 B each. Clients retry within 15 s, so this covers 26,000 grants per
 second, more than three nodes have reached without pipelining.
 """
 MEAN_HOLD_TIMES_MAX = 65_536
@@ -219,6 +219,12 @@ less than a minute, and python-redis-lock one second.
 """
 COMMAND_GROWTH_BYTES_MAX: Final = 8 << 20
 """More than any command except a script or a transaction can add to the memory estimate."""
+REPLY_BUDGET_BYTES_MAX = 100 << 20
+"""The size up to which cached replies do not count as data, from feature level RELEASE_0_8 on. It fits
+`REQUESTS_MAX` rejections of the official clients, which are larger than grants.
+"""
+REPLY_BUDGET_PERCENT = 125
+"""The most that this budget can be, relative to the memory limit."""
 MEMORY_PRESSURE_PERCENT: Final = 75
 REPLY_CACHE_TTL_MS_MIN = 30_000
 """Replaces `REPLY_CACHE_TTL_MS` while the data exceeds this share of the memory limit. Clients retry within

@@ -134,5 +134,7 @@ class LegacyRules:
         """A hold does not record the order of one transaction's acquires."""
         self.forgets_other_connections = before_0_8
         """A hold does not record that another connection than its latest sender's relies on it."""
+        self.replies_count_as_data = before_0_8
+        """Cached replies have no memory budget of their own, and are estimated at about 800 bytes each."""
         self.writes_records_of_0_7 = before_0_8
         """Snapshots omit `Reacquisition.sequence`."""

@@ -50,7 +50,6 @@ from resplock.state.components.memory import (
     KEY_OVERHEAD,
     MemoryMeter,
     hold_bytes,
-    reply_bytes,
     waiter_bytes,
 )
 from resplock.state.components.queues import WaitQueues, sort_key
@@ -665,7 +664,7 @@ class Store:
             + sum([waiter_bytes(waiter) for waiter in self.queues.entries.values()])
             + sum([wait.memory_bytes for wait in self.blocked_pops.waits.values()])
             + sum([each.memory_bytes for each in self.blocked_pops.deliveries.values()])
-            + sum([reply_bytes(cached) for cached in self.reply_cache.queue.values()])
+            + self.reply_cache.recount_memory()
         )
 
     def check(self) -> None:

@@ -13,13 +13,12 @@ elements. The only exception is that newly cached scripts stay cached.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from resplock.operations import Answer
 from resplock.state.components.backoff import MeanHoldTimes
 from resplock.state.components.collections import CollectionUndoLog
-from resplock.state.components.memory import reply_bytes
 from resplock.state.components.records import CachedReply, Lock, QueueEntry
 from resplock.state.components.reply_cache import ReplyCache, request_key
 from resplock.state.components.script_clock import ScriptClock
@@ -124,10 +123,13 @@ class BufferedReplyCache(ReplyCache):
         buffered = [cached for cached in self.buffered.values() if cached.owner == owner]
         return self.inner.of_owner(owner) + buffered
 
+    def growth_bytes(self, replies: Iterable[CachedReply]) -> int:
+        return self.inner.growth_bytes(replies)
+
     @property
     def buffered_bytes(self) -> int:
-        """The estimated size of the buffered replies; see `memory`."""
-        return sum([reply_bytes(cached) for cached in self.buffered.values()])
+        """How much the buffered replies will add to the data; see `memory`."""
+        return self.inner.growth_bytes(self.buffered.values())
 
     def flush(self) -> None:
         """Write the buffered replies to the underlying cache, in order."""

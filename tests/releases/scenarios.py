@@ -377,6 +377,13 @@ def forgets_other_connections(log: LogBuilder) -> None:
     log.disconnect(2)
 
 
+@scenario
+def replies_count_as_data(log: LogBuilder) -> None:
+    log.limit_memory(2_000)
+    for owner in "abcd":
+        log.send(f"LOCK.ACQUIRE x {owner} REQUEST 1", f"LOCK.RELEASE x {owner}")
+
+
 # --- snapshot formats -----------------------------------------------------------------------------
 
 

@@ -9,6 +9,7 @@ Pure. No component imports the store. Modules marked "derived" hold state that i
     blocked_pops.py   clients blocked in BLPOP and similar commands, and their pending deliveries
     sorted_slots.py   the names of each hash slot in order, for LOCK.LIST and SCAN (derived)
     reply_cache.py    cached replies that make REQUEST IDs idempotent
+    reply_rows.py     the compact storage of those replies
 
     script_cache.py   the script cache, keyed by SHA1
     script_clock.py   the clock that scripts read with TIME

@@ -7,6 +7,9 @@ memory. Each record is instead charged a fixed overhead plus the length of its s
 measured with `python -m bench.memory`. State with a small bound of its own, such as users, scripts and
 watched keys, is not counted.
 
+Cached replies have a budget of their own, and only what exceeds it counts as data. Clients cannot delete
+replies, so they would otherwise get -OOM without holding any lock.
+
 Invariant: `MemoryMeter.used_bytes` is a function of the replicated records alone, so it is equal on all
 replicas, in both builds, and after a snapshot restore (verified by `LockTable.check`). From feature level
 RELEASE_0_5 on, `apply` depends on it, so changing an overhead needs a new level.
@@ -17,7 +20,19 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, final
 
 from resplock import limits
-from resplock.operations import Metadata, NodeMemoryLimit, Rejected
+from resplock.operations import (
+    Answer,
+    Deadlock,
+    Granted,
+    Held,
+    Metadata,
+    NodeMemoryLimit,
+    NotHeld,
+    NotOwner,
+    Rejected,
+    Stale,
+    TimedOut,
+)
 from resplock.state.components.memory_limits import NO_LIMITS, MemoryLimits
 from resplock.types import LockName
 
@@ -44,7 +59,12 @@ WAITER_OVERHEAD: Final = 700
 """A waiter, a blocked pop or a pending delivery. It covers the cached reply that a waiter may leave."""
 QUEUE_OVERHEAD: Final = 670
 """Charged for each key that a waiter names. It covers the key's queue, and the hold that replaces it."""
-CACHED_REPLY_OVERHEAD: Final = 700
+CACHED_REPLY_OVERHEAD: Final = 130
+"""A packed reply, and its entries in the indexes."""
+ADVICE_OVERHEAD: Final = 24
+"""What a packed rejection needs in addition, without the holder's name."""
+UNPACKED_REPLY_OVERHEAD: Final = 700
+"""A cached reply below feature level RELEASE_0_8."""
 STRING_OVERHEAD: Final = 48
 """A further string in a record, such as the second key of a LOCK.MACQUIRE."""
 
@@ -53,6 +73,7 @@ OUT_OF_MEMORY: Final = Rejected("command not allowed when used memory > 'maxmemo
 
 _UNLIMITED: Final = 1 << 60
 """More than any estimate, and small enough for an unboxed integer in the compiled build."""
+_GRANTED: Final = Granted  # the compiled build loads a `Final` without a lookup by name
 _TRACKED_KEY_BYTES_DIVISOR: Final = 16
 _TRACKED_KEY_BYTES_MIN: Final = 5 << 18
 """1.25 MiB: one connection can still watch the most keys that it may, each of the greatest length."""
@@ -88,7 +109,7 @@ def waiter_bytes(waiter: QueueEntry) -> int:
     """Return the estimated size of a waiter.
 
     It is at least the size of the holds and the cached reply that the waiter may become, so that ending a
-    wait never grows the data.
+    wait never grows the data. The exception is a timeout that names a holder of over 1 kB.
     """
     names, owner_bytes = waiter.names, len(waiter.owner)
     size = wait_bytes(names) + (owner_bytes + _metadata_bytes(waiter.metadata)) * len(names)
@@ -97,8 +118,31 @@ def waiter_bytes(waiter: QueueEntry) -> int:
 
 
 def reply_bytes(cached: CachedReply) -> int:
-    """Return the estimated size of a cached reply. Its key in the cache repeats the owner and the ID."""
-    size = CACHED_REPLY_OVERHEAD + 2 * (len(cached.owner) + len(cached.request)) + len(cached.name)
+    """Return the estimated size of a cached reply."""
+    size = CACHED_REPLY_OVERHEAD + len(cached.owner) + len(cached.request) + len(cached.name)
+    for name in cached.other_names:
+        size += len(name)
+    outcome = cached.outcome
+    return size if type(outcome) is _GRANTED else size + _outcome_bytes(outcome)
+
+
+def _outcome_bytes(outcome: Answer) -> int:
+    """Return what an answer needs beyond the size of a grant."""
+    if isinstance(outcome, (Held, TimedOut)):
+        return ADVICE_OVERHEAD + len(outcome.owner or b"")
+    if isinstance(outcome, NotOwner):
+        return len(outcome.name) + len(outcome.holder)
+    if isinstance(outcome, (NotHeld, Stale)):
+        return len(outcome.name)
+    if isinstance(outcome, Deadlock):
+        return sum([len(name) + len(owner) for name, owner in outcome.cycle])
+    return len(outcome.text) if isinstance(outcome, Rejected) else 0
+
+
+def unpacked_reply_bytes(cached: CachedReply) -> int:
+    """Return what a cached reply adds to the data under `LegacyRules.replies_count_as_data`."""
+    size = UNPACKED_REPLY_OVERHEAD + 2 * (len(cached.owner) + len(cached.request))
+    size += len(cached.name)
     for name in cached.other_names:
         size += STRING_OVERHEAD + len(name)
     return size
@@ -113,18 +157,26 @@ class MemoryMeter:
     """
 
     __slots__ = (
+        "_has_reply_budget",
         "_pressure_bytes",
         "_reserve_bytes",
         "bounds_tracked_keys",
         "guard_bytes",
         "limits",
         "overshoot_bytes",
+        "reply_budget_bytes",
+        "reply_cache_bytes",
         "threshold_bytes",
         "used_bytes",
     )
 
     def __init__(self) -> None:
         self.used_bytes = 0
+        self.reply_cache_bytes = 0
+        """The estimated size of the cached replies."""
+        self.reply_budget_bytes = _UNLIMITED
+        """How much of `reply_cache_bytes` is left out of `used_bytes`."""
+        self._has_reply_budget = False
         self.limits = NO_LIMITS
         self.threshold_bytes = _UNLIMITED
         """The enforced limit."""
@@ -167,16 +219,40 @@ class MemoryMeter:
             return 0
         return max(limits.REPLY_CACHE_TTL_MS - limits.REPLY_CACHE_TTL_MS_MIN, 0)
 
+    def growth_by_replies(self, size: int) -> int:
+        """Return how `used_bytes` changes if the reply cache grows by `size` bytes, which may be negative."""
+        excess_bytes = self.reply_cache_bytes - self.reply_budget_bytes
+        return max(excess_bytes + size, 0) - max(excess_bytes, 0)
+
+    def add_reply_bytes(self, size: int) -> None:
+        """Record that the reply cache has grown by `size` bytes, which may be negative."""
+        self.used_bytes += self.growth_by_replies(size)
+        self.reply_cache_bytes += size
+
+    def enforce_reply_budget(self) -> None:
+        """Count the replies beyond the budget as data from now on. Older levels count them all instead."""
+        self._has_reply_budget = True
+        self._update_reply_budget()
+
+    def _update_reply_budget(self) -> None:
+        """Recompute the budget. It shrinks with the limit, because a small node has no memory to spare."""
+        if self._has_reply_budget:
+            share_bytes = self.threshold_bytes // 100 * limits.REPLY_BUDGET_PERCENT
+            budget_bytes = min(share_bytes, limits.REPLY_BUDGET_BYTES_MAX)
+            self.used_bytes += self.growth_by_replies(self.reply_budget_bytes - budget_bytes)
+            self.reply_budget_bytes = budget_bytes
+
     def restore(self, restored: MemoryLimits) -> None:
         """Take over the limits from a snapshot."""
         self.limits = restored
         enforced = restored.enforced
+        self.threshold_bytes = _UNLIMITED if enforced is None else enforced.limit_bytes
+        self._update_reply_budget()
         if enforced is None:
-            self.threshold_bytes = self.overshoot_bytes = _UNLIMITED
-            self.guard_bytes = self._pressure_bytes = _UNLIMITED
+            self.overshoot_bytes = self.guard_bytes = self._pressure_bytes = _UNLIMITED
             self._reserve_bytes = 0
             return
-        limit_bytes = self.threshold_bytes = enforced.limit_bytes
+        limit_bytes = enforced.limit_bytes
         self._reserve_bytes = max(
             limit_bytes // limits.MEMORY_RESERVE_DIVISOR, limits.MEMORY_RESERVE_BYTES_MIN
         )

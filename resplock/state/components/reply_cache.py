@@ -2,9 +2,11 @@
 
 Pure and deterministic. A reply is cached for limits.REPLY_CACHE_TTL_MS on the replicated clock. Releasing the
 hold does not evict the reply: a duplicate of the command may still be in flight through another node, and
-would acquire a lock that no client is waiting for. Near the memory limit, replies expire after
-limits.REPLY_CACHE_TTL_MS_MIN instead, and an owner keeps only limits.REQUESTS_PER_OWNER, so that they cannot
-keep a cluster with little data full.
+would acquire a lock that no client is waiting for.
+
+The cache has a memory budget of its own, and only what exceeds it counts as data (see `memory`). Near the
+memory limit, replies expire after limits.REPLY_CACHE_TTL_MS_MIN, and an owner keeps only
+limits.REQUESTS_PER_OWNER, so that large replies cannot keep a cluster with little data full.
 
 Beyond limits.REQUESTS_MAX replies, the cache's heaviest user loses its oldest reply. Neither an owner nor a
 connection identifies a client (the SDKs use a new owner for each acquire, and a retry uses a new connection),
@@ -14,117 +16,48 @@ evicted: otherwise, the stale replies of many short connections would displace a
 Invariant: an ID has exactly one reply until that reply is evicted, or replaced by a cancellation.
 
 All replies have the same lifetime, so they expire in FIFO order and need no timers. One command can end
-several waits, and `CachedReply.sequence` orders their replies. The FIFO queue is an OrderedDict, because
-reading the first item of a plain dict gets slower with each deletion at its front. The indexes are derived,
-and rebuilt on restore.
-
-A full cache is far larger than the CPU's caches, so each large dict with random keys adds memory stalls to
-every acquire. An owner with a single reply, as with the official clients, uses only one such dict: the index
-by owner. The queue is keyed by *serials*, which number this replica's replies and so have adjacent hashes.
+several waits, and `CachedReply.sequence` orders their replies. `reply_rows` stores the replies. The indexes
+are derived, and rebuilt on restore.
 """
 
 from __future__ import annotations
 
 from binascii import crc32
-from bisect import bisect_left, insort
-from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
-from typing import Any, Final, TypeAlias
+from operator import attrgetter
+from typing import Final
 
 from resplock import limits
 from resplock.operations import Answer
 from resplock.operations.senders import address_of
-from resplock.state.components.memory import MemoryMeter, reply_bytes
+from resplock.state.components.memory import MemoryMeter, reply_bytes, unpacked_reply_bytes
 from resplock.state.components.records import CachedReply
-from resplock.state.containers.multimap import MultiMap
+from resplock.state.components.reply_rows import ReplyRows, RowsByUser, unpack_reply
+from resplock.state.containers.rows import HashIndex
 from resplock.state.containers.slotmap import FrozenView, SlotMap
 from resplock.state.legacy_rules import LegacyRules
 from resplock.types import LockName
 
-_FRONT_LENGTH: Final = 128
 _READ_LENGTH: Final = 64
 _NO_KEY: Final = LockName(b"")
-_Serial: TypeAlias = Any
-"""An integer. If it were typed as one, the compiled build would allocate a copy for each dict."""
-
-
-class _RepliesByUser:
-    """The serials of the cached replies of each owner, or of each connection, oldest first."""
-
-    __slots__ = ("_fronts", "_heavy", "heaviest_count", "members")
-
-    def __init__(self) -> None:
-        self.members: MultiMap[Any, _Serial] = MultiMap()
-        self._heavy: dict[int, list[Any]] = {}
-        """The users with more than limits.REQUESTS_PER_LIGHT_USER replies, by their number of replies.
-
-        Each list is sorted, which breaks a tie equally on all replicas. Under load, hundreds of users tie.
-        """
-        self.heaviest_count = 0
-        """The highest key of `_heavy`; 0 if it is empty."""
-        self._fronts: dict[Any, dict[_Serial, None]] = {}
-        """Copies of the first few members of users that have lost replies. They amortize the search for a
-        dict's first item, which passes over all deleted items.
-        """
-
-    def add(self, user: Any, serial: _Serial) -> None:
-        self.members.add(user, serial)
-        count = self.members.count(user)
-        if count > limits.REQUESTS_PER_LIGHT_USER:
-            self._recount(user, count - 1, count)
-
-    def remove(self, user: Any, serial: _Serial) -> None:
-        count = self.members.count(user)
-        self.members.remove(user, serial)
-        if count > limits.REQUESTS_PER_LIGHT_USER:
-            self._recount(user, count, count - 1)
-        if (front := self._fronts.get(user)) is not None:
-            front.pop(serial, None)
-            if not front:
-                del self._fronts[user]
-
-    def _recount(self, user: Any, before: int, after: int) -> None:
-        """Move a user within `_heavy`, after its number of replies has changed by one."""
-        heavy = self._heavy
-        if before > limits.REQUESTS_PER_LIGHT_USER:
-            users = heavy[before]
-            del users[bisect_left(users, user)]
-            if not users:
-                del heavy[before]
-        if after > limits.REQUESTS_PER_LIGHT_USER:
-            insort(heavy.setdefault(after, []), user)
-        if after > self.heaviest_count or self.heaviest_count not in heavy:
-            self.heaviest_count = after if after in heavy else 0
-
-    def oldest(self, user: Any) -> _Serial:
-        """Return the serial of a user's oldest reply."""
-        front = self._fronts.get(user)
-        if front is None:
-            first = islice(self.members.unordered_members(user), _FRONT_LENGTH)
-            front = self._fronts[user] = dict.fromkeys(first)
-        return next(iter(front))
-
-    def oldest_of_heaviest(self) -> _Serial:
-        """Return the serial of the heaviest user's oldest reply."""
-        return self.oldest(self._heavy[self.heaviest_count][0])
+_CACHED_REPLY: Final = CachedReply  # the compiled build loads a `Final` without a lookup by name
 
 
 class FrozenReplies:
     """A point-in-time view of the cache, oldest first, with the interface of a `FrozenView`."""
 
-    def __init__(self, queue: OrderedDict[_Serial, CachedReply]) -> None:
-        # An OrderedDict's iterator looks up each key. Without `move_to_end`, its dict has the same order.
-        self._unread: list[CachedReply] = list(reversed(dict.values(queue)))
+    def __init__(self, packed: Iterator[bytes]) -> None:
+        self.packed = packed
+        """The unread replies, in msgpack."""
 
     def next_slot(self) -> list[tuple[LockName, CachedReply]] | None:
         """Return the next few replies; None after the last. Their keys are unused, and so empty."""
-        unread = self._unread
-        return [(_NO_KEY, unread.pop()) for _ in range(min(len(unread), _READ_LENGTH))] or None
+        return [(_NO_KEY, unpack_reply(each)) for each in islice(self.packed, _READ_LENGTH)] or None
 
     def close(self) -> None:
         """Discard the unread replies."""
-        self._unread.clear()
+        self.packed = iter(())
 
 
 class ReplyCache:
@@ -135,40 +68,52 @@ class ReplyCache:
         "_by_owner",
         "_by_request",
         "_by_slot",
+        "_counts_as_data",
+        "_data_bytes",
         "_evicts_heaviest",
         "_index",
         "_limits_owners",
         "_memory",
+        "_oldest_deadline_ms",
+        "_rows",
         "_sequence",
-        "_serial",
-        "queue",
     )
 
     def __init__(self, memory: MemoryMeter) -> None:
         self._memory = memory
+        rows = self._rows = ReplyRows()
+        self._by_owner = RowsByUser(rows, rows.owner_links, attrgetter("owner"))
+        self._by_connection = RowsByUser(rows, rows.connection_links, attrgetter("connection"))
+        self._by_request = HashIndex()
+        """The rows by `hash((owner, request))`, only for the owners that have a queue in `_by_owner`."""
         self._by_slot: SlotMap[CachedReply] | None = SlotMap()
         """The replies in the order of older releases' snapshots and digests; see `set_rules`."""
-        self._by_request: dict[LockName, _Serial] = {}
-        """The serials by `request_key`, except for a reply that is its owner's `MultiMap.sole_member`."""
-        self._serial = 0
-        self._by_owner, self._by_connection = _RepliesByUser(), _RepliesByUser()
+        # `LegacyRules.replies_count_as_data`, and what the cached replies are charged because of it.
+        self._counts_as_data, self._data_bytes = True, 0
         # The eviction rules: whether a full cache evicts from its heaviest user, and whether the per-owner
         # limit applies.
         self._evicts_heaviest, self._limits_owners = False, True
-        self.queue: OrderedDict[_Serial, CachedReply] = OrderedDict()  # oldest first
         self._index, self._sequence = 0, 0  # position of the newest reply
+        self._oldest_deadline_ms = 0
+        """`next_deadline_ms`, which takes unpacking; 0 if it is not known."""
 
     def __len__(self) -> int:
-        return len(self.queue)
+        return self._rows.by_age.count
 
     def set_rules(self, legacy: LegacyRules) -> None:
-        """Drop the index that only older feature levels need."""
+        """Drop the index and the charges that only older feature levels need."""
         if not legacy.orders_replies_by_slot:
             self._by_slot = None
+        if not legacy.replies_count_as_data:
+            self._memory.used_bytes -= self._data_bytes
+            self._counts_as_data, self._data_bytes = False, 0
+            self._memory.enforce_reply_budget()
 
     def freeze(self) -> FrozenView[CachedReply] | FrozenReplies:
         """Return a point-in-time view of the replies, in the order of the current feature level."""
-        return FrozenReplies(self.queue) if self._by_slot is None else self._by_slot.freeze()
+        if self._by_slot is not None:
+            return self._by_slot.freeze()
+        return FrozenReplies(self._rows.freeze())
 
     @property
     def is_frozen(self) -> bool:
@@ -183,21 +128,45 @@ class ReplyCache:
 
     def has_owner(self, owner: bytes) -> bool:
         """Return whether any reply to this owner is cached."""
-        return self._by_owner.members.count(owner) > 0
+        return self._by_owner.count(owner) > 0
 
     def get(self, owner: bytes, request: bytes) -> CachedReply | None:
         """Return the cached reply for a REQUEST ID, or None."""
-        serial = self._find(owner, request)
-        return None if serial is None else self.queue[serial]
+        row = self._find(owner, request)
+        return self._rows.get(row) if row else None
 
-    def _find(self, owner: bytes, request: bytes) -> _Serial | None:
-        members = self._by_owner.members
-        if not members.count(owner):
-            return None
-        serial = members.sole_member(owner)
-        if serial is None:
-            return self._by_request.get(request_key(owner, request))
-        return serial if self.queue[serial].request == request else None
+    def _find(self, owner: bytes, request: bytes) -> int:
+        """Return the row of a REQUEST ID's reply; 0 if there is none."""
+        if owner in self._by_owner.queues:
+            candidates = self._by_request.find(hash((owner, request)))
+        else:
+            candidates = self._by_owner.unqueued.find(hash(owner))
+        for row in candidates:
+            cached = self._rows.get(row)
+            if cached.request == request and cached.owner == owner:
+                return row
+        return 0
+
+    def of_owner(self, owner: bytes) -> list[CachedReply]:
+        """Return an owner's cached replies, oldest first."""
+        return [self._rows.get(row) for row in self._by_owner.rows(owner)]
+
+    def oldest_first(self) -> list[CachedReply]:
+        """Return all cached replies. Slow; for tests only."""
+        return [self._rows.get(row) for row in self._rows.by_age.rows()]
+
+    def growth_bytes(self, replies: Iterable[CachedReply]) -> int:
+        """Return how much these further replies would add to the data, unless they evict others."""
+        if self._counts_as_data:
+            return sum([unpacked_reply_bytes(cached) for cached in replies])
+        return self._memory.growth_by_replies(sum([reply_bytes(cached) for cached in replies]))
+
+    def recount_memory(self) -> int:
+        """Compute how much of the cache counts as data. Slow; for tests only."""
+        replies = self.oldest_first()
+        if self._counts_as_data:
+            return self.growth_bytes(replies)
+        return max(sum(map(reply_bytes, replies)) - self._memory.reply_budget_bytes, 0)
 
     def add(
         self,
@@ -211,30 +180,80 @@ class ReplyCache:
         is_revocable: bool = False,
         connection: int = 0,
     ) -> None:
-        """Cache a reply, and evict another one if the per-owner or overall limit is exceeded."""
-        deadline_ms = timestamp_ms + limits.REPLY_CACHE_TTL_MS
-        sequence = self.next_sequence(index)
-        cached = CachedReply(
+        """Cache a new ID's reply, and evict another one if the per-owner or overall limit is exceeded."""
+        cached = _CACHED_REPLY(
             owner,
             request,
             index,
-            deadline_ms,
+            timestamp_ms + limits.REPLY_CACHE_TTL_MS,
             names[0],
             outcome,
             tuple(names[1:]),
-            sequence,
+            self.next_sequence(index),
             is_revocable,
             connection,
         )
         self.restore(cached)
-        if self._limits_owners and self._by_owner.members.count(owner) > limits.REQUESTS_PER_OWNER:
+        if self._limits_owners and self._by_owner.count(owner) > limits.REQUESTS_PER_OWNER:
             self._evict(self._by_owner.oldest(owner))
-        if len(self.queue) > limits.REQUESTS_MAX:
+        if self._rows.by_age.count > limits.REQUESTS_MAX:
             self._make_room()
 
     def next_sequence(self, index: int) -> int:
         """Return the `CachedReply.sequence` of the next reply that the command at `index` caches."""
         return self._sequence + 1 if index == self._index else 0
+
+    def restore(self, cached: CachedReply) -> None:
+        """Insert a reply without eviction. Replies must be inserted in their original order."""
+        owner, row = cached.owner, self._rows.add(cached)
+        queued = self._by_owner.add(owner, row)
+        if queued == 1:
+            self._by_request.add(hash((owner, cached.request)), row)
+        elif queued:
+            for each in self._by_owner.rows(owner):
+                self._by_request.add(hash((owner, self._rows.get(each).request)), each)
+        if connection := cached.connection:
+            self._by_connection.add(connection, row)
+        self._charge(cached, 1)
+        self._put_by_slot(cached)
+        self._index, self._sequence = cached.index, cached.sequence
+
+    def update(self, cached: CachedReply) -> None:
+        """Overwrite a cached reply with one that differs only in `outcome` or `is_revocable`."""
+        row = self._find(cached.owner, cached.request)
+        assert row, "REQUEST ID has no cached reply"
+        self._charge(self._rows.get(row), -1)
+        self._charge(cached, 1)
+        self._rows.put(row, cached)
+        self._put_by_slot(cached)
+
+    def _put_by_slot(self, cached: CachedReply) -> None:
+        if self._by_slot is not None:
+            key = request_key(cached.owner, cached.request)
+            self._by_slot.writable(key)[key] = cached
+
+    def _charge(self, cached: CachedReply, sign: int) -> None:
+        """Add a reply to the memory estimate if `sign` is 1, or subtract it if `sign` is -1."""
+        self._memory.add_reply_bytes(sign * reply_bytes(cached))
+        if self._counts_as_data:
+            size = sign * unpacked_reply_bytes(cached)
+            self._data_bytes += size
+            self._memory.used_bytes += size
+
+    @property
+    def next_deadline_ms(self) -> int:
+        """The expiry time of the oldest reply; 0 if the cache is empty."""
+        if not self._oldest_deadline_ms and (row := self._rows.by_age.first):
+            self._oldest_deadline_ms = self._rows.get(row).deadline_ms
+        return self._oldest_deadline_ms
+
+    def evict_expired(self, timestamp_ms: int, limit: int) -> int:
+        """Evict up to `limit` expired replies, and return the number evicted."""
+        evicted = 0
+        while evicted < limit and 0 < self.next_deadline_ms <= timestamp_ms:
+            self._evict(self._rows.by_age.first)
+            evicted += 1
+        return evicted
 
     def _make_room(self) -> None:
         """Evict the heaviest user's oldest reply, or the oldest reply if there is no heavy user."""
@@ -244,73 +263,22 @@ class ReplyCache:
         if self._evicts_heaviest and users.heaviest_count:
             self._evict(users.oldest_of_heaviest())
         else:
-            self._evict_oldest()
+            self._evict(self._rows.by_age.first)
 
-    def update(self, cached: CachedReply) -> None:
-        """Overwrite a cached reply with one that differs only in `outcome` or `is_revocable`."""
-        serial = self._find(cached.owner, cached.request)
-        assert serial is not None, "REQUEST ID has no cached reply"
-        self._put(serial, cached)
-
-    def _put(self, serial: _Serial, cached: CachedReply) -> None:
-        self.queue[serial] = cached
-        if self._by_slot is not None:
-            key = request_key(cached.owner, cached.request)
-            self._by_slot.writable(key)[key] = cached
-
-    def of_owner(self, owner: bytes) -> list[CachedReply]:
-        """Return an owner's cached replies, oldest first."""
-        return [self.queue[serial] for serial in self._by_owner.members.unordered_members(owner)]
-
-    def restore(self, cached: CachedReply) -> None:
-        """Insert a reply without eviction. Replies must be inserted in their original order."""
-        self._serial += 1
-        serial: _Serial = self._serial
-        owner, members = cached.owner, self._by_owner.members
-        if members.count(owner):  # the owner alone no longer identifies a reply
-            if (first := members.sole_member(owner)) is not None:
-                self._by_request[request_key(owner, self.queue[first].request)] = first
-            key = request_key(owner, cached.request)
-            assert key not in self._by_request, "REQUEST ID already has a cached reply"
-            self._by_request[key] = serial
-        self._by_owner.add(owner, serial)
-        if connection := cached.connection:
-            self._by_connection.add(connection, serial)
-        self._put(serial, cached)
-        self._memory.used_bytes += reply_bytes(cached)
-        self._index, self._sequence = cached.index, cached.sequence
-
-    def evict_expired(self, timestamp_ms: int, limit: int) -> int:
-        """Evict up to `limit` expired replies, and return the number evicted."""
-        evicted = 0
-        while evicted < limit and 0 < self.next_deadline_ms <= timestamp_ms:
-            self._evict_oldest()
-            evicted += 1
-        return evicted
-
-    @property
-    def next_deadline_ms(self) -> int:
-        """The expiry time of the oldest reply; 0 if the cache is empty."""
-        if self.queue:
-            for oldest in self.queue.values():
-                return oldest.deadline_ms
-        return 0
-
-    def _evict_oldest(self) -> None:
-        self._evict(next(iter(self.queue)))
-
-    def _evict(self, serial: _Serial) -> None:
-        cached = self.queue.pop(serial)
+    def _evict(self, row: int) -> None:
+        cached = self._rows.get(row)
+        if row == self._rows.by_age.first:
+            self._oldest_deadline_ms = 0
+        self._rows.remove(row)
         owner = cached.owner
+        if self._by_owner.remove(owner, row):
+            self._by_request.remove(hash((owner, cached.request)), row)
+        if connection := cached.connection:
+            self._by_connection.remove(connection, row)
+        self._charge(cached, -1)
         if self._by_slot is not None:
             key = request_key(owner, cached.request)
             del self._by_slot.writable(key)[key]
-        if self._by_owner.members.sole_member(owner) is None:
-            del self._by_request[request_key(owner, cached.request)]
-        self._memory.used_bytes -= reply_bytes(cached)
-        self._by_owner.remove(owner, serial)
-        if connection := cached.connection:
-            self._by_connection.remove(connection, serial)
 
 
 def connection_key(sender: bytes) -> int:

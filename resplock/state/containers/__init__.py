@@ -4,6 +4,7 @@ Pure.
 
     slotmap.py    a dict partitioned by hash slot, with copy-on-write views
     multimap.py   compact multimaps, such as locks by owner
+    rows.py       queues and a hash index in arrays, for the reply cache
     timers.py     a timer wheel for expiries and timeouts
     interning.py  interning of integers and owners, to save memory
     run_sort.py   a merge sort in short steps

@@ -28,7 +28,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from resplock import operations as ops
-from resplock.state.components.memory import OUT_OF_MEMORY, reply_bytes
+from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.state.components.records import (
     DEFAULT_TERMS,
     CachedReply,
@@ -108,8 +108,8 @@ def has_room_for_reply(store: Store, name: LockName, owner: bytes, request: byte
 
     The reply may exceed the memory limit, but not use the release reserve.
     """
-    size = reply_bytes(CachedReply(owner, request, 0, 0, name, CANCELLED))
-    return store.memory.has_room_to_continue(size)
+    size = store.reply_cache.growth_bytes([CachedReply(owner, request, 0, 0, name, CANCELLED)])
+    return not size or store.memory.has_room_to_continue(size)
 
 
 def _undo_grant(

@@ -12,7 +12,7 @@ from __future__ import annotations
 from array import array
 from collections.abc import Callable, Iterable, Iterator
 from heapq import merge
-from itertools import chain
+from itertools import repeat
 from typing import Any, TypeVar
 
 import msgspec
@@ -31,6 +31,7 @@ from resplock.state.components.records import (
     SnapshotHeader,
     with_other_connections,
 )
+from resplock.state.components.reply_cache import FrozenReplies
 from resplock.state.containers.interning import Interner
 from resplock.state.containers.slotmap import FrozenView
 from resplock.state.legacy import old_snapshots
@@ -118,8 +119,8 @@ class TableSnapshot:
             yield _encoder.encode(UsersChunk([], frozen.users_changed_at))
             yield from _chunks(UsersChunk, frozen.users)
         yield from _chunks(LocksChunk, old_snapshots.locks(legacy, _records(frozen.locks)))
-        replies: Iterable[object] = chain.from_iterable(iter(frozen.cached_replies.next_slot, None))
-        yield from _chunks(CachedRepliesChunk, old_snapshots.cached_replies(legacy, replies))
+        replies = old_snapshots.cached_replies(legacy, _reply_records(frozen.cached_replies))
+        yield from _chunks(CachedRepliesChunk, replies)
         collections = _collection_records(frozen.collections)
         yield from _chunks(CollectionsChunk, old_snapshots.collections(legacy, collections))
         for kind, records in frozen.lists.items():
@@ -278,6 +279,13 @@ def _records(view: FrozenView[Record]) -> Iterator[tuple[LockName, Record]]:
     """Yield the records of the view, slot by slot."""
     while (slot := view.next_slot()) is not None:
         yield from slot
+
+
+def _reply_records(view: FrozenView[CachedReply] | FrozenReplies) -> Iterable[object]:
+    """Return the items of `CachedRepliesChunk`. Packed replies are already in the snapshot's encoding."""
+    if isinstance(view, FrozenReplies):
+        return zip(repeat(b""), map(msgspec.Raw, view.packed), strict=False)
+    return _records(view)
 
 
 def _collection_records(view: FrozenView[Collection]) -> Iterator[CollectionRecord]:

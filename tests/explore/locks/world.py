@@ -66,7 +66,7 @@ def _records(table: LockTable) -> _Records:
     return _Records(
         dict(iter(table.locks)),
         dict(table.queues.entries),
-        list(table.reply_cache.queue.values()),
+        table.reply_cache.oldest_first(),
         attached,
     )
 

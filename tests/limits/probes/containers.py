@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from typing import Any
 from unittest.mock import Mock, patch
 
+from resplock import levels
+from resplock import operations as ops
 from resplock.resp import validation
 from resplock.resp.repeated_command import RepeatedCommand, cache_template
-from resplock.state.components import reply_cache, sorted_slots
+from resplock.state.components import sorted_slots
 from resplock.state.components.collections import ELEMENT_BYTES
-from resplock.state.components.reply_cache import FrozenReplies
+from resplock.state.components.reply_cache import ReplyCache
 from resplock.state.containers.interning import Interner
 from resplock.state.containers.run_sort import IncrementalSort
+from resplock.state.legacy_rules import LegacyRules
+from resplock.state.table import LockTable
+from resplock.types import lock_name
 from tests.limits.probes.harness import (
     each,
     last_reply,
@@ -81,24 +85,30 @@ def names_stay_cached(n: int) -> bool:
     return collection.names() is cached
 
 
+def _cache_of_one_owner(replies: int) -> ReplyCache:
+    cache = LockTable().reply_cache
+    cache.set_rules(LegacyRules(levels.NEWEST))
+    cache.start_entry(LegacyRules(levels.NEWEST))
+    for index in range(replies):
+        cache.add(
+            b"me", b"%d" % index, [lock_name(0, b"k")], ops.Done(), index=index, timestamp_ms=1
+        )
+    return cache
+
+
 @probe("state.components.reply_cache._READ_LENGTH")
 def replies_in_one_step(n: int) -> bool:
-    steps = list(iter(FrozenReplies(OrderedDict(enumerate(range(n)))).next_slot, None))
-    assert [reply for step in steps for _, reply in step] == list(range(n))
+    steps = list(iter(_cache_of_one_owner(n).freeze().next_slot, None))
+    assert [reply.index for step in steps for _, reply in step] == list(range(n))
     return len(steps) == 1
 
 
-@probe("state.components.reply_cache._FRONT_LENGTH")
-def oldest_replies_are_cached(n: int) -> bool:
-    replies = reply_cache._RepliesByUser()
-    for serial in range(n):
-        replies.add(b"user", serial)
-    assert replies.oldest(b"user") == 0
-    fits = len(replies._fronts[b"user"]) == n
-    for serial in range(n):
-        assert replies.oldest(b"user") == serial
-        replies.remove(b"user", serial)
-    return fits
+@probe("state.components.reply_rows._UNQUEUED_REPLIES_MAX")
+def owner_has_no_queue(n: int) -> bool:
+    cache = _cache_of_one_owner(n)
+    assert [cache.get(b"me", b"%d" % index).index for index in range(n)] == list(range(n))
+    assert [reply.index for reply in cache.of_owner(b"me")] == list(range(n))
+    return not cache._by_owner.queues
 
 
 probe("state.containers.run_sort.RUN_LENGTH")(

@@ -177,6 +177,21 @@ def keeps_cached_replies(n: int) -> bool:
     return memory.reply_lead_ms == 0
 
 
+@probe("REPLY_BUDGET_BYTES_MAX")
+def replies_are_not_data(n: int) -> bool:
+    memory = new_table().memory
+    memory.add_reply_bytes(n)
+    return memory.used_bytes == 0
+
+
+@probe("REPLY_BUDGET_PERCENT")
+def replies_are_not_data_on_small_node(n: int) -> bool:
+    memory = new_table().memory
+    memory.set_limits((ops.NodeMemoryLimit("n1", 100_000),))
+    memory.add_reply_bytes(n * 1_000)
+    return memory.used_bytes == 0
+
+
 @probe("state.components.memory._TRACKED_KEY_BYTES_MIN", 100)
 def watched_key_bytes(n: int) -> bool:
     table = new_table()

@@ -672,7 +672,7 @@ class SafetyChecker:
             *(table.feature_level, table.clock_ms, table.unix_offset_ms),
             *(table.script_clock, table.last_version, table.totals.to_record()),
         )
-        answers = list(table.reply_cache.queue.values())
+        answers = table.reply_cache.oldest_first()
         places = [*table.queues.entries.values(), *table.disconnected]
         means = list(table.hold_times.by_lock.items())
         scripts = (table.scripts.sources(), table.scripts.accounts())

@@ -70,7 +70,7 @@ def snapshot_makes_grants_irrevocable(patch: Patch) -> None:
     """I10: a restored replica keeps a hold that the others undo."""
 
     def forget(table: Any) -> None:
-        for cached in list(table.reply_cache.queue.values()):
+        for cached in table.reply_cache.oldest_first():
             table.reply_cache.update(replace(cached, is_revocable=False))
 
     mutate_restored(patch, forget)

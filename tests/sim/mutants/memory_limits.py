@@ -17,7 +17,7 @@ from resplock.state.components.queues import WaitQueues
 from resplock.state.components.records import QueueEntry
 from resplock.state.table import LockTable
 from tests.sim.environment.world import MS, S
-from tests.sim.mutants.mutation import QUEUES, Patch, mutant_with, mutate_restored
+from tests.sim.mutants.mutation import QUEUES, Patch, edit_source, mutant_with, mutate_restored
 
 MEMORY = QUEUES | {
     "clients": 6,
@@ -150,3 +150,15 @@ def memory_limits_ignore_older_releases(patch: Patch) -> None:
 def cached_replies_keep_cluster_full(patch: Patch) -> None:
     """I45: a cluster without data rejects writes until its cached replies expire."""
     patch.setattr(MemoryMeter, "reply_lead_ms", 0)
+
+
+@mutant_with(**MEMORY)
+def finished_requests_count_as_data(patch: Patch) -> None:
+    """I56: released locks fill the cluster, because their cached replies have no budget."""
+    edit_source(patch, MemoryMeter._update_reply_budget, "min(share_bytes, ", "min(0, ")
+
+
+@mutant_with(**MEMORY)
+def reply_budget_ignores_memory_limit(patch: Patch) -> None:
+    """I56: a small node caches as much as a large one, and runs out of memory."""
+    edit_source(patch, MemoryMeter._update_reply_budget, "min(share_bytes, ", "min(1 << 40, ")

@@ -1,4 +1,4 @@
-"""The memory limit: a client that fills and drains the cluster, changing limits, and the rules I40 to I45.
+"""The memory limit: a client that fills and drains the cluster, changing limits, and I40 to I45 and I56.
 
 The observer reports whole entries, but the rules concern single commands. So the checker replays each entry
 on a state machine of its own, one command at a time.
@@ -38,8 +38,14 @@ if TYPE_CHECKING:
 
 _RESERVE_BYTES = 40_000
 _REPLY_TTL_MS_MIN = 15_000
-LIMITS = {"MEMORY_RESERVE_BYTES_MIN": _RESERVE_BYTES, "REPLY_CACHE_TTL_MS_MIN": _REPLY_TTL_MS_MIN}
-"""The reserve and the shortest retention of cached replies, scaled down to fit a run."""
+_REPLY_BUDGET_BYTES_MAX, _REPLY_BUDGET_PERCENT = 12_000, 5
+LIMITS = {
+    "MEMORY_RESERVE_BYTES_MIN": _RESERVE_BYTES,
+    "REPLY_CACHE_TTL_MS_MIN": _REPLY_TTL_MS_MIN,
+    "REPLY_BUDGET_BYTES_MAX": _REPLY_BUDGET_BYTES_MAX,
+    "REPLY_BUDGET_PERCENT": _REPLY_BUDGET_PERCENT,
+}
+"""The reserve, and the shortest retention and the budget of cached replies, scaled down to fit a run."""
 _PHASE = 1_500 * MS
 """The client fills for two phases, then drains for one."""
 _RECOVERY = _REPLY_TTL_MS_MIN * MS + 10 * S
@@ -193,12 +199,29 @@ class MemoryLimitScenario:
             is_new = _is_new_data(shadow, operation)
             shadow._apply_operation(operation, index)
             if isinstance(operation, ops.SetMemoryLimits):
-                self._follow_limits(process, operation)
+                self._follow_limits(process, operation, before_bytes)
             elif self._limit_bytes and shadow.memory.used_bytes > before_bytes:
                 self._check_growth(operation, before_bytes, is_new)
         shadow.sender = b""
+        if entry.operations and shadow.feature_level >= levels.RELEASE_0_8:
+            self._check_reply_budget(entry)
         last = entry.first + max(len(entry.operations), 1) - 1
         self._meters[last] = shadow.memory.used_bytes, self._limit_bytes
+
+    def _check_reply_budget(self, entry: AppliedEntry) -> None:
+        """I56: check that the cached replies count as data exactly as far as they exceed their budget."""
+        shadow = self._shadow
+        budget_bytes = _REPLY_BUDGET_BYTES_MAX
+        if self._limit_bytes:
+            budget_bytes = min(budget_bytes, self._limit_bytes * _REPLY_BUDGET_PERCENT // 100)
+        excess_bytes = sum(map(reply_bytes, shadow.reply_cache.oldest_first())) - budget_bytes
+        self._coverage["reply budget exceeded"] += excess_bytes > 0
+        other_bytes = shadow.recount_memory() - shadow.reply_cache.recount_memory()
+        if (counted := shadow.memory.used_bytes - other_bytes) != max(excess_bytes, 0):
+            raise Violation(
+                f"I56: after entry {entry.first}, {counted} bytes of cached replies count as data, "
+                f"but they exceed their budget by {excess_bytes}"
+            )
 
     def _expire_overdue(self, operation: ops.Operation, index: int) -> tuple[LockName, ...]:
         """Process the overdue expiries that precede a command. If there were any, return its keys."""
@@ -256,7 +279,9 @@ class MemoryLimitScenario:
                 f"with a limit of {self._limit_bytes}"
             )
 
-    def _follow_limits(self, process: Process, operation: ops.SetMemoryLimits) -> None:
+    def _follow_limits(
+        self, process: Process, operation: ops.SetMemoryLimits, before_bytes: int
+    ) -> None:
         """Compute the enforced limit and the ceiling, independently of the state machine."""
         if self._shadow.feature_level < levels.RELEASE_0_5:
             raise Violation(f"I44: {operation} is logged at level {self._shadow.feature_level}")
@@ -270,7 +295,7 @@ class MemoryLimitScenario:
         self._exempt = {
             id
             for id, each in logged.items()
-            if each.is_default and each.limit_bytes <= used_bytes and id not in counted
+            if each.is_default and each.limit_bytes <= before_bytes and id not in counted
         }
         sizes = [each.limit_bytes for id, each in logged.items() if id not in self._exempt]
         self._coverage["default limit exceeded"] += bool(self._exempt)
@@ -308,7 +333,7 @@ class MemoryLimitScenario:
         end = self._world.now + _RECOVERY
         while ops.Done() not in self._probe_results:
             if self._world.now > end:
-                cached_bytes = sum(map(reply_bytes, self._shadow.reply_cache.queue.values()))
+                cached_bytes = self._shadow.reply_cache.recount_memory()
                 if self._shadow.memory.used_bytes - cached_bytes >= self._limit_bytes > 0:
                     return  # the other workloads have left that much data
                 raise Violation(
@@ -408,7 +433,7 @@ def _data_of(table: LockTable) -> object:
         sorted((list(each.elements), list(each.items)) for each in collections if each),
         (
             dict(table.queues.entries),
-            list(table.reply_cache.queue.values()),
+            table.reply_cache.oldest_first(),
             dict(table.blocked_pops.waits),
         ),
         (

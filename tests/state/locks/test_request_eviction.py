@@ -40,7 +40,7 @@ def request(owner: bytes, number: int) -> ops.Acquire:
 
 
 def requests_of(table: LockTable) -> list[tuple[bytes, bytes]]:
-    return [(each.owner, each.request) for each in table.reply_cache.queue.values()]
+    return [(each.owner, each.request) for each in table.reply_cache.oldest_first()]
 
 
 def test_resent_pipeline_longer_than_owner_limit_counts_once(state):

@@ -123,7 +123,7 @@ LARGE_COMMANDS = {
     "EXEC with REQUEST": ops.Exec(
         (
             ops.Acquire(LOCK, b"me"),
-            *(ops.Acquire(LOCK, b"%d" % number, request=b"r") for number in range(1_000)),
+            *(ops.Acquire(LOCK, b"%d" % number, request=b"r") for number in range(5_000)),
         )
     ),
     "EVAL": script(
@@ -181,7 +181,7 @@ def test_cached_replies_expire_early_near_the_limit() -> None:
     limit_to(replica, 100_000)
 
     def cycle(number: int) -> Any:
-        owner = b"%d" % number
+        owner = b"%2000d" % number
         return replica.apply(ops.Acquire(LOCK, owner, request=b"r"), ops.Release(LOCK, owner))[0]
 
     assert OUT_OF_MEMORY in [cycle(number) for number in range(200)]
