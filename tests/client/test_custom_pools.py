@@ -101,6 +101,7 @@ async def test_get_connection_override_may_update_settings(
         server.call("ACL", "SETUSER", user, "on", ">secret", "~*", "+@all")
         assert (await acquire_after_wait(program, server, pool, name))["user"] == user
         await maybe_await(pool.disconnect())
+        pool.reset()
 
 
 @pytest.mark.parametrize("kind", ["ConnectionPool", "BlockingConnectionPool"])

@@ -146,7 +146,7 @@ async def test_connection_is_named_once(program: Program, server: ServerProcess,
     assert [sent.count(each) for each in (b"GETNAME", b"SETNAME", b"LOCK.ACQUIRE")] == [0, 1, 5]
 
 
-@pytest.mark.parametrize("rejected", [b"GETNAME", b"SETNAME"], ids=["get", "set"])
+@pytest.mark.parametrize("rejected", [b"\nINFO", b"SETNAME"], ids=["get", "set"])
 async def test_error_reply_to_naming_does_not_fail_lock(
     program: Program, server: ServerProcess, name: str, rejected: bytes
 ) -> None:
@@ -156,7 +156,7 @@ async def test_error_reply_to_naming_does_not_fail_lock(
         client = program.client(port)
         await maybe_await(client.ping())
         async with program.lock(client, name):
-            assert holder_name(server, name) == (DEFAULT if rejected == b"GETNAME" else None)
+            assert holder_name(server, name) == (None if rejected == b"SETNAME" else DEFAULT)
 
 
 async def test_timeout_while_naming_is_retried_without_sending_command(
@@ -164,16 +164,16 @@ async def test_timeout_while_naming_is_retried_without_sending_command(
 ) -> None:
     requests: list[bytes] = []
 
-    def drop_first_getname(request: bytes) -> bytes | None:
+    def drop_first_info(request: bytes) -> bytes | None:
         requests.append(request)
-        return b"" if b"GETNAME" in request and requests.count(request) == 1 else None
+        return b"" if b"\nINFO" in request and requests.count(request) == 1 else None
 
-    with proxy(server.port, drop_first_getname) as port:
+    with proxy(server.port, drop_first_info) as port:
         client = program.client(port)
         await maybe_await(client.ping())
         async with program.lock(client, name):
             assert holder_name(server, name) == DEFAULT
-    assert b"".join(requests).count(b"GETNAME") == 1
+    assert b"".join(requests).count(b"\nINFO") == 1
     assert b"".join(requests).count(b"LOCK.ACQUIRE") == 1
 
 

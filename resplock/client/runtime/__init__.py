@@ -10,6 +10,7 @@ loss notifications. redis-py opens each connection, and a driver then reads and 
 Shared by both runtimes, without I/O:
 
     session.py         sending a command or a wait, with timeouts and late replies
+    borrowing.py       using the pool's connections instead, if the application has changed them
     pushes.py          receiving push messages
     connections.py     which connections to open, use and close
     nodes.py           which node to connect to

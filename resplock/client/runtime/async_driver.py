@@ -16,7 +16,7 @@ from redis.exceptions import ResponseError
 
 from resplock.client.process import PerProcess, process_key, raise_if_forked
 from resplock.client.protocol.effects import clock
-from resplock.client.runtime.driver import Dial, has_custom_io
+from resplock.client.runtime.driver import Work, has_custom_io
 from resplock.client.runtime.pipeline import Pipeline, Request
 from resplock.client.runtime.session import Session
 
@@ -59,6 +59,8 @@ class AsyncSignal:
 class AsyncDriver:
     """Implements `driver.Driver`."""
 
+    may_use_pools = True
+
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop = loop
         self.process = process_key()
@@ -79,6 +81,9 @@ class AsyncDriver:
 
     def call_later(self, delay_s: float, action: Callable[[], None]) -> object:
         return self.loop.call_later(delay_s, action)
+
+    def start_borrowing(self, work: Work, socket: Any) -> Callable[[], None]:
+        return partial(self.cancel, self.start_task(work()))
 
     def getaddrinfo(self, host: str, port: int, family: int) -> Any:
         return self.loop.getaddrinfo(host, port, family=family, type=socket.SOCK_STREAM)
@@ -136,7 +141,7 @@ class AsyncTransport(asyncio.BufferedProtocol):
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = math.inf
 
-    def start(self, dial: Dial) -> None:
+    def start(self, dial: Work) -> None:
         self._task = self._driver.start_task(self._connect(dial))
         self._task.add_done_callback(self._on_task_done)
 
@@ -177,7 +182,7 @@ class AsyncTransport(asyncio.BufferedProtocol):
                 writer.transport.abort()
             self._pipeline.connection._close()
 
-    async def _connect(self, dial: Dial) -> None:
+    async def _connect(self, dial: Work) -> None:
         await self._driver.close_at_shutdown()
         await dial()
         pipeline, connection = self._pipeline, self._pipeline.connection

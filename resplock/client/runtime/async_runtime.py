@@ -104,10 +104,8 @@ class AsyncRuntime(RuntimeBase):
             effect = next(steps) if error is None else steps.throw(error)
             while True:
                 try:
-                    if isinstance(effect, Send):
-                        outcome = await self.session().send(effect)
-                    elif isinstance(effect, SharedWait):
-                        outcome = await self.session().wait(effect)
+                    if isinstance(effect, (Send, SharedWait)):
+                        outcome = await self.perform_io(effect)
                     else:
                         outcome = await self._perform(effect)
                 except asyncio.CancelledError as cancelled:

@@ -12,7 +12,7 @@ import inspect
 import os
 import sys
 import weakref
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from functools import partial
 from typing import Any, ClassVar, TypeVar
 
@@ -20,9 +20,10 @@ import redis
 import redis.asyncio
 
 from resplock.client.process import process_key
-from resplock.client.protocol.effects import Args, clock
+from resplock.client.protocol.effects import Args, Send, SharedWait, clock
 from resplock.client.protocol.named_owners import NamedOwners
-from resplock.client.runtime.driver import Driver
+from resplock.client.runtime.borrowing import room_in
+from resplock.client.runtime.driver import Driver, overrides
 from resplock.client.runtime.nodes import Endpoint, pool_of
 from resplock.client.runtime.pushes import PushConnection
 from resplock.client.runtime.session import Session
@@ -39,6 +40,10 @@ class PoolState(Endpoint):
 
     def __init__(self, pool: Any) -> None:
         super().__init__(pool)
+        if hasattr(pool, "make_connection"):
+            self.make_pooled = _weak_method(pool, "make_connection")
+            self.make_connection = self.make_pooled if overrides(pool, "make_connection") else None
+        self.overrides_get_connection = not self.is_cluster and overrides(pool, "get_connection")
         self.process = process_key()
         self.sessions: dict[tuple[Any, ...], Session] = {}
         """The sessions that use the pool, by driver and list of pools."""
@@ -54,7 +59,7 @@ class PoolState(Endpoint):
 
     def reconnect(self) -> None:
         """Make later calls use new connections, with the pool's current settings and name."""
-        self.client_name = None
+        self.client_name, self.is_compared = "", self.is_cluster
         for session in self.own_sessions():
             for pipeline in session.connections.pipelines.copy():
                 pipeline.retire()
@@ -93,6 +98,13 @@ class RuntimeBase:
             session = states[0].sessions.get((driver, *states)) or self.new_session(driver, states)
             self._session = session
         return session
+
+    def perform_io(self, effect: Send | SharedWait) -> Coroutine[Any, Any, Any]:
+        """Return the coroutine that executes an effect."""
+        session = self.session()
+        if self._clients:  # unlike background work, a call of the application reopens its client
+            session.connections.is_closed = False
+        return session.send(effect) if isinstance(effect, Send) else session.wait(effect)
 
     def new_session(self, driver: Driver, states: list[PoolState]) -> Session:
         """Create a session, and clean up those that the application has left behind."""
@@ -133,6 +145,8 @@ class RuntimeBase:
             )
             if hasattr(pool, "reset"):
                 pool.reset = partial(_on_reset, state, _weak_method(pool, "reset"))
+            if hasattr(pool, "make_connection"):
+                pool.make_connection = partial(_on_growth, state, new.make_pooled)
         return state
 
     def for_background(self: RuntimeT) -> RuntimeT:
@@ -166,25 +180,34 @@ class RuntimeBase:
 def _add_client(state: PoolState, client: Any) -> None:
     state.clients[id(client)] = client
     previous, vars(client)[_LAST_POOL_STATE] = vars(client).get(_LAST_POOL_STATE), state
-    if (
-        previous is not None
-    ):  # the new pool may lead to another cluster, so it inherits no addresses
+    # The new pool may lead to another cluster, so it inherits no addresses.
+    if previous is not None:
         state.predecessors = previous.own_sessions() or previous.predecessors
         previous.predecessors = []
         if previous.members is not None:
             state.enable_discovery()
-    if not state.is_cluster and (
-        parse := getattr(client, "response_callbacks", {}).get("CLIENT SETNAME")
-    ):
-        if getattr(parse, "func", None) is _on_rename:
-            parse = parse.args[1]
-        client.set_response_callback("CLIENT SETNAME", partial(_on_rename, state, parse))
+    if not state.is_cluster and hasattr(client, "response_callbacks"):
+        for command in ("CLIENT SETNAME", "SELECT", "AUTH", "HELLO"):
+            parse = client.response_callbacks.get(command)
+            if isinstance(parse, partial) and parse.func is _on_change:
+                parse = parse.args[2]
+            client.set_response_callback(command, partial(_on_change, state, command, parse))
 
 
-def _on_rename(state: PoolState, parse: Callable[..., Any], reply: Any, **options: Any) -> Any:
-    """Reconnect after the application's `client_setname`, so that later holders have the new name."""
-    state.reconnect()
-    return parse(reply, **options)
+def _on_change(state: PoolState, command: str, parse: Any, reply: Any, **options: Any) -> Any:
+    """Notice a command with which the application may have changed a pooled connection."""
+    state.is_compared = False
+    if command == "CLIENT SETNAME":  # later holders must have the new name
+        state.reconnect()
+    return reply if parse is None else parse(reply, **options)
+
+
+def _on_growth(state: PoolState, make_connection: Callable[[], Any]) -> Any:
+    """Give up the command connection when the pool creates its last one, to stay within its limit."""
+    if room_in(state.pool()) <= 1:
+        for session in state.own_sessions():
+            session.connections.commands.close_when_unused()
+    return make_connection()
 
 
 def _weak_method(pool: Any, name: str) -> Callable[..., Any]:

@@ -70,6 +70,14 @@ class Channel:
         for each in self.pipelines[:]:
             each.close(reason)
 
+    def close_when_unused(self) -> None:
+        """Close each connection as soon as no call uses it. Safe in a finalizer."""
+        for each in () if self.callers else self.pipelines[:]:
+            each.closes_when_unused = True
+            each.transport.close_if_due()
+            for signal in each.inboxes.copy():
+                signal.set()
+
 
 class Connections:
     """The connections of one session. Thread-safe."""
@@ -80,6 +88,8 @@ class Connections:
         self.waits = Channel(PATIENCE_S, has_pushes=True)
         self.pipelines: dict[Pipeline, Channel] = {}
         """All connections that have not ended."""
+        self.is_closed = False
+        """Whether the application has closed the pool since its last call. Background work may reconnect."""
         self._driver = driver
         self._is_check_scheduled = False
         self._mutex = threading.RLock()  # a signal handler may use a lock
@@ -189,7 +199,9 @@ class Connections:
             self.waits.dial_at = clock() + PATIENCE_S
         for each in spare:
             each.close("to make room for another one")
-        if channel is self.commands or command.waits:
+        # A pooled connection that the application has changed would lose that change.
+        is_replaceable = node.endpoint.is_compared and not node.endpoint.differences
+        if is_replaceable and (channel is self.commands or command.waits):
             pool: Any = node.endpoint.pool()
             with suppress(Exception):  # not every kind of pool can close only its idle connections
                 await resolved(pool.disconnect(inuse_connections=False))
@@ -203,12 +215,9 @@ class Connections:
 
     def close_when_unused(self) -> None:
         """Close each connection as soon as no call uses it. Safe in a finalizer."""
-        for pipeline, channel in self.pipelines.copy().items():
-            if not channel.callers:
-                pipeline.closes_when_unused = True
-                pipeline.transport.close_if_due()
-                for signal in pipeline.inboxes.copy():
-                    signal.set()
+        self.is_closed = True
+        for channel in dict.fromkeys(self.pipelines.copy().values()):
+            channel.close_when_unused()
 
     def _schedule_check(self) -> None:
         reference = weakref.ref(self)  # the timer must not keep a discarded pool alive
@@ -232,7 +241,8 @@ class Connections:
                     self.waits.close("because the client's connection pool was replaced")
         for pipeline, channel in self.pipelines.copy().items():
             is_kept = pipeline is self.commands.current() and not self.is_orphaned
-            is_idle = clock() - pipeline.used_at >= (COMMANDS_IDLE_S if is_kept else IDLE_S)
+            idle_s = CHECK_INTERVAL_S if self.is_closed else COMMANDS_IDLE_S if is_kept else IDLE_S
+            is_idle = clock() - pipeline.used_at >= idle_s
             if is_idle and pipeline.is_unused and not (channel.callers or pipeline.is_reply_due):
                 pipeline.close("because it was idle")
 

@@ -6,10 +6,11 @@ all apply. This runs in the background, so that neither a hung node nor a callba
 
 from __future__ import annotations
 
-import asyncio
 import ipaddress
 import weakref
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import redis.asyncio
@@ -17,17 +18,15 @@ from redis import exceptions
 from redis.backoff import NoBackoff
 from redis.exceptions import ConnectionError, ResponseError
 
-from resplock.client.process import process_key
-from resplock.client.protocol.effects import Arg, clock
+from resplock.client.protocol.effects import Arg, Args, clock
 from resplock.client.protocol.retries import is_node_error
 from resplock.client.runtime import naming, tls
 from resplock.client.runtime.driver import Driver, overrides, resolved
-from resplock.client.runtime.nodes import Endpoint, Node
+from resplock.client.runtime.nodes import Node, name_of
 from resplock.client.runtime.pipeline import Pipeline
 
 TIMEOUT_S = 10.0
 """The limit for each step of the handshake, if the client has no socket timeout."""
-_POOLED_TIMEOUT_S = 0.5
 
 
 async def dial(driver: Driver, pipeline: Pipeline, *, for_waits: bool) -> None:
@@ -54,18 +53,14 @@ async def _connect(driver: Driver, pipeline: Pipeline) -> None:
     _configure(connection, has_pushes=pipeline.has_pushes)
     ips = []
     if not hasattr(connection, "connect_to"):  # with Sentinel, the address is not known yet
-        node.name = _name_of(connection)
+        node.name = name_of(connection)
         ips = node.endpoint.sort_ips(node, await _look_up(driver, connection))
     tls.reuse(connection, node.endpoint)
     if len(ips) > 1:
         _connect_to_each(connection, node, ips)
     await resolved(connection.connect())
-    node.name = _name_of(connection)
+    node.name = name_of(connection)
     tls.remember(connection, node.endpoint)
-
-
-def _name_of(connection: Any) -> str:
-    return getattr(connection, "path", None) or f"{connection.host}:{connection.port}"
 
 
 def _with_likely_cause(error: Exception, pipeline: Pipeline) -> Exception:
@@ -85,37 +80,24 @@ async def _new_connection(node: Node) -> Any:
     """Return a redis-py connection for a node, not yet connected."""
     pool: Any = node.endpoint.pool()
     if node.endpoint.is_cluster:
-        return _make_outside(await _pool_in_cluster(pool, node))
+        pool = await _pool_in_cluster(pool, node)
+        is_custom = hasattr(pool, "make_connection") and overrides(pool, "make_connection")
+        return _make_outside(pool, pool.make_connection if is_custom else None)
     if node.address is not None and hasattr(kind := pool.connection_class, "connect_to"):
         # A Sentinel connection would look up the leader.
         kind = next(base for base in kind.__mro__ if not hasattr(base, "connect_to"))
         settings = dict(pool.connection_kwargs, host=node.address[0], port=node.address[1])
         del settings["connection_pool"]
         return kind(**settings)
-    if node.address is None and overrides(pool, "get_connection"):
-        await _refresh_settings(pool, node.endpoint)
-    connection = _make_outside(pool)
+    connection = _make_outside(pool, node.endpoint.make_connection)
     if node.address is not None:
         connection.host, connection.port = node.address
     return connection
 
 
-async def _refresh_settings(pool: Any, endpoint: Endpoint) -> None:
-    """Run the application's `get_connection`, which may update the pool's settings, such as its password."""
-    if endpoint.was_refreshed and endpoint.refreshing_in == process_key():
-        return  # an earlier attempt is blocked by an exhausted pool or a hung node
-    try:
-        endpoint.refreshing_in = process_key()
-        with suppress(ConnectionError, exceptions.TimeoutError):  # the locks may still connect
-            await resolved(pool.release(await resolved(pool.get_connection())))
-        endpoint.was_refreshed = True
-    finally:
-        endpoint.refreshing_in = None
-
-
-def _make_outside(pool: Any) -> Any:
+def _make_outside(pool: Any, override: Callable[[], Any] | None) -> Any:
     """Create a connection as the pool would, but one that the pool neither counts nor closes."""
-    if not (hasattr(pool, "make_connection") and overrides(pool, "make_connection")):
+    if override is None:
         return pool.connection_class(**pool.connection_kwargs)
     # The override may choose the address, database or login. redis-py's sync pools record its result.
     if hasattr(pool, "_created_connections"):
@@ -123,10 +105,10 @@ def _make_outside(pool: Any) -> Any:
         with pool._lock:
             count, pool._created_connections = pool._created_connections, 0
             try:
-                return pool.make_connection()
+                return override()
             finally:
                 pool._created_connections = count
-    connection = pool.make_connection()
+    connection = override()
     with suppress(AttributeError, ValueError):
         pool._connections.remove(connection)
     return connection
@@ -225,11 +207,15 @@ def _connect_to_each(connection: Any, node: Node, ips: list[str]) -> None:
 # --- the handshake -------------------------------------------------------------------------------
 
 
+async def _call_or_raise(connection: Any, args: Args) -> Any:
+    await resolved(connection.send_command(*args, check_health=False))
+    return await resolved(connection.read_response())
+
+
 async def _call(connection: Any, *args: Arg) -> Any:
     """Return a command's reply, or its error reply if the command itself was rejected."""
-    await resolved(connection.send_command(*args, check_health=False))
     try:
-        return await resolved(connection.read_response())
+        return await _call_or_raise(connection, args)
     except ResponseError as error:
         if is_node_error(error):
             raise
@@ -239,9 +225,11 @@ async def _call(connection: Any, *args: Arg) -> Any:
 async def _say_hello(pipeline: Pipeline, for_waits: bool) -> None:
     """Name the connection, and enable shared waits. The reply also shows that the node is responsive."""
     connection = pipeline.connection
-    hello: tuple[Arg, ...] = ("HELLO", connection.protocol or 2)
-    if name := await _missing_name(connection, pipeline.node.endpoint):
+    hello: Args = ("HELLO", connection.protocol or 2)
+    if name := pipeline.node.endpoint.client_name:
         hello += ("SETNAME", name)
+    elif not await _has_name(connection):
+        hello += ("SETNAME", naming.default_name())
     sent_at = clock()
     reply = await _call(connection, *hello, *["ASYNCWAIT"] * for_waits)
     pipeline.heard_at = clock()
@@ -251,50 +239,10 @@ async def _say_hello(pipeline: Pipeline, for_waits: bool) -> None:
         await _call(connection, *hello)
 
 
-async def _missing_name(connection: Any, endpoint: Endpoint) -> str | bytes | None:
-    """Return the name to give to the connection, or None if it has the right one."""
-    may_ask = naming.may_ask_for_name(connection)
-    if endpoint.client_name is None:
-        endpoint.client_name = ""
-        if may_ask:
-            with suppress(
-                Exception
-            ):  # the pooled connection may be stale, or belong to another loop
-                endpoint.client_name = await _pooled_name(endpoint.pool())
-    if endpoint.client_name or connection.client_name:
-        return endpoint.client_name
-    if may_ask and (
-        connection.redis_connect_func or overrides(connection, "on_connect_check_health")
-    ):
-        if naming.parse_name(connection, await _call(connection, *naming.GETNAME)):
-            return None
-    return naming.default_name()
-
-
-async def _pooled_name(pool: Any) -> str | bytes:
-    """Return the name of the pool's next connection, if it is open. The application may have set one."""
-    # A sync blocking pool has a queue, and the others have a list. Neither is public.
-    idle = pool.pool.queue if hasattr(pool, "pool") else getattr(pool, "_available_connections", [])
-    if not any(
-        getattr(it, "_sock", None) or getattr(it, "_writer", None) for it in list(idle)[-1:]
-    ):
-        return ""
-    connection, is_reusable = await resolved(pool.get_connection()), False
-    try:
-        await resolved(connection.send_command(*naming.GETNAME, check_health=False))
-        if isinstance(pool, redis.asyncio.ConnectionPool):
-            reply = await asyncio.wait_for(connection.read_response(), _POOLED_TIMEOUT_S)
-        elif connection.can_read(timeout=_POOLED_TIMEOUT_S):
-            reply = connection.read_response()
-        else:
-            return ""
-        is_reusable = True
-    except ResponseError as error:
-        reply, is_reusable = error, True
-    finally:
-        try:
-            if not is_reusable:
-                await resolved(connection.disconnect())
-        finally:
-            await resolved(pool.release(connection))
-    return naming.parse_name(connection, reply)
+async def _has_name(connection: Any) -> bool:
+    """Return whether the pool's settings or a connect callback have named the connection."""
+    has_callback = connection.redis_connect_func or overrides(connection, "on_connect_check_health")
+    return bool(
+        connection.client_name
+        or (has_callback and await naming.ask_name(connection, partial(_call_or_raise, connection)))
+    )

@@ -15,8 +15,7 @@ if TYPE_CHECKING:
     from resplock.client.runtime.pipeline import Pipeline, Request
     from resplock.client.runtime.session import Session
 
-Dial = Callable[[], Coroutine[Any, Any, None]]
-"""Opens a pipeline's redis-py connection, or else fails the pipeline."""
+Work = Callable[[], Coroutine[Any, Any, None]]
 
 
 class Signal(Protocol):
@@ -31,8 +30,8 @@ class Signal(Protocol):
 class Transport(Protocol):
     """Moves bytes between one pipeline and its socket."""
 
-    def start(self, dial: Dial) -> None:
-        """Connect in the background."""
+    def start(self, dial: Work) -> None:
+        """Run `dial` in the background. It opens the redis-py connection, or else fails the pipeline."""
 
     def flush(self) -> None:
         """Serve the pipeline in the background."""
@@ -59,6 +58,16 @@ class Driver(Protocol):
     def transport(self, pipeline: Pipeline) -> Transport: ...
 
     def call_later(self, delay_s: float, action: Callable[[], None]) -> object: ...
+
+    @property
+    def may_use_pools(self) -> bool:
+        """Whether the caller can use the sockets of the application's pools."""
+
+    def start_borrowing(self, work: Work, socket: Any) -> Callable[[], None]:
+        """Start `work` in the caller's context, and return a function that cancels it, if possible.
+
+        `socket` is that of the pooled connection which `work` will get, or None if it must connect or wait.
+        """
 
     def getaddrinfo(self, host: str, port: int, family: int) -> Any:
         """Return the result of `socket.getaddrinfo`, or an awaitable of it."""

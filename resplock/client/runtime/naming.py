@@ -12,23 +12,20 @@ import os
 import re
 import socket
 import sys
+from collections.abc import Awaitable, Callable
 from typing import Any
 
-from redis.exceptions import NoPermissionError
+from redis.exceptions import NoPermissionError, ResponseError
 
 from resplock.client.protocol.effects import Args
 
-GETNAME: Args = ("CLIENT", "GETNAME")
-
+_GETNAME: Args = ("CLIENT", "GETNAME")
 _NAME_LENGTH_MAX = 64
 """The server records no more than this with a hold."""
 
 _wrapped_program: str | None = None
 _denied_users: set[tuple[object, ...]] = set()
 """The users who may not run CLIENT GETNAME, by node. Each further attempt would be counted in ACL LOG."""
-
-
-# --- the name ------------------------------------------------------------------------------------
 
 
 def default_name() -> str:
@@ -54,20 +51,13 @@ def _program() -> str:
     return os.path.basename(os.path.normpath(script.removesuffix("/__main__.py")))
 
 
-# --- connections ---------------------------------------------------------------------------------
-
-
-def may_ask_for_name(connection: Any) -> bool:
-    """Return whether the application may have run CLIENT SETNAME, and its user may run GETNAME."""
-    return _wrapped_program is None and _user_at_node(connection) not in _denied_users
-
-
-def parse_name(connection: Any, reply: object) -> str | bytes:
-    """Return the name in a reply or error reply to GETNAME, or "" if there is none."""
-    if isinstance(reply, NoPermissionError):
-        _denied_users.add(_user_at_node(connection))
-    return reply if isinstance(reply, (str, bytes)) else ""
-
-
-def _user_at_node(connection: Any) -> tuple[object, ...]:
-    return connection.username, getattr(connection, "host", None), getattr(connection, "port", None)
+async def ask_name(connection: Any, call: Callable[[Args], Awaitable[Any]]) -> str | bytes:
+    """Return the name that the application has given to the connection, or "" if none is known."""
+    user = tuple(getattr(connection, each, None) for each in ("username", "host", "port"))
+    try:
+        name: str | bytes | None = None if user in _denied_users else await call(_GETNAME)
+    except ResponseError as error:
+        if isinstance(error, NoPermissionError):
+            _denied_users.add(user)
+        return ""
+    return name or ""

@@ -10,7 +10,9 @@ from __future__ import annotations
 
 import itertools
 import weakref
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from enum import Enum, auto
+from operator import attrgetter
 from typing import Any
 
 from redis.exceptions import MovedError, RedisClusterException
@@ -18,6 +20,16 @@ from redis.exceptions import MovedError, RedisClusterException
 from resplock.client.protocol.discovery import Address, MemberList
 
 _failure_sequence = itertools.count(1)
+
+
+class Difference(Enum):
+    """What the application may have changed on a pooled connection. See `borrowing`."""
+
+    DATABASE = auto()
+    LOGIN = auto()
+    """The user differs, or the locks' own connection is rejected."""
+    UNKNOWN = auto()
+    """The server does not report the connection's state to its user."""
 
 
 class Endpoint:
@@ -35,12 +47,14 @@ class Endpoint:
         self.members: MemberList | None = None
         """The discovered members of the cluster, or None if discovery is off."""
         self.is_slot_map_stale = False
-        self.client_name: str | bytes | None = None
-        """The name that the application has set with CLIENT SETNAME: empty if none, and None if unknown."""
-        self.was_refreshed = False
-        """Whether the application's override of `get_connection` has had a chance to configure the pool."""
-        self.refreshing_in: int | None = None
-        """The process in which that override is running for a new connection."""
+        self.client_name: str | bytes = ""
+        """The name that the application has set with CLIENT SETNAME, if any."""
+        self.is_compared = self.is_cluster
+        """Whether a pooled connection was compared with the locks' own since the application changed one."""
+        self.differences: set[Difference] = set()
+        self.overrides_get_connection = False
+        self.make_connection: Callable[[], Any] | None = None
+        """The application's override of that method of the pool, if any."""
         self._ip_failures: dict[Address | None, dict[str, int]] = {}
         self._untried: list[Address] = []
         self._member_turns = itertools.count()
@@ -110,7 +124,7 @@ class Node:
 
     def __init__(self, endpoints: Sequence[Endpoint]) -> None:
         """Choose the next node to try."""
-        self.endpoint = min(endpoints, key=lambda each: each.last_failure)
+        self.endpoint = next_endpoint(endpoints)
         self.address = self.endpoint.address
         self.ip: str | None = None
         """The IP address in use, if the host name has several."""
@@ -119,6 +133,16 @@ class Node:
 
     def is_same(self, other: Node) -> bool:
         return (self.endpoint, self.name, self.ip) == (other.endpoint, other.name, other.ip)
+
+
+def next_endpoint(endpoints: Sequence[Endpoint]) -> Endpoint:
+    """Return the endpoint that failed least recently."""
+    return min(endpoints, key=attrgetter("last_failure"))
+
+
+def name_of(connection: Any) -> str:
+    """Return the address of a redis-py connection, for messages."""
+    return getattr(connection, "path", None) or f"{connection.host}:{connection.port}"
 
 
 def pool_of(client: Any) -> Any:

@@ -14,12 +14,18 @@ from contextlib import suppress
 from itertools import islice
 from typing import Any, TypeVar
 
-from redis.exceptions import AuthenticationError, ConnectionError, ResponseError, TimeoutError
+from redis.exceptions import (
+    AuthenticationError,
+    ConnectionError,
+    ResponseError,
+    TimeoutError,
+)
 
+from resplock import limits
 from resplock.client.process import process_key
 from resplock.client.protocol.acquisition import OVERRUN_S
 from resplock.client.protocol.commands import Name
-from resplock.client.protocol.effects import Attempts, Priority, Send, SharedWait, clock
+from resplock.client.protocol.effects import Args, Attempts, Priority, Send, SharedWait, clock
 from resplock.client.protocol.loss_listener import LossListener
 from resplock.client.protocol.retries import (
     Skipped,
@@ -28,10 +34,12 @@ from resplock.client.protocol.retries import (
     is_about_one_request,
     is_node_error,
     reply_timeout_error,
+    unwrap,
 )
+from resplock.client.runtime import borrowing
 from resplock.client.runtime.connections import Channel, Connections, copy_of
 from resplock.client.runtime.driver import Driver, Signal
-from resplock.client.runtime.nodes import Endpoint
+from resplock.client.runtime.nodes import Difference, Endpoint, Node, next_endpoint
 from resplock.client.runtime.pipeline import Pipeline, Request
 from resplock.client.runtime.resp import decode_strings
 
@@ -46,6 +54,8 @@ WAKES_PER_S_MAX = 10
 _SHORT_WAIT_S = 10.0
 """With less time left, a waiter cannot rely on heartbeats to detect a hung node."""
 _SLICE_DIALS_MAX = 4
+_BORROWERS_MAX = 16
+_ONLY_POOLED_WAITS = (Difference.DATABASE, Difference.LOGIN)
 _SLICE_SILENCE_MAX_S = 120.0
 CONNECTIONS_PER_SEND = 3
 
@@ -57,6 +67,7 @@ class Call:
     """The connections of a wait on a server without ASYNCWAIT."""
     pipeline: Pipeline
     """The connection of the latest copy."""
+    was_borrowed = False
 
     def __init__(self, signal: Signal) -> None:
         self.signal = signal
@@ -76,6 +87,34 @@ class Call:
         return False
 
 
+class Turns:
+    """A fair semaphore without a mutex. `leave` works in every state, so an interrupt leaks nothing."""
+
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
+        self._queue: dict[Signal, None] = {}
+
+    @property
+    def is_taken(self) -> bool:
+        return bool(self._queue)
+
+    async def enter(self, call: Call, *deadlines: float) -> None:
+        """Wait for the call's turn, or for a reply to it. Raises Unsent at the earliest deadline."""
+        self._queue[call.signal] = None
+        while not (call.signal in self._admitted() or call.has_reply()):
+            if (left_s := min(deadlines) - clock()) <= 0:
+                raise Unsent(TimeoutError("timed out behind other calls that need a connection"))
+            await call.signal.wait(min(left_s, _SLICE_SILENCE_MAX_S))
+
+    def leave(self, call: Call) -> None:
+        self._queue.pop(call.signal, None)
+        for signal in self._admitted():
+            signal.set()
+
+    def _admitted(self) -> list[Signal]:
+        return list(islice(self._queue.copy(), self._limit))
+
+
 class Session:
     """What the locks of one pool, or list of pools, share in one process and event loop. Thread-safe."""
 
@@ -84,7 +123,8 @@ class Session:
         self.connections = Connections(driver, endpoints)
         self.instances: dict[Any, Any] = {}
         self._waiter_counts: Counter[Name] = Counter()
-        self._slice_queue: dict[Signal, None] = {}
+        self._slice_dials, self._comparisons = Turns(_SLICE_DIALS_MAX), Turns(1)
+        self._borrowers = Turns(_BORROWERS_MAX)
         self._mutex = threading.RLock()  # a signal handler may use a lock
 
     def shared(self, kind: Callable[[], Value]) -> Value:
@@ -102,14 +142,38 @@ class Session:
         """Execute a `Send`."""
         if self._waiter_counts and any(map(self._waiter_counts.__contains__, command.try_for)):
             raise Skipped
-        call = self._call_of(command.attempts)
+        call, channel = self._call_of(command.attempts), self.connections.commands
         if command.waits:
+            if self.must_borrow(*_ONLY_POOLED_WAITS):
+                return await borrowing.send(self.driver, Node(self.connections.endpoints), command)
             return await self._send_slice(call, command)
-        return await self._send(self.connections.commands, call, command)
+        endpoint = next_endpoint(self.connections.endpoints)
+        is_full = not endpoint.is_cluster and borrowing.room_in(endpoint.pool()) <= 0
+        try:
+            if not endpoint.is_compared and command.priority is Priority.OTHER:
+                await self._compare(endpoint, channel, command)
+            if is_full or endpoint.differences or endpoint.overrides_get_connection:
+                if self._may_borrow(endpoint, call, command):
+                    return await self._send_borrowed(call, command)
+            return await self._send(channel, call, command)
+        finally:
+            if is_full:
+                channel.close_when_unused()
 
     async def wait(self, wait: SharedWait) -> Any:
         """Execute a `SharedWait`."""
         command = wait.command(clock())._replace(timeout_s=wait.patience_s)
+        endpoint = next_endpoint(self.connections.endpoints)
+        if endpoint.overrides_get_connection and not self.must_borrow(*_ONLY_POOLED_WAITS):
+            endpoint.is_compared = False  # the override may treat this caller differently
+        if not endpoint.is_compared:
+            await self._compare(endpoint, self.connections.waits, command)
+        if self.must_borrow(*_ONLY_POOLED_WAITS):
+            if endpoint.overrides_get_connection:
+                raise Skipped
+            # Not in slices, because the end of a slice closes the connection that the application changed.
+            timeout_s = limits.WAIT_MS_MAX / 1000 + OVERRUN_S
+            return await self.send(wait.command(clock())._replace(timeout_s=timeout_s))
         self._count_waiter(wait, 1)
         try:
             return await self._send(
@@ -121,6 +185,63 @@ class Session:
             raise
         finally:
             self._count_waiter(wait, -1)
+
+    # --- borrowing: see that module --------------------------------------------------------------
+
+    def must_borrow(self, *differences: Difference) -> bool:
+        """Return whether the pool's connections have any of these differences from the locks' own."""
+        return not next_endpoint(self.connections.endpoints).differences.isdisjoint(differences)
+
+    async def _compare(self, endpoint: Endpoint, channel: Channel, command: Send) -> None:
+        """Find out what the application has changed on its pool's next connection."""
+        may_differ = endpoint.overrides_get_connection or borrowing.next_socket(endpoint.pool())
+        if endpoint.address is not None or not (may_differ or self._comparisons.is_taken):
+            return
+        call = Call(self.driver.signal())
+        question = Send((), command.timeout_s, deadline=command.deadline)
+
+        async def on_pooled(args: Args) -> Any:
+            return await borrowing.send(self.driver, Node([endpoint]), question._replace(args=args))
+
+        async def on_own(args: Args) -> Any:
+            return await self._send(channel, call, question._replace(args=args))
+
+        try:
+            await self._comparisons.enter(call, clock() + command.timeout_s, command.deadline)
+            if not endpoint.is_compared:
+                await borrowing.compare(endpoint, on_pooled, on_own)
+                endpoint.is_compared = True
+        except Exception as error:
+            # A connection from another event loop is unusable, and has now been closed.
+            if endpoint.overrides_get_connection or not isinstance(unwrap(error), RuntimeError):
+                raise Unsent(unwrap(error)) from error
+        finally:
+            self._comparisons.leave(call)
+
+    def _may_borrow(self, endpoint: Endpoint, call: Call, command: Send) -> bool:
+        """Return whether to use a pool that is full, or whose connections differ from the locks' own."""
+        if not self.driver.may_use_pools:
+            return False
+        if self.must_borrow(*_ONLY_POOLED_WAITS):
+            return True
+        if endpoint.address is not None:  # the pool leads only to its default node
+            return False
+        is_exhausted = borrowing.is_exhausted(endpoint.pool())
+        if endpoint.differences or endpoint.overrides_get_connection or not endpoint.is_compared:
+            return command.priority is not Priority.RENEWAL or not is_exhausted
+        # The pool is only full. After a failure, its other connections may be just as stale.
+        return not (is_exhausted or call.was_borrowed)
+
+    async def _send_borrowed(self, call: Call, command: Send) -> Any:
+        call.was_borrowed = True
+        try:
+            if command.priority is Priority.OTHER:
+                await self._borrowers.enter(call, clock() + command.timeout_s, command.deadline)
+            return await borrowing.send(self.driver, Node(self.connections.endpoints), command)
+        finally:
+            self._borrowers.leave(call)
+
+    # --- the locks' own connections --------------------------------------------------------------
 
     def _count_waiter(self, wait: SharedWait, change: int) -> None:
         with self._mutex:
@@ -152,9 +273,8 @@ class Session:
                 raise Skipped
             try:
                 return await self.exchange(channel, pipeline, call, command, wait)
-            except (
-                Unsent
-            ) as unsent:  # unless it timed out, the connection had ended while it was idle
+            except Unsent as unsent:
+                # Unless it timed out, the connection had ended while it was idle.
                 tries += 1
                 if isinstance(unsent.error, TimeoutError) or tries == CONNECTIONS_PER_SEND:
                     raise
@@ -250,22 +370,11 @@ class Session:
     async def _connect_in_turn(self, channel: Channel, call: Call, command: Send) -> None:
         """Limit concurrent handshakes. A thousand would delay each other until all of them time out."""
         try:
-            self._slice_queue[call.signal] = None
-            while call.signal not in self._connecting():
-                if call.has_reply():
-                    return
-                if clock() >= command.deadline:
-                    raise Unsent(TimeoutError("timed out behind other waiters that are connecting"))
-                await call.signal.wait(min(command.deadline - clock(), _SLICE_SILENCE_MAX_S))
+            await self._slice_dials.enter(call, command.deadline)
             channel.dial_at = self.connections.waits.dial_at
             await self.connections.get(channel, command, call.signal, call.has_reply)
         finally:
-            self._slice_queue.pop(call.signal, None)
-            for signal in self._connecting():
-                signal.set()
-
-    def _connecting(self) -> list[Signal]:
-        return list(islice(self._slice_queue.copy(), _SLICE_DIALS_MAX))
+            self._slice_dials.leave(call)
 
 
 def _timeout_at(pipeline: Pipeline, request: Request, command: Send, timeout_s: float) -> float:

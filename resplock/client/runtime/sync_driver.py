@@ -20,6 +20,7 @@ import threading
 import weakref
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
+from contextvars import copy_context
 from functools import partial
 from typing import Any, TypeVar
 
@@ -30,10 +31,10 @@ from resplock.client.process import ForkedError, process_key, raise_if_forked
 from resplock.client.protocol.effects import clock
 from resplock.client.protocol.loss_listener import LossListener
 from resplock.client.protocol.retries import COMMAND_ERRORS
-from resplock.client.runtime.driver import Dial, has_custom_io
+from resplock.client.runtime.driver import Work, has_custom_io
 from resplock.client.runtime.pipeline import Pipeline, Request
 from resplock.client.runtime.session import Session
-from resplock.client.runtime.threads import Threads, current_threads
+from resplock.client.runtime.threads import Threads, current_threads, start_daemon
 
 Result = TypeVar("Result")
 
@@ -107,6 +108,19 @@ class SyncDriver:
     def call_later(self, delay_s: float, action: Callable[[], None]) -> None:
         if not uwsgi.is_master():  # which must not wake up for housekeeping
             self._threads.timers.add(clock() + delay_s, action)
+
+    @property
+    def may_use_pools(self) -> bool:
+        return self._new_lock is threading.Lock
+
+    def start_borrowing(self, work: Work, socket: Any) -> Callable[[], None]:
+        # redis-py replaces a readable connection, and that could block for longer than the caller may wait.
+        descriptor = -1 if socket is None else socket.fileno()
+        if uwsgi.is_master() or (descriptor >= 0 and not self.readable([descriptor], 0)):
+            run_blocking(work)
+        else:
+            start_daemon("resplock-io", partial(copy_context().run, run_blocking, work))
+        return lambda: None
 
     def getaddrinfo(self, host: str, port: int, family: int) -> Any:
         return socket.getaddrinfo(host, port, family, socket.SOCK_STREAM)
@@ -198,7 +212,7 @@ class SyncTransport:
         self._wakeup: _Wakeup | None = None
         """Wakes the I/O thread while it does."""
 
-    def start(self, dial: Dial) -> None:
+    def start(self, dial: Work) -> None:
         self._driver.start_thread(partial(self._connect, dial), self._pipeline)
 
     def flush(self) -> None:
@@ -313,7 +327,7 @@ class SyncTransport:
 
     # --- background threads ----------------------------------------------------------------------
 
-    def _connect(self, dial: Dial) -> None:
+    def _connect(self, dial: Work) -> None:
         pipeline = self._pipeline
         with suppress(BaseException):  # `dial` has reported it
             run_blocking(dial)

@@ -96,10 +96,8 @@ class SyncRuntime(RuntimeBase):
             effect = next(steps) if error is None else steps.throw(error)
             while True:
                 try:
-                    if isinstance(effect, Send):
-                        outcome = run_blocking(self.session().send, effect)
-                    elif isinstance(effect, SharedWait):
-                        outcome = run_blocking(self.session().wait, effect)
+                    if isinstance(effect, (Send, SharedWait)):
+                        outcome = run_blocking(self.perform_io, effect)
                     else:
                         outcome = self._perform(effect)
                 except BaseException as raised:  # noqa: BLE001 - the rule handles or re-raises it

@@ -1,0 +1,193 @@
+"""Locks use the pool's own connections if the application has changed them, or has no room for more."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+from typing import Any
+
+import pytest
+import redis
+
+from resplock.client.runtime import naming
+from tests.client.programs import Program, maybe_await
+from tests.client.test_connections import connections_named
+from tests.client.test_waiting import background
+from tests.framework.fixtures import MakeServer
+from tests.framework.process import ServerProcess
+from tests.framework.proxy import proxy
+from tests.framework.waiting import eventually
+
+pytestmark = pytest.mark.e2e
+
+DATABASE = contextvars.ContextVar("DATABASE", default=0)
+
+
+def connect(server: ServerProcess, db: int, **options: Any) -> Any:
+    return redis.Redis(port=server.port, db=db, protocol=3, decode_responses=True, **options)
+
+
+async def holders(program: Program, client: Any, name: str, observer: Any) -> list[tuple[str, str]]:
+    """Acquire directly and after a wait. Return each holder's user and name, as `observer` sees them."""
+    found = []
+
+    def describe() -> Any:
+        return observer.execute_command("LOCK.GET", name)
+
+    with observer:
+        async with program.lock(client, name) as lock:
+            assert await lock.reacquire()
+            found.append(describe())
+        observer.execute_command("LOCK.ACQUIRE", name, "other", "TTL", 0)
+        lock = program.lock(client, name, thread_local=False)
+        waiting = asyncio.create_task(background(program, lock))
+        await asyncio.to_thread(eventually, lambda: describe()["waiter_count"])
+        observer.execute_command("LOCK.RELEASE", name, "other")
+        assert await waiting
+        found.append(describe())
+        await lock.release()
+        assert describe() is None
+    return [(each["user"], each["client_name"]) for each in found]
+
+
+def as_user(user: str) -> list[tuple[str, str]]:
+    return [(user, naming.default_name())] * 2
+
+
+def selecting_pool(program: Program, **settings: Any) -> Any:
+    class SyncPool(redis.ConnectionPool):
+        def get_connection(self) -> Any:
+            connection = super().get_connection()
+            connection.send_command("SELECT", DATABASE.get())
+            connection.read_response()
+            return connection
+
+    class AsyncPool(redis.asyncio.ConnectionPool):
+        async def get_connection(self) -> Any:
+            connection = await super().get_connection()
+            await connection.send_command("SELECT", DATABASE.get())
+            await connection.read_response()
+            return connection
+
+    return (AsyncPool if program.is_async else SyncPool)(**settings)
+
+
+@pytest.mark.parametrize("when", ["before_first_lock", "after_first_lock", "raw_command"])
+async def test_select_applies(
+    server: ServerProcess, program: Program, r: Any, name: str, when: str
+) -> None:
+    if when != "before_first_lock":
+        await maybe_await(r.ping())
+        await program.lock(r, name).locked()
+    await maybe_await(r.execute_command("select", 3) if when == "raw_command" else r.select(3))
+    assert await holders(program, r, name, connect(server, 3)) == as_user("default")
+
+
+async def test_select_of_single_connection_client_does_not_apply(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    """Its connection is never in the pool, so 0.6.0 and 0.7.0 lock in the configured database."""
+    client = program.client(server.port, single_connection_client=True)
+    await maybe_await(client.select(3))
+    assert await holders(program, client, name, connect(server, 0)) == as_user("default")
+
+
+async def test_hold_in_selected_database_is_renewed_and_not_reported_lost(
+    program: Program, r: Any, name: str
+) -> None:
+    await maybe_await(r.select(3))
+    async with program.lock(r, name, 1.5) as lock:
+        assert not await maybe_await(lock.lost.wait(1.6))
+
+
+@pytest.mark.parametrize("rules", [["+@all"], ["+@lock", "+select"]], ids=["all", "no_client_info"])
+async def test_auth_and_select_apply(
+    server: ServerProcess, program: Program, name: str, rules: list[str]
+) -> None:
+    user = f"auth-{len(rules)}"
+    server.call("ACL", "SETUSER", user, "on", ">secret", "~*", *rules)
+    client = program.client(server.port)
+    await maybe_await(client.auth("secret", user))
+    assert await holders(program, client, name, connect(server, 0)) == as_user(user)
+    client = program.client(server.port, username=user, password="secret")
+    await maybe_await(client.select(3))
+    assert await holders(program, client, name, connect(server, 3)) == as_user(user)
+
+
+@pytest.mark.filterwarnings("ignore:.*lib_name:DeprecationWarning")
+async def test_auth_is_the_only_login(make_server: MakeServer, program: Program) -> None:
+    server = make_server()
+    server.start()
+    server.call("ACL", "SETUSER", "default", ">secret")
+    # redis-py can connect without a login only if it sends no HELLO or CLIENT SETINFO.
+    client = program.client(server.port, protocol=2, lib_name=None, lib_version=None)
+    await maybe_await(client.auth("secret"))
+    observer = connect(server, 0, password="secret")
+    assert await holders(program, client, "a", observer) == as_user("default")
+
+
+async def test_get_connection_override_applies_to_each_caller(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    pool = selecting_pool(program, port=server.port)
+    client = program.keep(program.module.Redis.from_pool(pool))
+    for db in (0, 3, 4):
+        DATABASE.set(db)
+        assert await holders(program, client, name, connect(server, db)) == as_user("default")
+
+
+async def test_pool_with_override_fails_over_from_silent_node(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    DATABASE.set(3)
+    with proxy(server.port, lambda _: b"") as silent, connect(server, 3) as observer:
+        pools = [selecting_pool(program, port=port) for port in (silent, server.port)]
+        clients = [program.keep(program.module.Redis.from_pool(pool)) for pool in pools]
+        async with program.lock(clients, name, blocking_timeout=0.5):
+            assert observer.execute_command("LOCK.GET", name)
+
+
+async def test_unchanged_pool_is_asked_once_and_not_used(
+    server: ServerProcess, program: Program, r: Any, name: str
+) -> None:
+    pooled = await maybe_await(r.client_id())
+    for _ in range(2):
+        async with program.lock(r, name):
+            assert b"cmd=client|info" in server.call("CLIENT", "LIST", "ID", pooled)
+
+
+@pytest.mark.parametrize("kind", ["ConnectionPool", "BlockingConnectionPool"])
+@pytest.mark.parametrize("size", [1, 3])
+async def test_locks_stay_within_max_connections(
+    server: ServerProcess, program: Program, name: str, kind: str, size: int
+) -> None:
+    user = f"limited-{kind}-{size}-{program.is_async}"
+    server.call("ACL", "SETUSER", user, "on", ">secret", "~*", "+@all", f"max-connections={size}")
+    pool = getattr(program.module, kind)(
+        port=server.port, max_connections=size, username=user, password="secret", client_name=user
+    )
+    lock = program.lock(program.keep(program.module.Redis.from_pool(pool)), name, retry_timeout=0)
+    for _ in range(2):
+        async with lock:
+            assert await lock.reacquire()
+            connections = [await maybe_await(pool.get_connection()) for _ in range(size)]
+            for each in connections:
+                await maybe_await(pool.release(each))
+    assert len(connections_named(server, user)) == size
+
+
+async def test_selected_connection_of_exhausted_pool_is_awaited(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    pool = program.module.BlockingConnectionPool(port=server.port, max_connections=1)
+    client = program.keep(program.module.Redis.from_pool(pool))
+    await maybe_await(client.select(3))
+    busy = await maybe_await(pool.get_connection())
+    lock = program.lock(client, name, thread_local=False)
+    acquiring = asyncio.create_task(background(program, lock))
+    assert not (await asyncio.wait([acquiring], timeout=0.1))[0]
+    await maybe_await(pool.release(busy))
+    assert await acquiring
+    with connect(server, 3) as observer:
+        assert observer.execute_command("LOCK.GET", name)
+    await lock.release()
