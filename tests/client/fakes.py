@@ -117,6 +117,8 @@ class FakeTimer:
 class FakePushConnection:
     """A push connection that receives the messages passed to `deliver`."""
 
+    is_client_closed = False
+
     def __init__(self) -> None:
         self.calls: list[str] = []
         self.close_count = 0

@@ -66,6 +66,10 @@ class Mutex(Protocol):
 class PushConnection(Protocol):
     """A connection for server pushes. It is opened on demand, outside the client's pool."""
 
+    @property
+    def is_client_closed(self) -> bool:
+        """Whether the application has closed its client, and made no call since."""
+
     def receive(self, args: Args, timeout_s: float) -> Any: ...
 
     def close(self, error: Exception | None) -> Any: ...

@@ -58,14 +58,11 @@ class LossListener:
         self._mutex = threading.Lock()
         self.job: Cancellable | None = None
         """The background job that runs `listen`."""
-        self.stops_when_idle = False
-        """Whether the client has been closed since the last hold was added."""
 
     def add(self, hold: Hold, names: tuple[Name, ...]) -> bool:
         """Watch the hold until it ends. Return whether the caller must start `listen`."""
         with self._mutex:
             self._names[hold] = names
-            self.stops_when_idle = False
             must_start, self._is_listening = not self._is_listening, True
             return must_start
 
@@ -126,7 +123,7 @@ class LossListener:
             if gone := {hold.token for hold in watched} - owners:
                 yield from self._send(connection, "LOCK.UNWATCH", *sorted(gone))
             # In a uWSGI master, the thread must be gone before the fork.
-            if not held and (self.stops_when_idle or uwsgi.is_master()):
+            if not held and (connection.is_client_closed or uwsgi.is_master()):
                 return
             watched &= held
             new = list(held - watched)[: self._owners_max - len(watched)]

@@ -27,6 +27,10 @@ class PushConnection:
         self._pipeline: Pipeline | None = None
         self._inbox: deque[Any] = deque(maxlen=PUSHES_MAX)
 
+    @property
+    def is_client_closed(self) -> bool:
+        return self._find_session().connections.is_closed
+
     async def receive(self, args: Args, timeout_s: float) -> Any:
         """Return the reply to `args`. Without a command, return the next push, or None if none arrives."""
         session, pipeline = self._find_session(), self._pipeline

@@ -26,7 +26,6 @@ from resplock.client.process import process_key
 from resplock.client.protocol.acquisition import OVERRUN_S
 from resplock.client.protocol.commands import Name
 from resplock.client.protocol.effects import Args, Attempts, Priority, Send, SharedWait, clock
-from resplock.client.protocol.loss_listener import LossListener
 from resplock.client.protocol.retries import (
     Skipped,
     Unsent,
@@ -135,7 +134,6 @@ class Session:
     def close(self) -> None:
         """Close the connections once they are unused. A held lock reconnects. Safe in a finalizer."""
         if self.driver.process == process_key() and not self.driver.is_closed:
-            self.shared(LossListener).stops_when_idle = True
             self.connections.close_when_unused()
 
     async def send(self, command: Send) -> Any:

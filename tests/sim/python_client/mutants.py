@@ -163,6 +163,12 @@ def connection_outlives_its_client(patch: Patch) -> None:
     patch.setattr(Connections, "close_when_unused", lambda self: None)
 
 
+@mutant("closed", finds="left a connection open")
+def background_work_reopens_closed_client(patch: Patch) -> None:
+    """A connection that background work opens after the close stays open for five minutes."""
+    edit_source(patch, Connections.close_when_unused, "self.is_closed = True", "pass")
+
+
 @mutant("lock", "lost:LOCK.RENEW:2", finds="could have been retried")
 def silent_connection_is_reused(patch: Patch) -> None:
     """A renewal is retried on the connection that has gone silent."""

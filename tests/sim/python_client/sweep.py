@@ -93,6 +93,13 @@ async def _wait_and_hold(app: Application) -> None:
         await app.release(lock)
 
 
+async def _close_while_holding(app: Application) -> None:
+    """Return with a lock, so that its background work starts only after the client is closed."""
+    if lock := await app.acquire(LockSpec(ttl_s=2.0, options={"auto_renew": False})):
+        lock.on_contended(lambda _: None)
+        app.abandon(lock)
+
+
 _NAMED = LockSpec(owner="named", options={"retry_timeout": 0})
 """Without retries, the next acquire can follow a release that has no reply."""
 SCRIPTS = {
@@ -105,6 +112,7 @@ SCRIPTS = {
     "named": _against(_NAMED),
     "named-no-ttl": _against(LockSpec(ttl_s=None, owner="named")),
     "two-objects": Script(_hold_through_two_objects, partial(_compete, LockSpec(), 0)),
+    "closed": Script(_close_while_holding, lambda _: asyncio.sleep(0)),
     "election": _against(LockSpec("election")),
     "reader": _against(LockSpec("reader"), "writer"),
     "writer": _against(LockSpec("writer"), "reader"),
