@@ -28,7 +28,9 @@ def test_script_passes_without_faults(name: str) -> None:
     assert run(SCRIPTS[name], {}).violation == ""
 
 
-@pytest.mark.parametrize("name", ["lock", "no-ttl", "named-multi", "slot", "election"])
+@pytest.mark.parametrize(
+    "name", ["lock", "no-ttl", "named-multi", "slot", "election", "lock-threads"]
+)
 def test_cancellation_at_every_effect(name: str) -> None:
     outcomes = sweep(SCRIPTS[name], kinds=[Fault.CANCEL], labels=lambda it: it != "iteration")
     assert_clean(list(outcomes), at_least=10)
@@ -49,7 +51,7 @@ def test_seeds_pass_under_faults() -> None:
         assert violation == "", seed
         coverage += cluster.coverage
     # Any change to the code shifts the runs, so require only what happens many times over.
-    assert {"cancel", "reset", "slow", "lost"} <= coverage.keys()
+    assert {"cancel", "reset", "slow", "lost", "threads", "asyncio"} <= coverage.keys()
     assert sum(coverage[kind] for kind in KEYS) >= 20
 
 
@@ -60,7 +62,9 @@ def test_finished_run_is_freed() -> None:
 
 
 def test_run_is_deterministic() -> None:
-    assert len({simulate(1)[1].world.trace.digest() for _ in range(2)}) == 1
+    first, second = (simulate(2)[1] for _ in range(2))
+    assert {"threads", "asyncio"} <= first.coverage.keys()
+    assert first.world.trace.digest() == second.world.trace.digest()
 
 
 @pytest.mark.parametrize("name", MUTANTS)

@@ -4,8 +4,8 @@
     python -m tests.sim.python_client 17             replay one seed, with a readable trace
     python -m tests.sim.python_client --sweep        short scripts, with each fault at each point in turn
 
-The asyncio lock classes, their connection handling and redis-py run unmodified on an event loop in virtual
-time. They talk RESP to the server's own connection layer, on the nodes of the main simulator. The oracles are
+The sync and asyncio lock classes, their connection handling and redis-py run unmodified in virtual time. They
+talk RESP to the server's own connection layer, on the nodes of the main simulator. The oracles are
 those of `tests.framework.beliefs`.
 
     seeds         a random run
@@ -17,8 +17,9 @@ those of `tests.framework.beliefs`.
     application   a process that uses locks, and reports its beliefs
     recipes       applications that send commands which the lock classes do not
     plans         the fault points, and the choice of a fault for each
-    runtime       the third runtime for the client's effects, which makes each one a fault point
+    runtime       the client's runtimes, with a fault point at each effect
     sockets       TCP connections, and their faults
     frontend      the server's connection layer on a simulated process
     loop          the event loop
+    threads       threads and blocking sockets, on that loop
 """

@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
+import redis.asyncio
 from redis import RedisError
-from redis.asyncio import Redis
 from redis.exceptions import LockNotOwnedError
 
 from resplock import client as sdk
@@ -19,6 +20,7 @@ from tests.sim.python_client.frontend import PORT
 from tests.sim.python_client.loop import VirtualLoop
 from tests.sim.python_client.plans import Fault, Plan
 from tests.sim.python_client.sockets import Socket
+from tests.sim.python_client.threads import in_thread
 
 if TYPE_CHECKING:
     from tests.sim.python_client.cluster import Cluster
@@ -48,22 +50,26 @@ class LockSpec:
     owner: str | None = None
     options: dict[str, Any] = field(default_factory=dict)
 
-    def make(self, client: Any) -> Any:
-        """Return a new lock object."""
-        keys, options = KEYS[self.kind], {"ttl": self.ttl_s, **self.options}
+    def make(self, client: Any, has_threads: bool) -> Any:
+        """Return a new lock object, whose methods are awaitable."""
+        keys, options = KEYS[self.kind], {"ttl": self.ttl_s, "thread_local": False, **self.options}
+
+        def new(name: str, *arguments: Any, **more: Any) -> Any:
+            kind = getattr(sdk, name if has_threads else f"Async{name}")
+            return kind(client, *arguments, **more, **options)
+
         match self.kind:
             case "election":
-                return sdk.AsyncElection(client, keys[0], "candidate", **options)
+                lock = new("Election", keys[0], "candidate")
             case "multi":
-                return sdk.AsyncMultiLock(client, keys, **options)
+                lock = new("MultiLock", keys)
             case "reader" | "writer":
-                return getattr(sdk.AsyncRWLock(client, keys[0], **options), self.kind)()
+                lock = getattr(new("RWLock", keys[0]), self.kind)()
             case "semaphore" | "whole semaphore" | "slot":
-                is_slot = self.kind == "slot"
-                return sdk.AsyncSemaphore(
-                    client, keys[0], LIMIT, self._permits, slot=is_slot, **options
-                )
-        return sdk.AsyncLock(client, keys[0], **options)
+                lock = new("Semaphore", keys[0], LIMIT, self._permits, slot=self.kind == "slot")
+            case _:
+                lock = new("Lock", keys[0])
+        return _Blocking(lock) if has_threads else lock
 
     def terms(self, slot: int | None) -> Terms:
         """Return what the documentation promises for a hold."""
@@ -84,8 +90,20 @@ class LockSpec:
         return LIMIT if self.kind == "whole semaphore" else 1
 
 
+class _Blocking:
+    """A sync lock whose blocking methods are awaitable."""
+
+    def __init__(self, lock: Any) -> None:
+        self._lock = lock
+
+    def __getattr__(self, name: str) -> Any:
+        value = getattr(self._lock, name)
+        blocks = name in ("acquire", "release", "extend", "owned")
+        return partial(in_thread, value) if blocks else value
+
+
 class Application:
-    """One process, with a redis-py client and any number of tasks."""
+    """One process, with a redis-py client and any number of tasks or threads."""
 
     def __init__(
         self,
@@ -94,15 +112,15 @@ class Application:
         plan: Plan,
         *,
         clock_rate: float = 1.0,
-        cancels_jobs: bool = True,
+        has_threads: bool = False,
     ) -> None:
-        """cancels_jobs: whether a release stops a renewal in progress, as with asyncio but not threads."""
+        """has_threads: whether it uses the sync classes, with a thread for each program."""
         self.cluster = cluster
         self.name = name
-        self.cancels_jobs = cancels_jobs
+        self.has_threads = has_threads
         self.loop = VirtualLoop(cluster.world, name, clock_rate, self._connect)
         self.loop.on_iteration = self._on_iteration
-        self.clients: list[Redis] = []
+        self.clients: list[Any] = []
         self.programs: list[asyncio.Task[None]] = []
         self.calling: list[asyncio.Task[Any]] = []
         """The tasks that are inside a call of a lock's method."""
@@ -119,9 +137,20 @@ class Application:
         self._first_asked: dict[str, Asked] = {}
         cluster.apps[self.loop] = self
 
-    def use_nodes(self, ids: Sequence[str], **settings: Any) -> None:
-        """Create a redis-py client for each node."""
-        self.clients = [Redis(host=id, port=PORT, **settings) for id in ids]
+    def use_nodes(self, ids: Sequence[str], *, borrows: bool = False, **settings: Any) -> None:
+        """Create a redis-py client for each node. With `borrows`, locks must use the pools' connections."""
+        module: Any = redis if self.has_threads else redis.asyncio
+
+        class Overriding(module.ConnectionPool):
+            def get_connection(self) -> Any:
+                return super().get_connection()
+
+        kind = Overriding if borrows else module.ConnectionPool
+        self.clients = [module.Redis.from_pool(kind(host=id, port=PORT, **settings)) for id in ids]
+
+    def close_clients(self) -> None:
+        for each in self.clients:
+            self.loop.create_task(in_thread(each.close) if self.has_threads else each.aclose())
 
     def start(self, program: Coroutine[Any, Any, None]) -> None:
         """Run a program in a new task."""
@@ -131,7 +160,7 @@ class Application:
 
     async def acquire(self, spec: LockSpec, **arguments: Any) -> Any:
         """Return a new, acquired lock object, or None if the acquire failed or was canceled."""
-        lock = spec.make(self.clients)
+        lock = spec.make(self.clients, self.has_threads)
         asked = self._beliefs.asking(self.cluster.now_ms)
         if spec.owner is not None:  # it may be granted a hold that an earlier request has made
             asked = self._first_asked.setdefault(spec.owner, asked)
@@ -196,6 +225,10 @@ class Application:
         return outcome
 
     # --- beliefs ----------------------------------------------------------------------------------
+
+    @property
+    def is_holding(self) -> bool:
+        return any(each > self.cluster.now_ms for each in self._deadlines_ms.values())
 
     def _deadline_ms(self, lock: Any) -> float:
         return self.cluster.now_ms + lock.remaining * 1000 / self.loop.rate

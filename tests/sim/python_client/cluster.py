@@ -202,20 +202,21 @@ class Cluster(Simulation):
         """Check that an idle client keeps no task running, and that closing it closes its connections."""
         apps = self.apps.values()
         for app in apps:
-            for client in app.clients:
-                app.loop.create_task(client.aclose())
-        self._run_until(
-            lambda: all(each.client.is_closing() for each in self.sockets), _CLEANUP_MAX
-        )
-        if not all(each.client.is_closing() for each in self.sockets):
+            app.close_clients()
+
+        def is_closed() -> bool:
+            """A lock that is still held may reconnect."""
+            is_holding = any(app.is_holding for app in apps)
+            return not is_holding and all(each.client.is_closing() for each in self.sockets)
+
+        if not self._run_until(is_closed, _CLEANUP_MAX):
             raise Violation("a closed client has left a connection open")
         for host in self.hosts():  # their ticks would take most of the time
             host.kill()
             host.is_retired = True
-        self._run_until(lambda: not any(app.loop.tasks for app in apps), _IDLE_MAX)
+        self._run_until(lambda: not any(map(_running, apps)), _IDLE_MAX)
         for app in apps:
-            if app.loop.tasks:
-                names = [task.get_coro().__qualname__ for task in app.loop.tasks]
+            if names := _running(app):
                 raise Violation(f"{app.name} is idle, but still runs {names}")
 
     def _shut_down(self) -> None:
@@ -223,10 +224,17 @@ class Cluster(Simulation):
         self.is_running = False
         self.world.trace.log = None
         self.faults.is_stopped = True
-        for app in self.apps.values():
-            app.loop.shut_down()
+        # First, because a mutant that ignores a cancellation would otherwise await its reply forever.
         for socket in self.sockets:
             socket.client.reset(None)
+        for app in self.apps.values():
+            app.loop.shut_down()
+
+
+def _running(app: Application) -> list[str]:
+    """Return the names of the tasks and threads, except for the timer thread, which never exits."""
+    tasks = (task for task in app.loop.tasks if task.get_name() != "resplock-timers")
+    return [it.get_name() if app.has_threads else it.get_coro().__qualname__ for it in tasks]
 
 
 def _live_holds(table: LockTable) -> Iterator[tuple[str, int]]:

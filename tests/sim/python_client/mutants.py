@@ -21,6 +21,8 @@ from resplock.client.runtime import session
 from resplock.client.runtime.async_driver import AsyncSignal
 from resplock.client.runtime.connections import Connections
 from resplock.client.runtime.session import Session
+from resplock.client.runtime.sync_driver import SyncTransport
+from resplock.client.runtime.threads import TimerThread
 from resplock.state.table import LockTable
 from tests.framework.mutation import Registry
 from tests.sim.knobs import Knobs
@@ -180,3 +182,18 @@ def written_command_is_reported_as_unsent(patch: Patch) -> None:
     """An acquire is not canceled after its connection failed, although it may still arrive."""
     edit_source(patch, Session.exchange, "Unsent(error) if is_unsent else error", "Unsent(error)")
     patch.setattr(session, "CONNECTIONS_PER_SEND", 1)
+
+
+# --- threads --------------------------------------------------------------------------------------
+
+
+@mutant("lock-threads", finds="left a connection open")
+def socket_is_not_closed_by_its_owner(patch: Patch) -> None:
+    """The thread that owns the socket gives it up without closing it, although its connection has ended."""
+    edit_source(patch, SyncTransport._release, "pipeline.connection.disconnect()", "pass")
+
+
+@mutant("two-objects-threads", finds="could have been retried")
+def earlier_timer_does_not_wake_thread(patch: Patch) -> None:
+    """The timer thread sleeps through a renewal, because it waits for a later timer."""
+    edit_source(patch, TimerThread.add, " or when < self._heap[0][0]", "")

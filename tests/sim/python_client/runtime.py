@@ -1,4 +1,4 @@
-"""The simulator's runtime for the client's effects, and the replacements for its clock and randomness."""
+"""The simulator's runtimes for the client's effects, and the replacements for its clock and randomness."""
 
 from __future__ import annotations
 
@@ -8,8 +8,9 @@ import logging
 import random
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
@@ -23,34 +24,26 @@ from resplock.client.protocol.effects import Dependencies, Effect, LockMutex, Se
 from resplock.client.protocol.hold import Hold
 from resplock.client.runtime import naming
 from resplock.client.runtime.async_runtime import AsyncRuntime
+from resplock.client.runtime.clients import RuntimeBase
+from resplock.client.runtime.sync_runtime import SyncRuntime
 from resplock.server import clocks
 from resplock.server.clients import turn_budget
 from tests.sim.environment.world import S
 from tests.sim.python_client.plans import Fault
 from tests.sim.python_client.sockets import SLOW_US
+from tests.sim.python_client.threads import simulated_threads
 
 if TYPE_CHECKING:
     from tests.sim.python_client.application import Application
     from tests.sim.python_client.cluster import Cluster
 
 
-class SimRuntime(AsyncRuntime):
-    """Executes effects like the asyncio runtime, with a fault point before and after each."""
+class _FaultPoints(RuntimeBase):
+    """Adds a fault point before and after each effect of a runtime."""
 
     def __init__(self, client: Any, app: Application) -> None:
         super().__init__(client)
         self._app = app
-
-    async def run(self, steps: Steps[Any]) -> Any:
-        return await super().run(self._with_fault_points(steps, asyncio.current_task()))
-
-    def start(self, steps: Steps[Any], then: Callable[[], None]) -> Any:
-        """Run a rule in the background. Like a thread, it may continue after it is canceled."""
-        if self._app.cancels_jobs:
-            return super().start(steps, then)
-        pending = [then]
-        super().start(steps, lambda: pending and pending[0]())
-        return SimpleNamespace(cancel=pending.clear)
 
     def _with_fault_points(self, steps: Steps[Any], task: Any) -> Steps[Any]:
         try:
@@ -90,6 +83,16 @@ class SimRuntime(AsyncRuntime):
         return fault
 
 
+class SimAsyncRuntime(_FaultPoints, AsyncRuntime):
+    async def run(self, steps: Steps[Any]) -> Any:
+        return await super().run(self._with_fault_points(steps, asyncio.current_task()))
+
+
+class SimSyncRuntime(_FaultPoints, SyncRuntime):
+    def run(self, steps: Steps[Any]) -> Any:
+        return super().run(self._with_fault_points(steps, asyncio.current_task()))
+
+
 @contextmanager
 def simulated_client(cluster: Cluster) -> Iterator[None]:
     """Make the client, redis-py and the server's connections depend on nothing but the seed."""
@@ -99,8 +102,8 @@ def simulated_client(cluster: Cluster) -> Iterator[None]:
     def new_id() -> str:
         return f"r{next(ids)}"
 
-    def new_runtime(client: Any) -> SimRuntime:
-        return SimRuntime(client, cluster.apps[asyncio.get_running_loop()])
+    def new_runtime(kind: type[_FaultPoints], client: Any) -> _FaultPoints:
+        return kind(client, cluster.apps[asyncio.get_running_loop()])
 
     simulator_thread = threading.get_ident()
 
@@ -116,9 +119,13 @@ def simulated_client(cluster: Cluster) -> Iterator[None]:
         connections.append(connection)
         await connect(connection)
 
-    with pytest.MonkeyPatch.context() as patch:
+    with (
+        simulated_threads(world.rng("threads"), lambda loop: list(cluster.apps).index(loop)),
+        pytest.MonkeyPatch.context() as patch,
+    ):
         patch.setattr(Connection, "_connect", remember_and_connect)
-        patch.setattr(locks, "AsyncRuntime", new_runtime)
+        patch.setattr(locks, "AsyncRuntime", partial(new_runtime, SimAsyncRuntime))
+        patch.setattr(locks, "SyncRuntime", partial(new_runtime, SimSyncRuntime))
         patch.setattr(effects, "time", SimpleNamespace(clock_gettime=clock_gettime))
         patch.setattr(lock_base, "DEFAULT_DEPENDENCIES", Dependencies(effects.clock, rng, new_id))
         patch.setattr(lock_base, "new_token", lambda: b"o%d" % next(ids))

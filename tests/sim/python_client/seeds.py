@@ -10,7 +10,7 @@ from typing import Any
 
 from redis import RedisError
 
-from resplock.client import AsyncElection
+from resplock.client import AsyncElection, Election
 from tests.sim import knobs as knobs_module
 from tests.sim.environment.world import MS, S, Violation, World
 from tests.sim.knobs import Knobs
@@ -18,6 +18,7 @@ from tests.sim.python_client import recipes
 from tests.sim.python_client.application import KEYS, Application, LockSpec
 from tests.sim.python_client.cluster import Cluster
 from tests.sim.python_client.plans import Fault, RandomPlan
+from tests.sim.python_client.threads import in_thread
 
 _FAULTS = ("kill", "power", "blackout", "pause", "partition", "one-way", "sever", "bad-link")
 _MORE_FAULTS = ("slow-disk", "clock-jump", "transfer", "rolling-restart", "flap", "election")
@@ -74,12 +75,14 @@ def _new_application(cluster: Cluster, name: str, rng: random.Random) -> Applica
         name,
         RandomPlan(cluster.world.rng(name), rates),
         clock_rate=1 + rng.choice((-1, 0, 1)) * _DRIFT_PERMILLE / 1000,
-        cancels_jobs=rng.random() < 0.5,
+        has_threads=rng.random() < 0.5,
     )
+    cluster.coverage["threads" if app.has_threads else "asyncio"] += 1
     ids = [host.id for host in cluster.hosts()]
     rng.shuffle(ids)
     app.use_nodes(
         ids[: rng.choice((1, 3, 3))],
+        borrows=rng.random() < 0.15,
         protocol=rng.choice((2, 3)),
         decode_responses=rng.random() < 0.3,
         socket_timeout=rng.choice((None, 0.5, 5.0)),
@@ -139,12 +142,19 @@ async def _observe(app: Application) -> None:
     """Check that an election's observer never goes back to an earlier leader."""
     highest = 0
 
-    async def observe() -> None:
+    def check(leader: Any) -> None:
         nonlocal highest
-        async for leader in AsyncElection(app.clients, KEYS["election"][0], app.name).observe():
-            if leader is not None and leader.version < highest:
-                raise Violation(f"{app.name} sees {leader} after the token {highest}")
-            highest = highest if leader is None else leader.version
+        if leader is not None and leader.version < highest:
+            raise Violation(f"{app.name} sees {leader} after the token {highest}")
+        highest = highest if leader is None else leader.version
+
+    async def observe() -> None:
+        arguments = (app.clients, KEYS["election"][0], app.name)
+        if app.has_threads:
+            await in_thread(lambda: [check(each) for each in Election(*arguments).observe()])
+        else:
+            async for leader in AsyncElection(*arguments).observe():
+                check(leader)
 
     while not app.cluster.faults.is_stopped:
         try:

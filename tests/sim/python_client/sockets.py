@@ -146,9 +146,7 @@ class Socket:
     def reset_client(self) -> None:
         """Send a TCP reset to the client."""
         self._app.cluster.beliefs.connection_failed(self._app.cluster.now_ms, self)
-        self._world.after(
-            self._app.cluster.network.delay_us(), self.client.reset, ConnectionResetError()
-        )
+        self._world.after(self._app.cluster.network.delay_us(), self.client.reset, _reset_error())
 
     def _request(self, data: bytes) -> None:
         fault = None
@@ -191,7 +189,7 @@ class Socket:
     def reset(self) -> None:
         """Send a TCP reset to both ends."""
         self.reset_client()
-        self._world.after(0, self._server.reset, ConnectionResetError())
+        self._world.after(0, self._server.reset, _reset_error())
 
     def _send_copy(self, data: bytes) -> None:
         if not (self.process.is_dead or (self._has_rejection and b"ACQUIRE" in data)):
@@ -202,3 +200,7 @@ class Socket:
             call_soon(connection.connection_made, transport)
             call_soon(transport.receive, data)
             self._world.after(20 * MS, self.process.call, transport.close)
+
+
+def _reset_error() -> OSError:
+    return ConnectionResetError(104, "Connection reset by peer")

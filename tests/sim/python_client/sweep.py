@@ -34,6 +34,8 @@ class Script(NamedTuple):
     knobs: Mapping[str, object] = {}
     known_bugs: Collection[tuple[Fault, str]] = ()
     """The faults and labels to skip, because they expose a documented bug of an old feature level."""
+    has_threads: bool = False
+    """Whether the subject uses the sync classes."""
 
 
 class Outcome(NamedTuple):
@@ -132,12 +134,17 @@ SCRIPTS = {
     ),
     "transaction": Script(_wait_and_hold, partial(recipes.replace_in_transaction, work_s=0.3)),
 }
+SCRIPTS |= {
+    f"{name}-threads": SCRIPTS[name]._replace(has_threads=True)
+    for name in ("lock", "no-ttl", "timeout", "named", "two-objects", "closed", "multi", "level-15")
+}
 
 
 def run(script: Script, faults: Faults, log: Callable[[str], None] | None = None) -> Outcome:
     """Run a script with these faults."""
     cluster, plan = Cluster(1, replace(_KNOBS, **script.knobs), log), FixedPlan(faults)
-    subject, rival = Application(cluster, "app", plan), Application(cluster, "rival", FixedPlan())
+    subject = Application(cluster, "app", plan, has_threads=script.has_threads)
+    rival = Application(cluster, "rival", FixedPlan())
 
     def start() -> None:
         for app, program in ((subject, script.subject), (rival, script.rival)):
