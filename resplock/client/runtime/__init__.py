@@ -10,7 +10,8 @@ loss notifications. redis-py opens each connection, and a driver then reads and 
 Shared by both runtimes, without I/O:
 
     session.py         sending a command or a wait, with timeouts and late replies
-    borrowing.py       using the pool's connections instead, if the application has changed them
+    calls.py           a command's replies, and queues of callers
+    borrowing.py       when to use the pool's connections instead, as after SELECT or AUTH
     pushes.py          receiving push messages
     connections.py     which connections to open, use and close
     nodes.py           which node to connect to
@@ -24,6 +25,7 @@ I/O:
     async_driver.py    transports, for asyncio
     threads.py         the timer and worker threads
     dialing.py         opening a connection with redis-py
+    pooled.py          sending a command on a connection of the pool
     tls.py             reusing TLS contexts and sessions
     naming.py          the default client name, PROGRAM@HOST
 """

@@ -73,9 +73,8 @@ class AsyncRuntime(RuntimeBase):
             session.close()
             listener = session.shared(LossListener)
             if listener.job is not None and not listener.is_watching:
-                del session.instances[
-                    LossListener
-                ]  # a new hold must not join the one that is ending
+                # A new hold must not join the listener that is ending.
+                del session.instances[LossListener]
                 listener.job.cancel()
         try:
             return await resolved(close())

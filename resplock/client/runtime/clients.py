@@ -22,9 +22,9 @@ import redis.asyncio
 from resplock.client.process import process_key
 from resplock.client.protocol.effects import Args, Send, SharedWait, clock
 from resplock.client.protocol.named_owners import NamedOwners
-from resplock.client.runtime.borrowing import room_in
 from resplock.client.runtime.driver import Driver, overrides
 from resplock.client.runtime.nodes import Endpoint, pool_of
+from resplock.client.runtime.pooled import room_in
 from resplock.client.runtime.pushes import PushConnection
 from resplock.client.runtime.session import Session
 

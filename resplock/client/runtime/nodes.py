@@ -29,7 +29,7 @@ class Difference(Enum):
     LOGIN = auto()
     """The user differs, or the locks' own connection is rejected."""
     UNKNOWN = auto()
-    """The server does not report the connection's state to its user."""
+    """The server did not report the state of one of the two connections."""
 
 
 class Endpoint:

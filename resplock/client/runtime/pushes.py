@@ -10,10 +10,11 @@ from redis.exceptions import RedisError
 
 from resplock.client.protocol.effects import PATIENCE_S, Args, Send
 from resplock.client.protocol.retries import is_throttled
+from resplock.client.runtime.calls import Call
 from resplock.client.runtime.connections import Channel, copy_of
 from resplock.client.runtime.nodes import Difference
 from resplock.client.runtime.pipeline import PUSHES_MAX, Closed, Pipeline
-from resplock.client.runtime.session import Call, Session
+from resplock.client.runtime.session import Session
 
 
 class PushConnection:
@@ -35,7 +36,7 @@ class PushConnection:
         """Return the reply to `args`. Without a command, return the next push, or None if none arrives."""
         session, pipeline = self._find_session(), self._pipeline
         channel = self._own_channel or session.connections.waits
-        if not self._subscription and session.must_borrow(Difference.DATABASE):
+        if not self._subscription and session.borrower.has_found(Difference.DATABASE):
             raise RedisError("this connection would look for the holds in another database")
         if pipeline is None:
             pipeline = await self._connect(session, channel)

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import math
 import threading
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from itertools import islice
+from functools import partial
 from typing import Any, TypeVar
 
 from redis.exceptions import (
@@ -25,7 +25,7 @@ from resplock import limits
 from resplock.client.process import process_key
 from resplock.client.protocol.acquisition import OVERRUN_S
 from resplock.client.protocol.commands import Name
-from resplock.client.protocol.effects import Args, Attempts, Priority, Send, SharedWait, clock
+from resplock.client.protocol.effects import Attempts, Priority, Send, SharedWait, clock
 from resplock.client.protocol.retries import (
     Skipped,
     Unsent,
@@ -33,13 +33,14 @@ from resplock.client.protocol.retries import (
     is_about_one_request,
     is_node_error,
     reply_timeout_error,
-    unwrap,
 )
-from resplock.client.runtime import borrowing
+from resplock.client.runtime.borrowing import Borrower
+from resplock.client.runtime.calls import Call, Turns
 from resplock.client.runtime.connections import Channel, Connections, copy_of
-from resplock.client.runtime.driver import Driver, Signal
-from resplock.client.runtime.nodes import Difference, Endpoint, Node, next_endpoint
+from resplock.client.runtime.driver import Driver
+from resplock.client.runtime.nodes import Endpoint, next_endpoint
 from resplock.client.runtime.pipeline import Pipeline, Request
+from resplock.client.runtime.pooled import room_in
 from resplock.client.runtime.resp import decode_strings
 
 Value = TypeVar("Value")
@@ -53,65 +54,8 @@ WAKES_PER_S_MAX = 10
 _SHORT_WAIT_S = 10.0
 """With less time left, a waiter cannot rely on heartbeats to detect a hung node."""
 _SLICE_DIALS_MAX = 4
-_BORROWERS_MAX = 16
-_ONLY_POOLED_WAITS = (Difference.DATABASE, Difference.LOGIN)
 _SLICE_SILENCE_MAX_S = 120.0
 CONNECTIONS_PER_SEND = 3
-
-
-class Call:
-    """Collects the replies to all copies of one command."""
-
-    channel: Channel | None = None
-    """The connections of a wait on a server without ASYNCWAIT."""
-    pipeline: Pipeline
-    """The connection of the latest copy."""
-    was_borrowed = False
-
-    def __init__(self, signal: Signal) -> None:
-        self.signal = signal
-        self.replies: deque[tuple[Request, Any]] = deque()
-
-    def on_reply(self, request: Request, reply: Any) -> None:
-        self.replies.append((request, reply))
-        self.signal.set()
-
-    def has_reply(self, current: Request | None = None) -> bool:
-        """Return whether there is a reply to use. The failure of an earlier copy's node is of no use."""
-        while self.replies:
-            request, reply = self.replies[0]
-            if request is current or not (isinstance(reply, Exception) and is_node_error(reply)):
-                return True
-            self.replies.popleft()
-        return False
-
-
-class Turns:
-    """A fair semaphore without a mutex. `leave` works in every state, so an interrupt leaks nothing."""
-
-    def __init__(self, limit: int) -> None:
-        self._limit = limit
-        self._queue: dict[Signal, None] = {}
-
-    @property
-    def is_taken(self) -> bool:
-        return bool(self._queue)
-
-    async def enter(self, call: Call, *deadlines: float) -> None:
-        """Wait for the call's turn, or for a reply to it. Raises Unsent at the earliest deadline."""
-        self._queue[call.signal] = None
-        while not (call.signal in self._admitted() or call.has_reply()):
-            if (left_s := min(deadlines) - clock()) <= 0:
-                raise Unsent(TimeoutError("timed out behind other calls that need a connection"))
-            await call.signal.wait(min(left_s, _SLICE_SILENCE_MAX_S))
-
-    def leave(self, call: Call) -> None:
-        self._queue.pop(call.signal, None)
-        for signal in self._admitted():
-            signal.set()
-
-    def _admitted(self) -> list[Signal]:
-        return list(islice(self._queue.copy(), self._limit))
 
 
 class Session:
@@ -120,10 +64,10 @@ class Session:
     def __init__(self, driver: Driver, endpoints: Sequence[Endpoint]) -> None:
         self.driver = driver
         self.connections = Connections(driver, endpoints)
+        self.borrower = Borrower(driver, endpoints)
         self.instances: dict[Any, Any] = {}
         self._waiter_counts: Counter[Name] = Counter()
-        self._slice_dials, self._comparisons = Turns(_SLICE_DIALS_MAX), Turns(1)
-        self._borrowers = Turns(_BORROWERS_MAX)
+        self._slice_dials = Turns(_SLICE_DIALS_MAX)
         self._mutex = threading.RLock()  # a signal handler may use a lock
 
     def shared(self, kind: Callable[[], Value]) -> Value:
@@ -142,17 +86,16 @@ class Session:
             raise Skipped
         call, channel = self._call_of(command.attempts), self.connections.commands
         if command.waits:
-            if self.must_borrow(*_ONLY_POOLED_WAITS):
-                return await borrowing.send(self.driver, Node(self.connections.endpoints), command)
+            if self.borrower.is_required:
+                return await self.borrower.send(call, command)
             return await self._send_slice(call, command)
         endpoint = next_endpoint(self.connections.endpoints)
-        is_full = not endpoint.is_cluster and borrowing.room_in(endpoint.pool()) <= 0
+        is_full = not endpoint.is_cluster and room_in(endpoint.pool()) <= 0
         try:
-            if not endpoint.is_compared and command.priority is Priority.OTHER:
-                await self._compare(endpoint, channel, command)
-            if is_full or endpoint.differences or endpoint.overrides_get_connection:
-                if self._may_borrow(endpoint, call, command):
-                    return await self._send_borrowed(call, command)
+            if command.priority is Priority.OTHER and self.borrower.must_compare(endpoint):
+                await self.borrower.compare(endpoint, command, partial(self._send, channel))
+            if self.borrower.is_preferred(endpoint, call, command, is_full):
+                return await self.borrower.send(call, command)
             return await self._send(channel, call, command)
         finally:
             if is_full:
@@ -161,12 +104,12 @@ class Session:
     async def wait(self, wait: SharedWait) -> Any:
         """Execute a `SharedWait`."""
         command = wait.command(clock())._replace(timeout_s=wait.patience_s)
-        endpoint = next_endpoint(self.connections.endpoints)
-        if endpoint.overrides_get_connection and not self.must_borrow(*_ONLY_POOLED_WAITS):
+        endpoint, channel = next_endpoint(self.connections.endpoints), self.connections.waits
+        if endpoint.overrides_get_connection and not self.borrower.is_required:
             endpoint.is_compared = False  # the override may treat this caller differently
-        if not endpoint.is_compared:
-            await self._compare(endpoint, self.connections.waits, command)
-        if self.must_borrow(*_ONLY_POOLED_WAITS):
+        if self.borrower.must_compare(endpoint):
+            await self.borrower.compare(endpoint, command, partial(self._send, channel))
+        if self.borrower.is_required:
             if endpoint.overrides_get_connection:
                 raise Skipped
             # Not in slices, because the end of a slice closes the connection that the application changed.
@@ -174,72 +117,13 @@ class Session:
             return await self.send(wait.command(clock())._replace(timeout_s=timeout_s))
         self._count_waiter(wait, 1)
         try:
-            return await self._send(
-                self.connections.waits, self._call_of(command.attempts), command, wait
-            )
+            return await self._send(channel, self._call_of(command.attempts), command, wait)
         except Unsent as unsent:
             if isinstance(unsent.error, ResponseError) and not is_node_error(unsent.error):
                 raise Skipped from unsent  # a proxy may lack RESP3
             raise
         finally:
             self._count_waiter(wait, -1)
-
-    # --- borrowing: see that module --------------------------------------------------------------
-
-    def must_borrow(self, *differences: Difference) -> bool:
-        """Return whether the pool's connections have any of these differences from the locks' own."""
-        return not next_endpoint(self.connections.endpoints).differences.isdisjoint(differences)
-
-    async def _compare(self, endpoint: Endpoint, channel: Channel, command: Send) -> None:
-        """Find out what the application has changed on its pool's next connection."""
-        may_differ = endpoint.overrides_get_connection or borrowing.next_socket(endpoint.pool())
-        if endpoint.address is not None or not (may_differ or self._comparisons.is_taken):
-            return
-        call = Call(self.driver.signal())
-        question = Send((), command.timeout_s, deadline=command.deadline)
-
-        async def on_pooled(args: Args) -> Any:
-            return await borrowing.send(self.driver, Node([endpoint]), question._replace(args=args))
-
-        async def on_own(args: Args) -> Any:
-            return await self._send(channel, call, question._replace(args=args))
-
-        try:
-            await self._comparisons.enter(call, clock() + command.timeout_s, command.deadline)
-            if not endpoint.is_compared:
-                await borrowing.compare(endpoint, on_pooled, on_own)
-                endpoint.is_compared = True
-        except Exception as error:
-            # A connection from another event loop is unusable, and has now been closed.
-            if endpoint.overrides_get_connection or not isinstance(unwrap(error), RuntimeError):
-                raise Unsent(unwrap(error)) from error
-        finally:
-            self._comparisons.leave(call)
-
-    def _may_borrow(self, endpoint: Endpoint, call: Call, command: Send) -> bool:
-        """Return whether to use a pool that is full, or whose connections differ from the locks' own."""
-        if not self.driver.may_use_pools:
-            return False
-        if self.must_borrow(*_ONLY_POOLED_WAITS):
-            return True
-        if endpoint.address is not None:  # the pool leads only to its default node
-            return False
-        is_exhausted = borrowing.is_exhausted(endpoint.pool())
-        if endpoint.differences or endpoint.overrides_get_connection or not endpoint.is_compared:
-            return command.priority is not Priority.RENEWAL or not is_exhausted
-        # The pool is only full. After a failure, its other connections may be just as stale.
-        return not (is_exhausted or call.was_borrowed)
-
-    async def _send_borrowed(self, call: Call, command: Send) -> Any:
-        call.was_borrowed = True
-        try:
-            if command.priority is Priority.OTHER:
-                await self._borrowers.enter(call, clock() + command.timeout_s, command.deadline)
-            return await borrowing.send(self.driver, Node(self.connections.endpoints), command)
-        finally:
-            self._borrowers.leave(call)
-
-    # --- the locks' own connections --------------------------------------------------------------
 
     def _count_waiter(self, wait: SharedWait, change: int) -> None:
         with self._mutex:

@@ -1,0 +1,73 @@
+"""The callers of a session: the replies to one command, and queues in which callers take turns."""
+
+from __future__ import annotations
+
+from collections import deque
+from itertools import islice
+from typing import Any
+
+from redis.exceptions import TimeoutError
+
+from resplock.client.protocol.effects import clock
+from resplock.client.protocol.retries import Unsent, is_node_error
+from resplock.client.runtime.connections import Channel
+from resplock.client.runtime.driver import Signal
+from resplock.client.runtime.pipeline import Pipeline, Request
+
+_WAKE_INTERVAL_S = 120.0
+"""How often a queued caller wakes to notice a fork."""
+
+
+class Call:
+    """Collects the replies to all copies of one command."""
+
+    channel: Channel | None = None
+    """The connections of a wait on a server without ASYNCWAIT."""
+    pipeline: Pipeline
+    """The connection of the latest copy."""
+    was_borrowed = False
+
+    def __init__(self, signal: Signal) -> None:
+        self.signal = signal
+        self.replies: deque[tuple[Request, Any]] = deque()
+
+    def on_reply(self, request: Request, reply: Any) -> None:
+        self.replies.append((request, reply))
+        self.signal.set()
+
+    def has_reply(self, current: Request | None = None) -> bool:
+        """Return whether there is a reply to use. The failure of an earlier copy's node is of no use."""
+        while self.replies:
+            request, reply = self.replies[0]
+            if request is current or not (isinstance(reply, Exception) and is_node_error(reply)):
+                return True
+            self.replies.popleft()
+        return False
+
+
+class Turns:
+    """A fair semaphore without a mutex. `leave` works in every state, so an interrupt leaks nothing."""
+
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
+        self._queue: dict[Signal, None] = {}
+
+    @property
+    def is_taken(self) -> bool:
+        return bool(self._queue)
+
+    async def enter(self, call: Call, *deadlines: float) -> None:
+        """Wait for the call's turn, or for a reply to it. Raises Unsent at the earliest deadline."""
+        self._queue[call.signal] = None
+        while not (call.signal in self._admitted() or call.has_reply()):
+            if (left_s := min(deadlines) - clock()) <= 0:
+                raise Unsent(TimeoutError("timed out behind other calls that need a connection"))
+            await call.signal.wait(min(left_s, _WAKE_INTERVAL_S))
+
+    def leave(self, call: Call) -> None:
+        self._queue.pop(call.signal, None)
+        for signal in self._admitted():
+            signal.set()
+
+    def _admitted(self) -> list[Signal]:
+        return list(islice(self._queue.copy(), self._limit))
