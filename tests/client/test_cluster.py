@@ -13,6 +13,7 @@ import redis.cluster
 import redis.sentinel
 
 from tests.client.programs import Program, maybe_await
+from tests.client.test_waiting import until_waiting
 from tests.framework.cluster import Cluster, ClusterNode, paused
 from tests.framework.fixtures import MakeCluster
 from tests.framework.tiers import sampled
@@ -114,6 +115,33 @@ async def test_renewal_and_acquire_fail_over_from_hung_leader(
         assert await in_background(program, late)
         await until_renewed(witness, name)
         assert not holder.lost
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(120)
+@pytest.mark.parametrize("connect", [every_node, cluster_client, sentinel_client])
+async def test_holder_and_waiter_survive_two_failovers(
+    cluster: Cluster, program: Program, name: str, connect: Connect
+) -> None:
+    """The first leader is killed, and its successor hangs."""
+    client = connect(program, cluster)
+    holder, waiter = (program.lock(client, name, 2 * TTL_S, thread_local=False) for _ in range(2))
+    assert await holder.acquire()
+    waiting = asyncio.create_task(in_background(program, waiter))
+    first, witness = cluster.leader(), cluster.followers()[0]
+    await until_waiting(witness, name)
+    first.kill9()
+    await asyncio.to_thread(eventually, lambda: cluster.leader() is not first)
+    await until_renewed(witness, name)
+    await asyncio.to_thread(cluster.restore)
+    second, witness = cluster.leader(), cluster.followers()[0]
+    with paused(second):
+        await asyncio.to_thread(witness.call_when_available, "LOCK.GET", name)
+        await until_renewed(witness, name)
+        assert not (holder.lost or waiting.done())
+        await holder.release()
+        assert await waiting
+        await waiter.release()
 
 
 @pytest.mark.parametrize("connect", CONNECT)

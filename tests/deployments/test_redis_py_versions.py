@@ -28,6 +28,8 @@ TESTS = (
     "test_failover.py",
     "test_connections.py",
     "test_cluster.py::test_renewal_and_acquire_fail_over_from_hung_leader",
+    "test_cluster.py::test_holder_and_waiter_survive_two_failovers",
+    "test_borrowing.py",
 )
 
 
