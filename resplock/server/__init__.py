@@ -25,6 +25,7 @@ with `disk`. The reply returns through `clients`.
     lease_promise    persists the duration of the node's leader lease promise
     datadir_watcher  takes a node out of service after its data directory was deleted
     departures       runs --stop-wait and --auto-remove
+    systemd          extends systemd's stop timeout
     reload           reloads settings on SIGHUP
     users_file       reads and watches the users file
     users_marker     the file with what a starting node must know about its ACL users

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from resplock.config import Settings
 from resplock.raft.configurations import member_ids
+from resplock.server import systemd
 from resplock.server.clocks import now_ms
 from resplock.server.engine import Engine
 from resplock.server.health import Health
@@ -63,10 +64,13 @@ class Departures:
 
     def _with_own_state(self, report: JoinReport) -> JoinReport:
         phase = StopPhase.RUNNING if self._guard is None else self._guard.phase
+        core, peers = self._engine.node.core, self._engine.peers
+        others = [id for id in member_ids(core.configuration.voters) if id != core.id]
         return replace(
             report,
             stop_phase=StopPhase.LEAVING if self.is_leaving else phase,
             is_unready=not self.poll_health()[0].is_serving,
+            unlinked=tuple(id for id in others if not peers.status(id).connected),
         )
 
     def annotate(self, health: Health) -> Health:
@@ -107,6 +111,7 @@ class Departures:
         health, state_ms = self.poll_health()
         guard = self._guard = StopGuard(core.id, now_ms(), 0 if health.is_serving else state_ms)
         deadline_ms = now_ms() + 1000 * self._settings.stop_wait
+        systemd.extend_stop_timeout(self._settings.stop_wait)
         logged: list[str] = []
         while now_ms() < deadline_ms:
             reports = await self._probe_members()

@@ -40,6 +40,10 @@ def voters(ids: Iterable[str]) -> Configuration:
     return Configuration(voters=tuple(Member(NodeId(id), f"uuid-{id}") for id in ids))
 
 
+def unlinked(ids: str) -> JoinReport:
+    return JoinReport(unlinked=tuple(map(NodeId, ids)))
+
+
 def stops_at_ms(ids: str, *rounds: dict[str, JoinReport], unready_ms: int = 0) -> int:
     """Return when node b stops. It gets the reports of `rounds` in turn, and then the last one forever."""
     guard = StopGuard("b", 0, unready_ms)
@@ -61,7 +65,22 @@ def stops_at_ms(ids: str, *rounds: dict[str, JoinReport], unready_ms: int = 0) -
         pytest.param("abc", [{"a": UP, "c": LEAVING}], NEVER_MS, id="one leaving"),
         pytest.param("abc", [{"a": UP, "c": WAITING}], SETTLE_MS + ROUND_MS, id="goes first"),
         pytest.param("abc", [{"a": WAITING, "c": UP}], NEVER_MS, id="yields"),
-        pytest.param("abc", [{"c": WAITING}], NEVER_MS, id="the remaining node is down"),
+        pytest.param("abc", [{"c": WAITING}], FUTILE_MS, id="all that are up are stopping"),
+        pytest.param("abcde", [{"a": UP, "c": WAITING}], NEVER_MS, id="one keeps running"),
+        pytest.param("abc", [{"a": unlinked("c"), "c": UP}], NEVER_MS, id="no link"),
+        pytest.param("abc", [{"a": UP, "c": unlinked("a")}], NEVER_MS, id="no link back"),
+        pytest.param(
+            "abcde",
+            [{"a": unlinked("cd"), "c": unlinked("d"), "d": UP, "e": UP}],
+            SETTLE_MS + ROUND_MS,
+            id="one node reaches a quorum",
+        ),
+        pytest.param(
+            "abcde",
+            [{"a": unlinked("de"), "c": unlinked("de"), "d": UP, "e": UP}],
+            NEVER_MS,
+            id="two pairs",
+        ),
         pytest.param("abcd", [{"a": UP, "c": UP}], NEVER_MS, id="three of four"),
         pytest.param("abc", [{}], ISOLATED_MS, id="isolated"),
         pytest.param("abc", [{"a": UNREADY, "c": UNREADY}], ISOLATED_MS, id="no leader"),

@@ -5,17 +5,19 @@ Pure. After SIGTERM, the runtime (`departures`) probes the other voters in round
 `LEAVING`, and stops only if the next round still finds a quorum without it. Of two nodes that decide
 concurrently, at least one therefore sees the other's announcement.
 
-Invariant: a node stops only if a quorum of other voters serves and is not leaving, or if waiting cannot help.
-These rules affect only availability: no lock depends on them.
+Invariant: a node stops only if a quorum of other voters serves, is not leaving and has the links to elect a
+leader, or if waiting cannot help. These rules affect only availability: no lock depends on them.
 """
 
 from __future__ import annotations
 
+from itertools import combinations
 from typing import Final
 
 from resplock.raft.entries import Configuration, Member
 from resplock.server.membership.formation import Replies
 from resplock.server.peers.handshake import Hello, JoinReport, StopPhase
+from resplock.types import NodeId
 
 SETTLE_MS: Final = 3_000
 """The minimum wait, in which nodes that were signaled together see each other."""
@@ -42,6 +44,18 @@ def member_reports(
     }
 
 
+def _missing_links(ids: list[NodeId], reports: dict[str, JoinReport], quorum: int) -> list[str]:
+    """Describe the broken links between these voters, unless one of them still reaches a quorum."""
+    broken = [
+        (one, other)
+        for one, other in combinations(ids, 2)
+        if other in reports[one].unlinked or one in reports[other].unlinked
+    ]
+    if any(len(ids) - sum(id in link for link in broken) >= quorum for id in ids):
+        return []
+    return [f"the link between {one} and {other}" for one, other in broken]
+
+
 class StopGuard:
     """Decides when a node that has received SIGTERM may stop."""
 
@@ -51,9 +65,7 @@ class StopGuard:
         self._started_ms = now_ms
         self.phase = StopPhase.WAITING
         self.missing: list[str] = []
-        """The other voters that did not serve in the last round, if the quorum needs this node."""
-        self._seen_stopping: set[str] = set()
-        """The voters whose latest reply said that they are stopping."""
+        """The voters or links that the other voters lacked for a quorum in the last round."""
         self._last_served_ms = now_ms - unready_ms
         self._last_repairable_ms = now_ms
 
@@ -74,13 +86,13 @@ class StopGuard:
         if len(others) in (0, len(configuration.voters)):
             return True
         serving = [id for id in others if id in reports and not reports[id].is_unready]
-        self._seen_stopping.difference_update(reports)
-        self._seen_stopping.update(id for id, each in reports.items() if each.stop_phase)
         if serving:
             self._last_served_ms = now_ms
         quorum = len(configuration.voters) // 2 + 1
-        # Two voters have no quorum without this one, and a cluster that stops as a whole needs none.
-        if len(others) >= quorum and not self._seen_stopping.issuperset(others):
+        # Two voters have no quorum without this one, and a cluster that stops as a whole needs none. A voter
+        # that is down does not count as running, because nothing restarts it when its cluster is deleted.
+        is_any_running = any(not reports[id].stop_phase for id in others if id in reports)
+        if len(others) >= quorum and is_any_running:
             self._last_repairable_ms = now_ms
         if (
             now_ms - self._last_served_ms >= ISOLATED_MS
@@ -89,10 +101,13 @@ class StopGuard:
             return True
 
         staying = [id for id in serving if reports[id].stop_phase != StopPhase.LEAVING]
-        self.missing = [id for id in others if id not in staying] if len(staying) < quorum else []
+        if len(staying) < quorum:
+            self.missing = [id for id in others if id not in staying]
+        else:
+            self.missing = _missing_links(staying, reports, quorum)
         # The lowest ID goes first. A scale-down drops the highest IDs, so that node is the one that returns.
         must_yield = is_serving and any(id < self._id and reports[id].stop_phase for id in serving)
-        is_safe = len(staying) >= quorum and not must_yield
+        is_safe = len(staying) >= quorum and not self.missing and not must_yield
         if is_safe and self.phase is StopPhase.LEAVING:
             return True
         has_settled = now_ms - self._started_ms >= SETTLE_MS

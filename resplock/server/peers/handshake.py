@@ -113,6 +113,8 @@ class JoinReport(msgspec.Struct, frozen=True, array_like=True):
     """The sender's `StopPhase`. Not sent by 0.6.0."""
     is_unready: bool = False
     """Whether the sender cannot serve clients. Not sent by 0.6.0."""
+    unlinked: Annotated[tuple[Id, ...], Meta(max_length=64)] = ()
+    """The other voters to which the sender has no link. Not sent by 0.7.0 and earlier."""
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True, tag=1):
