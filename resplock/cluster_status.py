@@ -100,7 +100,7 @@ class ClusterStatus:
             return text if self.has_quorum else f"{text}, without a quorum"
         text = f"{nodes}; no leader is known"
         with_log = [status for status in self._up if status["last_log_index"]]
-        if not with_log:
+        if not with_log or len(self._up) == 1:  # one node's log was compared with no other
             return text
         newest = max(with_log, key=lambda each: (each["last_log_term"], each["last_log_index"]))
         return f"{text}; {newest['id']} has the newest log among the reachable nodes"
@@ -175,12 +175,48 @@ class ClusterStatus:
                 duration = f"for {round(status['state_ms'] / 1000)} s"
                 yield f"{status['id']} ({duration}): {status['message']}\n    {status['advice']}"
 
+    def broken_links(self) -> list[str]:
+        """Describe the links that are down between running nodes. The rows show only the leader's links."""
+        running = {status["id"] for status in self._up}
+        running.update(link["id"] for _, link in self._links() if link["connected"])
+        found: dict[frozenset[str], str] = {}
+        for id, link in self._links():
+            pair = frozenset((id, link["id"]))
+            if not link["connected"] and link["id"] in running and self.leader_id not in pair:
+                found.setdefault(pair, f"{id} has no link to {link['id']}: {_link_error(link)}")
+        return list(found.values())
+
+    def _links(self) -> list[tuple[str, NodeStatus]]:
+        """Return each reported link, with the ID of the node that reports it."""
+        # Up to 0.7, only the leader reports its links.
+        return [
+            (status["id"], link)
+            for status in self._up
+            for link in status.get("links", status["peers"])
+        ]
+
+    def _is_down(self, id: str) -> bool:
+        """Return whether the other nodes confirm that a node is down, which this client cannot tell."""
+        links = [(reporter, link) for reporter, link in self._links() if link["id"] == id]
+        if id in self._denied or any(link["connected"] for _, link in links):
+            return False
+        # Without a leader, the reporting nodes may be the isolated ones, unless the node's machine replies.
+        return any(
+            reporter == self.leader_id or "connection refused" in link["last_error"].lower()
+            for reporter, link in links
+        )
+
     def rows(self) -> list[NodeRow]:
         """Return one row per member, in order of node ID."""
         leader = self._statuses.get(self.leader_id or "")
         peers = {peer["id"]: peer for peer in leader["peers"]} if isinstance(leader, dict) else {}
         return [
-            _build_row(member, self._statuses[member["id"]], peers.get(member["id"]))
+            _build_row(
+                member,
+                self._statuses[member["id"]],
+                peers.get(member["id"]),
+                is_down=self._is_down(member["id"]),
+            )
             for member in self._members
         ]
 
@@ -202,16 +238,21 @@ def _format_address(member: NodeStatus) -> str:
     )
 
 
+def _link_error(link: NodeStatus) -> str:
+    return link["last_error"] or "not connected yet"
+
+
 def _build_row(
-    member: NodeStatus, status: NodeStatus | StatusUnavailable, peer: NodeStatus | None
+    member: NodeStatus,
+    status: NodeStatus | StatusUnavailable,
+    peer: NodeStatus | None,
+    *,
+    is_down: bool,
 ) -> NodeRow:
-    is_denied = isinstance(status, StatusUnavailable) and status.is_denied
-    row = NodeRow(member["id"], "?" if is_denied else "down", _format_address(member))
+    row = NodeRow(member["id"], "down" if is_down else "?", _format_address(member))
     if peer is not None:
         row.lag = peer["replication_lag"]
-        row.link = (
-            "up" if peer["connected"] else f"down: {peer['last_error'] or 'not connected yet'}"
-        )
+        row.link = "up" if peer["connected"] else f"down: {_link_error(peer)}"
         if peer["connected"] and peer.get("tls"):
             row.link += ", TLS"
         if peer["snapshot_in_progress"]:

@@ -27,6 +27,10 @@ def peer(id: str, lag: int = 0, **changes: Any) -> dict[str, Any]:
     return {"id": id, "replication_lag": lag, **link, **changes}
 
 
+def link(id: str, error: str = "") -> dict[str, Any]:
+    return {"id": id, "connected": int(not error), "last_error": error}
+
+
 def cluster_of(answers: NodeStatuses, members: list[dict[str, Any]] = MEMBERS) -> ClusterStatus:
     return ClusterStatus({"members": members}, answers)
 
@@ -221,10 +225,30 @@ class TestUnhealthy:
                 "n3": StatusUnavailable("connection refused"),
             }
         )
-        assert cluster.headline.startswith("3 nodes, 1 up; no leader is known; ")
+        assert cluster.headline == "3 nodes, 1 up; no leader is known"
         assert not cluster.has_quorum
         assert lines(cluster)[1].split()[:2] == ["n1", "candidate"]
         assert lines(cluster)[2].endswith("connection refused")
+
+    def test_node_is_down_only_if_other_nodes_confirm_it(self) -> None:
+        links = [link("n2", "Connection refused"), link("n3", "connect or handshake timed out")]
+        silent = StatusUnavailable("timed out")
+        answers = {"n1": status_of("n1", "candidate", links=links), "n2": silent, "n3": silent}
+        assert [row.role for row in cluster_of(answers).rows()] == ["candidate", "down", "?"]
+        answers["n1"] = status_of("n1", "leader", links=[link("n2"), links[1]])
+        assert [row.role for row in cluster_of(answers).rows()] == ["leader", "?", "down"]
+
+    def test_broken_link_between_running_followers_is_reported_once(self) -> None:
+        answers = {
+            "n1": status_of("n1", "leader", peers=[peer("n2"), peer("n3")]),
+            "n2": status_of("n2", links=[link("n1"), link("n3", "timed out")]),
+            "n3": status_of("n3", links=[link("n1"), link("n2", "timed out")]),
+        }
+        assert cluster_of(answers).broken_links() == ["n2 has no link to n3: timed out"]
+        answers["n3"] = StatusUnavailable("timed out")
+        assert cluster_of(answers).broken_links() == ["n2 has no link to n3: timed out"]
+        answers["n1"]["peers"][1]["connected"] = 0
+        assert cluster_of(answers).broken_links() == []
 
     def test_newest_log_is_chosen_by_last_term(self) -> None:
         """This is the node to restore from if the others are lost.

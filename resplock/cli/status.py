@@ -42,9 +42,10 @@ def status(target: Target, as_json: bool) -> None:
     """Show the status of a cluster's nodes.
 
     Finds the members through any one node, and queries each of them. LAG and LINK are the leader's view.
-    PRIORITY is shown if any node has a --leader-priority other than 1.
-    Below the table are the build, the size of the data, unhealthy nodes with suggested actions, diverged
-    nodes, and the progress of a rolling upgrade.
+    ROLE is ? if a node does not reply, but may be running. PRIORITY is shown if any node has a
+    --leader-priority other than 1.
+    Below the table are the build, the size of the data, broken links between followers, unhealthy nodes with
+    suggested actions, diverged nodes, and the progress of a rolling upgrade.
 
     The exit status is 0 if the cluster has a leader and a quorum, and 1 otherwise.
     """
@@ -78,6 +79,7 @@ def report(cluster: ClusterStatus, answers: NodeStatuses) -> dict[str, Any]:
         "divergence": cluster.divergence or None,
         "upgrade": cluster.upgrade or None,
         "handover": cluster.handover or None,
+        "broken_links": cluster.broken_links(),
         "nodes": [_node_report(row, answers[row.id]) for row in cluster.rows()],
     }
 
@@ -110,7 +112,7 @@ def _print_table(cluster: ClusterStatus) -> None:
         click.echo(line if number else f"\n{line}")
     if cluster.memory:
         click.echo(cluster.memory)
-    for line in cluster.advice():
+    for line in (*cluster.broken_links(), *cluster.advice()):
         click.echo(f"\n{line}")
     if cluster.divergence:
         click.echo(f"\n{cluster.divergence}")

@@ -180,6 +180,7 @@ class Observer:
         view.advice = [
             line
             for line in (
+                *cluster.broken_links(),
                 *cluster.advice(),
                 cluster.divergence,
                 cluster.upgrade,

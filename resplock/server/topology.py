@@ -122,7 +122,8 @@ class Topology:
 
         port: this node's client port.
         tls_ports: the TLS port of each node, if the view is for a TLS client. A node that is missing from the
-        mapping keeps its port from the cluster's configuration.
+        mapping has not connected yet. If the cluster's configuration gives it the same port as this node, it
+        is assumed to have the same TLS port too.
         """
         ports = dict(tls_ports or {})
         host = self.host_for(local_address)
@@ -139,6 +140,7 @@ class Topology:
         my_id = NodeId(settings.node_id)
         # A node that was removed or is not added yet still shows itself, as a non-voter.
         members.setdefault(my_id, (Member(my_id), False))
+        _, my_port = split_host(members[my_id][0].client_address)
         nodes = {}
         for id, (member, is_voter) in sorted(members.items()):
             node = _node_view(member, is_voter)
@@ -151,8 +153,9 @@ class Topology:
                     port=settings.announce_port or port,
                     peer_port=settings.peer_port_for(port),
                 )
-            if tls_ports.get(id):
-                node = msgspec.structs.replace(node, port=tls_ports[id])
+            assumed_tls_port = tls_ports.get(my_id, 0) if node.port == my_port else 0
+            if tls_port := tls_ports.get(id, assumed_tls_port):
+                node = msgspec.structs.replace(node, port=tls_port)
             nodes[id] = node
         leader = nodes.get(core.leader_id) if core.leader_id is not None else None
         if leader is not None:

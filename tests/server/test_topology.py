@@ -40,6 +40,12 @@ class TestTopology:
     def view(self, core: Any, **settings: Any) -> ClusterView:
         return Topology(Settings(**settings)).view(core, 7379)
 
+    def test_unknown_tls_port_is_assumed_only_for_nodes_with_the_same_port(self) -> None:
+        members = (*THREE, member(4, client_address="10.0.0.1:7479"), member(5))
+        known = {NodeId("n1"): 7380, NodeId("n3"): 7390, NodeId("n5"): 0}
+        view = Topology(Settings(node_id="n1")).view(core(None, *members), 7380, "", known)
+        assert [node.port for node in view.nodes] == [7380, 7380, 7390, 7479, 7379]
+
     def test_follower_view_names_leader_and_replicas(self) -> None:
         view = self.view(core("n2", *THREE, term=7), node_id="n3")
         assert (view.term, view.me.id, view.is_leader) == (7, "n3", False)

@@ -92,6 +92,7 @@ COMMANDS = (
           they are accepted although the data exceeds this node's limit.
         - blocked_ids (array): The IDs of removed nodes that `--auto-join` does not add again, because they
           have not been off the `--cluster` list of all members since their removal.
+        - links (array): A map for this node's link to each other node: `id`, `connected` and `last_error`.
     """),
     _status_command("""
         RAFT.PROPOSALS

@@ -76,6 +76,17 @@ def raft_status(context: ServerContext, connection: Connection, _: LocalCall) ->
         "memory_limit": effective_limit_bytes(context.engine.node),
         "memory_state": memory_state(context.engine.node),
         "blocked_ids": list(blocked_ids(context.engine.node.applier.applied_configuration)),
+        "links": [_link_status(context, node.id) for node in view.others],
+    }
+
+
+def _link_status(context: ServerContext, id: NodeId) -> dict[str, Any]:
+    link = context.link(id)
+    return {
+        "id": id,
+        # None means that the server has no peer transport, not that the link is down.
+        "connected": int(link is None or link.connected),
+        "last_error": link.last_error if link else "",
     }
 
 
