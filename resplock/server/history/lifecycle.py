@@ -11,6 +11,7 @@ import structlog
 from resplock.config import Settings
 from resplock.node import Node
 from resplock.server.clients.registry import Clients
+from resplock.server.clocks import unix_ms
 from resplock.server.engine import Engine
 from resplock.server.history.files import delete_files, sqlite_problem
 
@@ -43,7 +44,7 @@ class History:
             from resplock.server.history.worker import Worker
 
             worker = Worker(directory, uuid, settings.history_days, settings.history_max_size)
-            self.recorder = Recorder(node, worker, settings.history_sample_rate)
+            self.recorder = Recorder(node, worker, settings.history_sample_rate, unix_ms())
 
     def attach(self, engine: Engine, clients: Clients) -> None:
         """Subscribe to the server's events. Call this before the first client connects."""

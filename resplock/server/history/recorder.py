@@ -47,12 +47,15 @@ class ClientConnection(Protocol):
 class Recorder:
     """Records one node's history, and answers queries about it."""
 
-    def __init__(self, node: Node, worker: Worker, sample_rate: int) -> None:
+    def __init__(self, node: Node, worker: Worker, sample_rate: int, started_at: int) -> None:
+        """started_at: the Unix time in milliseconds. The metrics omit earlier events."""
         self.connections: Iterable[ClientConnection] = ()
         """The open client connections. Set by the server."""
         self._node = node
         self._worker = worker
         self._sample_rate = sample_rate
+        # The log's time can be behind the wall clock by this much, even for a new entry.
+        self._counts_from = started_at - limits.UNIX_OFFSET_DRIFT_MS
         self._warnings = ThrottledWarnings()
         self._closed: dict[str, tuple[int, int]] = {}
         """When recently closed connections were opened and closed, by address."""
@@ -144,7 +147,9 @@ class Recorder:
 
     def _new_journal(self) -> Journal:
         stored = self._stored
-        return Journal(self._node.table, stored.index, stored.clock_ms, self._sample_rate)
+        return Journal(
+            self._node.table, stored.index, stored.clock_ms, self._sample_rate, self._counts_from
+        )
 
     def _restart_journal(self) -> None:
         """Replace the journal, but keep the metrics, and the serial numbers that identify stored rows."""

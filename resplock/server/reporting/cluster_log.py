@@ -34,7 +34,7 @@ class ClusterLog:
         self._without_promise: list[NodeId] = []
         """The voters that do not honor this leader's lease, as last logged."""
         self.elections = 0
-        """The number of leaders that this process has seen elected."""
+        """The number of leader changes that this process has seen."""
 
     def poll(self) -> None:
         """Log the events since the last call."""
@@ -80,8 +80,9 @@ class ClusterLog:
     def _log_leader(self, event: LeaderFound) -> None:
         # The event repeats when contact with the same leader is lost and regained.
         if event != self._last_leader:
+            # The first leader may have been elected long before this process started.
+            self.elections += self._last_leader is not None
             self._last_leader = event
-            self.elections += 1
             is_me = event.leader_id == self._core.id
             logger.info(
                 "this server is the leader" if is_me else "a leader was elected",

@@ -78,15 +78,18 @@ class Journal:
         stored_index: int = 0,
         stored_clock_ms: int = 0,
         sample_rate: int = limits.HISTORY_SAMPLE_RATE_DEFAULT,
+        counts_from: int = 0,
     ) -> None:
         """Start to observe a state machine.
 
         stored_index, stored_clock_ms: the last entry whose records an earlier run has stored.
         sample_rate: the number of releases, and of waits, to keep per second.
+        counts_from: the Unix time, in milliseconds, from which events count in the metrics. A node that
+        restarts or replaces its disk also applies older entries, which the cluster has already counted.
         """
         self.gaps = GapLog()
         self.owners = KnownOwners(store.last_version)
-        self.waits = WaitTracker(self.owners, self.gaps, stored_clock_ms, sample_rate)
+        self.waits = WaitTracker(self.owners, self.gaps, stored_clock_ms, sample_rate, counts_from)
         self.hold_times = Histogram()
         self.losses = Losses()
         self.overlaps = self.last_overlap_at = 0
@@ -96,6 +99,7 @@ class Journal:
         """The last exception in a hook. The recorder then declares a gap, and replaces the journal."""
         self._store = store
         self._stored_index = stored_index
+        self._counts_from = counts_from
         self._ended: list[EndedHold] = []
         self._ended_bytes = 0
         self._shortened: dict[int, int] = {}
@@ -399,7 +403,8 @@ class Journal:
         ended_at: int,
     ) -> bool:
         """Count an ended hold, and return whether it is within the limits."""
-        self.hold_times.record(held_ms)
+        if ended_at >= self._counts_from:
+            self.hold_times.record(held_ms)
         clock_ms = self._store.clock_ms
         tenths = 10  # how much of the buffer this record may fill; see RECORDS_BYTES_MAX
         if is_lost:
@@ -494,7 +499,7 @@ class Journal:
         losses.note_late(record, action, unix_ms)
         if record.late_count == earlier_count or not losses.was_overtaken(record):
             return
-        if not self._is_replaying():  # or a restart would raise the alert again
+        if unix_ms >= self._counts_from and not self._is_replaying():
             self.overlaps += 1
             self.last_overlap_at = unix_ms
         holds = self.open_holds(record.name, self._store.locks.get(record.name) or FREE_LOCK)

@@ -86,9 +86,16 @@ class WaitTracker:
     """The waits in progress, and the records of those that have ended."""
 
     def __init__(
-        self, owners: KnownOwners, gaps: GapLog, stored_clock_ms: int, sample_rate: int
+        self,
+        owners: KnownOwners,
+        gaps: GapLog,
+        stored_clock_ms: int,
+        sample_rate: int,
+        counts_from: int,
     ) -> None:
-        """stored_clock_ms: queued waiting up to this time is already stored."""
+        """stored_clock_ms: queued waiting up to this time is already stored.
+        counts_from: waits that end before this Unix time do not count in `times`.
+        """
         self.ended: list[EndedWait] = []
         self.long_waits: list[tuple[LockName, int, Holder | None]] = []
         """The waits that the last `settle` found to be long, as (lock, milliseconds, holder)."""
@@ -97,6 +104,7 @@ class WaitTracker:
         self.serial = 0
         """The serial number of the last `Contention`."""
         self._owners = owners
+        self._counts_from = counts_from
         self._gaps = gaps
         self._stored_clock_ms = stored_clock_ms
         self._poller_count = 0
@@ -278,7 +286,8 @@ class WaitTracker:
     ) -> bool:
         """Count a wait that has ended, and return whether it gets a record."""
         ended_at = started_at + waited_ms
-        self.times.record(waited_ms)
+        if ended_at >= self._counts_from:
+            self.times.record(waited_ms)
         if (contention := self._contention(ended_at, name, is_polling)) is not None:
             contention.waits += 1
             contention.longest_ms = max(contention.longest_ms, waited_ms)

@@ -63,9 +63,9 @@ class Replica:
         self._start()
         self.run(ops.SetUnixOffset(EPOCH))
 
-    def _start(self) -> None:
+    def _start(self, started_at: int = EPOCH) -> None:
         worker = Worker(self.file.parent, self.origin, self.days, self.max_bytes)
-        self.recorder = Recorder(self, worker, self.sample_rate)
+        self.recorder = Recorder(self, worker, self.sample_rate, started_at)
         self.recorder.journal.is_leader = self.core.is_leader
 
     def run(self, *commands: Any, by: str = "importer", after_ms: int = 0) -> list[ops.Answer]:
@@ -97,13 +97,14 @@ class Replica:
             self.recorder.flush = lambda: None
         self.recorder.stop()
         meanwhile()
+        started_at = EPOCH + self.clock_ms
         self.core.applied_index, self.table = self.snapshot[0], restore(iter(self.snapshot[1]))
         self.clock_ms, is_leader, self.core.is_leader = (
             self.table.clock_ms,
             self.core.is_leader,
             False,
         )
-        self._start()
+        self._start(started_at)
         for entry in self.log:
             if entry[0] > self.snapshot[0]:
                 self.apply(entry)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from resplock.server.history.files import delete_files
 from resplock.state import queries
 from tests.server.history.replica import Replica, bind
 from tests.server.history.test_incidents import exhaust_sampling, overlaps, search_overlaps
@@ -93,6 +94,25 @@ async def test_restart_counts_only_new_overlaps(replica: Replica) -> None:
     assert replica.recorder.journal.overlaps == 0
     replica.run("LOCK.RELEASE job a", after_ms=1)
     assert replica.recorder.journal.overlaps == 1
+
+
+async def test_node_with_new_disk_counts_no_old_event(replica: Replica) -> None:
+    replica.run("LOCK.ACQUIRE job a TTL 100")
+    replica.run("LOCK.ACQUIRE job b WAIT 1000", by="b")
+    replica.run(after_ms=100)
+    replica.run("LOCK.RENEW job a", after_ms=1)
+
+    def counts() -> tuple[int, int, int]:
+        journal = replica.recorder.journal
+        return journal.overlaps, sum(journal.hold_times.counts), sum(journal.waits.times.counts)
+
+    assert counts() == (1, 1, 1)
+    replica.run(after_ms=5000)
+    replica.restart(meanwhile=lambda: delete_files(replica.file.parent))
+    assert counts() == (0, 0, 0)
+    assert await search_overlaps(replica)
+    replica.run("LOCK.RELEASE job a", "LOCK.RELEASE job b", after_ms=1)
+    assert counts() == (1, 1, 0)
 
 
 # --- lock libraries ------------------------------------------------------------------------------
