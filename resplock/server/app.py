@@ -160,6 +160,8 @@ class Server:
         """Set once the node serves clients."""
         self._delayed_stop: asyncio.Task[None] | None = None
         """Waits after SIGTERM until the quorum no longer needs this node."""
+        self._loopback_warning = ""
+        """Why other machines cannot reach this node, if its host name is the cause."""
         self.must_restart = False
         """Whether the server stopped to start again, with an empty disk or at a newly listed address."""
 
@@ -432,7 +434,8 @@ class Server:
                 reason = unlisted_reason(self._identity.member)
             else:
                 message = f"the cluster has not formed yet: {obstacle.reason}"
-                reason = NotReadyReason("forming", message, obstacle.advice)
+                advice = "; ".join(filter(None, (self._loopback_warning, obstacle.advice)))
+                reason = NotReadyReason("forming", message, advice)
             engine.node.readiness.set(NotReadySource.FORMATION, reason)
 
         report_waiting(Obstacle("contacting the other nodes", START_ADVICE))
@@ -599,6 +602,9 @@ class Server:
             logger.info(
                 "the peer port is not available, using another one", port=port, reason=str(error)
             )
+        self._loopback_warning = await peer_port.loopback_warning(settings)
+        if self._loopback_warning:
+            logger.warning(self._loopback_warning)
         if wants_peers and settings.tls_cluster != "yes" and settings.host not in _LOOPBACK_HOSTS:
             logger.warning(
                 "anyone who can reach the peer port can change any lock without a password: use "

@@ -68,8 +68,12 @@ async def check(settings: Settings) -> list[PreflightResult]:
     if not is_running:
         found.append(await _check_ports(settings, tls))
     found += await _check_peers(settings, tls)
-    warnings = size_warnings(settings, DiskBudget.of(settings))
-    return [*found, *[PreflightResult("warning", text) for text in warnings]]
+    warnings = [
+        tls.strict_warning,
+        await peer_port.loopback_warning(settings),
+        *size_warnings(settings, DiskBudget.of(settings)),
+    ]
+    return [*found, *[PreflightResult("warning", text) for text in warnings if text]]
 
 
 def derived_defaults(settings: Settings) -> dict[str, int]:

@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
+
+_STRICT_ERRORS = re.compile(
+    r"key usage extension|missing \w+ key identifier|not marked critical", re.IGNORECASE
+)
+"""OpenSSL's messages for the extensions that VERIFY_X509_STRICT requires."""
 
 
 @dataclass(frozen=True)
@@ -78,8 +84,18 @@ class Target:
             return "the node has no password and accepts only local clients; see --protected-mode"
         cause = error.__cause__ or error.__context__
         if isinstance(cause, OSError) and cause.strerror:
-            return cause.strerror.lower()
-        return str(error).replace("\n", " ")
+            return with_certificate_advice(cause.strerror.lower())
+        return with_certificate_advice(str(error).replace("\n", " "))
+
+
+def with_certificate_advice(reason: str) -> str:
+    """Add the remedy to an error that only Python's strict verification of certificates causes."""
+    if not _STRICT_ERRORS.search(reason):
+        return reason
+    return (
+        f"{reason.rstrip('.')}; Python 3.13 and later enforce RFC 5280, so reissue the node's certificate "
+        "or its CA certificate; see docs/security.md#issuing-certificates"
+    )
 
 
 def is_denied(error: BaseException) -> bool:

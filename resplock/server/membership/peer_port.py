@@ -5,7 +5,10 @@ I/O layer.
 
 from __future__ import annotations
 
-from resplock.addresses import PEER_PORT_OFFSET, split_host
+import asyncio
+import socket
+
+from resplock.addresses import PEER_PORT_OFFSET, WILDCARD_HOSTS, is_loopback, split_host
 from resplock.config import Settings
 from resplock.errors import ConfigError
 from resplock.server.membership.formation import ClusterFile
@@ -37,6 +40,29 @@ async def listen(peers: Peers, settings: Settings, port: int) -> int:
         if port and port == settings.metrics_port:
             raise _conflict("--metrics-port", port) from error
         raise
+
+
+async def loopback_warning(settings: Settings) -> str:
+    """Return a warning if this node's host name makes it listen only on loopback, or an empty string.
+
+    Debian maps a machine's own name to 127.0.1.1.
+    """
+    host = settings.host
+    is_local = is_loopback(host) or host.rpartition(".")[2] == "localhost"
+    has_remote_peers = settings.join or any(each.address.host != host for each in settings.cluster)
+    if is_local or host in WILDCARD_HOSTS or not has_remote_peers:
+        return ""
+    try:
+        found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    except OSError:
+        return ""  # binding the ports reports this
+    addresses = sorted({str(each[4][0]) for each in found})
+    if not all(map(is_loopback, addresses)):
+        return ""
+    return (
+        f"this node listens only on {' and '.join(addresses)}, which other machines cannot reach, because "
+        f"{host} resolves to it here: set --host 0.0.0.0, or correct /etc/hosts"
+    )
 
 
 def _conflict(flag: str, port: int) -> ConfigError:

@@ -44,6 +44,8 @@ class TlsContexts:
     """The names in the node's certificate. Empty if the certificate fails verification."""
     validation_error: str
     """Why peers or clients would reject the certificate, or an empty string."""
+    strict_error: str
+    """Why only clients that enforce RFC 5280 would reject the certificate, or an empty string."""
     file_stats: FileStats
     """The metadata of the files, taken before they were read."""
 
@@ -106,14 +108,19 @@ def build_contexts(settings: Settings) -> TlsContexts:
             clients, key_pair.certificates[0]
         )
     authorities = tuple(_ca_certificates(settings))
+    chain = tuple(build_chain(key_pair.certificates, authorities))
+    strict_error = (
+        validation.validate_for_strict_clients(clients, chain) if settings.tls_port else ""
+    )
     return TlsContexts(
         clients,
         accepting,
         dialing,
-        chain=tuple(build_chain(key_pair.certificates, authorities)),
+        chain=chain,
         ca_certificates=authorities,
         names=names_of(parsed_certificate or {}),
         validation_error=validation_error,
+        strict_error=strict_error,
         file_stats=before,
     )
 

@@ -105,7 +105,7 @@ class TlsReloader:
         self.close()
         if self._contexts is None:
             return
-        if warning := self.warning:
+        for warning in filter(None, (self.warning, self.strict_warning)):
             logger.warning(warning, file=str(self._settings.tls_cert_file), setting="tls-cert-file")
         self._timer = asyncio.get_running_loop().call_later(_WARNING_INTERVAL_S, self.watch)
         self._schedule_poll(self._settings.tls_auto_reload_interval)
@@ -175,6 +175,17 @@ class TlsReloader:
         if days > EXPIRY_WARNING_DAYS:
             return ""
         return f"{_first_to_expire(self._contexts)} expires in {days} day{'s' if days != 1 else ''}"
+
+    @property
+    def strict_warning(self) -> str:
+        """A warning that only some clients reject the certificate, or an empty string."""
+        if self._contexts is None or not self._contexts.strict_error:
+            return ""
+        return (
+            "clients on Python 3.13 or later will reject the TLS certificate: "
+            f"{self._contexts.strict_error}. Reissue it or its CA certificate; see "
+            "docs/security.md#issuing-certificates"
+        )
 
 
 def _seconds_left(contexts: TlsContexts) -> int:

@@ -8,6 +8,7 @@ validity period.
 from __future__ import annotations
 
 import ssl
+from collections.abc import Sequence
 
 from resplock.config import Settings
 from resplock.server.tls.certificates import (
@@ -56,6 +57,30 @@ def validate_for_clients(
             return f"clients will reject it: {reason}" if reason == _WRONG_PURPOSE else "", {}
         server.advance_handshake(client)
     return "", client.peer_certificate
+
+
+def validate_for_strict_clients(
+    accepting: ssl.SSLContext, chain: Sequence[ChainCertificate]
+) -> str:
+    """Return why only clients that enforce RFC 5280 would reject the chain, or an empty string.
+
+    Python does so by default from 3.13. The issuers in `chain` stand in for the clients' CAs.
+    """
+
+    def rejection(flags: ssl.VerifyFlags) -> str:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname = False
+        context.load_verify_locations(cadata=b"".join(each.der for each in chain[1:] or chain))
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN | flags
+        server, client = _Endpoint(accepting, is_server=True), _Endpoint(context, is_server=False)
+        for _ in range(_ROUNDS):
+            if reason := client.advance_handshake(server):
+                return reason
+            server.advance_handshake(client)
+        return ""
+
+    reason = rejection(ssl.VERIFY_X509_STRICT)
+    return "" if not reason or rejection(ssl.VERIFY_DEFAULT) else reason
 
 
 def _validate_names(settings: Settings, certificate: Certificate) -> str:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -9,9 +11,11 @@ import pytest
 from structlog.testing import capture_logs
 
 from resplock.addresses import parse_cluster
+from resplock.cli.common.target import with_certificate_advice
 from resplock.config import Settings
 from resplock.errors import ConfigError
 from resplock.server.tls import TlsReloader
+from tests.framework import certificates, pages
 from tests.framework.certificates import CLIENT, SERVER, CertificateAuthority
 from tests.server.peers.nodes import on_uvloop
 
@@ -182,3 +186,28 @@ async def test_ca_change_is_logged_with_names(tmp_path: Path) -> None:
     assert authorities["event"] == "the trusted CAs have changed"
     assert authorities["names"] == "new, old"
     assert certificate["issuer"] == "new"
+
+
+@pytest.mark.standard  # needs OpenSSL's command
+def test_ca_without_key_usage_causes_warning_until_documented_remedy(tmp_path: Path) -> None:
+    page = pages.read((pages.ROOT / "docs" / "security.md").read_text())
+    make_ca, issue, repair = (each for each in page.others if "openssl " in each)
+
+    def after(script: str) -> TlsReloader:
+        subprocess.run(["bash", "-ec", script], cwd=tmp_path, check=True, capture_output=True)
+        names = {"cert": "n1.crt", "key": "n1.key", "ca_cert": "ca.crt"}
+        files = {f"tls_{setting}_file": tmp_path / name for setting, name in names.items()}
+        return TlsReloader(settings(files, **FOR_CLIENTS, **FOR_NODES))
+
+    assert after(f"{make_ca}\n{issue}").strict_warning == ""
+    plain = after(re.sub(r"-addext \S+", "", make_ca) + f"\n{issue}")
+    assert "Python 3.13" in plain.strict_warning
+    assert "key usage extension" in plain.strict_warning
+    assert plain.warning == ""  # other clients accept it, so it still loads
+    assert "#issuing-certificates" in with_certificate_advice(plain.current.strict_error)
+    assert after(f"{repair}\nmv fixed-ca.crt ca.crt").strict_warning == ""
+
+
+def test_generated_certificates_cause_no_strict_warning() -> None:
+    files = certificates.shared().settings
+    assert TlsReloader(settings(files, **FOR_CLIENTS)).strict_warning == ""

@@ -25,6 +25,8 @@ class UsersFileStatus(NamedTuple):
     """`current`, `pending`, `stale`, `conflict` or `error`."""
     problem: str = ""
     """Why the file is not in effect; empty if it is, or is about to be."""
+    needs_operator: bool = True
+    """Whether the problem, if there is one, lasts until an operator acts."""
 
 
 class UsersFileState:
@@ -90,11 +92,12 @@ class UsersFileState:
                 f"{limits.USERS_MAX} users",
             )
         if self._node.is_caught_up and not self._is_level_expected:
-            return UsersFileStatus(
-                "pending",
-                f"{subject}, but a users file needs feature level {levels.RELEASE_0_6}; finish the "
-                "upgrade with RAFT.UPGRADE",
-            )
+            needs = f"{subject}, but a users file needs feature level {levels.RELEASE_0_6}"
+            # The level is unknown while a member is disconnected, as it briefly is in every new cluster.
+            if self._node.upgrade.is_immediate and not self._node.upgrade.common_level:
+                problem = f"{needs}, which takes effect once all nodes are connected"
+                return UsersFileStatus("pending", problem, needs_operator=False)
+            return UsersFileStatus("pending", f"{needs}; finish the upgrade with RAFT.UPGRADE")
         return UsersFileStatus("pending")
 
     def _matches_committed(self, file: LoadUsersFile) -> bool:
