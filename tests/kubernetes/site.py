@@ -158,7 +158,7 @@ class Site:
     def delete(self) -> None:
         self.run("kubectl delete statefulsets,deployments,cronjobs,jobs --all --cascade=orphan")
         self.run("kubectl delete pods --all --grace-period=1 --wait=false")
-        self.run(f"kubectl delete namespace {self.namespace} --wait=false")
+        self.run(f"kubectl delete namespace {self.namespace} --wait=false --ignore-not-found")
 
 
 class Release:

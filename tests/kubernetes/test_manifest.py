@@ -1,4 +1,4 @@
-"""deploy/kubernetes.yaml with deploy/kubernetes-tls.yaml, applied over an installation of 0.6.0."""
+"""deploy/kubernetes.yaml with deploy/kubernetes-tls.yaml, applied over the previous release."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def test_upgrade_and_rollback_keep_locks(
     release: Release, workload: Workload, previous_manifest: str
 ) -> None:
     site = release.site
-    with workload.step("upgrade from 0.6.0"):
+    with workload.step(f"upgrade from {PREVIOUS_TAG}"):
         apply(release, MANIFEST.read_text(), IMAGE)
     assert images(release) == {IMAGE}
     assert f"feature level {levels.NEWEST}" in release.status()["upgrade"]

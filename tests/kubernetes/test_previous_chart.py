@@ -1,12 +1,13 @@
-"""A release that was installed with the chart and the image of 0.6.0. The tests run in order."""
+"""An installation of the previous release's chart and image. The tests run in order."""
 
 from __future__ import annotations
 
 import pytest
 
+from resplock import __version__
 from tests.kubernetes.images import CURRENT_TAG, PREVIOUS_TAG
 from tests.kubernetes.site import Release, Site, Workload, documented
-from tests.releases.checkout import check_out
+from tests.releases.checkout import LEVELS, check_out
 
 pytestmark = pytest.mark.kubernetes
 
@@ -28,43 +29,33 @@ def workload(release: Release) -> Workload:
     return Workload.with_tls(release)
 
 
-def test_degraded_upgrade_is_rejected_and_can_repair(release: Release, workload: Workload) -> None:
+def test_upgrade_with_node_down_waits_for_it(release: Release, workload: Workload) -> None:
     release.values["image"]["tag"] = CURRENT_TAG
-    with workload.step("upgrade from 0.6.0 with a node down"):
+    claims = release.site.run("kubectl get pvc --output=jsonpath={..uid}")
+    with workload.step(f"upgrade from {PREVIOUS_TAG} with a node down"):
         release.break_node(0)
-        assert "updateStrategy.type=OnDelete" in release.rejection()
-        release.start_upgrade("--set updateStrategy.type=OnDelete --server-side=false")
+        release.start_upgrade()
+        release.wait_for_report(1, "the quorum needs it without resplock-0")
         release.follow("kubectl delete pod/resplock-0")
-        release.wait_for_report(1, "3 nodes, 3 up")
-        release.site.run("kubectl wait pod/resplock-0 --for=condition=Ready --timeout=5m")
-        release.upgrade()
-    assert release.metric(0, "resplock_feature_level") < release.metric(
-        0, "resplock_newest_feature_level"
-    )
-
-
-def test_rollback_to_previous_chart_after_its_jobs_fail(
-    release: Release, workload: Workload
-) -> None:
-    site = release.site
-    site.environment["REVISION"] = "1"
-    with workload.step("rollback to 0.6.0"):
-        # The jobs of revision 1 then cannot log in.
-        site.run("""kubectl patch secret resplock -p '{"stringData": {"password": "wrong"}}'""")
-        assert not site.succeeds("helm rollback resplock 1 --wait --timeout 10m")
-        site.run(
-            """kubectl patch secret resplock -p '{"stringData": {"password": "first-password"}}'"""
-        )
-        release.follow("--no-hooks --wait", "upgrading.md")
         release.wait_until_healthy()
+    assert release.site.run("kubectl get pvc --output=jsonpath={..uid}") == claims
+    assert {each["version"] for each in release.status()["nodes"]} <= {__version__, None}
+    assert release.metric(0, "resplock_feature_level") == LEVELS[PREVIOUS_TAG]
+
+
+def test_rollback_to_previous_chart(release: Release, workload: Workload) -> None:
+    with workload.step(f"rollback to {PREVIOUS_TAG}"):
+        release.follow("helm rollback resplock --wait")
+        release.wait_until_healthy()
+    assert {each["version"] for each in release.status()["nodes"]} <= {PREVIOUS_TAG, None}
     assert release.revision()
 
 
 def test_current_chart_rolls_back_previous_image(release: Release, workload: Workload) -> None:
-    """`--reuse-values` gives the chart only the values that 0.6.0 had."""
+    """`--reuse-values` gives the chart only the values that the previous one had."""
     site = release.site
     release.values["image"]["tag"] = PREVIOUS_TAG
-    with workload.step("the current chart with the 0.6.0 image"):
+    with workload.step(f"the current chart with the {PREVIOUS_TAG} image"):
         site.run("helm upgrade resplock deploy/helm/resplock --reuse-values --wait --timeout 10m")
         release.wait_until_healthy()
         release.upgrade(replicas=5)
