@@ -192,7 +192,7 @@ class ClusterStatus:
         return [
             (status["id"], link)
             for status in self._up
-            for link in status.get("links", status["peers"])
+            for link in status.get("links") or status["peers"]
         ]
 
     def _is_down(self, id: str) -> bool:

@@ -37,7 +37,7 @@ ELSEWHERE = {
     r"^redis-benchmark ": "test_redis_benchmark.py runs it for a shorter time",
     r"^resplock serve --check": "test_self_check.py does this with nodes of its own",
     r"^resplock run --lock NAME": "lists the options, which tests/client/test_run.py uses",
-    r"^resplock status --port 7502|RAFT.UPGRADE": "test_upgrade.py does this during an update",
+    r"^resplock status$|RAFT.UPGRADE": "test_upgrade.py does this during an update",
     r"^(resplock|redis-cli) .*-h(ost)? n1( |$)|right = ": "`make test-update` does this with nodes of 0.3.0",
     r"from (fastapi|flask|django\.http|celery) import": "tests/client/test_frameworks.py covers this",
     r"\n# (conftest|test_app)\.py\n": "tests/client/test_frameworks.py runs these files with pytest",

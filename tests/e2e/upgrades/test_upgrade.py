@@ -35,7 +35,7 @@ NEEDS_LEVEL = re.compile(r"needs feature level 1[34]")
 """Not 15: every command that scripts cannot call gets a hint about that level."""
 UNTOLD = {"INDOUBT", "CLUSTERDOWN"}
 _EXAMPLES = pages.read((pages.ROOT / "docs" / "upgrading.md").read_text()).examples
-LOOK, UPGRADE = [each for each in _EXAMPLES if "7502" in each.command]
+LOOK, UPGRADE = [each for each in _EXAMPLES if re.search("status$|RAFT.UPGRADE$", each.command)]
 
 
 @pytest.fixture(scope="module")
@@ -121,8 +121,8 @@ def install(
 
 def type_as_shown(example: pages.Example, node: ClusterNode) -> None:
     """Run a command of the page about updates until it prints what the page shows."""
-    command = example.command.replace("7502", str(node.port))
-    settings = environment(SETTINGS)
+    command = example.command.replace("7379", str(node.port))
+    settings = environment(SETTINGS) | {"RESPLOCK_PORT": str(node.port)}
 
     def is_shown() -> bool:
         done = subprocess.run(command, shell=True, capture_output=True, text=True, env=settings)
