@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import random
+import socket
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -11,6 +12,7 @@ import pytest
 
 from resplock import compiled
 from tests.drills import machines
+from tests.drills.production import ProductionSite
 from tests.drills.site import Site
 from tests.framework.cluster import Cluster
 
@@ -30,22 +32,40 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.timeout(TIMEOUT_S))
 
 
-@pytest.fixture
-def new_site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
-    """Three nodes with TLS and one shared password, and a spare machine.
-
-    The report of a failed drill includes their logs.
-    """
+def _open(request: pytest.FixtureRequest, kind: type[Site], directory: Path) -> Site:
+    """Return a site with a spare machine. The report of a failed drill includes its logs."""
     if SKIP_REASON:
         pytest.skip(SKIP_REASON)
-    made = Site(tmp_path, spare=1)
+    made = kind(directory, spare=1)
+    request.addfinalizer(made.close)
     request.node.stash[_LOGS] = lambda: {id: made.log(id) for id in made.machines}
-    try:
-        made.start()
-        assert BUILD in made["n1"].do("resplock --version")
-        yield made
-    finally:
-        made.close()
+    return made
+
+
+@pytest.fixture
+def new_site(request: pytest.FixtureRequest, tmp_path: Path) -> Site:
+    """Three nodes with TLS and one shared password."""
+    made = _open(request, Site, tmp_path)
+    made.start()
+    assert BUILD in made["n1"].do("resplock --version")
+    return made
+
+
+@pytest.fixture
+def production(
+    request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> Site:
+    """Three machines that are set up as in docs/production.md. Their nodes are not started yet."""
+    made = _open(request, ProductionSite, tmp_path)
+    # The applications run in this process, and connect by name.
+    addresses, resolve = {made.host(id): made[id].host for id in made.machines}, socket.getaddrinfo
+    monkeypatch.setattr(
+        socket,
+        "getaddrinfo",
+        lambda host, *args, **kwargs: resolve(addresses.get(host, host), *args, **kwargs),
+    )
+    made.provision(*made.nodes)
+    return made
 
 
 @pytest.fixture

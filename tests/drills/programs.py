@@ -217,9 +217,12 @@ class Load:
     def __enter__(self) -> Load:
         for program in self._all:
             program.start()
-        for keeper in self._keepers:
-            self._wait(lambda keeper=keeper: keeper.done, f"{keeper.name} has it")
-        self.wait_for_progress()
+        with ExitStack() as failure:
+            failure.push(self)  # or the applications would outlive a failed start
+            for keeper in self._keepers:
+                self._wait(lambda keeper=keeper: keeper.done, f"{keeper.name} has it")
+            self.wait_for_progress()
+            failure.pop_all()
         return self
 
     def __exit__(self, *error: object) -> None:

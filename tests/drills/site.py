@@ -29,6 +29,8 @@ from tests.framework.waiting import DEADLINE_S, eventually
 PORT = 7379
 FILES = "/etc/resplock"
 """The directory for a machine's certificates."""
+POSTINST = "/opt/resplock/deploy/debian/postinst"
+"""The Debian package's script, which runs after an installation or an upgrade."""
 DOMAIN = "example.com"
 OPERATOR, OPERATORS_PASSWORD = "ops", "a-long-password"
 """The administrator that the documentation uses."""
@@ -47,15 +49,20 @@ def step(page: str, part: str) -> Example:
     return found[0]
 
 
-def shell() -> str:
-    """Return the operator's shell setup from docs/security.md."""
-    others = pages.read((ROOT / "docs" / "security.md").read_text()).others
-    [found] = [each for each in others if "alias redis-cli=" in each]
-    return f"shopt -s expand_aliases\n{found}\n"
+def block(page: str, part: str) -> str:
+    """Return the only code block of a page that contains `part`."""
+    blocks = re.findall(
+        r"^```\w+\n(.*?)^```", (ROOT / "docs" / page).read_text(), re.MULTILINE | re.DOTALL
+    )
+    [found] = [each for each in blocks if part in each]
+    return found
 
 
 class Site:
     """The machines n1, n2, ..., which are also reachable as `n1.example.com` and so on."""
+
+    SHELL = block("security.md", "RESPLOCK_URL=") + block("security.md", "RESPLOCK_CERT=")
+    """The operator's shell setup."""
 
     def __init__(self, directory: Path, size: int = 3, spare: int = 0) -> None:
         """size: the initial number of nodes. spare: the number of additional machines."""
@@ -65,9 +72,9 @@ class Site:
         self._files = directory / "programs"
         self.trust(self.authority)
         self.issue_client_certificates()
-        self._network = Network([f"n{number + 1}" for number in range(size + spare)])
-        self._network.up()
-        self.machines = {id: Machine(self._network, id) for id in self._network.ids}
+        self.network = Network([f"n{number + 1}" for number in range(size + spare)])
+        self.network.up()
+        self.machines = {id: Machine(self.network, id) for id in self.network.ids}
         self.nodes = list(self.machines)[:size]
         """The IDs of the machines that run a node."""
 
@@ -80,7 +87,7 @@ class Site:
         finally:
             for machine in self.machines.values():
                 machine.discard()
-            self._network.down()
+            self.network.down()
 
     def __getitem__(self, id: str) -> Machine:
         return self.machines[id]
@@ -94,24 +101,28 @@ class Site:
         for id in ids:
             machine = self[id]
             machine.wait_until_up()
-            machine.path(FILES).mkdir()
-            machine.path(f"{FILES}/ca.crt").write_bytes(self.authority.file.read_bytes())
-            self.issue_certificates(id)
             for file in ("deploy/resplock.service", "deploy/debian/resplock.toml"):
                 place = "/lib/systemd/system" if file.endswith("service") else "/etc"
                 machine.do(f"cp /opt/resplock/{file} {place}")
-            machine.do("systemctl daemon-reload")
+            machine.do(f"sh {POSTINST} configure")
+            self.install_files(id)
         self._publish_names()
 
+    def install_files(self, id: str) -> None:
+        """Install the files that a node's settings name."""
+        self[id].path(FILES).mkdir()
+        self[id].path(f"{FILES}/ca.crt").write_bytes(self.authority.file.read_bytes())
+        self.issue_certificates(id)
+
     def _publish_names(self) -> None:
-        hosts = self._network.hosts.items()
+        hosts = self.network.hosts.items()
         names = "".join(f"{host} {id}.{DOMAIN} {id}\n" for id, host in hosts)
         for machine in filter(lambda each: each.is_up, self.machines.values()):
             machine.path("/etc/hosts").write_text(f"127.0.0.1 localhost\n{names}")
 
     def move(self, id: str) -> None:
         """Give a stopped machine an address that has not been used before."""
-        self._network.move(id)
+        self.network.move(id)
 
     def issue_certificates(self, id: str) -> None:
         """Install new certificates on a machine, for its node and for the operator."""
@@ -180,7 +191,7 @@ class Site:
         login = {"username": user or OPERATOR, "password": password or self.passwords[OPERATOR]}
         once = {"retry": Retry(NoBackoff(), 0), "protocol": 3, "decode_responses": True}
         try:
-            with redis.Redis(self[id].host, PORT, **login, **files, **once) as client:
+            with redis.Redis(self.host(id), PORT, **login, **files, **once) as client:
                 found: dict[str, Any] = client.execute_command("RAFT.STATUS")
                 return found
         except redis.RedisError as error:
@@ -223,6 +234,10 @@ class Site:
 
     # --- the applications ---
 
+    def host(self, id: str) -> str:
+        """Return the host at which the applications reach a node."""
+        return self[id].host
+
     def issue_client_certificates(self) -> None:
         """Issue new certificates for the applications."""
         for name in (OPERATOR, *USERS):
@@ -252,7 +267,7 @@ class Site:
 
     def access(self, team: str, user: str = "", password: str = "") -> Access:
         """Return a team's connection settings. `user` defaults to the team's name."""
-        hosts = [self[id].host for id in self.nodes]
+        hosts = [self.host(id) for id in self.nodes]
         password = password or self.passwords[user or team]
         return Access(hosts, PORT, user or team, password, self._redis_py(team))
 
@@ -281,7 +296,7 @@ class Site:
             rf"\b{OPERATOR}\b(?!\.)": user or OPERATOR,
             rf"\b{OPERATORS_PASSWORD}\b": password or self.passwords[OPERATOR],
         }
-        profile, command = shell(), example.command
+        profile, command = f"shopt -s expand_aliases\n{self.SHELL}", example.command
         for pattern, word in login.items():
             profile = re.sub(pattern, word, profile)
         for word, other in (instead or {}).items():

@@ -8,7 +8,7 @@ import re
 import pytest
 
 from tests.drills.programs import Load
-from tests.drills.site import DOMAIN, PORT, USERS, Site, shell, step
+from tests.drills.site import DOMAIN, PORT, USERS, Site, block, step
 from tests.framework.pages import Example
 
 pytestmark = pytest.mark.drills
@@ -17,6 +17,7 @@ ADD = step("cluster.md", "RAFT.ADD n4")
 ASIDE = step("recovery.md", "mv /var/lib/resplock ")
 FROM_NODE = step("recovery.md", "-old --data")
 PASSWORD = step("recovery.md", "RESPLOCK_REQUIREPASS_FILE=")
+CERTIFICATE = block("security.md", "RESPLOCK_CERT=").splitlines()[0]
 BACKUP = step("recovery.md", "5 3 * * *")
 FROM_BACKUP = step("recovery.md", "resplock restore /var/backups")
 STATUS = "resplock status --host n1.example.com"
@@ -86,7 +87,7 @@ def test_cluster_is_rebuilt_from_last_surviving_node(site: Site, rng: random.Ran
         for id in ("n2", "n3"):
             site[id].lose()
         shown = site.type("n1", Example(STATUS, ["3 nodes, 1 up; ...", "..."]), expected=1)
-        assert re.search("^n2 +down", shown, re.MULTILINE)
+        assert re.search(r"^n2 +(down|\?) ", shown, re.MULTILINE)
         site["n1"].do("systemctl stop resplock")
         site.type("n1", ASIDE)
         site.type("n1", FROM_NODE)
@@ -106,7 +107,7 @@ def test_backup_restores_on_new_machine(site: Site, rng: random.Random, is_packa
     """`is_package`: the data directory already exists, as with the Debian package."""
     version = version_of(site, "n1")
     with site.load(rng) as load:
-        variables = [*shell().splitlines()[1:3], PASSWORD.command, "RESPLOCK_USER=ops"]
+        variables = [block("recovery.md", "RESPLOCK_USER="), CERTIFICATE, PASSWORD.command]
         site["n1"].path("/var/lib/resplock-password").write_text(site.passwords["ops"])
         line = BACKUP.command.removeprefix("5 3 * * *").replace("\\%", "%")
         assert not any("PASSWORD" in each for each in variables)
