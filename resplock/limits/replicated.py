@@ -56,6 +56,10 @@ REQUESTS_PER_OWNER = 128
 """REQUEST IDs kept per owner near the memory limit, and always below feature level RELEASE_0_7."""
 REQUESTS_PER_LIGHT_USER = 1_024
 """In a full cache, an owner or a connection with more REQUEST IDs than this loses its oldest first."""
+REQUESTS_EVICTED_TOGETHER = 64
+"""The most REQUEST IDs that such a user loses at a time, from feature level RELEASE_0_8 on. This amortizes
+the search for the heaviest user.
+"""
 REQUESTS_MAX = 400_000
 """REQUEST IDs kept in total, about 200 B each. Clients retry within 15 s, so this covers 26,000 grants per
 second, more than three nodes have reached without pipelining.

@@ -136,5 +136,7 @@ class LegacyRules:
         """A hold does not record that another connection than its latest sender's relies on it."""
         self.replies_count_as_data = before_0_8
         """Cached replies have no memory budget of their own, and are estimated at about 800 bytes each."""
+        self.evicts_single_replies = before_0_8
+        """A full reply cache searches for its heaviest user again for each reply that it evicts."""
         self.writes_records_of_0_7 = before_0_8
         """Snapshots omit `Reacquisition.sequence`."""

@@ -384,6 +384,12 @@ def replies_count_as_data(log: LogBuilder) -> None:
         log.send(f"LOCK.ACQUIRE x {owner} REQUEST 1", f"LOCK.RELEASE x {owner}")
 
 
+@scenario
+def evicts_single_replies(log: LogBuilder) -> None:
+    log.limits |= {"REQUESTS_MAX": 4, "REQUESTS_PER_LIGHT_USER": 1}
+    log.send(*(f"LOCK.ACQUIRE x{number} a REQUEST {number}" for number in range(5)))
+
+
 # --- snapshot formats -----------------------------------------------------------------------------
 
 

@@ -690,7 +690,11 @@ class Model:
         if len(mine) > limits.REQUESTS_PER_OWNER and (self.reply_lead or not is_current):
             del self.remembered[mine[0]]
         if len(self.remembered) > limits.REQUESTS_MAX:
-            del self.remembered[((is_current and self.heaviest_replies()) or [*self.remembered])[0]]
+            heaviest = self.heaviest_replies() if is_current else []
+            count = limits.REQUESTS_EVICTED_TOGETHER if self.level >= levels.RELEASE_0_8 else 1
+            evicted = heaviest[: -limits.REQUESTS_PER_LIGHT_USER][:count]
+            for key in evicted or [*self.remembered][:1]:
+                del self.remembered[key]
 
     def heaviest_replies(self) -> list[tuple[bytes, bytes]]:
         """Return the requests of the heaviest connection or owner; none if all are light."""

@@ -11,11 +11,16 @@ from resplock.state.containers.rows import HashIndex, Links, RowQueue
 ROWS = range(1, 300)
 
 
-@pytest.mark.parametrize("seed", range(5))
-def test_queues_that_share_links_match_lists(seed):
-    rng, links = random.Random(seed), Links()
+def new_links():
+    links = Links()
     for _ in ROWS:
         links.add_row()
+    return links
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_queues_that_share_links_match_lists(seed):
+    rng, links = random.Random(seed), new_links()
     queues = [(RowQueue(links), []) for _ in range(3)]
     for _ in range(1_000):
         row = rng.choice(ROWS[: 4 + 10 * seed])
@@ -35,14 +40,15 @@ def test_queues_that_share_links_match_lists(seed):
 
 @pytest.mark.parametrize("seed", range(5))
 def test_hash_index_keeps_order_through_collisions_and_growth(seed):
-    rng, index = random.Random(seed), HashIndex()
-    # These share a few home cells at both ends of the array, so the clusters overlap and wrap around.
+    rng, index = random.Random(seed), HashIndex(new_links())
+    # Three of these share each chain.
     hashes = [low + (high << 12) for low in range(-4, 3) for high in range(3)]
     added = {}
     for _ in range(600):
         row = rng.choice(ROWS)
         if row in added:
-            index.remove(added.pop(row), row)
+            index.remove(row)
+            del added[row]
         else:
             added[row] = rng.choice(hashes)
             index.add(added[row], row)

@@ -59,9 +59,9 @@ WAITER_OVERHEAD: Final = 700
 """A waiter, a blocked pop or a pending delivery. It covers the cached reply that a waiter may leave."""
 QUEUE_OVERHEAD: Final = 670
 """Charged for each key that a waiter names. It covers the key's queue, and the hold that replaces it."""
-CACHED_REPLY_OVERHEAD: Final = 130
+CACHED_REPLY_OVERHEAD: Final = 146
 """A packed reply, and its entries in the indexes."""
-ADVICE_OVERHEAD: Final = 24
+ADVICE_OVERHEAD: Final = 12
 """What a packed rejection needs in addition, without the holder's name."""
 UNPACKED_REPLY_OVERHEAD: Final = 700
 """A cached reply below feature level RELEASE_0_8."""

@@ -8,10 +8,11 @@ The cache has a memory budget of its own, and only what exceeds it counts as dat
 memory limit, replies expire after limits.REPLY_CACHE_TTL_MS_MIN, and an owner keeps only
 limits.REQUESTS_PER_OWNER, so that large replies cannot keep a cluster with little data full.
 
-Beyond limits.REQUESTS_MAX replies, the cache's heaviest user loses its oldest reply. Neither an owner nor a
-connection identifies a client (the SDKs use a new owner for each acquire, and a retry uses a new connection),
-so both count as users. If no user has more than limits.REQUESTS_PER_LIGHT_USER replies, the oldest reply is
-evicted: otherwise, the stale replies of many short connections would displace a busy client's latest ones.
+Beyond limits.REQUESTS_MAX replies, the cache's heaviest user loses its oldest replies, but keeps at least
+limits.REQUESTS_PER_LIGHT_USER. Neither an owner nor a connection identifies a client (the SDKs use a new
+owner for each acquire, and a retry uses a new connection), so both count as users. If no user has more than
+that, the oldest reply is evicted: otherwise, the stale replies of many short connections would displace a
+busy client's latest ones.
 
 Invariant: an ID has exactly one reply until that reply is evicted, or replaced by a cancellation.
 
@@ -24,6 +25,7 @@ from __future__ import annotations
 
 from binascii import crc32
 from collections.abc import Iterable, Iterator, Sequence
+from functools import lru_cache
 from itertools import islice
 from operator import attrgetter
 from typing import Final
@@ -34,12 +36,13 @@ from resplock.operations.senders import address_of
 from resplock.state.components.memory import MemoryMeter, reply_bytes, unpacked_reply_bytes
 from resplock.state.components.records import CachedReply
 from resplock.state.components.reply_rows import ReplyRows, RowsByUser, unpack_reply
-from resplock.state.containers.rows import HashIndex
+from resplock.state.containers.rows import HashIndex, Row
 from resplock.state.containers.slotmap import FrozenView, SlotMap
 from resplock.state.legacy_rules import LegacyRules
 from resplock.types import LockName
 
 _READ_LENGTH: Final = 64
+_CONNECTION_KEYS_MAX: Final = 1 << 14
 _NO_KEY: Final = LockName(b"")
 _CACHED_REPLY: Final = CachedReply  # the compiled build loads a `Final` without a lookup by name
 
@@ -70,6 +73,7 @@ class ReplyCache:
         "_by_slot",
         "_counts_as_data",
         "_data_bytes",
+        "_evicted_together",
         "_evicts_heaviest",
         "_index",
         "_limits_owners",
@@ -82,17 +86,17 @@ class ReplyCache:
     def __init__(self, memory: MemoryMeter) -> None:
         self._memory = memory
         rows = self._rows = ReplyRows()
-        self._by_owner = RowsByUser(rows, rows.owner_links, attrgetter("owner"))
-        self._by_connection = RowsByUser(rows, rows.connection_links, attrgetter("connection"))
-        self._by_request = HashIndex()
+        self._by_owner = RowsByUser(rows, attrgetter("owner"))
+        self._by_connection = RowsByUser(rows, attrgetter("connection"))
+        self._by_request = HashIndex(rows.new_links())
         """The rows by `hash((owner, request))`, only for the owners that have a queue in `_by_owner`."""
         self._by_slot: SlotMap[CachedReply] | None = SlotMap()
         """The replies in the order of older releases' snapshots and digests; see `set_rules`."""
         # `LegacyRules.replies_count_as_data`, and what the cached replies are charged because of it.
         self._counts_as_data, self._data_bytes = True, 0
-        # The eviction rules: whether a full cache evicts from its heaviest user, and whether the per-owner
-        # limit applies.
-        self._evicts_heaviest, self._limits_owners = False, True
+        # The eviction rules: whether a full cache evicts from its heaviest user, how many replies at a time,
+        # and whether the per-owner limit applies.
+        self._evicts_heaviest, self._evicted_together, self._limits_owners = False, 1, True
         self._index, self._sequence = 0, 0  # position of the newest reply
         self._oldest_deadline_ms = 0
         """`next_deadline_ms`, which takes unpacking; 0 if it is not known."""
@@ -123,6 +127,9 @@ class ReplyCache:
     def start_entry(self, legacy: LegacyRules) -> None:
         """Select the eviction rules for a log entry."""
         self._evicts_heaviest = not legacy.evicts_oldest_reply
+        self._evicted_together = (
+            1 if legacy.evicts_single_replies else limits.REQUESTS_EVICTED_TOGETHER
+        )
         # `reply_lead_ms` is positive near the memory limit.
         self._limits_owners = not self._evicts_heaviest or self._memory.reply_lead_ms > 0
 
@@ -135,7 +142,7 @@ class ReplyCache:
         row = self._find(owner, request)
         return self._rows.get(row) if row else None
 
-    def _find(self, owner: bytes, request: bytes) -> int:
+    def _find(self, owner: bytes, request: bytes) -> Row:
         """Return the row of a REQUEST ID's reply; 0 if there is none."""
         if owner in self._by_owner.queues:
             candidates = self._by_request.find(hash((owner, request)))
@@ -212,33 +219,26 @@ class ReplyCache:
         elif queued:
             for each in self._by_owner.rows(owner):
                 self._by_request.add(hash((owner, self._rows.get(each).request)), each)
-        if connection := cached.connection:
-            self._by_connection.add(connection, row)
-        self._charge(cached, 1)
-        self._put_by_slot(cached)
+        self._by_connection.add(cached.connection, row)
+        self._charge(row, reply_bytes(cached))
+        if self._counts_as_data:
+            self._add_for_old_level(cached)
         self._index, self._sequence = cached.index, cached.sequence
 
     def update(self, cached: CachedReply) -> None:
         """Overwrite a cached reply with one that differs only in `outcome` or `is_revocable`."""
         row = self._find(cached.owner, cached.request)
         assert row, "REQUEST ID has no cached reply"
-        self._charge(self._rows.get(row), -1)
-        self._charge(cached, 1)
-        self._rows.put(row, cached)
-        self._put_by_slot(cached)
-
-    def _put_by_slot(self, cached: CachedReply) -> None:
-        if self._by_slot is not None:
-            key = request_key(cached.owner, cached.request)
-            self._by_slot.writable(key)[key] = cached
-
-    def _charge(self, cached: CachedReply, sign: int) -> None:
-        """Add a reply to the memory estimate if `sign` is 1, or subtract it if `sign` is -1."""
-        self._memory.add_reply_bytes(sign * reply_bytes(cached))
         if self._counts_as_data:
-            size = sign * unpacked_reply_bytes(cached)
-            self._data_bytes += size
-            self._memory.used_bytes += size
+            self._remove_for_old_level(self._rows.get(row))
+            self._add_for_old_level(cached)
+        self._memory.add_reply_bytes(-self._rows.sizes[row])
+        self._rows.put(row, cached)
+        self._charge(row, reply_bytes(cached))
+
+    def _charge(self, row: Row, size: int) -> None:
+        self._rows.sizes[row] = size
+        self._memory.add_reply_bytes(size)
 
     @property
     def next_deadline_ms(self) -> int:
@@ -256,31 +256,44 @@ class ReplyCache:
         return evicted
 
     def _make_room(self) -> None:
-        """Evict the heaviest user's oldest reply, or the oldest reply if there is no heavy user."""
-        users = self._by_connection
-        if self._by_owner.heaviest_count > users.heaviest_count:
-            users = self._by_owner
-        if self._evicts_heaviest and users.heaviest_count:
-            self._evict(users.oldest_of_heaviest())
-        else:
+        """Evict the heaviest user's oldest replies, or the oldest reply if there is no heavy user."""
+        queue, owner_queue = self._by_connection.heaviest(), self._by_owner.heaviest()
+        if queue is None or (owner_queue is not None and owner_queue.count > queue.count):
+            queue = owner_queue
+        if queue is None or not self._evicts_heaviest:
             self._evict(self._rows.by_age.first)
+            return
+        for _ in range(min(self._evicted_together, queue.count - queue.light_count_max)):
+            self._evict(queue.first)
 
-    def _evict(self, row: int) -> None:
-        cached = self._rows.get(row)
-        if row == self._rows.by_age.first:
+    def _evict(self, row: Row) -> None:
+        rows = self._rows
+        if self._counts_as_data:
+            self._remove_for_old_level(rows.get(row))
+        if row == rows.by_age.first:
             self._oldest_deadline_ms = 0
-        self._rows.remove(row)
-        owner = cached.owner
-        if self._by_owner.remove(owner, row):
-            self._by_request.remove(hash((owner, cached.request)), row)
-        if connection := cached.connection:
-            self._by_connection.remove(connection, row)
-        self._charge(cached, -1)
+        if self._by_owner.remove(row):
+            self._by_request.remove(row)
+        self._by_connection.remove(row)
+        self._memory.add_reply_bytes(-rows.sizes[row])
+        rows.remove(row)
+
+    def _add_for_old_level(self, cached: CachedReply) -> None:
+        self._data_bytes += unpacked_reply_bytes(cached)
+        self._memory.used_bytes += unpacked_reply_bytes(cached)
         if self._by_slot is not None:
-            key = request_key(owner, cached.request)
+            key = request_key(cached.owner, cached.request)
+            self._by_slot.writable(key)[key] = cached
+
+    def _remove_for_old_level(self, cached: CachedReply) -> None:
+        self._data_bytes -= unpacked_reply_bytes(cached)
+        self._memory.used_bytes -= unpacked_reply_bytes(cached)
+        if self._by_slot is not None:
+            key = request_key(cached.owner, cached.request)
             del self._by_slot.writable(key)[key]
 
 
+@lru_cache(maxsize=_CONNECTION_KEYS_MAX)
 def connection_key(sender: bytes) -> int:
     """Return a short identifier of a sender's connection: the checksum of its address; 0 if it is unknown."""
     return crc32(address_of(sender))

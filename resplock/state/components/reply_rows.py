@@ -9,7 +9,7 @@ A *user* of the cache is an owner or a connection.
 
 from __future__ import annotations
 
-from bisect import bisect_left, insort
+from array import array
 from collections.abc import Callable, Iterator
 from typing import Any, Final, final
 
@@ -17,7 +17,7 @@ import msgspec
 
 from resplock import limits
 from resplock.state.components.records import CachedReply
-from resplock.state.containers.rows import HashIndex, Links, RowQueue
+from resplock.state.containers.rows import HashIndex, Links, Row, RowQueue
 
 _encode_into: Final = msgspec.msgpack.Encoder().encode_into
 unpack_reply: Final = msgspec.msgpack.Decoder(CachedReply).decode
@@ -30,45 +30,45 @@ _UNQUEUED_REPLIES_MAX = 4
 class ReplyRows:
     """The packed replies, and their order of age. The row of a removed reply is reused."""
 
-    __slots__ = (
-        "_age_links",
-        "_buffer",
-        "_free",
-        "_packed",
-        "by_age",
-        "connection_links",
-        "owner_links",
-    )
+    __slots__ = ("_buffer", "_free", "_links", "_packed", "by_age", "sizes")
 
     def __init__(self) -> None:
         self._packed = [b""]
-        self._free = RowQueue(links := Links())
-        self._age_links, self.owner_links, self.connection_links = links, Links(), Links()
-        self.by_age = RowQueue(links)
+        self.sizes: array[Any] = array("I", [0])
+        """The `memory.reply_bytes` of each row, so that an eviction need not unpack its reply."""
+        self._free: list[Row] = []
+        self._links: list[Links] = []
+        self.by_age = RowQueue(self.new_links())
         self._buffer = bytearray()
 
-    def get(self, row: int) -> CachedReply:
+    def new_links(self) -> Links:
+        """Return a `Links` that always has room for all rows. Call this before the first `add`."""
+        self._links.append(Links())
+        return self._links[-1]
+
+    def get(self, row: Row) -> CachedReply:
         return unpack_reply(self._packed[row])
 
-    def add(self, cached: CachedReply) -> int:
+    def add(self, cached: CachedReply) -> Row:
         """Store a reply as the newest, and return its row."""
-        if row := self._free.first:
-            self._free.remove(row)
+        if self._free:
+            row: Row = self._free.pop()
         else:
             row = len(self._packed)
             self._packed.append(b"")
-            for links in (self._age_links, self.owner_links, self.connection_links):
+            self.sizes.append(0)
+            for links in self._links:
                 links.add_row()
         self.put(row, cached)
         self.by_age.append(row)
         return row
 
-    def put(self, row: int, cached: CachedReply) -> None:
+    def put(self, row: Row, cached: CachedReply) -> None:
         """Overwrite the reply in a row."""
         _encode_into(cached, self._buffer)  # `encode` would allocate up to 50% more than it fills
-        self._packed[row] = bytes(self._buffer)
+        self._packed[row] = b"" + self._buffer  # a faster `bytes(buffer)`
 
-    def remove(self, row: int) -> None:
+    def remove(self, row: Row) -> None:
         self._packed[row] = b""
         self.by_age.remove(row)
         self._free.append(row)
@@ -79,6 +79,19 @@ class ReplyRows:
 
 
 @final
+class UserQueue(RowQueue):
+    """The rows of one user."""
+
+    __slots__ = ("light_count_max", "user")
+
+    def __init__(self, links: Links, user: Any) -> None:
+        super().__init__(links)
+        self.user = user
+        self.light_count_max = limits.REQUESTS_PER_LIGHT_USER if user else -1
+        """The count above which the user is heavy; -1 for connection 0, which stands for all unknown ones."""
+
+
+@final
 class RowsByUser:
     """The rows of each owner, or of each connection, oldest first.
 
@@ -86,86 +99,82 @@ class RowsByUser:
     is empty.
     """
 
-    __slots__ = ("_heavy", "_links", "_rows", "_user_of", "heaviest_count", "queues", "unqueued")
+    __slots__ = ("_heavy", "_links", "_queue_of", "_rows", "_user_of", "queues", "unqueued")
 
-    def __init__(
-        self, rows: ReplyRows, links: Links, user_of: Callable[[CachedReply], Any]
-    ) -> None:
-        self._rows, self._links, self._user_of = rows, links, user_of
-        self.queues: dict[Any, RowQueue] = {}
-        self.unqueued = HashIndex()
+    def __init__(self, rows: ReplyRows, user_of: Callable[[CachedReply], Any]) -> None:
+        self._rows, self._links, self._user_of = rows, rows.new_links(), user_of
+        self.queues: dict[Any, UserQueue] = {}
+        self._queue_of: list[UserQueue | None] = [None]
+        """The queue that each row is in, if any."""
+        self.unqueued = HashIndex(self._links)
         """The rows of the users without a queue, by `hash(user)`."""
-        self._heavy: dict[int, list[Any]] = {}
-        """The users with more than limits.REQUESTS_PER_LIGHT_USER replies, by their number of replies.
+        self._heavy: list[UserQueue] = []
+        """The queues with more than limits.REQUESTS_PER_LIGHT_USER rows: at most 390."""
 
-        Each list is sorted, which breaks a tie equally on all replicas. Under load, hundreds of users tie.
-        """
-        self.heaviest_count = 0
-        """The highest key of `_heavy`; 0 if it is empty."""
-
-    def rows(self, user: Any) -> list[int]:
+    def rows(self, user: Any) -> list[Row]:
         """Return a user's rows, oldest first."""
         if (queue := self.queues.get(user)) is not None:
             return list(queue.rows())
-        found = self.unqueued.find(hash(user))
-        return found and [row for row in found if self._user_of(self._rows.get(row)) == user]
+        candidates = self.unqueued.find(hash(user))
+        return [row for row in candidates if self._user_of(self._rows.get(row)) == user]
 
     def count(self, user: Any) -> int:
         queue = self.queues.get(user)
         return len(self.rows(user)) if queue is None else queue.count
 
-    def oldest(self, user: Any) -> int:
+    def oldest(self, user: Any) -> Row:
         """Return the row of a user's oldest reply."""
         queue = self.queues.get(user)
         return self.rows(user)[0] if queue is None else queue.first
 
-    def oldest_of_heaviest(self) -> int:
-        """Return the row of the heaviest user's oldest reply."""
-        return self.oldest(self._heavy[self.heaviest_count][0])
+    def heaviest(self) -> UserQueue | None:
+        """Return the longest queue of a heavy user, if any. The lowest user wins a tie on every replica."""
+        found: UserQueue | None = None
+        for queue in self._heavy:
+            if (
+                found is None
+                or queue.count > found.count
+                or (queue.count == found.count and queue.user < found.user)
+            ):
+                found = queue
+        return found
 
-    def add(self, user: Any, row: int) -> int:
+    def add(self, user: Any, row: Row) -> int:
         """Add a user's newest row. Return how many rows have joined its queue: none, this one, or all."""
-        queue, earlier = self.queues.get(user), []
-        if queue is None:
-            earlier = self.rows(user)
-            if len(earlier) < min(_UNQUEUED_REPLIES_MAX, limits.REQUESTS_PER_LIGHT_USER):
-                self.unqueued.add(hash(user), row)
-                return 0
-            queue = self.queues[user] = RowQueue(self._links)
-            for each in earlier:
-                self.unqueued.remove(hash(user), each)
-                queue.append(each)
+        if row == len(self._queue_of):
+            self._queue_of.append(None)
+        if (queue := self.queues.get(user)) is not None:
+            self._enqueue(queue, row)
+            return 1
+        if not self.unqueued.add(hash(user), row):
+            return 0
+        rows = self.unqueued.find(hash(user))
+        # A heavy user needs a queue, also in a test with small limits.
+        count_max = min(_UNQUEUED_REPLIES_MAX, limits.REQUESTS_PER_LIGHT_USER)
+        if len(rows) <= count_max or len(rows := self.rows(user)) <= count_max:
+            return 0
+        queue = self.queues[user] = UserQueue(self._links, user)
+        for each in rows:
+            self.unqueued.remove(each)
+            self._enqueue(queue, each)
+        return len(rows)
+
+    def _enqueue(self, queue: UserQueue, row: Row) -> None:
+        self._queue_of[row] = queue
+        if queue.count == queue.light_count_max:
+            self._heavy.append(queue)
         queue.append(row)
-        if queue.count > limits.REQUESTS_PER_LIGHT_USER:
-            self._recount(user, queue.count - 1, queue.count)
-        return len(earlier) + 1
 
-    def remove(self, user: Any, row: int) -> bool:
-        """Remove one of a user's rows, and return whether it was in a queue."""
-        queue = self.queues.get(user)
+    def remove(self, row: Row) -> bool:
+        """Remove a row, and return whether it was in a queue."""
+        queue = self._queue_of[row]
         if queue is None:
-            self.unqueued.remove(hash(user), row)
+            self.unqueued.remove(row)
             return False
+        self._queue_of[row] = None
         queue.remove(row)
-        if queue.count >= limits.REQUESTS_PER_LIGHT_USER:
-            self._recount(user, queue.count + 1, queue.count)
+        if queue.count == queue.light_count_max:
+            self._heavy.remove(queue)
         if not queue.count:
-            del self.queues[user]
+            del self.queues[queue.user]
         return True
-
-    def _recount(self, user: Any, before: int, after: int) -> None:
-        """Move a user within `_heavy`, after its number of replies has changed by one."""
-        heavy, light_count = self._heavy, limits.REQUESTS_PER_LIGHT_USER
-        if before > light_count:
-            users = heavy[before]
-            if len(users) == 1:
-                del heavy[before]
-            else:
-                del users[bisect_left(users, user)]
-        if after > light_count:
-            if (tied := heavy.get(after)) is None:
-                heavy[after] = [user]
-            else:
-                insort(tied, user)
-        if after > self.heaviest_count or self.heaviest_count not in heavy:
-            self.heaviest_count = after if after > light_count else 0

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+from binascii import crc32
 from typing import Any
 from unittest.mock import Mock, patch
 
-from resplock import levels
+from resplock import levels, limits
 from resplock import operations as ops
 from resplock.resp import validation
 from resplock.resp.repeated_command import RepeatedCommand, cache_template
 from resplock.state.components import sorted_slots
 from resplock.state.components.collections import ELEMENT_BYTES
-from resplock.state.components.reply_cache import ReplyCache
+from resplock.state.components.reply_cache import ReplyCache, connection_key
 from resplock.state.containers.interning import Interner
 from resplock.state.containers.run_sort import IncrementalSort
 from resplock.state.legacy_rules import LegacyRules
@@ -109,6 +110,21 @@ def owner_has_no_queue(n: int) -> bool:
     assert [cache.get(b"me", b"%d" % index).index for index in range(n)] == list(range(n))
     assert [reply.index for reply in cache.of_owner(b"me")] == list(range(n))
     return not cache._by_owner.queues
+
+
+@probe("state.components.reply_cache._CONNECTION_KEYS_MAX")
+def connection_keys_are_cached(n: int) -> bool:
+    connection_key.cache_clear()
+    for port in range(n):
+        assert connection_key(b"user\0name\0host:%d" % port) == crc32(b"host:%d" % port)
+    return connection_key.cache_info().currsize == n
+
+
+@probe("REQUESTS_EVICTED_TOGETHER")
+def heavy_user_is_trimmed_in_one_step(n: int) -> bool:
+    light_count = limits.REQUESTS_PER_LIGHT_USER
+    with patch.object(limits, "REQUESTS_MAX", light_count + n - 1):
+        return len(_cache_of_one_owner(light_count + n)) == light_count
 
 
 probe("state.containers.run_sort.RUN_LENGTH")(

@@ -150,7 +150,13 @@ def holder_gets_slot_beyond_its_limit(patch: Patch) -> None:
 @mutant_with(**FULL_CACHE)
 def full_cache_evicts_oldest_request(patch: Patch) -> None:
     """I52: one client's flood makes the other clients' retries count twice."""
-    edit_source(patch, ReplyCache._make_room, "self._evicts_heaviest and", "False and")
+    edit_source(patch, ReplyCache._make_room, "not self._evicts_heaviest", "True")
+
+
+@mutant_with(**FULL_CACHE)
+def heavy_user_loses_its_latest_requests(patch: Patch) -> None:
+    """I52: a full cache also evicts the IDs that it guarantees to each owner and connection."""
+    edit_source(patch, ReplyCache._make_room, " - queue.light_count_max", "")
 
 
 @mutant_with(**FULL_CACHE | {"requests_per_owner": 2})

@@ -60,7 +60,7 @@ def test_flood_does_not_evict_other_clients_requests(state, flooder):
             send(state, 2, request(b"owner-%d" % number, 0))
         else:
             send(state, 100 + number, request(b"flooder", number))
-    assert len(state.table.reply_cache) == CAPACITY
+    assert 0 <= CAPACITY - len(state.table.reply_cache) < limits.REQUESTS_EVICTED_TOGETHER
     assert send(state, 3, retried, canceled)[1] == ops.Unblocked("cancelled")
     assert state.run(ops.Release(A, b"me")) == [ops.Released(holds=0)]
 

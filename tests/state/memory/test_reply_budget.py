@@ -64,6 +64,18 @@ def test_finished_requests_leave_whole_limit_to_data(state, ending):
     state.table.check()
 
 
+def test_long_owners_of_go_clients_cause_no_oom(state):
+    def owner(number):
+        return b"orders-service@orders-service-7d9f8b6c5d-x2x4k:%026d" % number
+
+    state.run(ops.SetString(BUSY, owner(0)))
+    for number in range(1, 2 * limits.REQUESTS_MAX):
+        assert (
+            type(state.run(ops.Acquire(BUSY, owner(number), 1, b"%026d" % number))[0]) is ops.Held
+        )
+    assert state.table.memory.used_bytes < state.table.memory.limit_bytes // 2
+
+
 def test_full_cluster_still_rejects_and_cancels(state):
     state.run(ops.SetString(lock_name(0, b"large"), b"v" * 400_000))
     assert state.table.memory.is_full
@@ -86,7 +98,7 @@ def test_budget_follows_limit_also_in_restored_snapshot(state):
         finish_request(state, number, "released")
     limit_to(state, 10_000)
     for table in (state.table, snapshots.restore(iter(image(state.table)))):
-        assert table.memory.used_bytes == used_bytes + 100 * 199 - 12_500
+        assert table.memory.used_bytes == used_bytes + 100 * 215 - 12_500
     limit_to(state, 100_000)
     assert state.table.memory.used_bytes == used_bytes
 
