@@ -90,6 +90,7 @@ GROUPS = {
     "server": (
         "operations/connection_bound.py",
         "resp/commands/script_commands.py",
+        "resp/lock_cycle.py",
         "resp/parser.py",
         "resp/repeated_command.py",
         "resp/replies.py",

@@ -17,6 +17,7 @@ Pure. The modules, in the order in which a command passes through them:
       error_codes.py      error codes
     binder.py             generates the binders, which turn argv into an Operation, Query or LocalCall
       validation.py       the integer parsers and error factories that binders use
+    lock_cycle.py         a fast path that binds the usual acquire and release of the official clients
     replies.py            encodes results and values as RESP2 or RESP3
       quoting.py          quotes client bytes in error messages
       error_texts.py      the client-facing wording of the state machine's errors

@@ -117,6 +117,9 @@ def cache_template(
         return
     if operation.__struct_fields__[0] != "name" or is_connection_bound(operation):
         return
+    # A REQUEST ID or a fencing token never returns with another key.
+    if getattr(operation, "request", None) or getattr(operation, "version", None):
+        return
     if len(templates) >= TEMPLATES_MAX:
         templates.clear()
     repeated = RepeatedCommand(arguments, operation)

@@ -302,6 +302,13 @@ def test_connection_bound_command_is_not_cached(options: list[bytes], tied: bool
     assert is_connection_bound(bound([command])[0]) == tied
 
 
+@pytest.mark.parametrize("command", [[*ACQUIRE, b"REQUEST", b"r"], [*RELEASE, b"VERSION", b"4"]])
+def test_command_that_cannot_repeat_is_not_cached(command: list[bytes]) -> None:
+    likes: dict[bytes, RepeatedCommand] = {}
+    cache_template(likes, command, *bound([command]))
+    assert not likes
+
+
 def test_enqueue_is_connection_bound_only_with_onclose_release() -> None:
     enqueue = [b"LOCK.ENQUEUE", *ACQUIRE[1:], b"WAIT", b"5"]
     assert not is_connection_bound(*bound([enqueue]))

@@ -10,6 +10,7 @@ from typing import Any, Final, TypeAlias
 
 from resplock import levels
 from resplock.operations import BlockingPop
+from resplock.resp import lock_cycle
 from resplock.resp.commands import COMMANDS, Command, Group, Route
 from resplock.server.reporting.audit import AUDITED
 
@@ -32,7 +33,7 @@ def _is_fast_path_eligible(command: Command) -> bool:
 def _binders(route: Route, level: int) -> Binders:
     """Return the binders of a route at a feature level, by upper-case and lower-case command name."""
     return {
-        spelling: command.bind
+        spelling: lock_cycle.BINDERS.get(name, command.bind)
         for name, command in COMMANDS.items()
         if command.route is route and command.level <= level and _is_fast_path_eligible(command)
         for spelling in (name, name.lower())

@@ -57,6 +57,8 @@ class TlsLayer(asyncio.Protocol):
         """
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=is_server)
+        self._records: Any = getattr(self._tls, "_sslobj", self._tls)
+        """The C object to which `SSLObject.read`, `write` and `pending` forward. This saves their frames."""
         self._inner = inner
         self._scheduler = scheduler
         self._allows_plaintext = allows_plaintext
@@ -167,11 +169,11 @@ class TlsLayer(asyncio.Protocol):
         if self._transport is None or self._close_notify_sent or self._error is not None:
             return
         try:
-            written = self._tls.write(data) if data else 0
+            written = self._records.write(data) if data else 0
             if written < len(data):
                 rest = memoryview(data)
                 while written < len(data):
-                    written += self._tls.write(rest[written:])
+                    written += self._records.write(rest[written:])
         except ssl.SSLError as error:
             self._fail(error)
             return
@@ -241,7 +243,7 @@ class TlsLayer(asyncio.Protocol):
 
     def _read(self) -> None:
         """Decrypt the received bytes, and pass them to `inner` in one call."""
-        incoming, tls = self._incoming, self._tls
+        incoming, tls = self._incoming, self._records
         parts: list[bytes] = []
         has_ended = False
         try:
