@@ -33,7 +33,10 @@ def _owner(number: int) -> bytes:
 
 KINDS: dict[str, Callable[[int], ops.Operation]] = {
     "lock": lambda n: ops.Acquire(_key(n), _owner(n), 600_000),
-    "lock with REQUEST": lambda n: ops.Acquire(_key(n), _owner(n), 600_000, request=b"%016d" % n),
+    "remembered grant": lambda n: ops.Exec(
+        (ops.Acquire(_key(n), _owner(n), request=b"%024d" % n), ops.Release(_key(n), _owner(n)))
+    ),
+    "remembered rejection": lambda n: ops.Acquire(_key(0), _owner(n), 0, request=b"%024d" % n),
     "waiter in a queue of 100": lambda n: ops.Acquire(
         _key(n // 100), _owner(n), 600_000, options=_WAIT
     ),
@@ -47,16 +50,20 @@ KINDS: dict[str, Callable[[int], ops.Operation]] = {
 }
 
 
+def _estimated_bytes(table: LockTable) -> int:
+    return table.memory.used_bytes + table.memory.reply_cache_bytes
+
+
 def measure(kind: str, data_bytes: int) -> tuple[int, int]:
     """Return the estimated and the resident bytes per command."""
     table = LockTable()
     table.raise_level(levels.NEWEST)
     before, count = resident_bytes(), 0
-    while table.memory.used_bytes < data_bytes:
+    while _estimated_bytes(table) < data_bytes:
         batch = [KINDS[kind](number) for number in range(count, count + 20)]
         table.apply(count + 1, 1000 + count // 20, ops.decode_batch(ops.encode_batch(batch)))
         count += len(batch)
-    return table.memory.used_bytes // count, (resident_bytes() - before) // count
+    return _estimated_bytes(table) // count, (resident_bytes() - before) // count
 
 
 def measure_in_subprocess(kind: str, data_bytes: int = _DATA_BYTES) -> tuple[int, int]:

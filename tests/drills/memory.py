@@ -57,6 +57,11 @@ FLOODS: dict[str, Callable[[int], tuple[object, ...]]] = {
 """The nth command of each flood."""
 
 
+def rejected_request(number: int) -> list[tuple[object, ...]]:
+    """Return a rejected acquire with the IDs of the Python client, whose reply is larger than a grant."""
+    return [("LOCK.ACQUIRE", "busy/orders/12345678", f"{number:024}", "REQUEST", f"{number:024}")]
+
+
 def _corrupt_item(items: list[bytes]) -> None:
     if items == [b"item"]:
         items[0] = b"ITEM"
@@ -115,6 +120,14 @@ class FloodedCluster:
                 assert codes <= {"OOM", *TRANSIENT}, codes
                 rounds_at_limit = rounds_at_limit + 1 if "OOM" in codes else 0
                 assert sent < self.cap_bytes // 200, "the limit was never reached"
+
+    def send(self, count: int, commands_of: Callable[[int], list[tuple[object, ...]]]) -> None:
+        """Send the commands of each number below `count` to the leader. None may get an error."""
+        with self.nodes.leader(DEADLINE_S).wire(patience_s=DEADLINE_S) as wire:
+            wire.call("SELECT", FLOOD_DB)
+            for start in range(0, count, 500):
+                batch = [each for n in range(start, start + 500) for each in commands_of(n)]
+                assert not [each for each in wire.pipeline(*batch) if isinstance(each, ErrorReply)]
 
     def free(self) -> None:
         """Delete the flood's data. Deleting a lock grants it to its next waiter, so this takes rounds."""

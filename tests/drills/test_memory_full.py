@@ -10,7 +10,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.drills.memory import FLOODS, CappedCluster, capped_cluster
+from resplock import limits
+from tests.drills.memory import (
+    FLOOD_DB,
+    FLOODS,
+    CappedCluster,
+    call,
+    capped_cluster,
+    rejected_request,
+)
 from tests.framework.waiting import eventually
 from tests.framework.wire import ConnectionClosed
 
@@ -38,6 +46,22 @@ def test_no_node_dies_and_no_held_lock_is_lost(tmp_path: Path) -> None:
                 finish(cluster, kind, f"install on {node.id}")
             cluster.free()
             finish(cluster, kind, "recovery")
+
+
+@pytest.mark.timeout(3600)
+def test_full_reply_cache_fits_beside_data_and_causes_no_oom(tmp_path: Path) -> None:
+    """The chart's default limit, with the least memory that docs/sizing.md allows for it."""
+    with capped_cluster(tmp_path, (5 * 85 + 256) << 20, "--maxmemory=85mb") as cluster:
+        n1, _, n3 = cluster.nodes
+        call(n1, "SET", "busy/orders/12345678", "h" * 24, db=FLOOD_DB)
+        # 70% of the limit: any more, and the replies would expire early.
+        cluster.send(100_000, lambda number: [FLOODS["small locks"](number)])
+        cluster.send(limits.REQUESTS_MAX + 50_000, rejected_request)
+        finish(cluster, "replies", "flood")
+        cluster.resync(n3)
+        finish(cluster, "replies", "resync of n3")
+        cluster.install_snapshot(n3)
+        finish(cluster, "then values", "install on n3")
 
 
 def finish(cluster: CappedCluster, kind: str, phase: str) -> None:
