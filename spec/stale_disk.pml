@@ -10,7 +10,9 @@
  * These rules are safe only under the three ASSUME_ conditions below, which docs/recovery.md states.
  *
  * Plain Raft is coarse: a vote or a catch-up is one step. Any node may campaign at any time, which covers
- * pre-votes, timeouts and partitions. A log is the decimal number of its entries' terms: 112 has three entries.
+ * pre-votes, timeouts, their backoff, and partitions. A candidate may win however late, so it also stands for a
+ * pre-candidate that still counts the votes of its term (resplock/raft/elections.py).
+ * A log is the decimal number of its entries' terms: 112 has three entries.
  *
  * Bounds: TERMS, COMMANDS, IMAGES (how many nodes), RESTARTS and WIPE (0 or 1). A BUG_ switch that is 1 removes
  * a rule, and a WITHOUT_ switch an assumption. tests/spec/test_stale_disk.py sets all of them. */

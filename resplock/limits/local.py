@@ -322,12 +322,33 @@ EARLY_VOTE_JITTER_MS: Final = 30
 """The longest random delay before an early election, after the connection to the leader breaks."""
 EARLY_VOTES_MAX: Final = 4
 """Early elections that a follower starts until it finds a leader. After that, it uses election timeouts."""
+ELECTION_BACKOFFS_MAX: Final = 6
+"""How often failed elections double the wait for the next one's result. By default, it reaches 32 s, which is
+more than any vote takes that the watchdog survives.
+"""
 DEGRADED_CAMPAIGN_TIMEOUTS: Final = 5
 """Election timeouts without a leader after which a node with an unusable state machine campaigns."""
 CLOCK_DRIFT_PERCENT: Final = 10
 """How much faster one server's clock may run than another's. Only the leader lease depends on this.
 NTP-disciplined clocks differ by 0.1%.
 """
+
+# --- slow disks ----------------------------------------------------------------------------------
+
+SLOW_SYNC_MS: Final = 100
+"""A disk is slow if its syncs typically take this long."""
+SLOW_DISK_FACTOR: Final = 4
+"""A slow disk's node is avoided if a quorum of the disks is this many times faster."""
+SLOW_DISK_MS: Final = 5_000
+"""How long that must be the case first."""
+SYNC_WINDOW_MS: Final = 30_000
+"""The age up to which a sync counts toward a disk's latency. While any lock has a TTL, this spans at least
+six syncs; see `TIMESTAMP_LOG_INTERVAL_MS`.
+"""
+LONG_SYNC_MS: Final = 500
+"""A sync that takes this long is logged and counted. It is the default election timeout."""
+LONG_SYNC_REPORTED_MS: Final = 300_000
+"""How long a node's health message mentions a long sync."""
 
 # --- peer connections ----------------------------------------------------------------------------
 

@@ -13,6 +13,7 @@ from resplock.node.admin_requests import CheckConsistency, SkipCommand, with_lea
 from resplock.node.batches import TOO_LARGE, Batch
 from resplock.node.clock import ReplicatedClock
 from resplock.node.cluster.admission import Admission
+from resplock.node.cluster.disk_latency import DiskLatencies
 from resplock.node.cluster.failure_detector import FailureDetector
 from resplock.node.cluster.leader_priority import PriorityPolicy
 from resplock.node.cluster.membership import MembershipManager, PendingRequest
@@ -48,6 +49,7 @@ class Leader:
     __slots__ = (
         "_admission",
         "_clock_is_proposed",
+        "_disks",
         "_fast_path",
         "_peers",
         "_priorities",
@@ -79,6 +81,7 @@ class Leader:
         recovery: Recovery,
         priorities: PriorityPolicy,
         readiness: Readiness,
+        disks: DiskLatencies,
     ) -> None:
         self.core = core
         self.table = table
@@ -90,6 +93,7 @@ class Leader:
         self.upgrade = upgrade
         self._recovery = recovery
         self._priorities = priorities
+        self._disks = disks
         self.clock = ReplicatedClock()
         self._removal_guard = RemovalGuard(core, recovery.divergence)
         self.membership_manager = MembershipManager(
@@ -181,7 +185,9 @@ class Leader:
             return
         self._proposed_ms = stamp_ms
         # With few clients, it is faster to send the entry immediately to only enough followers for a quorum.
-        core.quorum_first = len(batch.clients) <= limits.QUORUM_ONLY_CLIENTS_MAX
+        # Slow disks should all sync at the same time; see `should_delay_batch`.
+        has_few_clients = len(batch.clients) <= limits.QUORUM_ONLY_CLIENTS_MAX
+        core.quorum_first = has_few_clients and not self._disks.is_slow
         # A waiter's node must sync the entry before it replies. Starting now cuts a handoff's latency by 14%.
         if self.table.queues and any(self._may_wake_peer(each) for each in logged):
             core.send_to_all_followers()
@@ -214,7 +220,12 @@ class Leader:
         `limits.BATCH_COMMANDS_TARGET`, or until the in-flight ones complete. A single client never waits.
         With three nodes on two cores, this cuts the cost per command by 10% to 33%. If commits are slow,
         commands accumulate only until the clock advances.
+
+        If this node's disk is slow, they accumulate until everything is committed. A node reads no messages
+        during a sync, so once the nodes' syncs are out of step, each hop of a command waits for one.
         """
+        if self._disks.is_slow and self.core.commit_index < self.core.last_index:
+            return True
         inflight = self.pipeline.commands
         if len(self.backlog.batch.operations) >= min(2 * inflight, limits.BATCH_COMMANDS_TARGET):
             return False

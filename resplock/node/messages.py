@@ -268,6 +268,14 @@ class MemoryLimit(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=20
     """Whether the limit was derived from the available memory, instead of being set by an operator."""
 
 
+class SyncLatency(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=25):
+    """Announces how long the sender's recent syncs took. Only for nodes that support level RELEASE_0_8."""
+
+    typical_ms: Natural
+    """Their mean, without the longest one."""
+    longest_ms: Natural
+
+
 NodeMessage: TypeAlias = (
     ForwardCommands
     | ForwardQueries
@@ -285,6 +293,7 @@ NodeMessage: TypeAlias = (
     | PinLeadership
     | SurveyRequest
     | PeerReached
+    | SyncLatency
 )
 """The messages that a `Node` sends and receives."""
 FanoutMessage: TypeAlias = FanoutRequest | FanoutReply

@@ -16,6 +16,7 @@ from resplock.node.admin_requests import AdminRequest, TransferLeadership
 from resplock.node.applier import Applier
 from resplock.node.batches import Client, Replies
 from resplock.node.cluster.admission import Admission
+from resplock.node.cluster.disk_latency import DiskLatencies
 from resplock.node.cluster.leader_priority import PriorityPolicy
 from resplock.node.cluster.membership import PendingRequest
 from resplock.node.cluster.peers import PeerLinks
@@ -44,6 +45,7 @@ from resplock.node.messages import (
     ResyncCancel,
     ResyncRequest,
     SurveyRequest,
+    SyncLatency,
     unpack,
 )
 from resplock.node.recovery import Recovery, StateRebuild
@@ -130,6 +132,8 @@ class Node:
         """The applied index at the start of this turn."""
         self._is_late = False
         """Whether this turn must apply no more entries, usually because its time is up."""
+        self._is_proposal_postponed = False
+        """Whether this leader's turn only applies and replies, and leaves proposing to the next one."""
         self._unavailable_since_ms: int | None = None
         """Since when no leader has been able to serve this node's clients; None while one can."""
         self._requests = requests = ClientRequests(core, table, settings, incarnation)
@@ -145,8 +149,9 @@ class Node:
         self.recovery = Recovery(core, table, snapshot.index, settings, peers, requests, upgrade)
         self.memory_limits = MemoryLimitTracker(core, peers, self.backlog, settings.memory_limit)
         admission = Admission(core, upgrade, lambda: self.is_log_caught_up)
+        self.disks = DiskLatencies(core, peers)
         self.priorities = PriorityPolicy(
-            core, peers, settings.leader_priority, settings.election_timeout_ms
+            core, peers, self.disks, settings.leader_priority, settings.election_timeout_ms
         )
         self._leader = Leader(
             core,
@@ -158,6 +163,7 @@ class Node:
             self.recovery,
             self.priorities,
             self.readiness,
+            self.disks,
         )
         self._forwarder = Forwarder(core, table, settings, peers, requests, admission)
         self._reply_lag = ReplyLag()
@@ -304,6 +310,7 @@ class Node:
         previous = self._peers.connect(peer, incarnation, level, release)
         self.upgrade.on_link_up(peer, level, release)
         self.priorities.on_link_up(self._peers.links[peer], previous != incarnation)
+        self.disks.on_link_up(self._peers.links[peer], previous != incarnation)
         # The peer's process has restarted since its last link.
         if previous != incarnation:
             self._leader.failure_detector.on_restart(peer, previous)
@@ -360,6 +367,8 @@ class Node:
                 self.recovery.receive(link, message)
             case MemoryLimit():
                 self.memory_limits.on_announcement(peer, message)
+            case SyncLatency():
+                self.disks.on_announcement(peer, message, self._now_ms)
 
     def on_acl_change(
         self,
@@ -405,6 +414,8 @@ class Node:
         if self._next_tick_ms is None:
             self._next_tick_ms = now_ms + self.settings.tick_ms
         if now_ms >= self._next_tick_ms:
+            if self.disks.is_active:
+                self.disks.tick(now_ms, self.settings.tick_ms)
             self.core.tick()
             self.memory_limits.invalidate()
             self._leader.membership_manager.is_due = True
@@ -422,7 +433,7 @@ class Node:
         # After an apply error, the state is partially modified, and must not be touched until it is rebuilt.
         self._is_preparing = self.recovery.health.is_intact and self.table.prepare_timers(clock_ms)
         self.recovery.tick(now_ms, self.applier.has_long_entry)
-        if self.priorities.is_active:
+        if self.priorities.is_active or self.disks.is_outlier:
             self.priorities.tick(
                 now_ms, self._could_lead, self._leader.membership_manager.has_requests
             )
@@ -434,7 +445,7 @@ class Node:
         """Start a turn: propose the submitted requests, or forward them to the leader."""
         self._now_ms = self.waiters.now_ms = now_ms
         self._turn_start_index = self.core.applied_index
-        self._is_late = False
+        self._is_late = self._is_proposal_postponed = False
         self._watch_leadership(now_ms)
         self.backlog.requeue_returned()
         self._submit_disconnects()
@@ -460,7 +471,17 @@ class Node:
         elif replacement is None:  # new state may have other users: `on_acl_change` must run first
             if self.memory_limits.is_due:
                 self.memory_limits.submit_if_changed(self.table.memory)
-            leader.propose_backlog(stamp_ms, unix_ms)
+            # The sync of a new entry would delay the replies for those that are already committed.
+            if self.disks.is_slow and self._has_few_unapplied:
+                self._is_proposal_postponed = True
+            else:
+                leader.propose_backlog(stamp_ms, unix_ms)
+
+    @property
+    def _has_few_unapplied(self) -> bool:
+        """Whether committed commands await their replies, and one turn is likely to apply all of them."""
+        unapplied = self.core.commit_index - self.core.applied_index
+        return 0 < unapplied <= limits.APPLIED_PER_TURN and not self.core.is_suspended
 
     def _watch_leadership(self, now_ms: int) -> None:
         """Take over or give up the leader's role if the core's role or term has changed."""
@@ -576,6 +597,8 @@ class Node:
     def has_pending_work(self) -> bool:
         """Whether another turn should run immediately."""
         if self.pipeline.returned or self._disconnects.is_due or self.is_apply_budget_spent:
+            return True
+        if self._is_proposal_postponed:
             return True
         backlog = self.backlog
         if self._reads.can_resume and self.core.is_leader and self._can_serve:

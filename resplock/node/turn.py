@@ -7,6 +7,9 @@ turns with this code, and differ only in their `TurnIO`.
     complete    for each `Ready`: send -> write -> sync -> acknowledge -> apply
                 then, once: reply
 
+On a slow disk, a turn also replies before its first `Ready`. Forwarded commands and the leader's results do
+not depend on this node's sync, and would otherwise each wait for it.
+
 Invariants, each with a mutant in `tests/sim/mutants/turn.py`:
 
 - No vote or acknowledgment is sent, and no entry is applied, before the `Ready`'s write is as durable as
@@ -143,6 +146,8 @@ class TurnDriver:
     def complete(self) -> bool:
         """Process the pending work, and reply. Return False if the turn is waiting for `on_synced`."""
         assert self._syncing is None, "no reply may precede the sync that the turn is waiting for"
+        if self._node.disks.is_slow and self._node.has_ready():
+            self._reply()
         if not self._drain():
             return False
         if self._announce_losses() and not self._drain():

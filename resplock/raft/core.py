@@ -78,10 +78,13 @@ class RaftCore(Replica):
       still votes and acknowledges entries. It campaigns only after a long time without a leader, because it
       may have entries that the others lack; `Node` then transfers leadership.
     - `is_suspended`: whether applying entries is paused.
+    - `grace_ticks`: by peer, how much longer than usual it may be silent, because its syncs are slow. A
+      leader waits that much longer before it steps down, and a follower before it campaigns. A lease is
+      unaffected.
     - `leader_clock_ms`, `leader_clock_term`: the last known clock and the term of the most recent leader,
       which may have been this server.
 
-    `quorum_first`, `is_degraded` and `is_suspended` may be set at any time.
+    `quorum_first`, `is_degraded`, `is_suspended` and `grace_ticks` may be set at any time.
     """
 
     __slots__ = ()

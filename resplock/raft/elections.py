@@ -9,6 +9,13 @@ Invariants:
 - A vote is durable before it is sent (`Ready.send_after_persist`). The same holds for a vote request, since
   the candidate votes for itself.
 - A pre-vote never changes a server's term or vote (thesis 9.6).
+- Only the timeout that starts with a vote backs off. The first election after a leader's failure, and the
+  timeouts under the next leader, are as short as ever.
+
+A vote takes two syncs, which on a slow disk is longer than an election timeout. Two rules make such an
+election succeed. A candidate that times out starts a pre-vote, which leaves its term unchanged, so it still
+counts the *late votes* of that term. And since another server's pre-vote may succeed first, each election
+that a server votes in doubles its wait for the result of the next, until it sees a leader commit an entry.
 
 The candidate's configuration determines which votes count, so even a learner replies to vote requests: it may
 not have received its promotion yet, and its vote may be needed (thesis 4.1; discovered in etcd's raft). A
@@ -38,7 +45,8 @@ from resplock.types import Index, NodeId, Term, TimestampMs
 def tick(replica: Replica) -> None:
     """Advance the election timer on a server that is not the leader."""
     replica.election_elapsed += 1
-    if replica.election_elapsed >= replica.election_timeout:
+    grace = 0 if replica.leader_id is None else replica.grace_ticks.get(replica.leader_id, 0)
+    if replica.election_elapsed >= replica.election_timeout + grace:
         replica.restart_election_timer()
         replica.leader_id = None
         if replica.role is Role.LEARNER:
@@ -82,7 +90,10 @@ def _is_last_resort(replica: Replica) -> bool:
 
 def _become_pre_candidate(replica: Replica) -> None:
     """Become a pre-candidate, in the same term (thesis 9.6)."""
+    if replica.role is Role.CANDIDATE:
+        replica.late_votes = replica.votes_received
     _start_campaign(replica, Role.PRE_CANDIDATE)
+    replica.restart_election_timer()
     if is_won(replica):
         become_candidate(replica)
         return
@@ -119,6 +130,7 @@ def become_candidate(replica: Replica, transfer: bool = False) -> None:
     replica.term = Term(replica.term + 1)
     replica.vote = replica.id
     _start_campaign(replica, Role.CANDIDATE)
+    replica.await_election()
     if is_won(replica):
         become_leader(replica)
         return
@@ -142,7 +154,6 @@ def _start_campaign(replica: Replica, role: Role) -> None:
     replica.leader_id = None
     replica.is_early_campaign_scheduled = False
     replica.votes_received = {replica.id: True}
-    replica.restart_election_timer()
 
 
 def _other_voters(replica: Replica) -> list[Member]:
@@ -293,8 +304,10 @@ def on_vote_request(replica: Replica, message: VoteRequest) -> None:
         # Give up the pre-vote, which could otherwise succeed and depose the server that just got this vote.
         if replica.role is Role.PRE_CANDIDATE:
             replica.become_follower(replica.term, None)
-        replica.vote = message.from_id
-        replica.restart_election_timer()
+        # A repeated request is not another election.
+        if replica.vote != message.from_id:
+            replica.vote = message.from_id
+            replica.await_election()
     replica.send(VoteReply(replica.term, replica.id, message.from_id, granted))
 
 
@@ -312,9 +325,25 @@ def on_pre_vote_reply(replica: Replica, message: PreVoteReply) -> None:
 
 
 def on_vote_reply(replica: Replica, message: VoteReply) -> None:
-    """Count a vote, if this server is still a candidate."""
+    """Count a vote, if this server is still a candidate, or has only timed out since."""
     if replica.role is Role.CANDIDATE:
         count_vote(replica, message.from_id, message.granted)
+    elif replica.late_votes:
+        count_late_vote(replica, message.from_id, message.granted)
+
+
+def count_late_vote(replica: Replica, from_id: NodeId, granted: bool) -> None:
+    """Record a vote that arrives during the next pre-vote, and lead if it completes a quorum."""
+    assert replica.role is Role.PRE_CANDIDATE
+    votes = replica.late_votes
+    votes.setdefault(from_id, granted)
+    if (
+        sum([votes.get(id, False) for id in replica.membership.voter_ids])
+        >= replica.membership.quorum
+    ):
+        replica.set_role(Role.CANDIDATE)
+        replica.votes_received = votes
+        become_leader(replica)
 
 
 def count_vote(replica: Replica, from_id: NodeId, granted: bool) -> None:

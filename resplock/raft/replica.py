@@ -15,6 +15,7 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Final
 
+from resplock.limits import ELECTION_BACKOFFS_MAX
 from resplock.raft.config import RaftConfig
 from resplock.raft.entries import (
     Configuration,
@@ -61,9 +62,11 @@ class Replica:
         "eager_followers",
         "early_campaign_ms",
         "early_campaigns",
+        "election_backoffs",
         "election_elapsed",
         "election_timeout",
         "events",
+        "grace_ticks",
         "has_stale_log",
         "heartbeat_due",
         "heartbeat_elapsed",
@@ -75,6 +78,7 @@ class Replica:
         "is_suspended",
         "is_voter",
         "last_leader_contact",
+        "late_votes",
         "lazy_appends_due",
         "leader_clock_ms",
         "leader_clock_term",
@@ -173,6 +177,10 @@ class Replica:
         self.now = 0
         self.election_elapsed = 0
         self.election_timeout = 0
+        self.election_backoffs = 0
+        """The number of elections in which this server has voted since it last saw a leader commit."""
+        self.grace_ticks: dict[NodeId, int] = {}
+        """How much longer than usual each peer may be silent; see `RaftCore`."""
         self.heartbeat_elapsed = 0
         self.last_leader_contact = 0
         """The tick of the last message from any leader. Starts at 0, so startup counts for a lease."""
@@ -194,6 +202,8 @@ class Replica:
 
         # On a candidate: the votes received so far, including its own.
         self.votes_received: dict[NodeId, bool] = {}
+        # On a pre-candidate whose election in this term has timed out: that election's votes.
+        self.late_votes: dict[NodeId, bool] = {}
         # On a follower: the highest index known to match the current leader's log.
         self.verified_index = Index(0)
         # On a leader.
@@ -284,6 +294,8 @@ class Replica:
         """Change the role. The transition must be in `roles.LEGAL_TRANSITIONS`."""
         assert may_become(self.role, role), f"illegal role transition from {self.role} to {role}"
         self.role = role
+        if role is not Role.PRE_CANDIDATE:
+            self.late_votes = {}
 
     @property
     def passive_role(self) -> Role:
@@ -346,6 +358,12 @@ class Replica:
         self.election_elapsed = 0
         self.election_timeout = self.rng.randrange(ticks, 2 * ticks)
 
+    def await_election(self) -> None:
+        """Restart the election timer after voting. Each failed election doubles the next one's timeout."""
+        self.restart_election_timer()
+        self.election_timeout <<= self.election_backoffs
+        self.election_backoffs = min(self.election_backoffs + 1, ELECTION_BACKOFFS_MAX)
+
     def cancel_early_campaign(self) -> None:
         """Cancel any early election, because a leader exists or is about to be elected."""
         self.is_early_campaign_scheduled = False
@@ -399,6 +417,9 @@ class Replica:
     def commit_to(self, end: Index) -> None:
         """Commit everything up to `end`, which may include the removal of this server."""
         self.log.commit_to(end)
+        # Finding a leader is not enough: a voter that was too impatient may be about to depose it.
+        if self.election_backoffs and self.log.term_at(end) == self.term:
+            self.election_backoffs = 0
         if not self.is_voter and self.role is not Role.LEADER:
             self.update_role()
 

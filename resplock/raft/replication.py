@@ -70,8 +70,9 @@ def tick(replica: Replica) -> None:
 
 def _has_quorum_contact(replica: Replica) -> bool:
     """Return whether the leader has heard from a quorum, counting itself, within an election timeout."""
-    now = replica.now
-    last_contact = replica.quorum_value(now, [peer.last_active for peer in replica.voting_peers])
+    now, grace = replica.now, replica.grace_ticks
+    contacts = [peer.last_active + grace.get(peer.id, 0) for peer in replica.voting_peers]
+    last_contact = replica.quorum_value(now, contacts)
     return now - last_contact < replica.config.election_ticks
 
 
@@ -135,9 +136,10 @@ def followers_are_quorum(replica: Replica) -> bool:
 
 
 def best_transferee(replica: Replica) -> Progress | None:
-    """Return the most up-to-date reachable voter other than the leader."""
+    """Return the most up-to-date reachable voter other than the leader, preferring a fast disk."""
     reachable = [peer for peer in replica.voting_peers if is_reachable(replica, peer)]
-    return max(reachable, key=lambda peer: peer.match_index, default=None)
+    grace = replica.grace_ticks
+    return max(reachable, key=lambda peer: (peer.match_index, -grace.get(peer.id, 0)), default=None)
 
 
 def send_timeout_now(replica: Replica) -> None:

@@ -97,7 +97,7 @@ def forfeit_reported_term(replica: Replica, term: Term) -> None:
     if not max(replica.term, 1) <= term <= replica.term + TERM_JUMP_MAX:
         return
     # A candidate's vote for itself may be its second one. A leader stays: its own voters report its term.
-    if term > replica.term or replica.role is Role.CANDIDATE:
+    if term > replica.term or replica.role is Role.CANDIDATE or replica.late_votes:
         replica.become_follower(term, None)
     if replica.vote == NO_VOTE:
         replica.vote = replica.id

@@ -55,6 +55,7 @@ from resplock.server.recovery import RecoveryJobs
 from resplock.server.reporting.cluster_log import ClusterLog
 from resplock.server.reporting.commit_latency import CommitLatency
 from resplock.server.reporting.histogram import DurationHistogram
+from resplock.server.reporting.long_syncs import LongSyncs
 from resplock.server.reporting.observer import Observer
 from resplock.server.watchdog import Watchdog
 from resplock.state.table import LockTable
@@ -128,6 +129,7 @@ class Engine(TurnIO):
         self.latencies = CommitLatency()
         self.syncs = DurationHistogram()
         """The durations of synced log writes."""
+        self.long_syncs = LongSyncs()
         self.observer = Observer()
         self._watchdog = watchdog
         self._fatal = fatal
@@ -321,11 +323,23 @@ class Engine(TurnIO):
     def write(
         self, hard_state: HardState | None, entries: tuple[Entry, ...], *, sync: bool
     ) -> bool:
+        was_needed = bool(entries) or hard_state is not None or not self.log.is_synced
         start_ns = monotonic_ns()
         self.log.save(hard_state, entries, sync=sync)
         if sync:
-            self.syncs.record(monotonic_ns() - start_ns)
+            self._record_sync(start_ns, was_needed, has_hard_state=hard_state is not None)
         return True  # the write has completed, because `save` blocks
+
+    def _record_sync(self, start_ns: int, was_needed: bool, *, has_hard_state: bool) -> None:
+        end_ns = monotonic_ns()
+        self.syncs.record(end_ns - start_ns)
+        # The reply to a heartbeat asks for a sync too, but usually finds nothing to write.
+        if was_needed:
+            # The vote file has a sync of its own.
+            duration_ms = (end_ns - start_ns) // (2_000_000 if has_hard_state else 1_000_000)
+            self.node.disks.record_sync(now_ms(), duration_ms)
+            if duration_ms >= limits.LONG_SYNC_MS:
+                self.long_syncs.record(duration_ms)
 
     def sync(self) -> bool:
         return self.write(None, (), sync=True)
@@ -503,6 +517,7 @@ class Engine(TurnIO):
         """Poll for background work: log state changes, maintain recovery state, and start due snapshots."""
         self.cluster_log.poll()
         self.recovery.poll()
+        self.long_syncs.poll()
         self.cluster_log.log_handovers(self.node.priorities.unlogged)
         self.on_tick()
         self.snapshots.applied_ns += self._applied_ns

@@ -90,7 +90,7 @@ class Nodes:
         # These only affect logging and timing.
         core.events.clear()
         core.cancel_early_campaign()
-        core.election_elapsed = disk.reads = 0
+        core.election_elapsed = core.election_timeout = core.election_backoffs = disk.reads = 0
         report = core.log_report()  # also updates a leader's watermarks
         core.watermarks = dict(sorted(core.watermarks.items()))
         core.reports = dict(sorted(core.reports.items()))

@@ -32,6 +32,7 @@ from resplock.limits import OUTPUT_PAUSE_BYTES
 from resplock.node import Client, NodeSettings
 from resplock.node.admin_requests import AdminRequest
 from resplock.node.batches import wait_group_of
+from resplock.node.cluster.disk_latency import DiskLatencies
 from resplock.node.cluster.leader_priority import PriorityPolicy
 from resplock.node.cluster.peers import PeerLinks
 from resplock.node.cluster.upgrade import Upgrade
@@ -55,6 +56,7 @@ from resplock.server.clients.connection import Connection
 from resplock.server.clients.registry import Clients
 from resplock.server.handlers import LocalHandlers, ServerContext
 from resplock.server.reporting.histogram import DurationHistogram
+from resplock.server.reporting.long_syncs import LongSyncs
 from resplock.server.reporting.observer import Observer
 from resplock.state import queries
 from resplock.state.table import LockTable
@@ -260,6 +262,7 @@ class FakeEngine:
             voting_peers=[],
         )
         memory_limits = MemoryLimitTracker(core, PeerLinks(core), mock.Mock(), None)
+        disks = DiskLatencies(core, PeerLinks(core))
         self.node = SimpleNamespace(
             core=core,
             table=self.table,
@@ -277,7 +280,8 @@ class FakeEngine:
             upgrade=Upgrade(core, levels.NEWEST, -1),
             memory_limits=memory_limits,
             set_memory_limit=memory_limits.set_own,
-            priorities=PriorityPolicy(core, PeerLinks(core), 1, 500),
+            disks=disks,
+            priorities=PriorityPolicy(core, PeerLinks(core), disks, 1, 500),
             recovery=SimpleNamespace(
                 checker=SimpleNamespace(last=None, finished_ms=0),
                 health=SimpleNamespace(failure=None),
@@ -299,6 +303,7 @@ class FakeEngine:
         self.latencies = SimpleNamespace(
             average_ms=0.0, max_ms=0.0, slowest_per_turn=DurationHistogram()
         )
+        self.long_syncs = LongSyncs()
         self.syncs = DurationHistogram()
         self.cluster_log = SimpleNamespace(elections=0)
         self.observer = Observer()

@@ -45,6 +45,7 @@ class FakeLog:
         self._events = events
         self.snapshot_directory = Path("snapshots")
         self.missing: Path | None = None
+        self.is_synced = True
 
     def save(self, hard_state: HardState | None, entries: Sequence[Entry], *, sync: bool) -> None:
         assert sync, "a sole voter needs its own disk"

@@ -95,6 +95,16 @@ class Knobs:
     drift_permille: int = 0
     """The maximum drift of a monotonic clock in either direction, in thousandths."""
 
+    slow_disks: str = ""
+    """The disks that stay slow during a phase of their own: leader, follower, followers or all. If empty, the
+    run has no such phase (see `slow_disks`)."""
+    slow_sync: int = 0
+    """The time that those disks add to each sync."""
+    slow_disk_crash: bool = False
+    """Whether the leader dies in that phase, and only a bare quorum survives."""
+    has_early_slow_disks: bool = False
+    """Whether random disks are as slow during the fault phase."""
+
     piece_pause: int = 0
     """How long each piece of a long entry blocks its process during the fault phase."""
 
@@ -354,7 +364,28 @@ def draw_all(world: World) -> Knobs:
     knobs = draw_leader_priorities(world.rng("leader priorities"), knobs)
     knobs = draw_memory_limits(world.rng("memory limits"), draw_collection_workloads(world, knobs))
     knobs = draw_lock_transactions(world.rng("has lock transactions"), knobs)
-    return draw_script_floods(world.rng("has script floods"), knobs)
+    knobs = draw_script_floods(world.rng("has script floods"), knobs)
+    return draw_slow_disks(world.rng("has slow disks"), knobs)
+
+
+def draw_slow_disks(rng: random.Random, knobs: Knobs, share: float = 0.15) -> Knobs:
+    """Sometimes add the phase with slow disks, unless an unusable state may also move leadership.
+
+    The replication window gets its real size, because a tiny one moves only a few entries per sync. As on a
+    real server, no timer runs during a sync.
+    """
+    if rng.random() >= share or knobs.has_failures or "corrupt" in knobs.faults:
+        return knobs
+    return replace(
+        knobs,
+        slow_disks=rng.choice(("leader", "follower", "followers", "all")),
+        slow_sync=rng.choice((200, 600, 1_000, 2_000)) * MS,
+        slow_disk_crash=rng.random() < 0.5,
+        has_early_slow_disks=rng.random() < 0.3,
+        append_bytes_max=4 << 20,
+        inflight_messages_max=256,
+        overlaps=False,
+    )
 
 
 def with_small_limits(world: World, knobs: Knobs) -> Knobs:

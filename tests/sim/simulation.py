@@ -2,7 +2,7 @@
 
 During the faults, only safety is checked. Then all faults are repaired, and the cluster must reply to clients
 within a bounded time (liveness). Finally the clients stop, and all replicas must converge to one state that
-is consistent with the clients' history.
+is consistent with the clients' history. Some runs first demand liveness with slow disks; see `slow_disks`.
 """
 
 from __future__ import annotations
@@ -34,6 +34,7 @@ from tests.sim.environment.host import Host, Process
 from tests.sim.environment.leader_priorities import LIMITS, LeaderPriorities
 from tests.sim.environment.mixed_clusters import MixedCluster
 from tests.sim.environment.network import Network
+from tests.sim.environment.slow_disks import SlowDisks
 from tests.sim.environment.transfer import Transfers
 from tests.sim.environment.world import MS, S, Violation, World
 from tests.sim.knobs import Knobs
@@ -118,6 +119,7 @@ class Simulation:
         self.safety = SafetyChecker(self)
         self.transfers = Transfers(self)
         self.priorities = LeaderPriorities(self)
+        self.slow_disks = SlowDisks(self)
         self.memory = memory_limits.MemoryLimitScenario(self)
         self._incarnations = 0
         self.rate_max = (1000 + self.knobs.drift_permille) / 1000
@@ -186,7 +188,8 @@ class Simulation:
     def sync_us(self, host: Host) -> int:
         """Return a random duration for a sync on this host."""
         knobs = self.knobs
-        return (knobs.sync + int(host.rng.random() * knobs.sync_jitter)) * host.sync_factor
+        usual_us = knobs.sync + int(host.rng.random() * knobs.sync_jitter)
+        return usual_us * host.sync_factor + host.sync_delay
 
     # --- the phases -------------------------------------------------------------------------------
 
@@ -205,6 +208,7 @@ class Simulation:
         return self._report(violation)
 
     def _start(self) -> None:
+        self.slow_disks.start()
         for host in self.hosts():
             host.start()
         self.operator.start()
@@ -232,6 +236,9 @@ class Simulation:
 
     def _finish(self) -> None:
         self._heal()
+        if self.knobs.slow_disks:
+            self.slow_disks.run()
+        self.safety.fault_free_since = min(self.safety.fault_free_since, self.world.now + 5 * S)
         self._check_liveness()
         self._converge()
         if self.priorities.await_preferred_leader():
@@ -247,7 +254,6 @@ class Simulation:
     def _heal(self) -> None:
         """Stop injecting faults, repair the active ones, and upgrade all servers."""
         self.world.note("sim", "all faults are healed")
-        self.safety.fault_free_since = min(self.safety.fault_free_since, self.world.now + 5 * S)
         self.faults.is_stopped = True
         self.operator.restarts_immediately = True
         self.network.heal()
@@ -268,7 +274,7 @@ class Simulation:
         while self.world.now < bound:
             self.world.run(self.world.now + 500 * MS)
         if self.operator.is_busy and not self._is_window_too_small():
-            raise Violation(f"the membership is not the desired one: {self._describe_nodes()}")
+            raise Violation(f"the membership is not the desired one: {self.describe_nodes()}")
         unanswered = [
             call
             for call in self.history.calls
@@ -279,7 +285,7 @@ class Simulation:
         if unanswered:
             raise Violation(f"{unanswered[0]} got no reply in a healed cluster")
         if sum(call.is_answered for call in self.history.calls) <= answered:
-            raise Violation(f"no replies in a healed cluster: {self._describe_nodes()}")
+            raise Violation(f"no replies in a healed cluster: {self.describe_nodes()}")
 
     def _is_window_too_small(self) -> bool:
         """Return whether a learner may be unable to catch up until the clients stop.
@@ -332,7 +338,8 @@ class Simulation:
         committed = self.safety.high_commit[0]
         return committed - self.connections[client].process.core.last_index > _FAR_BEHIND
 
-    def _describe_nodes(self) -> str:
+    def describe_nodes(self) -> str:
+        """Return each node's role, term and log positions, for a violation."""
         return ", ".join(
             f"{each.id} {each.core.role.name} term {each.core.term} "
             f"{each.core.applied_index}/{each.core.commit_index}/{each.core.last_index}"
@@ -354,7 +361,7 @@ class Simulation:
                 is_departing = any(process.node.pending_disconnects for process in self.processes())
                 if not (is_departing or self.operator.is_busy):
                     return
-        raise Violation(f"the replicas do not converge: {self._describe_nodes()}")
+        raise Violation(f"the replicas do not converge: {self.describe_nodes()}")
 
     def _check_digests_arrive(self) -> None:
         """Check that no consistency check waits for its timeout, although all replicas have caught up."""

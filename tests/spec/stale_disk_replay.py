@@ -11,6 +11,8 @@ import copy
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from resplock.raft import configurations
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Configuration, Entry, EntryKind, Member
@@ -70,9 +72,12 @@ class _Image(NamedTuple):
     watermarks: tuple[AckWatermark, ...]
 
 
-def replay(events: list[Event]) -> None:
-    """Run the events. Raise `Mismatch` if a decision differs, or `Violation` if Raft's safety breaks."""
-    for _ in _Replay().narrate(events):
+def replay(events: list[Event], *, votes_are_late: bool = False) -> None:
+    """Run the events. Raise `Mismatch` if a decision differs, or `Violation` if Raft's safety breaks.
+
+    votes_are_late: whether each candidate times out, and starts a pre-vote, before it gets any vote.
+    """
+    for _ in _Replay(votes_are_late).narrate(events):
         pass
 
 
@@ -88,7 +93,8 @@ def narrate(events: list[Event]) -> tuple[str, AssertionError | None]:
 
 
 class _Replay:
-    def __init__(self) -> None:
+    def __init__(self, votes_are_late: bool = False) -> None:
+        self.votes_are_late = votes_are_late
         self.cluster = Cluster(3, pre_vote=False, check_quorum=False)
         self.cluster.elect("n1").announce_commit()
         self.cluster.settle()
@@ -131,7 +137,7 @@ class _Replay:
             core.term,
             (*IDS, "").index(core.vote),
             core.is_leader,
-            core.role is Role.CANDIDATE,
+            core.role is Role.CANDIDATE or bool(core.late_votes),
             int("0" + "".join(str(entry.term) for entry in log)),
             core.has_stale_log,
         )
@@ -155,8 +161,13 @@ class _Replay:
     # --- elections and replication ---------------------------------------------------------------
 
     def do_campaign(self, id: NodeId) -> None:
-        self.cluster.core(id).step_down()
-        self.cluster.core(id).campaign()
+        core = self.cluster.core(id)
+        core.step_down()
+        core.campaign()
+        if self.votes_are_late:
+            config, core.config = core.config, replace(core.config, pre_vote=True)
+            core.campaign()
+            core.config = config
 
     def do_request_vote(self, candidate: NodeId, voter: NodeId) -> None:
         self.cluster.core(voter).step(self.requests[candidate, voter])

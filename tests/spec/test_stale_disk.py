@@ -185,9 +185,23 @@ def runs_to_witnesses() -> list[list[Event]]:
     return [model.run_to(witness) for witness, model in models.items()]
 
 
-def test_real_code_follows_model_to_every_witness() -> None:
+@pytest.mark.parametrize("votes_are_late", [False, True])
+def test_real_code_follows_model_to_every_witness(votes_are_late: bool) -> None:
     for events in runs_to_witnesses():
-        replay(events)
+        replay(events, votes_are_late=votes_are_late)
+
+
+def test_replay_detects_late_votes_that_survive_a_report(monkeypatch: pytest.MonkeyPatch) -> None:
+    real = stale_disk.forfeit_reported_term
+
+    def forfeit(replica: Replica, term: int) -> None:
+        if not (term == replica.term and replica.late_votes):
+            real(replica, term)
+
+    monkeypatch.setattr(stale_disk, "forfeit_reported_term", forfeit)
+    with pytest.raises(Mismatch):  # noqa: PT012
+        for events in runs_to_witnesses():
+            replay(events, votes_are_late=True)
 
 
 @pytest.mark.standard
@@ -199,6 +213,7 @@ def test_real_code_follows_random_runs(wipe: int) -> None:
         events = model.random_run(seed, steps=5000)
         text, error = narrate(events)
         assert error is None, f"seed {seed}:\n{text}"
+        replay(events, votes_are_late=True)
         actions |= {event.name for event in events}
     assert {"restore", "commit", "request_vote"} <= actions
 

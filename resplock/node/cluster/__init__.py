@@ -8,7 +8,8 @@ Pure. These modules decide which changes to ask of Raft; `resplock.raft` makes t
     readiness.py         the reasons why this node must not serve
     membership.py        adding, replacing and promoting members
     removal_guard.py     keeping a quorum of consistent voters
-    leader_priority.py   moving leadership to the voter with the highest priority
+    disk_latency.py      how long each node's syncs take, and which disk is much slower than the others
+    leader_priority.py   moving leadership to the voter with the highest priority, and away from a slow disk
     upgrade.py           raising the feature level; upgrade_status.py reports its progress
     admission.py         rejecting commands that an older member could not apply
 """

@@ -3,7 +3,10 @@
 Pure. Elections ignore priorities: biased timeouts would slow down failover, and a node that never campaigns
 blocks the cluster when only it has the newest entries. Instead, the winner hands over with a leadership
 transfer (thesis 3.10). Each node announces its priority and its health to its peers, so nothing is logged.
-No message is sent until some node has a priority other than the default.
+No message is sent until some node has a priority other than the default, or a disk that is an outlier.
+
+A node whose disk is an outlier (see `disk_latency`) is not eligible. As the leader, it hands over like one
+with priority 0, to the best voter with a much faster disk.
 
 Terms:
 
@@ -15,7 +18,8 @@ Terms:
 
 Invariants:
 
-- A handover goes to a voter with a strictly higher priority, so handovers cannot form a cycle.
+- A handover goes to a voter with a strictly higher priority, or from an outlier to a much faster disk. An
+  outlier is never a target, so handovers cannot form a cycle unless the disks change.
 - The target has been connected, eligible and caught up without interruption for its probation. Each failed
   handover and each short tenure doubles the probation, so a node that crashes in a loop stops being chosen.
   Every node tracks this, because any of them may be the next leader.
@@ -24,7 +28,8 @@ Invariants:
   survey (`resplock.node.cluster.reachability`) that is at most two check intervals old, and newer than the
   last priority change.
 - A 0.5.0 leader runs no surveys, so a node tells it that it is eligible only while it reaches every voter.
-- Leadership that an operator has placed stays pinned for `limits.LEADER_PIN_MS`, or until a priority changes.
+- Leadership that an operator has placed stays pinned for `limits.LEADER_PIN_MS`, or until a priority changes
+  or the leader's disk becomes an outlier.
 - A peer that does not support level RELEASE_0_5 is sent nothing, and has the default priority.
 """
 
@@ -34,6 +39,7 @@ from collections import deque
 from typing import Final, NamedTuple, final
 
 from resplock import levels, limits
+from resplock.node.cluster.disk_latency import DiskLatencies
 from resplock.node.cluster.peers import PeerLink, PeerLinks
 from resplock.node.cluster.reachability import Prober, Survey
 from resplock.node.messages import LeaderPriority, PinLeadership
@@ -48,11 +54,13 @@ _SETBACKS_MAX: Final = 16
 
 
 class Handover(NamedTuple):
-    """A leadership transfer that this node started because the target has a higher priority."""
+    """A leadership transfer that this node started because of a priority or its slow disk."""
 
     target: NodeId
     target_priority: int
     own_priority: int
+    sync_ms: int = 0
+    """This node's typical sync latency, if its disk is the reason; otherwise 0."""
 
 
 @final
@@ -90,11 +98,19 @@ class PriorityPolicy:
     """Announces this node's priority, and decides when the leader hands over."""
 
     def __init__(
-        self, core: RaftCore, peers: PeerLinks, priority: int, election_timeout_ms: int
+        self,
+        core: RaftCore,
+        peers: PeerLinks,
+        disks: DiskLatencies,
+        priority: int,
+        election_timeout_ms: int,
     ) -> None:
         self._core = core
         self._peers = peers
-        self._check_interval_ms = election_timeout_ms
+        self._disks = disks
+        self._election_timeout_ms = election_timeout_ms
+        self._has_slow_disk = False
+        """Whether this node's disk was an outlier at the last tick."""
         self.own = LeaderPriority(priority, False)
         """This node's latest announcement."""
         self.is_active: bool = priority != limits.LEADER_PRIORITY_DEFAULT
@@ -259,13 +275,16 @@ class PriorityPolicy:
         """
         self._now_ms = now_ms
         core = self._core
+        self._watch_disk()
         if now_ms >= self._next_apply_check_ms:
             # A momentary backlog is normal under load, and must not restart this node's probation.
-            self._next_apply_check_ms = now_ms + self._check_interval_ms
+            self._next_apply_check_ms = now_ms + self.check_interval_ms
             self._keeps_up = core.applied_index >= self._apply_target
             self._apply_target = core.commit_index
             self._probe_under_old_leader()
-        is_eligible = is_healthy and self._keeps_up and not self.is_stopping
+        is_eligible = (
+            is_healthy and self._keeps_up and not (self.is_stopping or self._has_slow_disk)
+        )
         if is_eligible != self.own.is_eligible:
             self._announce(LeaderPriority(self.own.priority, is_eligible))
         # During a handover, `_tenant` is already the target, which `_track_tenure` would count as a setback.
@@ -276,15 +295,29 @@ class PriorityPolicy:
         if not core.is_leader or core.commit_index < core.term_start:
             return
         if now_ms >= self._next_check_ms:
-            if now_ms >= self._next_check_ms + self._check_interval_ms:
+            if now_ms >= self._next_check_ms + self.check_interval_ms:
                 self.survey.discard()  # this node was stalled or not the leader, so the results are stale
-            self._next_check_ms = now_ms + self._check_interval_ms
+            self._next_check_ms = now_ms + self.check_interval_ms
             self._check_peers()
             self.survey.start()
             # A degraded or stopping leader has its own way to choose a successor.
             if not (core.is_degraded or self.is_stopping or has_admin_requests or self.is_pinned()):
                 self._hand_over()
             self._checked_commit = core.commit_index
+
+    @property
+    def check_interval_ms(self) -> int:
+        """The time that a survey is given. Each of its four messages may have to wait for a sync."""
+        return self._election_timeout_ms + 4 * self._disks.slowest_ms
+
+    def _watch_disk(self) -> None:
+        """Start the policy if this node's disk has become an outlier."""
+        if self._disks.is_outlier and not self._has_slow_disk:
+            self._pinned_term = 0  # the operator chose this node when its disk was fast
+            if not self.is_active:
+                self.is_active = True
+                self._announce(self.own)
+        self._has_slow_disk = self._disks.is_outlier
 
     def _track_tenure(self) -> None:
         """Notice a change of leader, and extend the previous leader's probation if its tenure was short."""
@@ -358,12 +391,17 @@ class PriorityPolicy:
         """Return whether a voter with this priority should lead instead of this node."""
         return priority > self.own.priority
 
+    def should_yield_to(self, id: NodeId) -> bool:
+        """Return whether a voter should lead instead of this node, provided that it is fit to."""
+        if self._has_slow_disk:
+            return self._disks.is_much_faster(id, self._disks.own.typical_ms)
+        return self.outranks(self.priority_of(id))
+
     def probation_ms(self, record: PeerRecord) -> int:
         """Return how long a peer must have been ready before this node hands over to it."""
-        # Priority 0 means that this node should not lead, so it hands over much sooner.
-        base_ms = (
-            limits.LEADER_PROBATION_MS if self.own.priority else limits.LEADER_PROBATION_MS_MIN
-        )
+        # With priority 0 or a slow disk, this node should not lead, so it hands over much sooner.
+        may_lead = self.own.priority > 0 and not self._has_slow_disk
+        base_ms = limits.LEADER_PROBATION_MS if may_lead else limits.LEADER_PROBATION_MS_MIN
         return min(base_ms << record.setbacks, limits.LEADER_PROBATION_MS_MAX)
 
     def _has_served_probation(self, record: PeerRecord) -> bool:
@@ -371,12 +409,12 @@ class PriorityPolicy:
         return since_ms is not None and self._now_ms - since_ms >= self.probation_ms(record)
 
     def _hand_over(self) -> None:
-        """Transfer leadership to the best voter that outranks this node, and is fit to lead."""
+        """Transfer leadership to the best voter that should lead instead of this node, and is fit to."""
         core = self._core
         ranked: list[tuple[int, int, NodeId]] = []
         for peer in core.voting_peers:
             record = self._records.get(peer.id)
-            if record is not None and self.outranks(record.priority):
+            if record is not None and self.should_yield_to(peer.id):
                 if self._has_served_probation(record) and not record.unreached:
                     ranked.append((record.priority, peer.match_index, peer.id))
         # Do not interrupt a membership change that is not committed yet.
@@ -387,7 +425,8 @@ class PriorityPolicy:
             # The tenure starts now, so a failed handover counts as a short one.
             self._tenant = target
             self._tenure_start_ms = self._tenure_end_ms = self._now_ms
-            self.unlogged.append(Handover(target, priority, self.own.priority))
+            sync_ms = self._disks.own.typical_ms if self._has_slow_disk else 0
+            self.unlogged.append(Handover(target, priority, self.own.priority, sync_ms))
 
     def status(self) -> str | None:
         """Return why this node leads although a voter outranks it; None if that is not the case."""

@@ -5,6 +5,7 @@ I/O layer.
     logs                structured logging and fatal error output
     throttled_warnings  rate-limited warnings
     cluster_log         logs leader and membership changes
+    long_syncs          logs and counts the syncs that block the node for long
     observer            times commands and event loop iterations, for SLOWLOG, LATENCY and INFO
     slowlog             SLOWLOG
     commit_latency      commit latency, for RAFT.PROPOSALS and /metrics

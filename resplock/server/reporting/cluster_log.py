@@ -53,12 +53,22 @@ class ClusterLog:
                 )
 
     def log_handovers(self, handovers: deque[Handover]) -> None:
-        """Log and remove the leadership transfers that priorities have caused."""
+        """Log and remove the leadership transfers that priorities or a slow disk have caused."""
         while handovers:
-            logger.info(
-                "transferring leadership to a node with a higher priority",
-                **handovers.popleft()._asdict(),
-            )
+            target, target_priority, own_priority, sync_ms = handovers.popleft()
+            if sync_ms:
+                logger.warning(
+                    "slow disk: transferring leadership to a node with a faster disk",
+                    target=target,
+                    sync_ms=sync_ms,
+                )
+            else:
+                logger.info(
+                    "transferring leadership to a node with a higher priority",
+                    target=target,
+                    target_priority=target_priority,
+                    own_priority=own_priority,
+                )
 
     def _log_event(self, event: RaftEvent) -> None:
         match event:

@@ -127,7 +127,8 @@ class SafetyChecker:
         self._granted_at: dict[int, int] = {}
         """When each grant was first applied, by fencing token."""
         self._connections = simulation.connections
-        self.fault_free_since = NEVER if knobs.faults or knobs.has_skip_snapshots else 0
+        has_faults = knobs.faults or knobs.has_skip_snapshots or knobs.slow_disks
+        self.fault_free_since = NEVER if has_faults else 0
         """The time from which the cluster counts as free of faults."""
         self.applied_first = 0
         """The first index of the newest entry that any replica has applied."""

@@ -98,6 +98,10 @@ class Host:
         self.process: Process | None = None
         self.incarnation = 0
         self.sync_factor = 1
+        self.sync_delay = 0
+        """The time that a lastingly slow disk adds to each sync; see `slow_disks`."""
+        self.is_kept_down = False
+        """Whether the machine stays off, although the operator tries to start it."""
         self.release = simulation.knobs.oldest_level
         """The newest feature level that the installed release supports."""
         self.version = VERSIONS.get(self.release, "")
@@ -115,7 +119,7 @@ class Host:
 
     def start(self) -> bool:
         """Start a process unless one is running or the data is unusable. Return whether it started."""
-        if self.process is not None or self.is_retired or self.disk.is_full:
+        if self.process is not None or self.is_retired or self.is_kept_down or self.disk.is_full:
             return False
         if self.release < self.disk.level:
             self.world.note(
@@ -172,6 +176,8 @@ class Process(TurnIO):
         self.is_dead = False
         self.is_syncing = False
         """Whether a sync is blocking the event loop."""
+        self._sync_ms: int | None = None
+        """The duration of that sync; None if it has nothing to write."""
         self.is_suspended = False
         """Whether the process is suspended, as by SIGSTOP."""
         self.crash_countdown: int | None = None
@@ -485,6 +491,8 @@ class Process(TurnIO):
 
     def _continue_turn(self) -> None:
         self.host.disk.sync()
+        if self._sync_ms is not None and self.release >= levels.RELEASE_0_8:
+            self.node.disks.record_sync(self.mono_ms(), self._sync_ms)
         self._crash_point()
         self._rounds = 0
         if self._driver.on_synced():
@@ -594,13 +602,21 @@ class Process(TurnIO):
             self._crash()
         self._crash_point()
         if sync:
-            return self.sync()
+            has_data = bool(entries) or self.core.has_unsynced
+            return self._start_sync(2 if hard_state is not None else int(has_data))
         self.host.disk.written()
         return True
 
     def sync(self) -> bool:
+        return self._start_sync(1)
+
+    def _start_sync(self, count: int) -> bool:
+        """count: the real server's number of syncs: 2 for a vote, and 0 if there is nothing to write."""
         self.is_syncing = True
-        self.world.after(self.simulation.sync_us(self.host), self._synced)
+        delay_us = self.host.sync_delay
+        sync_us = self.simulation.sync_us(self.host)
+        self._sync_ms = sync_us // MS if count else None
+        self.world.after(sync_us + (count - 1) * delay_us, self._synced)
         return False
 
     def install_snapshot(self, meta: SnapshotMeta) -> None:

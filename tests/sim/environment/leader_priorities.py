@@ -17,6 +17,7 @@ from resplock.node.messages import (
     PeerReached,
     PinLeadership,
     SurveyRequest,
+    SyncLatency,
 )
 from resplock.operations import Done, Result
 from resplock.raft.replication import is_reachable
@@ -39,6 +40,7 @@ _MESSAGE_LEVELS = {
     PinLeadership: levels.RELEASE_0_5,
     SurveyRequest: levels.RELEASE_0_6,
     PeerReached: levels.RELEASE_0_6,
+    SyncLatency: levels.RELEASE_0_8,
 }
 _SETTLE = 30 * S
 """Enough for a pin, the longest probation twice, and the elections in between."""
@@ -90,7 +92,7 @@ class LeaderPriorities:
     # --- checks -----------------------------------------------------------------------------------
 
     def check_message(self, receiver: Process, message: NodeMessage) -> None:
-        """Check that the receiver's release can decode a message about priorities."""
+        """Check that the receiver's release can decode a message about priorities or disks."""
         if receiver.release < _MESSAGE_LEVELS.get(type(message), levels.FIRST):
             raise Violation(f"{receiver.id} runs an old release, and cannot decode {message}")
 
@@ -98,22 +100,33 @@ class LeaderPriorities:
         """Check the leadership transfers that a process has just started."""
         unlogged = leader.node.priorities.unlogged
         while unlogged:
-            id = unlogged.popleft().target
+            id, _, _, sync_ms = unlogged.popleft()
             self._world.note(leader.id, f"hands over to {id}")
             self._simulation.safety.coverage["handovers"] += 1
             target = leader.sessions[id].peer_of(leader)
             own, priority = self.priority_of(leader.id), self.priority_of(id, target.release)
-            if priority <= own:
+            if sync_ms:
+                self._check_disks(leader, target)
+            elif priority <= own:
                 raise Violation(
                     f"I30: {leader.id} with priority {own} hands over to {id} with priority {priority}"
                 )
-            self._check_probation(leader, target)
-            self._check_pin(leader)
+            else:
+                self._check_probation(leader, target)
+                self._check_pin(leader)
             self._check_reach(leader, target)
+
+    def _check_disks(self, leader: Process, target: Process) -> None:
+        """A slowdown that ends during the run may show in the latencies for a while longer."""
+        self._simulation.safety.coverage["handovers from slow disks"] += 1
+        if "slow-disk" in self._knobs.faults or self._knobs.has_early_slow_disks:
+            return
+        if leader.host.sync_delay <= target.host.sync_delay and target.host.sync_delay:
+            raise Violation(f"I30: {leader.id} hands over to {target.id}, whose disk is no faster")
 
     def _check_reach(self, leader: Process, target: Process) -> None:
         """The leader cannot know about a link that was cut within the last two check intervals."""
-        unnoticed = 2 * leader.node.settings.election_timeout_ms * MS / _CLOCK_MARGIN
+        unnoticed = 2 * leader.node.priorities.check_interval_ms * MS / _CLOCK_MARGIN
         for peer in leader.core.progress.values():
             cut_for = self._simulation.network.cut_for_us(target.id, peer.id)
             if cut_for > unnoticed and is_reachable(leader.core, peer):

@@ -1,0 +1,177 @@
+"""Liveness with slow disks that stay in place, and the rules I80 to I84.
+
+This phase follows the repair of all other faults. It slows down some disks, perhaps kills the leader,
+and then demands a leader, progress and stability. The checks use the disks' real latencies, not the announced
+ones.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from resplock import limits
+from tests.sim.environment.world import MS, S, Violation
+
+if TYPE_CHECKING:
+    from tests.sim.environment.host import Host, Process
+    from tests.sim.simulation import Simulation
+
+_POLL = 50 * MS
+_HANDOVER = 30 * S
+"""The time within which a slow leader must give way."""
+_STABLE = 8 * S
+"""The shortest tenure that counts as stable. It outlasts `limits.SLOW_DISK_MS` and a handover."""
+_ROUNDS = 12
+"""How many election timeouts and syncs it may take until a new leader commits."""
+
+
+class SlowDisks:
+    """Runs and checks the phase, in runs with `Knobs.slow_disks`."""
+
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        self._world = simulation.world
+        self._knobs = simulation.knobs
+        self._rng = simulation.world.rng("slow disks")
+
+    def start(self) -> None:
+        """Sometimes make disks slow from the start, so that the other faults meet them too."""
+        if self._knobs.has_early_slow_disks:
+            for host in self._simulation.hosts():
+                host.sync_delay = self._rng.choice((0, self._knobs.slow_sync))
+
+    def run(self) -> None:
+        """Run the phase. All other faults must have been repaired."""
+        simulation, knobs = self._simulation, self._knobs
+        self._speed_up()
+        self._await(self._is_whole, knobs.healed, "the cluster does not recover from its faults")
+        leader = self._leader()
+        assert leader is not None
+        followers = [host for host in simulation.hosts() if host is not leader.host]
+        self._rng.shuffle(followers)
+        slow = {
+            "leader": [leader.host],
+            "follower": followers[:1],
+            "followers": followers,
+            "all": simulation.hosts(),
+        }[knobs.slow_disks]
+        for host in slow:
+            self._world.note(host.id, f"takes {knobs.slow_sync // MS} ms longer for each sync")
+            host.sync_delay = knobs.slow_sync
+        if knobs.slow_disk_crash:
+            self._world.run(self._world.now + self._rng.choice((1, 2 * S)))
+            self._kill_until_bare_quorum(slow)
+        self._check_progress()
+        self._check_leader_is_fast()
+        self._check_stability()
+        self._check_outliers()
+        self._speed_up()
+        self._check_timeouts_are_normal()
+        simulation.safety.coverage["slow disk phases"] += 1
+
+    def _speed_up(self) -> None:
+        for host in self._simulation.hosts():
+            host.sync_delay, host.is_kept_down = 0, False
+
+    def _kill_until_bare_quorum(self, slow: list[Host]) -> None:
+        """Kill the leader, and other servers until every survivor is needed. Slow ones die last."""
+        leader, hosts = self._leader(), self._simulation.hosts()
+        hosts.sort(key=lambda host: (leader is None or host is not leader.host, host in slow))
+        for host in hosts[: (len(hosts) - 1) // 2]:
+            host.is_kept_down = True
+            host.kill(power=self._rng.random() < 0.5)
+
+    # --- observations -----------------------------------------------------------------------------
+
+    def _leader(self) -> Process | None:
+        """Return the leader of the highest term, if it has committed an entry."""
+        processes = self._simulation.processes()
+        term = max((each.core.term for each in processes), default=0)
+        for each in processes:
+            if each.core.is_leader and each.core.term == term:
+                return each if each.core.commit_index >= each.core.term_start else None
+        return None
+
+    def _is_whole(self) -> bool:
+        """Return whether the membership is settled, and every server could vote."""
+        simulation = self._simulation
+        if simulation.operator.is_busy or self._leader() is None:
+            return False
+        return len(simulation.hosts()) == len(simulation.operator.voters()) and all(
+            host.process is not None and host.process.node.is_caught_up and not host.disk.is_stale
+            for host in simulation.hosts()
+        )
+
+    def _has_fast_quorum(self) -> bool:
+        fast = [each for each in self._simulation.processes() if not each.host.sync_delay]
+        return len(fast) > len(self._simulation.hosts()) // 2
+
+    @property
+    def _round(self) -> int:
+        """The longest election timeout, plus a sync."""
+        timeouts = [each.node.settings.election_timeout_ms for each in self._simulation.processes()]
+        return max(timeouts) * MS + self._knobs.slow_sync
+
+    def _await(self, is_met: Callable[[], bool], duration: int, violation: str) -> None:
+        deadline = self._world.now + duration
+        while not is_met():
+            if self._world.now >= deadline:
+                raise Violation(f"{violation}: {self._simulation.describe_nodes()}")
+            self._world.run(self._world.now + _POLL)
+
+    # --- checks -----------------------------------------------------------------------------------
+
+    def _check_progress(self) -> None:
+        """The entry must be new, so that no sync from before the slowdown counts."""
+        last_index = max(each.core.last_index for each in self._simulation.processes())
+
+        def has_committed() -> bool:
+            return (leader := self._leader()) is not None and leader.core.commit_index > last_index
+
+        self._await(has_committed, _ROUNDS * self._round, "I80: nothing commits on slow disks")
+
+    def _check_leader_is_fast(self) -> None:
+        def is_fast() -> bool:
+            return (leader := self._leader()) is not None and not leader.host.sync_delay
+
+        if self._has_fast_quorum():
+            self._await(is_fast, _HANDOVER, "I81: a node with a slow disk keeps leading")
+
+    def _check_stability(self) -> None:
+        """Wait for a long tenure with progress. Priorities may move leadership once before it."""
+        tenure = _STABLE + 8 * self._knobs.slow_sync
+        term = since = index = 0
+
+        def is_stable() -> bool:
+            nonlocal term, since, index
+            if (leader := self._leader()) is None:
+                return False
+            if leader.core.term != term:
+                term, since, index = leader.core.term, self._world.now, leader.core.commit_index
+            return self._world.now - since >= tenure and leader.core.commit_index > index
+
+        self._await(is_stable, 3 * tenure, "I82: leadership keeps changing on slow disks")
+
+    def _check_outliers(self) -> None:
+        def are_right() -> bool:
+            has_fast_quorum = self._has_fast_quorum()
+            return all(
+                each.node.disks.is_outlier == (has_fast_quorum and each.host.sync_delay > 0)
+                for each in self._simulation.processes()
+            )
+
+        self._await(are_right, _HANDOVER, "I83: the wrong nodes turn clients away")
+
+    def _check_timeouts_are_normal(self) -> None:
+        def is_normal(process: Process) -> bool:
+            core = process.core
+            if core.election_backoffs or core.grace_ticks or process.node.disks.is_outlier:
+                return False
+            return core.is_leader or core.election_timeout < 2 * core.config.election_ticks
+
+        self._await(
+            lambda: self._is_whole() and all(map(is_normal, self._simulation.processes())),
+            limits.SYNC_WINDOW_MS * MS + _STABLE,
+            "I84: timeouts stay long after the disks have recovered",
+        )

@@ -1,0 +1,99 @@
+"""Mutants of the rules for slow disks. See `tests.sim.mutants`."""
+
+from __future__ import annotations
+
+from resplock.node.cluster.disk_latency import DiskLatencies
+from resplock.node.cluster.leader_priority import PriorityPolicy
+from resplock.raft import elections
+from resplock.raft.replica import Replica
+from tests.sim.environment.world import MS, S
+from tests.sim.mutants.mutation import Patch, edit_source, mutant_with
+
+SLOW = {
+    "servers": 3,
+    "clients": 4,
+    "operations_per_s": 10,
+    "election_timeout_ms": 500,
+    "append_bytes_max": 4 << 20,
+    "inflight_messages_max": 256,
+    "uncommitted_bytes_max": 64 << 20,
+    "overlaps": False,
+    "loss": 0.0,
+    "faults": {},
+    "faulty": 1 * S,
+    "slow_sync": 600 * MS,
+}
+"""Knobs for a light load that goes straight to the phase with slow disks."""
+SLOW_LEADER = SLOW | {"slow_disks": "leader", "slow_sync": 300 * MS}
+"""The leader is too slow to serve well, but too fast for its followers to time out."""
+SLOW_VOTER = SLOW | {"slow_disks": "follower", "slow_disk_crash": True, "slow_sync": 2 * S}
+"""The leader dies, so the quorum needs a slow disk."""
+
+
+@mutant_with(**SLOW_VOTER | {"servers": 5})
+def elections_do_not_back_off(patch: Patch) -> None:
+    """I80: a fast voter times out, and starts the next term before the slow one has voted."""
+    patch.setattr(Replica, "await_election", Replica.restart_election_timer)
+
+
+@mutant_with(**SLOW_VOTER | {"election_timeout_ms": 200})
+def late_votes_are_ignored(patch: Patch) -> None:
+    """I80: a candidate needs many terms, until its timeout has grown to the length of a vote."""
+    patch.setattr(elections, "count_late_vote", lambda replica, from_id, granted: None)
+
+
+@mutant_with(**SLOW_VOTER)
+def election_backoff_is_never_reset(patch: Patch) -> None:
+    """I84: each election lengthens the timeouts of all later ones."""
+    edit_source(patch, Replica.commit_to, "self.election_backoffs = 0", "pass")
+
+
+@mutant_with(**SLOW_VOTER)
+def slow_peer_gets_no_grace(patch: Patch) -> None:
+    """I80: the leader steps down whenever the follower that it needs is in a sync."""
+    patch.setattr(DiskLatencies, "grace_ms", lambda self, id: 0)
+
+
+@mutant_with(**SLOW | {"slow_disks": "follower"})
+def grace_outlasts_slow_disk(patch: Patch) -> None:
+    """I84: a node never announces that its disk has recovered."""
+    real = DiskLatencies.announce_to
+    patch.setattr(
+        DiskLatencies, "announce_to", lambda self, link: self.is_slow and real(self, link)
+    )
+
+
+@mutant_with(**SLOW_LEADER)
+def slow_leader_keeps_leading(patch: Patch) -> None:
+    """I81: only priorities cause a handover."""
+    patch.setattr(
+        PriorityPolicy, "should_yield_to", lambda self, id: self.outranks(self.priority_of(id))
+    )
+
+
+@mutant_with(**SLOW_LEADER | {"leader_priorities": (2, 1, 1), "faulty": 4 * S})
+def slow_node_stays_eligible(patch: Patch) -> None:
+    """I82: leadership keeps returning to a preferred node with a slow disk."""
+    edit_source(patch, PriorityPolicy.tick, " or self._has_slow_disk", "")
+
+
+@mutant_with(**SLOW | {"slow_disks": "all"})
+def every_slow_disk_is_an_outlier(patch: Patch) -> None:
+    """I83: all nodes turn clients away, although none is faster."""
+    patch.setattr(DiskLatencies, "has_faster_quorum", lambda self, id, than_ms: True)
+
+
+@mutant_with(**SLOW | {"slow_disks": "all", "slow_sync": 300 * MS})
+def slow_leader_yields_to_equally_slow_disk(patch: Patch) -> None:
+    """I30: leadership circles among slow disks."""
+    patch.setattr(DiskLatencies, "is_much_faster", lambda self, id, than_ms: True)
+    edit_source(patch, PriorityPolicy.tick, " or self._has_slow_disk", "")
+
+
+@mutant_with(
+    **SLOW
+    | {"starts_at_0_7": True, "faults": {"update": 1 * S, "slow-disk": 500 * MS}, "faulty": 8 * S}
+)
+def sync_latency_is_announced_to_old_releases(patch: Patch) -> None:
+    """A 0.7.0 node gets a message that it cannot decode."""
+    patch.setattr(DiskLatencies, "announce_to", lambda self, link: link.send(self.own))
