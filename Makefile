@@ -60,6 +60,7 @@
 #   make bench-far         Three nodes with high-latency links, in network namespaces. Needs root.
 #   make bench-layouts     Latency across sites and regions, for each choice of leader. Needs root.
 #   make bench-failover    Downtime when the leader is killed, is paused or transfers leadership.
+#   make bench-slow-disks  Lost locks and grant latency with slow and stalled disks.
 #   make bench-stability   Spurious elections under full load.
 #   make bench-waiting     Cost of waiters, mass expiry and subscribers.
 #   make bench-extras      Cost of TLS and its handshakes, users and monitoring.
@@ -270,12 +271,13 @@ test-packages: packages
 	$(SERIAL_PYTEST) --tier=all tests/packages
 	@scripts/test-packages
 
-BENCHMARKS := $(addprefix bench-,figures deployed contention release scaling far layouts failover stability waiting extras history)
+BENCHMARKS := $(addprefix bench-,figures deployed contention release scaling far layouts failover slow-disks stability waiting extras history)
 $(BENCHMARKS): $(COMPILED)
-	$(BIN)/python -m $(subst -,.,$@) $(ARGS)
+	$(BIN)/python -m bench.$(subst -,_,$(@:bench-%=%)) $(ARGS)
 
 bench bench-cluster bench-figures bench-deployed bench-contention bench-extras: fetch-redis
 bench bench-cluster bench-figures bench-release bench-scaling bench-far bench-stability bench-waiting: fetch-gcc
+bench-slow-disks drills: fetch-gcc
 fetch-redis fetch-gcc:
 	@scripts/$@
 
