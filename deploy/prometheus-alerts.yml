@@ -120,6 +120,14 @@ groups:
           summary: "The p99 disk sync latency on {{ $labels.instance }} is {{ $value }} s."
           runbook: docs/runbooks.md#resplockslowdisk
 
+      - alert: ResplockDiskStalls
+        # A percentile misses a stall, which is one sync among thousands.
+        expr: increase(resplock_long_syncs_total[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has blocked the node for 500 ms or more."
+          runbook: docs/runbooks.md#resplockdiskstalls
+
       - alert: ResplockSlowCommands
         expr: histogram_quantile(0.99, rate(resplock_commit_seconds_bucket[5m])) > 0.5
         for: 5m

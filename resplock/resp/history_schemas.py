@@ -86,7 +86,8 @@ HOLDS = Reply(
             ),
             _text(
                 "reason",
-                "The REASON of LOCK.BREAK, `replaced`, or `shortened` (the holder reduced its TTL).",
+                "The REASON of LOCK.BREAK, `replaced`, `shortened` (the holder reduced its TTL), or "
+                "`slow-disk` (a long sync may have delayed its renewal).",
                 nullable=True,
             ),
             _text("by_user", "The user that broke or deleted the lock.", nullable=True),

@@ -13,6 +13,7 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
+from resplock import limits
 from resplock.node import Node, NotReadyReason
 from resplock.raft.core import RaftCore
 from resplock.server.clocks import now_ms
@@ -34,10 +35,17 @@ class Health(msgspec.Struct, frozen=True):
     """What the node is doing, or what prevents it from serving."""
     advice: str = ""
     """What an operator can do, or an empty string if no action is needed."""
+    is_avoided: bool = False
+    """Whether clients should use the other nodes, because their disks are much faster."""
 
     @property
     def is_serving(self) -> bool:
         return self.state in ("leading", "following")
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether a load balancer should send clients. A node that is avoided still votes and serves."""
+        return self.is_serving and not self.is_avoided
 
 
 class DataPaths(NamedTuple):
@@ -121,7 +129,7 @@ def assess(
     if view.leader is None:
         if is_new:
             return _joining(view, paths)
-        return _leaderless(node.core, view, link, paths)
+        return _slow_election(node) or _leaderless(node.core, view, link, paths)
     status = link(view.leader.id)
     follows = f"following {view.leader.id}"
     if status is not None and not status.connected:
@@ -134,6 +142,50 @@ def assess(
     if awaits_users:
         return Health("loading", f"{follows}, but does not know the current ACL users yet")
     return Health("following", follows)
+
+
+def annotate_disk(health: Health, node: Node) -> Health:
+    """Return the health with a note about this node's disk, if it is slow or has recently had a long sync."""
+    disks = node.disks
+    end_ms, duration_ms = disks.long_syncs[-1] if disks.long_syncs else (0, 0)
+    age_ms = now_ms() - end_ms
+    if disks.is_outlier or disks.own.typical_ms >= limits.SLOW_SYNC_MS:
+        problem = f"its disk is slow: a sync takes about {disks.own.typical_ms} ms"
+        if disks.is_outlier:
+            problem += ", so clients should use the other nodes"
+        alert = "ResplockSlowDisk"
+    elif duration_ms and age_ms < limits.LONG_SYNC_REPORTED_MS:
+        problem = f"its disk stalled {age_ms // 1000} s ago: a sync took {duration_ms} ms"
+        alert = "ResplockDiskStalls"
+    else:
+        return health
+    advice = f"check the disk of {node.core.id}: see {alert} in docs/runbooks.md"
+    return Health(
+        health.state,
+        f"{health.message}; {problem}",
+        f"{health.advice}. Also {advice}" if health.advice else advice,
+        disks.is_outlier,
+    )
+
+
+def _slow_election(node: Node) -> Health | None:
+    """Return the health of a leaderless node if a quorum can vote, but needs a slow disk; otherwise None."""
+    if not node.disks.is_active:
+        return None
+    core = node.core
+    latencies = [(id, node.disks.latency_of(id)) for id in core.membership.voter_ids]
+    connected = {id: latency.longest_ms for id, latency in latencies if latency is not None}
+    slow = [id for id, longest_ms in connected.items() if longest_ms >= limits.LONG_SYNC_MS]
+    if core.stale_voters() or not len(connected) - len(slow) < core.membership.quorum <= len(
+        connected
+    ):
+        return None
+    disks = " and ".join(f"{id} (up to {connected[id]} ms per sync)" for id in slow)
+    return Health(
+        "leaderless",
+        f"no leader is known, and an election has to wait for the slow disk of {disks}",
+        "start any missing nodes, and see ResplockSlowDisk in docs/runbooks.md",
+    )
 
 
 def _stuck(node: Node) -> Health:

@@ -275,6 +275,13 @@ def test_rare_losses_are_listed_beside_expiring_keys(server: Server, ids: Any) -
     assert not report["complete"]
 
 
+def test_slow_disk_is_not_blamed_on_the_client(server: Server) -> None:
+    stalled = IMPORTER | {"reason": "slow-disk", "connection": "open"}
+    lines = server.lines("orders/42", page("holds", stalled))
+    expected = "a slow disk in the cluster may have delayed its renewal (none since 14:03:25)"
+    assert lines[-1].strip() == expected
+
+
 def test_shortened_ttl_is_not_reported_as_a_stall(server: Server) -> None:
     shortened = IMPORTER | {"reason": "shortened", "connection": "open"}
     lines = server.lines("orders/42", page("holds", shortened))

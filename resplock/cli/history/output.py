@@ -232,7 +232,9 @@ class Output:
         """Yield what a row lacks about the end of a hold, and about its holder at the time."""
         by = _client(hold.by_client_name, hold.by_user, hold.by_address)
         is_shortened = hold.end == "expired" and hold.reason == b"shortened"
-        reason = f"reason {show(hold.reason)}" if hold.reason and not is_shortened else ""
+        had_slow_disk = hold.end == "expired" and hold.reason == b"slow-disk"
+        is_explained = is_shortened or had_slow_disk
+        reason = f"reason {show(hold.reason)}" if hold.reason and not is_explained else ""
         cause = [by and f"{hold.end} by {by}", reason]
         yield ", ".join(filter(None, cause))
         if hold.end == "unclaimed":
@@ -240,6 +242,9 @@ class Output:
         renewal = self._time(hold.renewed_at)
         if is_shortened:
             yield f"the holder shortened its TTL at {self._time(hold.renewed_at or hold.acquired_at)}"
+        elif had_slow_disk:
+            since = renewal if hold.renewed_at else "the grant"
+            yield f"a slow disk in the cluster may have delayed its renewal (none since {since})"
         elif hold.end == "expired" and hold.connection == "open":
             lapse = f"not renewed since {renewal}" if hold.renewed_at else "never renewed"
             yield f"{lapse}, although its connection was open"

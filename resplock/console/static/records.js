@@ -169,10 +169,11 @@ function describeEnd(hold) {
   if (hold.end === "expired" && hold.reason === "shortened")
     return `The holder shortened its TTL at ${formatMoment(hold.renewed_at ?? hold.acquired_at)}.`;
   const by = describeClient(hold.by_client_name, hold.by_user, hold.by_address);
+  const hadSlowDisk = hold.end === "expired" && hold.reason === "slow-disk";
   return sentences(
-    ENDS[hold.end],
+    hadSlowDisk ? "A slow disk in the cluster may have delayed its renewal." : ENDS[hold.end],
     by && `${hold.end === "broken" ? "Broken" : "Deleted"} by ${by}.`,
-    hold.reason && `Reason: ${hold.reason}.`,
+    hold.reason && !hadSlowDisk && `Reason: ${hold.reason}.`,
     hold.renewed_at ? `Last renewed at ${formatMoment(hold.renewed_at)}.` : hold.end === "expired" && "Never renewed.",
     hold.connection === "open" && "Its connection was still open.",
     hold.connection === "closed" &&

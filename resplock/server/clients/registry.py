@@ -54,10 +54,13 @@ from resplock.server.reporting.throttled_warnings import ThrottledWarnings
 from resplock.server.tls import TlsLayer
 from resplock.server.tls import explain as explain_tls
 from resplock.server.tls.certificates import common_name
+from resplock.server.tls.layer import HANDSHAKE_ABANDONED
 
 logger = structlog.get_logger()
 
 _SWEEP_INTERVAL_S = 1.0
+_AFTER_SYNC_MS = 5_000
+"""How long after a long sync an abandoned handshake is attributed to it."""
 _SWEEP_SLICES = 10
 _SLICE_SIZE_MIN = 100
 """The minimum number of connections per sweep slice. With this many or fewer, a sweep is a single slice."""
@@ -602,6 +605,12 @@ class Clients:
 
     def handshake_failed(self, layer: TlsLayer, reason: str) -> None:
         """Log that a client did not complete its TLS handshake."""
+        syncs = self._engine.node.disks.long_syncs
+        # The node finds the clients that gave up during a sync only afterward.
+        if reason == HANDSHAKE_ABANDONED and syncs and now_ms() - syncs[-1].end_ms < _AFTER_SYNC_MS:
+            kind = "slow disk: a client gave up connecting while this node was blocked"
+            self._warnings.warn(kind, address=layer.address)
+            return
         kind = "TLS handshake with a client failed"
         self._warnings.warn(kind, address=layer.address, error=reason)
 

@@ -20,7 +20,7 @@ from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.departures import Departures
 from resplock.server.disk.budget import DiskBudget, maxmemory_warnings
 from resplock.server.engine import Engine
-from resplock.server.health import DataPaths, Health, HealthTracker, assess
+from resplock.server.health import DataPaths, Health, HealthTracker, annotate_disk, assess
 from resplock.server.membership.auto_join import AutoJoin
 from resplock.server.memory_limit import set_limit
 from resplock.server.peers import Hello, Identity, LinkStatus
@@ -139,8 +139,8 @@ class ServerContext:
         if health.is_serving and (wait := self.clients.startup_gate.users_file_wait) is not None:
             return Health("loading", wait.message, wait.advice)
         if health.is_serving and self.departures is not None:
-            return self.departures.annotate(health)
-        return health
+            health = self.departures.annotate(health)
+        return annotate_disk(health, node)
 
     def run_in_background(self, work: Coroutine[Any, Any, None]) -> None:
         """Run a handler's asynchronous part as a task. The task must reply through its connection."""

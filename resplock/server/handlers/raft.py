@@ -265,7 +265,7 @@ def raft_health(context: ServerContext, connection: Connection, _: LocalCall) ->
     node = context.engine.node
     condition, duration_ms = context.condition.poll()
     return {
-        "status": "SERVING" if condition.is_serving else "NOT_SERVING",
+        "status": "SERVING" if condition.is_ready else "NOT_SERVING",
         "message": condition.message,
         "leader": node.core.leader_id,
         "term": node.core.term,

@@ -33,6 +33,8 @@ _IMPRECISE: Final = ("masked", "forgotten", "holders")
 """The reasons of gaps whose records are stored, but may lack details."""
 _CLOSED_MAX: Final = 10_000
 """The number of closed connections that are remembered."""
+_TTL_PER_SYNC: Final = 10
+"""A lock that is renewed on time survives syncs that are this many times shorter than its TTL."""
 _LONG_WAITS_LOGGED_MAX: Final = 10
 """The number of locks per minute that get a log line of their own."""
 
@@ -143,6 +145,8 @@ class Recorder:
                 # A new node's first snapshot may be a backup, which is older than the cluster.
                 gap.to_ms = max(gap.to_ms, unix_ms())
         self._note_connections(batch.holds)
+        if self._node.disks.long_syncs:
+            self._note_long_syncs(batch.holds)
         self._log_long_waits()
 
     def _new_journal(self) -> Journal:
@@ -187,6 +191,21 @@ class Recorder:
                     record.connection, record.closed_at = "closed", closed_at
             elif may_be_closed or may_be_open:
                 record.connection = "open"
+
+    def _note_long_syncs(self, holds: list[EndedHold]) -> None:
+        """Give the reason `slow-disk` to expired holds whose renewal this node's disk may have delayed."""
+        disks, offset_ms = self._node.disks, now_ms() - unix_ms()
+        for record in holds:
+            if record.end != "expired" or record.reason:
+                continue
+            # The time that the holder had for its renewal, on the local clock.
+            from_ms, to_ms = record.hold.modified_at + offset_ms, record.ended_at + offset_ms
+            tolerated_ms = max((to_ms - from_ms) // _TTL_PER_SYNC, limits.LONG_SYNC_MS)
+            if disks.longest_sync_ms(from_ms, to_ms) < tolerated_ms:
+                continue
+            # A follower's disk delays only its own clients, unless the quorum needs it.
+            if record.connection or self._node.core.is_leader or not disks.was_dispensable(from_ms):
+                record.reason = b"slow-disk"
 
     def _log_long_waits(self) -> None:
         """Log the long waits on the leader, which alone sees all of them."""

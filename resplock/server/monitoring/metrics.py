@@ -24,7 +24,7 @@ from prometheus_client.metrics_core import (
     Metric,
 )
 
-from resplock import __version__, build, compiled, levels
+from resplock import __version__, build, compiled, levels, limits
 from resplock.server.disk.space import disk_space
 from resplock.server.handlers import ServerContext
 from resplock.server.handlers.memory import clients_bytes, resident_bytes
@@ -126,7 +126,7 @@ def _server(context: ServerContext) -> Iterator[Metric]:
     yield _gauge(
         "compiled", "Whether the server is running the compiled build.", compiled.is_in_use()
     )
-    yield _gauge("serving", _SERVING_HELP, condition.is_serving)
+    yield _gauge("serving", _SERVING_HELP, condition.is_ready)
     yield _labeled(
         "state",
         "state_seconds",
@@ -197,6 +197,11 @@ def _raft(context: ServerContext) -> Iterator[Metric]:
     )
     yield _histogram(
         "sync_seconds", "Latency of log writes, including the disk sync, in seconds.", engine.syncs
+    )
+    yield _counter(
+        "long_syncs",
+        f"Total number of disk syncs that blocked the node for {limits.LONG_SYNC_MS} ms or more.",
+        engine.long_syncs.count,
     )
     yield _histogram(
         "commit_seconds",

@@ -84,5 +84,5 @@ class MonitoringServer:
 def _readiness(condition: Health) -> Response:
     lines = [f"{condition.state}: {condition.message}", condition.advice]
     body = "".join(f"{line}\n" for line in lines if line).encode()
-    status = HTTPStatus.OK if condition.is_serving else HTTPStatus.SERVICE_UNAVAILABLE
+    status = HTTPStatus.OK if condition.is_ready else HTTPStatus.SERVICE_UNAVAILABLE
     return Response(body, status)

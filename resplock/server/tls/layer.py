@@ -19,6 +19,7 @@ from typing import Any, Protocol, cast
 
 from resplock.addresses import join_host
 
+HANDSHAKE_ABANDONED = "the peer closed the connection during the TLS handshake"
 _HANDSHAKE_RECORD = 22
 """The content type of a handshake record, which is the first byte of every TLS connection."""
 _RECORD_BYTES_MAX = 16 * 1024
@@ -115,9 +116,8 @@ class TlsLayer(asyncio.Protocol):
         finally:
             self._transport = None  # last, so that `inner` can still query the socket
         if not self._is_open:
-            reason = "the peer closed the connection during the TLS handshake"
             # A peer that sent nothing, such as a TCP health check, is not reported as a failure.
-            self._scheduler.finished(self, reason if self._has_started else "")
+            self._scheduler.finished(self, HANDSHAKE_ABANDONED if self._has_started else "")
 
     # --- the handshake ---------------------------------------------------------------------------
 

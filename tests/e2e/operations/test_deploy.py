@@ -51,6 +51,7 @@ FIRING = {
         'resplock_sync_seconds_bucket{le="0.262144"}': "0+9x60",
         'resplock_sync_seconds_bucket{le="+Inf"}': "0+9x60",
     },
+    "ResplockDiskStalls": {"resplock_long_syncs_total": "0+1x60"},
     "ResplockSlowCommands": {
         'resplock_commit_seconds_bucket{le="0.524288"}': "0x60",
         'resplock_commit_seconds_bucket{le="1.048576"}': "0+9x60",
@@ -154,6 +155,16 @@ def test_overlap_alert_needs_recent_overlap_on_any_node(
     series = {'resplock_overlaps_total{instance="n1"}': values}
     series['resplock_overlaps_total{instance="n2"}'] = "0x60"
     assert fires("ResplockOverlap", series, "1m", "50m", tmp_path) == is_firing
+
+
+@pytest.mark.parametrize(
+    ("values", "is_firing"),
+    [("0x60", False), ("0x20 1x40", False), ("3x48 0x12", False), ("0x48 1x12", True)],
+    ids=["none", "long ago", "restart", "one stall"],
+)
+def test_stall_alert_needs_recent_long_sync(values: str, is_firing: bool, tmp_path: Path) -> None:
+    series = {"resplock_long_syncs_total": values}
+    assert fires("ResplockDiskStalls", series, "1m", "50m", tmp_path) == is_firing
 
 
 def fires(name: str, series: dict[str, str], interval: str, end: str, tmp_path: Path) -> bool:

@@ -55,6 +55,7 @@ class Replica:
         self.core = SimpleNamespace(is_leader=True, applied_index=0)
         self.health = SimpleNamespace(has_valid_state=True, divergence_reason="", taint_reason="")
         self.recovery = SimpleNamespace(health=self.health)
+        self.disks = SimpleNamespace(long_syncs=())
         self.clock_ms = 0
         self.log: list[tuple[int, int, list[Any], ops.Senders]] = []
         self.table = LockTable()
