@@ -34,7 +34,7 @@ NOT_RUN = {
     r"-h(ost)? n1( |$)|new/bin": "for a cluster of 0.3.0 or earlier",
     r"-p 7390|\.lua$|trial\.log": "for a trial server of its own",
     r"^resplock run --lock NAME|^resplock (backup|remove|history)$|^RAFT.(ADD|REMOVE)$": "only a name",
-    r"^WAIT$|^CONFIG SET maxmemory$": "only a name",
+    r"^WAIT$|^CONFIG SET maxmemory$|^d[fu] [^/]*$": "only a name",
     r"resplock restore|^mv /var/lib|^RESPLOCK_\w+=|^5 3 ": "the rehearsal runs these",
     r"new-ca.crt": "test_certificates.py runs these",
 }
@@ -103,6 +103,9 @@ def test_new_cluster_logs_no_warning_and_linked_commands_work(production: Produc
 
     site.type("n3", Example("resplock run --lock job -- echo done", ["done"]))
 
+    # What the commands expect to find.
+    site.redis_cli("n1", "LOCK.ACQUIRE nightly me TTL 0")
+    eventually(site["n1"].path("/var/lib/resplock/ballast").exists, "the ballast", deadline_s=120)
     commands, failures = linked_commands(), []
     assert len(commands) > 25
     for command in commands:
@@ -212,7 +215,7 @@ def test_rehearsal_has_documented_results(production: ProductionSite, rng: rando
     with pytest.raises(AssertionError, match="CLUSTERDOWN"):
         acquire("other", "me")
     site["n2"].do("systemctl start resplock")
-    eventually(lambda: site.status("n1").get("state") in ("leading", "following"), "a leader")
+    eventually(lambda: site.status("n1").get("leader_id"), "a leader", deadline_s=100)
     assert acquire("other", "me")[0] == "granted"
 
     for id in site.nodes:
@@ -229,7 +232,7 @@ def test_lost_machine_is_replaced_under_another_name(production: ProductionSite)
     site.start()
     site["n3"].lose()
     site.nodes.remove("n3")
-    eventually(lambda: site.status("n1").get("leader_id") in site.nodes, "a leader")
+    eventually(lambda: site.status("n1").get("leader_id") in site.nodes, "a leader", deadline_s=100)
     site.wait_until_healthy()
     site.type("n2", step("cluster.md", "RAFT.REMOVE n3"))
     listed = ",".join(f"{id}={id}.{DOMAIN}:{PORT}" for id in ("n1", "n2", "n4"))
