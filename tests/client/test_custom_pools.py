@@ -67,8 +67,11 @@ async def test_wrapped_pool_can_be_disconnected(server: ServerProcess, program: 
     pool = program.module.ConnectionPool(port=server.port, client_name=client_name)
 
     class Wrapper:
+        def __init__(self) -> None:
+            self.pool = pool  # a blocking pool's queue has the same name
+
         def __getattr__(self, name: str) -> Any:
-            return getattr(pool, name)
+            return getattr(self.pool, name)
 
     client = program.module.Redis(connection_pool=Wrapper())
     await program.lock(client, "a").locked()

@@ -38,7 +38,8 @@ Sender = Callable[[Args], Awaitable[Any]]
 
 def _idle(pool: Any) -> list[Any]:
     """Return the stack of idle connections. A sync blocking pool has None for each that it may create."""
-    return pool.pool.queue if hasattr(pool, "pool") else getattr(pool, "_available_connections", [])
+    idle: list[Any] | None = getattr(getattr(pool, "pool", None), "queue", None)
+    return getattr(pool, "_available_connections", []) if idle is None else idle
 
 
 def _socket_of(connection: Any) -> Any:
@@ -54,10 +55,12 @@ def next_socket(pool: Any) -> Any:
 
 def room_in(pool: Any) -> int:
     """Return how many more connections the pool may create."""
-    lists = ("_available_connections", "_in_use_connections")
-    names = ("_connections",) if hasattr(pool, "pool") else lists
+    if (connections := getattr(pool, "_connections", None)) is not None:  # a sync blocking pool
+        count = len(connections)
+    else:
+        count = len(_idle(pool)) + len(getattr(pool, "_in_use_connections", ()))
     limit: int = getattr(pool, "max_connections", 2**31)
-    return limit - sum(len(getattr(pool, name, ())) for name in names)
+    return limit - count
 
 
 def is_exhausted(pool: Any) -> bool:
