@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from tests.kubernetes.site import Release, Workload, is_ready
+from tests.kubernetes.site import Release, Workload, is_ready, until
 
 pytestmark = pytest.mark.kubernetes
 
@@ -15,8 +15,8 @@ pytestmark = pytest.mark.kubernetes
 def release(production_release: Release) -> Release:
     """One node of a new cluster. The claims of resplock-1 and resplock-2 are a quorum of the old one."""
     release, site = production_release, production_release.site
-    site.run("helm uninstall resplock --wait --cascade foreground")
-    assert not release.pods()
+    site.run("helm uninstall resplock --wait")
+    until(lambda: not release.pods(), "all pods to stop")
     site.run("kubectl delete pvc/data-resplock-0")
     release.values["replicas"] = 1
     release.follow("values-production.yaml")
