@@ -25,11 +25,12 @@ _LOG_CHARACTERS_MAX = 8_000
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark the drills, and give them a longer timeout."""
+    """Mark the drills, and give them a longer timeout unless they have their own."""
     for item in items:
         if Path(__file__).parent in item.path.parents:
             item.add_marker(pytest.mark.e2e)
-            item.add_marker(pytest.mark.timeout(TIMEOUT_S))
+            if item.get_closest_marker("timeout") is None:
+                item.add_marker(pytest.mark.timeout(TIMEOUT_S))
 
 
 def _open(request: pytest.FixtureRequest, kind: type[Site], directory: Path) -> Site:
