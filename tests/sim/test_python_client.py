@@ -56,7 +56,7 @@ def test_seeds_pass_under_faults() -> None:
 
 
 def test_finished_run_is_freed() -> None:
-    cluster = weakref.ref(simulate(1)[1])
+    cluster = weakref.ref(simulate(8)[1])
     gc.collect()
     assert cluster() is None
 

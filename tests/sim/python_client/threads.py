@@ -19,6 +19,7 @@ import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
+from copy import copy
 from functools import partialmethod
 from types import ModuleType
 from typing import Any
@@ -231,7 +232,7 @@ class _Socket(asyncio.Protocol):
         if self._descriptor < 0:
             raise OSError("bad file descriptor")
         if self._error is not None:
-            raise self._error
+            raise copy(self._error)  # a traceback here would keep the socket's owner alive
 
 
 class _Poll:
@@ -330,3 +331,5 @@ def simulated_threads(rng: random.Random, pid_of: Callable[[Any], int]) -> Itera
         patch.setattr(threads._this_thread, "owner", None)
         patch.setattr(sync_driver, "_drivers", {})
         yield
+    for each in system.sockets.values():  # their finalizers would keep the whole run alive
+        each.transport, each.write = None, lambda _: None
