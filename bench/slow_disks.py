@@ -12,9 +12,11 @@ import statistics
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
@@ -38,6 +40,8 @@ STALL_S = 8.0
 PLACES = ("follower", "leader", "all")
 SECONDS = 40
 """The duration of a scenario."""
+_STARTING = threading.Lock()
+"""Only starting a cluster takes much CPU time, so one starts at a time."""
 _KILL_AT_S = 5
 _SETTLED_S = 10
 """The grant latency is that of the scenario's last seconds."""
@@ -122,7 +126,9 @@ def measure(scenario: Scenario, ttl_s: int = TTL_S, etcd: Path | None = None) ->
             disks[node] = node.disk = SlowDisk(parent / f"{node.id}.delay")
         addresses = [f"{node.host}:{node.port}" for node in cluster.nodes]
         command = [*program, str(HOLDERS), str(ttl_s), *addresses]
-        with cluster:
+        with ExitStack() as stack:
+            with _STARTING:
+                stack.enter_context(cluster)
             return _run(scenario, cluster, disks, command, max(SECONDS, 3 * ttl_s))
 
 

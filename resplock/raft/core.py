@@ -208,7 +208,7 @@ class RaftCore(Replica):
 
         Return None if the transfer has started or `id` is already the leader. The transfer is complete when
         `is_leader` turns false. It has failed if `is_transferring` turns false while this server still leads,
-        which takes at most one election timeout.
+        which takes at most one election timeout, plus twice the target's `grace_ticks`.
         """
         return leadership_transfer.transfer(self, id)
 

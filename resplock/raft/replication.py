@@ -151,7 +151,10 @@ def send_timeout_now(replica: Replica) -> None:
 
 def continue_transfer(replica: Replica) -> None:
     """Resend TimeoutNow on each tick in case it was lost. Abort the transfer after an election timeout."""
-    if replica.now - replica.transfer_started_at >= replica.config.election_ticks:
+    assert replica.transferee is not None
+    # A slow transferee must catch up and then persist its vote. New entries would make it lose the election.
+    grace = 2 * replica.grace_ticks.get(replica.transferee, 0)
+    if replica.now - replica.transfer_started_at >= replica.config.election_ticks + grace:
         replica.transferee = None
     else:
         send_timeout_now(replica)

@@ -143,3 +143,17 @@ def test_transfer_prefers_fast_disk(slow_id: NodeId, fast_id: NodeId) -> None:
     leader.grace_ticks = {slow_id: 25}
     assert leader.transfer(None) is None
     assert leader.transferee == fast_id
+
+
+def test_leader_accepts_no_proposal_while_slow_transferee_persists_its_vote() -> None:
+    """A new entry would make the transferee lose its election, after it has deposed the leader."""
+    cluster = Cluster(3)
+    leader = cluster.elect("n1")
+    leader.grace_ticks = {N2: 25}
+    assert leader.transfer(N2) is None
+    cluster.isolate("n2")
+    cluster.tick("n1", count=TIMEOUT + 49)
+    assert leader.is_transferring
+    cluster.tick("n1")
+    assert leader.is_leader
+    assert not leader.is_transferring

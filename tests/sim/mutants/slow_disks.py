@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from resplock.node.cluster.disk_latency import DiskLatencies
 from resplock.node.cluster.leader_priority import PriorityPolicy
-from resplock.raft import elections
+from resplock.raft import elections, replication
 from resplock.raft.replica import Replica
 from tests.sim.environment.world import MS, S
 from tests.sim.mutants.mutation import Patch, edit_source, mutant_with
@@ -52,6 +52,19 @@ def election_backoff_is_never_reset(patch: Patch) -> None:
 def slow_peer_gets_no_grace(patch: Patch) -> None:
     """I80: the leader steps down whenever the follower that it needs is in a sync."""
     patch.setattr(DiskLatencies, "grace_ms", lambda self, id: 0)
+
+
+@mutant_with(**SLOW_VOTER | {"slow_disks": "all", "leader_priorities": (3, 2, 0), "faulty": 4 * S})
+def transfer_does_not_wait_for_slow_target(patch: Patch) -> None:
+    """I82: the leader appends entries again while its successor persists its vote, so the successor loses."""
+    real = replication.continue_transfer
+
+    def continue_transfer(replica: Replica) -> None:
+        grace, replica.grace_ticks = replica.grace_ticks, {}
+        real(replica)
+        replica.grace_ticks = grace
+
+    patch.setattr(replication, "continue_transfer", continue_transfer)
 
 
 @mutant_with(**SLOW | {"slow_disks": "follower"})
