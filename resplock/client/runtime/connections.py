@@ -114,7 +114,7 @@ class Connections:
                 if dialing is None and now >= min(channel.dial_at, until):
                     dialing = self._dial(channel)
                 if dialing is not None and (dialing.error or now >= until):
-                    timeout = reply_timeout_error("HELLO", patience_s, dialing.node.name)
+                    timeout = reply_timeout_error("HELLO", round(patience_s, 2), dialing.node.name)
                     error = copy_of(dialing.error or timeout)
                     if is_connection_limit(error):
                         await self._make_room(channel, dialing.node, command)

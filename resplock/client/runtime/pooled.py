@@ -93,7 +93,11 @@ async def send(driver: Driver, node: Node, command: Send) -> Any:
             cancel()
     finally:
         is_unsent = bool(unwritten.pop(None, ()))
-    reply = replies[0] if replies else reply_timeout_error(command.args[0], timeout_s, node.name)
+    reply = (
+        replies[0]
+        if replies
+        else reply_timeout_error(command.args[0], round(timeout_s, 2), node.name)
+    )
     if not isinstance(reply, Exception):
         return decode_strings(reply, pool.get_encoder()) if command.args[0] == "LOCK.GET" else reply
     explain(reply, command, node.name)
