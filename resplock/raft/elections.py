@@ -9,8 +9,8 @@ Invariants:
 - A vote is durable before it is sent (`Ready.send_after_persist`). The same holds for a vote request, since
   the candidate votes for itself.
 - A pre-vote never changes a server's term or vote (thesis 9.6).
-- Only the timeout that starts with a vote backs off. The first election after a leader's failure, and the
-  timeouts under the next leader, are as short as ever.
+- Only a timeout that starts with a vote or a lost election backs off. The first election after a leader's
+  failure, and the timeouts under the next leader, are as short as ever.
 
 A vote takes two syncs, which on a slow disk is longer than an election timeout. Two rules make such an
 election succeed. A candidate that times out starts a pre-vote, which leaves its term unchanged, so it still
@@ -355,11 +355,23 @@ def count_vote(replica: Replica, from_id: NodeId, granted: bool) -> None:
         else:
             become_leader(replica)
     elif is_lost(replica):
+        was_candidate = replica.role is Role.CANDIDATE
         replica.become_follower(replica.term, None)
+        if was_candidate:
+            keep_backoff(replica)
         # This was an early campaign, after the leader's connection broke. Retry soon, but let a rival go
         # first.
         if replica.early_campaigns:
             schedule_early_campaign(replica, EARLY_VOTE_JITTER_MS)
+
+
+def keep_backoff(replica: Replica) -> None:
+    """Give the loser of an election as long a timeout as it had in that election.
+
+    Otherwise, the rivals of a split vote would all ask for pre-votes while a slow voter is still in its sync,
+    get them at the same moment, and split the next vote too.
+    """
+    replica.election_timeout <<= max(replica.election_backoffs - 1, 0)
 
 
 def is_won(replica: Replica) -> bool:

@@ -97,6 +97,16 @@ def test_each_failed_election_doubles_timeout_up_to_limit() -> None:
         assert core.election_timeout < 2 * TIMEOUT, "a pre-vote needs no sync"
 
 
+def test_loser_of_repeated_split_votes_backs_off() -> None:
+    core = Cluster(3).core("n1")
+    for failures in range(4):
+        become_candidate(core)
+        for voter in (N2, N3):
+            core.step(VoteReply(core.term, voter, N1, granted=False))
+        assert core.role is Role.FOLLOWER
+        assert TIMEOUT << failures <= core.election_timeout < 2 * TIMEOUT << failures
+
+
 def test_voter_backs_off_once_per_term() -> None:
     core = Cluster(3).core("n1")
     for term in (1, 1, 1, 2, 2, 3):

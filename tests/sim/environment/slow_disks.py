@@ -129,7 +129,9 @@ class SlowDisks:
         def has_committed() -> bool:
             return (leader := self._leader()) is not None and leader.core.commit_index > last_index
 
-        self._await(has_committed, _ROUNDS * self._round, "I80: nothing commits on slow disks")
+        # With more than three servers, a slow voter may be unable to break a tie, and rivals must back off.
+        rounds = _ROUNDS if len(self._simulation.hosts()) <= 3 else 2 * _ROUNDS
+        self._await(has_committed, rounds * self._round, "I80: nothing commits on slow disks")
 
     def _check_leader_is_fast(self) -> None:
         def is_fast() -> bool:
