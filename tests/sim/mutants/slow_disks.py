@@ -28,12 +28,20 @@ SLOW_LEADER = SLOW | {"slow_disks": "leader", "slow_sync": 300 * MS}
 """The leader is too slow to serve well, but too fast for its followers to time out."""
 SLOW_VOTER = SLOW | {"slow_disks": "follower", "slow_disk_crash": True, "slow_sync": 2 * S}
 """The leader dies, so the quorum needs a slow disk."""
+SLOW_RIVALS = SLOW_VOTER | {"servers": 4, "slow_disks": "followers"}
+"""Three slow servers survive, and two candidates among them split the vote."""
 
 
-@mutant_with(**SLOW_VOTER | {"servers": 5})
+@mutant_with(**SLOW_RIVALS)
 def elections_do_not_back_off(patch: Patch) -> None:
-    """I80: a fast voter times out, and starts the next term before the slow one has voted."""
+    """I80: servers time out, and start the next term, before a slow one has voted."""
     patch.setattr(Replica, "await_election", Replica.restart_election_timer)
+
+
+@mutant_with(**SLOW_RIVALS)
+def lost_election_ends_backoff(patch: Patch) -> None:
+    """I80: the rivals of a split vote get their next pre-votes at the same moment, and split it again."""
+    patch.setattr(elections, "keep_backoff", lambda replica: None)
 
 
 @mutant_with(**SLOW_VOTER | {"election_timeout_ms": 200})
