@@ -307,7 +307,8 @@ def on_vote_request(replica: Replica, message: VoteRequest) -> None:
         # A repeated request is not another election.
         if replica.vote != message.from_id:
             replica.vote = message.from_id
-            replica.await_election()
+            if replica.leader_id is None:  # otherwise, this term's election is over
+                replica.await_election()
     replica.send(VoteReply(replica.term, replica.id, message.from_id, granted))
 
 

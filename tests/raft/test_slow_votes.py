@@ -114,6 +114,16 @@ def test_voter_backs_off_once_per_term() -> None:
     assert 4 * TIMEOUT <= core.election_timeout < 8 * TIMEOUT
 
 
+def test_vote_for_known_leaders_rival_does_not_back_off() -> None:
+    core = Cluster(5).core("n1")
+    for term in (1, 2, 3, 4):
+        core.step(VoteRequest(term, "n3", "n1", last_index=0, last_term=0, transfer=False))
+    core.become_follower(5, "n2")
+    core.step(VoteRequest(5, "n3", "n1", last_index=0, last_term=0, transfer=False))
+    assert (core.vote, core.leader_id) == ("n3", "n2")
+    assert core.election_timeout < 2 * TIMEOUT
+
+
 def test_backoff_ends_with_commit_and_never_delays_failure_detection() -> None:
     cluster = Cluster(3)
     core = cluster.core("n1")
