@@ -138,7 +138,8 @@ async def test_holder_and_waiter_survive_two_failovers(
     with paused(second):
         await asyncio.to_thread(witness.call_when_available, "LOCK.GET", name)
         await until_renewed(witness, name)
-        assert not (holder.lost or waiting.done())
+        assert not holder.lost
+        assert not waiting.done()
         await holder.release()
         assert await waiting
         await waiter.release()
