@@ -51,7 +51,7 @@ KINDS: dict[str, Callable[[int], ops.Operation]] = {
 
 
 def _estimated_bytes(table: LockTable) -> int:
-    return table.memory.used_bytes + table.memory.reply_cache_bytes
+    return table.memory.used_bytes + table.memory.budgeted_reply_bytes
 
 
 def measure(kind: str, data_bytes: int) -> tuple[int, int]:

@@ -223,12 +223,12 @@ less than a minute, and python-redis-lock one second.
 """
 COMMAND_GROWTH_BYTES_MAX: Final = 8 << 20
 """More than any command except a script or a transaction can add to the memory estimate."""
-REPLY_BUDGET_BYTES_MAX = 100 << 20
-"""The size up to which cached replies do not count as data, from feature level RELEASE_0_8 on. It fits
-`REQUESTS_MAX` rejections of the official clients, which are larger than grants.
+BUDGETED_REPLY_BYTES_MAX = 262
+"""The size up to which a cached reply does not count as data, from feature level RELEASE_0_8 on: 100 MiB for
+`REQUESTS_MAX` replies. A total alone would let long strings fill the budget, and so bloat every snapshot.
 """
 REPLY_BUDGET_PERCENT = 125
-"""The most that this budget can be, relative to the memory limit."""
+"""The most that these bytes can total, relative to the memory limit."""
 MEMORY_PRESSURE_PERCENT: Final = 75
 REPLY_CACHE_TTL_MS_MIN = 30_000
 """Replaces `REPLY_CACHE_TTL_MS` while the data exceeds this share of the memory limit. Clients retry within

@@ -120,7 +120,7 @@ class MemoryLimitTracker:
     def _may_defer(self, memory: MemoryMeter) -> bool:
         """Return whether the data is small, and the unapplied commands are too few to make it large."""
         # The limit also sets the budget of the reply cache.
-        if max(memory.used_bytes, memory.reply_cache_bytes) >= self._defer_below_bytes:
+        if max(memory.used_bytes, memory.budgeted_reply_bytes) >= self._defer_below_bytes:
             return False
         operations = self._backlog.batch.operations
         if not operations:

@@ -13,6 +13,9 @@ At their peaks, which do not all coincide, the files take these shares:
     10%  the lock history, which shrinks as the free space does
      6%  the ballast file
 
+A full reply cache adds up to 60 MiB to each snapshot, or 23% of the smallest recommended disk. If that
+coincides with the other peaks, the history shrinks, and `snapshot_job` deletes the older snapshot.
+
 `snapshot_job` keeps the log within its share while a snapshot is written, and handles a lack of space.
 """
 

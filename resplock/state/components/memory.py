@@ -7,8 +7,8 @@ memory. Each record is instead charged a fixed overhead plus the length of its s
 measured with `python -m bench.memory`. State with a small bound of its own, such as users, scripts and
 watched keys, is not counted.
 
-Cached replies have a budget of their own, and only what exceeds it counts as data. Clients cannot delete
-replies, so they would otherwise get -OOM without holding any lock.
+Cached replies have a budget of their own: clients cannot delete them, and would otherwise get -OOM without
+holding any lock. Only what exceeds the budget, or one reply's share of it, counts as data.
 
 Invariant: `MemoryMeter.used_bytes` is a function of the replicated records alone, so it is equal on all
 replicas, in both builds, and after a snapshot restore (verified by `LockTable.check`). From feature level
@@ -158,25 +158,28 @@ class MemoryMeter:
 
     __slots__ = (
         "_has_reply_budget",
+        "_oversized_reply_bytes",
         "_pressure_bytes",
+        "_reply_budget_bytes",
         "_reserve_bytes",
         "bounds_tracked_keys",
+        "budgeted_reply_bytes",
         "guard_bytes",
         "limits",
         "overshoot_bytes",
-        "reply_budget_bytes",
-        "reply_cache_bytes",
         "threshold_bytes",
         "used_bytes",
     )
 
     def __init__(self) -> None:
         self.used_bytes = 0
-        self.reply_cache_bytes = 0
-        """The estimated size of the cached replies."""
-        self.reply_budget_bytes = _UNLIMITED
-        """How much of `reply_cache_bytes` is left out of `used_bytes`."""
+        self.budgeted_reply_bytes = 0
+        """The estimated size of the cached replies, each up to limits.BUDGETED_REPLY_BYTES_MAX."""
+        self._reply_budget_bytes = _UNLIMITED
+        """How much of `budgeted_reply_bytes` is left out of `used_bytes`."""
         self._has_reply_budget = False
+        self._oversized_reply_bytes = 0
+        """The rest of the replies' size, which `enforce_reply_budget` will add to `used_bytes`."""
         self.limits = NO_LIMITS
         self.threshold_bytes = _UNLIMITED
         """The enforced limit."""
@@ -219,28 +222,43 @@ class MemoryMeter:
             return 0
         return max(limits.REPLY_CACHE_TTL_MS - limits.REPLY_CACHE_TTL_MS_MIN, 0)
 
-    def growth_by_replies(self, size: int) -> int:
-        """Return how `used_bytes` changes if the reply cache grows by `size` bytes, which may be negative."""
-        excess_bytes = self.reply_cache_bytes - self.reply_budget_bytes
+    def growth_by_replies(self, sizes: list[int]) -> int:
+        """Return how much cached replies of these sizes would add to `used_bytes`."""
+        budgeted_bytes = sum([min(size, limits.BUDGETED_REPLY_BYTES_MAX) for size in sizes])
+        return sum(sizes) - budgeted_bytes + self._growth_beyond_budget(budgeted_bytes)
+
+    def _growth_beyond_budget(self, size: int) -> int:
+        """Return how the excess over the reply budget changes by `size` bytes, which may be negative."""
+        excess_bytes = self.budgeted_reply_bytes - self._reply_budget_bytes
         return max(excess_bytes + size, 0) - max(excess_bytes, 0)
 
-    def add_reply_bytes(self, size: int) -> None:
-        """Record that the reply cache has grown by `size` bytes, which may be negative."""
-        self.used_bytes += self.growth_by_replies(size)
-        self.reply_cache_bytes += size
+    def count_reply(self, size: int, sign: int) -> None:
+        """Add a cached reply if `sign` is 1, or subtract it if `sign` is -1."""
+        budgeted_bytes = min(size, limits.BUDGETED_REPLY_BYTES_MAX)
+        self.used_bytes += self._growth_beyond_budget(sign * budgeted_bytes)
+        self.budgeted_reply_bytes += sign * budgeted_bytes
+        if self._has_reply_budget:
+            self.used_bytes += sign * (size - budgeted_bytes)
+        else:
+            self._oversized_reply_bytes += sign * (size - budgeted_bytes)
 
     def enforce_reply_budget(self) -> None:
         """Count the replies beyond the budget as data from now on. Older levels count them all instead."""
-        self._has_reply_budget = True
+        self.used_bytes += self._oversized_reply_bytes
+        self._has_reply_budget, self._oversized_reply_bytes = True, 0
         self._update_reply_budget()
 
     def _update_reply_budget(self) -> None:
         """Recompute the budget. It shrinks with the limit, because a small node has no memory to spare."""
         if self._has_reply_budget:
-            share_bytes = self.threshold_bytes // 100 * limits.REPLY_BUDGET_PERCENT
-            budget_bytes = min(share_bytes, limits.REPLY_BUDGET_BYTES_MAX)
-            self.used_bytes += self.growth_by_replies(self.reply_budget_bytes - budget_bytes)
-            self.reply_budget_bytes = budget_bytes
+            budget_bytes = self.threshold_bytes // 100 * limits.REPLY_BUDGET_PERCENT
+            self.used_bytes += self._growth_beyond_budget(self._reply_budget_bytes - budget_bytes)
+            self._reply_budget_bytes = budget_bytes
+
+    def recount_replies(self, sizes: list[int]) -> int:
+        """Return how much a cache with replies of these sizes counts as data. For tests only."""
+        budgeted_bytes = sum([min(size, limits.BUDGETED_REPLY_BYTES_MAX) for size in sizes])
+        return sum(sizes) - min(budgeted_bytes, self._reply_budget_bytes)
 
     def restore(self, restored: MemoryLimits) -> None:
         """Take over the limits from a snapshot."""

@@ -135,7 +135,7 @@ class ReplyCache:
 
     def has_owner(self, owner: bytes) -> bool:
         """Return whether any reply to this owner is cached."""
-        return self._by_owner.count(owner) > 0
+        return self._by_owner.has(owner)
 
     def get(self, owner: bytes, request: bytes) -> CachedReply | None:
         """Return the cached reply for a REQUEST ID, or None."""
@@ -166,14 +166,14 @@ class ReplyCache:
         """Return how much these further replies would add to the data, unless they evict others."""
         if self._counts_as_data:
             return sum([unpacked_reply_bytes(cached) for cached in replies])
-        return self._memory.growth_by_replies(sum([reply_bytes(cached) for cached in replies]))
+        return self._memory.growth_by_replies([reply_bytes(cached) for cached in replies])
 
     def recount_memory(self) -> int:
         """Compute how much of the cache counts as data. Slow; for tests only."""
         replies = self.oldest_first()
         if self._counts_as_data:
             return self.growth_bytes(replies)
-        return max(sum(map(reply_bytes, replies)) - self._memory.reply_budget_bytes, 0)
+        return self._memory.recount_replies([reply_bytes(cached) for cached in replies])
 
     def add(
         self,
@@ -232,13 +232,13 @@ class ReplyCache:
         if self._counts_as_data:
             self._remove_for_old_level(self._rows.get(row))
             self._add_for_old_level(cached)
-        self._memory.add_reply_bytes(-self._rows.sizes[row])
+        self._memory.count_reply(self._rows.sizes[row], -1)
         self._rows.put(row, cached)
         self._charge(row, reply_bytes(cached))
 
     def _charge(self, row: Row, size: int) -> None:
         self._rows.sizes[row] = size
-        self._memory.add_reply_bytes(size)
+        self._memory.count_reply(size, 1)
 
     @property
     def next_deadline_ms(self) -> int:
@@ -275,7 +275,7 @@ class ReplyCache:
         if self._by_owner.remove(row):
             self._by_request.remove(row)
         self._by_connection.remove(row)
-        self._memory.add_reply_bytes(-rows.sizes[row])
+        self._memory.count_reply(rows.sizes[row], -1)
         rows.remove(row)
 
     def _add_for_old_level(self, cached: CachedReply) -> None:

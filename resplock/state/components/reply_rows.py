@@ -118,6 +118,13 @@ class RowsByUser:
         candidates = self.unqueued.find(hash(user))
         return [row for row in candidates if self._user_of(self._rows.get(row)) == user]
 
+    def has(self, user: Any) -> bool:
+        """Return whether a user has any rows. Unlike `count`, this usually unpacks at most one reply."""
+        if user in self.queues:
+            return True
+        candidates = self.unqueued.find(hash(user))
+        return any(self._user_of(self._rows.get(row)) == user for row in candidates)
+
     def count(self, user: Any) -> int:
         queue = self.queues.get(user)
         return len(self.rows(user)) if queue is None else queue.count

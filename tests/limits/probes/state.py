@@ -177,10 +177,10 @@ def keeps_cached_replies(n: int) -> bool:
     return memory.reply_lead_ms == 0
 
 
-@probe("REPLY_BUDGET_BYTES_MAX")
+@probe("BUDGETED_REPLY_BYTES_MAX")
 def replies_are_not_data(n: int) -> bool:
     memory = new_table().memory
-    memory.add_reply_bytes(n)
+    memory.count_reply(n, 1)
     return memory.used_bytes == 0
 
 
@@ -188,7 +188,8 @@ def replies_are_not_data(n: int) -> bool:
 def replies_are_not_data_on_small_node(n: int) -> bool:
     memory = new_table().memory
     memory.set_limits((ops.NodeMemoryLimit("n1", 100_000),))
-    memory.add_reply_bytes(n * 1_000)
+    for _ in range(10 * n):
+        memory.count_reply(100, 1)
     return memory.used_bytes == 0
 
 

@@ -155,10 +155,17 @@ def cached_replies_keep_cluster_full(patch: Patch) -> None:
 @mutant_with(**MEMORY)
 def finished_requests_count_as_data(patch: Patch) -> None:
     """I56: released locks fill the cluster, because their cached replies have no budget."""
-    edit_source(patch, MemoryMeter._update_reply_budget, "min(share_bytes, ", "min(0, ")
+    edit_source(patch, MemoryMeter._update_reply_budget, "limits.REPLY_BUDGET_PERCENT", "0")
 
 
 @mutant_with(**MEMORY)
 def reply_budget_ignores_memory_limit(patch: Patch) -> None:
     """I56: a small node caches as much as a large one, and runs out of memory."""
-    edit_source(patch, MemoryMeter._update_reply_budget, "min(share_bytes, ", "min(1 << 40, ")
+    edit_source(patch, MemoryMeter._update_reply_budget, "self.threshold_bytes", "_UNLIMITED")
+
+
+@mutant_with(**MEMORY)
+def large_replies_are_not_data(patch: Patch) -> None:
+    """I56: a few large replies fill the budget, and with it every snapshot."""
+    for method in (MemoryMeter.count_reply, MemoryMeter.recount_replies):
+        edit_source(patch, method, "limits.BUDGETED_REPLY_BYTES_MAX", "size")

@@ -38,11 +38,11 @@ if TYPE_CHECKING:
 
 _RESERVE_BYTES = 40_000
 _REPLY_TTL_MS_MIN = 15_000
-_REPLY_BUDGET_BYTES_MAX, _REPLY_BUDGET_PERCENT = 12_000, 5
+_BUDGETED_REPLY_BYTES_MAX, _REPLY_BUDGET_PERCENT = 160, 5
 LIMITS = {
     "MEMORY_RESERVE_BYTES_MIN": _RESERVE_BYTES,
     "REPLY_CACHE_TTL_MS_MIN": _REPLY_TTL_MS_MIN,
-    "REPLY_BUDGET_BYTES_MAX": _REPLY_BUDGET_BYTES_MAX,
+    "BUDGETED_REPLY_BYTES_MAX": _BUDGETED_REPLY_BYTES_MAX,
     "REPLY_BUDGET_PERCENT": _REPLY_BUDGET_PERCENT,
 }
 """The reserve, and the shortest retention and the budget of cached replies, scaled down to fit a run."""
@@ -211,13 +211,14 @@ class MemoryLimitScenario:
     def _check_reply_budget(self, entry: AppliedEntry) -> None:
         """I56: check that the cached replies count as data exactly as far as they exceed their budget."""
         shadow = self._shadow
-        budget_bytes = _REPLY_BUDGET_BYTES_MAX
+        sizes = list(map(reply_bytes, shadow.reply_cache.oldest_first()))
+        uncounted_bytes = sum(min(size, _BUDGETED_REPLY_BYTES_MAX) for size in sizes)
         if self._limit_bytes:
-            budget_bytes = min(budget_bytes, self._limit_bytes * _REPLY_BUDGET_PERCENT // 100)
-        excess_bytes = sum(map(reply_bytes, shadow.reply_cache.oldest_first())) - budget_bytes
+            uncounted_bytes = min(uncounted_bytes, self._limit_bytes * _REPLY_BUDGET_PERCENT // 100)
+        excess_bytes = sum(sizes) - uncounted_bytes
         self._coverage["reply budget exceeded"] += excess_bytes > 0
         other_bytes = shadow.recount_memory() - shadow.reply_cache.recount_memory()
-        if (counted := shadow.memory.used_bytes - other_bytes) != max(excess_bytes, 0):
+        if (counted := shadow.memory.used_bytes - other_bytes) != excess_bytes:
             raise Violation(
                 f"I56: after entry {entry.first}, {counted} bytes of cached replies count as data, "
                 f"but they exceed their budget by {excess_bytes}"

@@ -132,7 +132,7 @@ def test_cancellations_at_memory_limit_never_use_release_reserve(state: State) -
     state.run(ACQUIRE)
     fill_memory(state)
     memory = state.table.memory
-    count = (memory.reply_budget_bytes + limits.MEMORY_RESERVE_BYTES_MIN) // 130
+    count = (2 * memory.limit_bytes + limits.MEMORY_RESERVE_BYTES_MIN) // 146
     outcomes = state.run(*[Cancel(A, b"%d" % number, b"r") for number in range(count)])
     assert (outcomes[0], outcomes[-1]) == (Cancelled(0), OUT_OF_MEMORY)
     assert memory.used_bytes <= memory.limits.ceiling_bytes - memory.release_reserve_bytes

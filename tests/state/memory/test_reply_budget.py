@@ -25,8 +25,7 @@ def limit_to(state, limit_bytes):
 @pytest.fixture
 def state(monkeypatch):
     """The chart's defaults, scaled down, with one held lock."""
-    for name in ("REQUESTS_MAX", "REPLY_BUDGET_BYTES_MAX"):
-        monkeypatch.setattr(limits, name, getattr(limits, name) // SCALE)
+    monkeypatch.setattr(limits, "REQUESTS_MAX", limits.REQUESTS_MAX // SCALE)
     made = State()
     limit_to(made, CHART_LIMIT_BYTES // SCALE)
     made.run(ops.Acquire(BUSY, HOLDER, 0))
@@ -84,12 +83,12 @@ def test_full_cluster_still_rejects_and_cancels(state):
     assert finish_request(state, 3, "canceled in advance")[1] == ops.Unblocked("cancelled")
 
 
-def test_rejections_that_name_long_holder_are_bounded(state):
+def test_large_replies_count_as_data_and_do_not_bloat_snapshot(state):
     state.run(ops.SetString(BUSY, b"v" * limits.OWNER_BYTES_MAX))
     answers = [finish_request(state, number, "rejected")[0] for number in range(100)]
     assert answers[-1] == OUT_OF_MEMORY
     memory = state.table.memory
-    assert sum(map(len, image(state.table))) < memory.reply_budget_bytes + memory.limit_bytes + 8192
+    assert sum(map(len, image(state.table))) < memory.limit_bytes + 8192
 
 
 def test_budget_follows_limit_also_in_restored_snapshot(state):
@@ -103,6 +102,14 @@ def test_budget_follows_limit_also_in_restored_snapshot(state):
     assert state.table.memory.used_bytes == used_bytes
 
 
+def test_large_reply_of_previous_level_still_counts_in_part():
+    state = State(levels.RELEASE_0_7)
+    state.run(ops.Cancel(BUSY, b"o" * 1_000, b"r"))
+    state.table.raise_level(levels.RELEASE_0_8)
+    assert state.table.memory.used_bytes == 146 + len(BUSY) + 1_001 - 262
+    state.table.check()
+
+
 def test_replies_of_previous_level_stop_counting_and_are_kept():
     state = State(levels.RELEASE_0_7)
     granted, _ = finish_request(state, 1, "released")
@@ -113,4 +120,4 @@ def test_replies_of_previous_level_stop_counting_and_are_kept():
     assert finish_request(state, 1, "released")[0] == ops.Lost(granted.version)
     state.now += limits.REPLY_CACHE_TTL_MS
     state.run()
-    assert (state.table.memory.used_bytes, state.table.memory.reply_cache_bytes) == (0, 0)
+    assert (state.table.memory.used_bytes, state.table.memory.budgeted_reply_bytes) == (0, 0)
