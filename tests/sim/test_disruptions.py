@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from resplock import limits
 from resplock.operations import Acquire, AcquireOptions, ClientId
 from resplock.types import Index, NodeId, lock_name
 from tests.sim.environment import canary
@@ -14,6 +15,7 @@ from tests.sim.environment.world import MS, S, Violation
 from tests.sim.knobs import Knobs
 from tests.sim.mutants.mutation import QUEUES
 from tests.sim.simulation import Simulation
+from tests.sim.workloads import memory_limits
 
 pytestmark = pytest.mark.fast
 
@@ -43,7 +45,9 @@ def test_disrupted_clusters_produce_every_forwarding_outcome() -> None:
 
 
 @pytest.fixture
-def converged() -> Simulation:
+def converged(monkeypatch: pytest.MonkeyPatch) -> Simulation:
+    for name, value in memory_limits.LIMITS.items():  # the checks recount the memory after the run
+        monkeypatch.setattr(limits, name, value)
     simulation = Simulation(1, knobs=Knobs(faults={}, faulty=1 * S, healed=7 * S))
     assert simulation.run().violation == ""
     return simulation
