@@ -73,11 +73,14 @@ def remove(check: Check, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def replay_fails(flag: str) -> bool:
     """Replay a flag's scenario as the releases with that rule have applied it, starting with the last."""
-    return any(
-        recordings.first_difference(each)
-        for each in reversed(recordings.load("scenarios"))
-        if each.name == flag and vars(LegacyRules(each.log.entries[0].level))[flag]
-    )
+    try:
+        return any(
+            recordings.first_difference(each)
+            for each in reversed(recordings.load("scenarios"))
+            if each.name == flag and vars(LegacyRules(each.log.entries[0].level))[flag]
+        )
+    except TypeError:  # an old snapshot format cannot encode today's packed replies
+        return True
 
 
 @pytest.mark.parametrize(

@@ -212,6 +212,11 @@ class ReplyCache:
 
     def restore(self, cached: CachedReply) -> None:
         """Insert a reply without eviction. Replies must be inserted in their original order."""
+        if self._counts_as_data:
+            # Old rules can cache a second reply. Like their releases, this replica must then fail to apply.
+            assert not self._find(cached.owner, cached.request), (
+                "REQUEST ID already has a cached reply"
+            )
         owner, row = cached.owner, self._rows.add(cached)
         queued = self._by_owner.add(owner, row)
         if queued == 1:
