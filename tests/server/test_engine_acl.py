@@ -39,7 +39,7 @@ def test_leader_syncs_only_user_change_before_it_replies(
     monkeypatch.setattr(engine_module, "unix_ms", lambda: leader.unix_ms)
     monkeypatch.setattr(engine_module, "SnapshotJob", lambda *_: FakeSnapshots())
     monkeypatch.setattr(engine_module, "SnapshotTransfers", lambda *_: None)
-    log = SimpleNamespace(save=save, missing=None, snapshot_directory=None)
+    log = SimpleNamespace(save=save, is_synced=False, missing=None, snapshot_directory=None)
     peers = FakePeers([])
     peers.send = leader.outbox.append
     with mock.patch.object(asyncio, "get_running_loop", return_value=loop):

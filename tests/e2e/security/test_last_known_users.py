@@ -16,6 +16,8 @@ from tests.framework.process import ServerProcess
 from tests.framework.waiting import eventually
 
 _NO_RESYNC = """
+from resplock import compiled
+compiled.use_pure_python()  # the compiled build would ignore the patch
 from resplock.node.recovery.state_health import StateHealth
 StateHealth.can_resync_from = lambda self, meta: False
 """
