@@ -52,6 +52,15 @@ class TestNodeChoice:
         endpoints = [Endpoint(POOL) for _ in range(3)]
         assert [endpoints.index(fail(endpoints).endpoint) for _ in range(4)] == [1, 2, 0, 1]
 
+    def test_hung_sentinel_is_tried_again_only_after_the_others(self) -> None:
+        old, hung, other = nodes = [("127.0.0.1", port) for port in (1, 2, 3)]
+        sentinel = redis.Sentinel(nodes)  # never connects
+        pool = sentinel.master_for("resplock").connection_pool
+        pool.proxy.master_address, endpoints = old, [Endpoint(pool)]
+        assert [fail(endpoints).address for _ in range(2)] == [hung, other]
+        assert fail(endpoints, MovedError("0 127.0.0.1:2")).address == hung
+        assert [fail(endpoints).address for _ in range(3)] == [other, None, hung]
+
     def test_failures_of_several_connections_skip_no_node(self) -> None:
         endpoints = [Endpoint(POOL) for _ in range(3)]
         for node in [Node(endpoints) for _ in range(5)]:

@@ -2,7 +2,7 @@
 
 A pool leads to its configured node or, with Sentinel or RedisCluster, to the leader. Every node forwards
 commands to the leader, so when that default node fails, the other known nodes are tried in turn, instead of
-waiting for redis-py to discover the new leader. Redirects are followed. Of several clients, and of the IP
+waiting for redis-py to discover the new leader. Redirects are followed. Of several nodes, clients or IP
 addresses of one host name, the one that failed least recently is used.
 """
 
@@ -55,9 +55,8 @@ class Endpoint:
         self.overrides_get_connection = False
         self.make_connection: Callable[[], Any] | None = None
         """The application's override of that method of the pool, if any."""
+        self._failures: dict[Address | None, int] = {}
         self._ip_failures: dict[Address | None, dict[str, int]] = {}
-        self._untried: list[Address] = []
-        self._member_turns = itertools.count()
 
     @property
     def node_count(self) -> int:
@@ -80,7 +79,7 @@ class Endpoint:
         return sorted(failures, key=failures.__getitem__)
 
     def failed(self, node: Node, error: Exception) -> None:
-        """Follow a -MOVED redirect, or switch to the next fallback node, or else to the default node."""
+        """Follow a -MOVED redirect, or else switch to the node that failed least recently."""
         self.is_slot_map_stale = True
         if isinstance(error, MovedError):  # a redirect does not count as a failure
             self.address = (error.host, error.port)
@@ -88,16 +87,13 @@ class Endpoint:
         self.last_failure = next(_failure_sequence)
         if node.ip is not None:
             self._ip_failures[node.address][node.ip] = self.last_failure
+        self._failures[node.address] = self.last_failure
         if node.address != self.address:  # another connection has already reported this node
             return
-        untried = self._untried
-        if self.address is None:  # the default node has failed, so a new round starts
-            untried = self._fallbacks()
-            # Discovered members alternate with the configured node. They may all be unreachable, and trying
-            # them in a row could use up a lock's TTL after a transient error.
-            if self.members and untried:
-                untried = [untried[next(self._member_turns) % len(untried)]]
-        self.address, self._untried = untried[0] if untried else None, untried[1:]
+        # Discovered members alternate with the configured node. They may all be unreachable, and trying
+        # them in a row could use up a lock's TTL after a transient error.
+        others = [] if self.members and self.address else self._fallbacks()
+        self.address = min((None, *others), key=lambda each: self._failures.get(each, 0))
 
     def _fallbacks(self) -> list[Address]:
         """Return the known nodes other than the default one."""
