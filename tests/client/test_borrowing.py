@@ -9,14 +9,15 @@ from typing import Any
 import pytest
 import redis
 
+import resplock
 from resplock.client.runtime import naming
 from tests.client.programs import Program, maybe_await
 from tests.client.test_connections import connections_named
 from tests.client.test_waiting import background
 from tests.framework.fixtures import MakeServer
 from tests.framework.process import ServerProcess
-from tests.framework.proxy import proxy
-from tests.framework.waiting import eventually
+from tests.framework.proxy import Proxy, proxy
+from tests.framework.waiting import DEADLINE_S, eventually
 
 pytestmark = pytest.mark.e2e
 
@@ -83,6 +84,15 @@ async def test_select_applies(
     assert await holders(program, r, name, connect(server, 3)) == as_user("default")
 
 
+async def test_select_of_each_new_client_of_a_pool_applies(
+    server: ServerProcess, program: Program, r: Any, name: str
+) -> None:
+    for db in (0, 3):
+        client = program.module.Redis(connection_pool=r.connection_pool)
+        await maybe_await(client.select(db))
+        assert await holders(program, client, name, connect(server, db)) == as_user("default")
+
+
 async def test_select_of_single_connection_client_does_not_apply(
     server: ServerProcess, program: Program, name: str
 ) -> None:
@@ -147,6 +157,23 @@ async def test_pool_with_override_fails_over_from_silent_node(
             assert observer.execute_command("LOCK.GET", name)
 
 
+def test_renewal_fails_over_although_get_connection_hangs(server: ServerProcess, name: str) -> None:
+    class PingingPool(redis.ConnectionPool):
+        def get_connection(self) -> Any:
+            connection = super().get_connection()
+            connection.send_command("PING")
+            connection.read_response()
+            return connection
+
+    with Proxy([server.port]) as link:
+        pools = [PingingPool(port=port, socket_timeout=30) for port in (link.port, server.port)]
+        with redis.Redis.from_pool(pools[0]) as first, redis.Redis.from_pool(pools[1]) as second:
+            with resplock.Lock([first, second], name, 3) as lock:
+                link.freeze()
+                assert not lock.lost.wait(3.1)
+            link.thaw()
+
+
 async def test_unchanged_pool_is_asked_once_and_not_used(
     server: ServerProcess, program: Program, r: Any, name: str
 ) -> None:
@@ -174,6 +201,38 @@ async def test_locks_stay_within_max_connections(
             for each in connections:
                 await maybe_await(pool.release(each))
     assert len(connections_named(server, user)) == size
+
+
+@pytest.mark.parametrize("change", ["no_client_info", "rotated_user"])
+async def test_waiter_leaves_last_pooled_connection_to_holder(
+    server: ServerProcess, program: Program, name: str, change: str
+) -> None:
+    """Neither the permission that `db` needs nor a provider's new user is a sign of SELECT or AUTH."""
+    rules = ["+@lock", "+select", "+ping"] if change == "no_client_info" else ["+@all"]
+    for user in ("old", "new"):
+        server.call("ACL", "SETUSER", user, "reset", "on", ">secret", "~*", *rules)
+    provider = redis.UsernamePasswordCredentialProvider("old", "secret")
+    pool = program.module.BlockingConnectionPool(
+        port=server.port, db=3, max_connections=1, credential_provider=provider
+    )
+    client = program.keep(program.module.Redis.from_pool(pool))
+    await maybe_await(client.ping())
+    if change == "rotated_user":
+        provider.username = "new"
+    holder, waiter = (
+        program.lock(client, name, thread_local=False, retry_timeout=0, blocking_timeout=DEADLINE_S)
+        for _ in range(2)
+    )
+    assert await holder.acquire()
+    waiting = asyncio.create_task(background(program, waiter))
+    with connect(server, 3) as observer:
+        await asyncio.to_thread(
+            eventually, lambda: observer.execute_command("LOCK.GET", name)["waiter_count"]
+        )
+        await holder.release()
+        assert await waiting
+        observer.execute_command("LOCK.BREAK", name)
+    assert await maybe_await(waiter.lost.wait(DEADLINE_S))
 
 
 async def test_selected_connection_of_exhausted_pool_is_awaited(

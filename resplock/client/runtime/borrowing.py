@@ -113,8 +113,10 @@ async def _compare(endpoint: Endpoint, on_pooled: Sender, on_own: Sender) -> Non
     endpoint.client_name = theirs.get("name", "")
     if not theirs:
         found.add(Difference.UNKNOWN)
-        if not isinstance(await _ask(on_pooled, _INVALID_SELECT), NoPermissionError):
-            found.add(Difference.DATABASE)
+        # The permission to run SELECT suggests its use, unless the pool's `db` already needs it.
+        if not int(settings.get("db") or 0):
+            if not isinstance(await _ask(on_pooled, _INVALID_SELECT), NoPermissionError):
+                found.add(Difference.DATABASE)
     try:
         own = _fields(reply := await _ask(on_own, _INFO))
     except Unsent as unsent:
@@ -122,7 +124,9 @@ async def _compare(endpoint: Endpoint, on_pooled: Sender, on_own: Sender) -> Non
             raise
         found.add(Difference.UNKNOWN)
         own = {"user": settings.get("username") or "default"} if theirs else {}
-    if isinstance(reply, AuthenticationError) or own.get("user") != theirs.get("user"):
+    # A credential provider may have switched to another user since the pooled connection logged in.
+    has_auth = own.get("user") != theirs.get("user") and not settings.get("credential_provider")
+    if has_auth or isinstance(reply, AuthenticationError):
         found.add(Difference.LOGIN)
     if theirs and theirs["db"] != own.get("db", str(settings.get("db", 0))):
         found.add(Difference.DATABASE)

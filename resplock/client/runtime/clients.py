@@ -187,6 +187,8 @@ def _add_client(state: PoolState, client: Any) -> None:
         if previous.members is not None:
             state.enable_discovery()
     if not state.is_cluster and hasattr(client, "response_callbacks"):
+        if not state.differences:  # until now, this client's SELECT or AUTH went unnoticed
+            state.is_compared = False
         for command in ("CLIENT SETNAME", "SELECT", "AUTH", "HELLO"):
             parse = client.response_callbacks.get(command)
             if isinstance(parse, partial) and parse.func is _on_change:

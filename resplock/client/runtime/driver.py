@@ -66,7 +66,7 @@ class Driver(Protocol):
     def start_borrowing(self, work: Work, socket: Any) -> Callable[[], None]:
         """Start `work` in the caller's context, and return a function that cancels it, if possible.
 
-        `socket` is that of the pooled connection which `work` will get, or None if it must connect or wait.
+        `socket` is that of the pooled connection which `work` will get, or None if it may have to wait.
         """
 
     def getaddrinfo(self, host: str, port: int, family: int) -> Any:

@@ -17,7 +17,7 @@ from redis.exceptions import (
 )
 
 from resplock.client.protocol import logs
-from resplock.client.protocol.effects import Args, Send, clock
+from resplock.client.protocol.effects import Args, Priority, Send, clock
 from resplock.client.protocol.retries import (
     Unsent,
     explain,
@@ -85,7 +85,9 @@ async def send(driver: Driver, node: Node, command: Send) -> Any:
         signal.set()
 
     try:
-        cancel = driver.start_borrowing(work, next_socket(pool))
+        # `get_connection` may still block, in an override or after a race, and a renewal must time out.
+        is_renewal = command.priority is Priority.RENEWAL
+        cancel = driver.start_borrowing(work, None if is_renewal else next_socket(pool))
         try:
             while not replies and clock() < until:
                 await signal.wait(until - clock())
