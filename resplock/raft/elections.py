@@ -189,6 +189,9 @@ def campaign_early(replica: Replica) -> None:
     if replica.is_early_campaign_scheduled:
         replica.is_early_campaign_scheduled = False
         replica.early_campaigns += 1
+        # If a message or a sync takes longer than the jitter, every early election ends in a split vote.
+        # Backing off for those would delay the regular election, which breaks the tie, eightfold.
+        replica.election_backoffs = 0
         campaign(replica)
 
 

@@ -107,6 +107,20 @@ def test_loser_of_repeated_split_votes_backs_off() -> None:
         assert TIMEOUT << failures <= core.election_timeout < 2 * TIMEOUT << failures
 
 
+def test_split_early_elections_do_not_delay_regular_election() -> None:
+    """Between distant sites, both followers of a crashed leader split every early election."""
+    cluster = Cluster(3)
+    cluster.elect("n1")
+    core = cluster.core("n2")
+    core.report_link_down(N1)
+    for _ in range(limits.EARLY_VOTES_MAX):
+        core.campaign_early()
+        core.step(PreVoteReply(core.term, N3, N2, core.term, granted=True))
+        assert core.role is Role.CANDIDATE
+        core.step(VoteReply(core.term, N3, N2, granted=False))
+    assert ticks_until(core, Role.PRE_CANDIDATE) < 2 * TIMEOUT
+
+
 def test_voter_backs_off_once_per_term() -> None:
     core = Cluster(3).core("n1")
     for term in (1, 1, 1, 2, 2, 3):

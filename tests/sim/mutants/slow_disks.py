@@ -44,6 +44,19 @@ def lost_election_ends_backoff(patch: Patch) -> None:
     patch.setattr(elections, "keep_backoff", lambda replica: None)
 
 
+@mutant_with(**SLOW_VOTER | {"slow_sync": 1 * MS, "delay": 60 * MS, "jitter": 50})
+def early_elections_back_off(patch: Patch) -> None:
+    """I80: distant followers split every early election, and then wait eight election timeouts."""
+    real = elections.campaign_early
+
+    def campaign_early(replica: Replica) -> None:
+        backoffs = replica.election_backoffs
+        real(replica)
+        replica.election_backoffs = backoffs
+
+    patch.setattr(elections, "campaign_early", campaign_early)
+
+
 @mutant_with(**SLOW_VOTER | {"election_timeout_ms": 200})
 def late_votes_are_ignored(patch: Patch) -> None:
     """I80: a candidate needs many terms, until its timeout has grown to the length of a vote."""
