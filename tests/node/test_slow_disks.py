@@ -86,6 +86,18 @@ def test_follower_gives_grace_only_to_irreplaceable_leader(trio: Trio) -> None:
     assert trio["n2"].node.core.grace_ticks == {"n1": 24}
 
 
+@pytest.mark.parametrize(
+    ("durations_ms", "grace_ms"), [([4_000, 1, 1], 2_000), ([2_000] * 3, 4_000)]
+)
+def test_one_stall_of_all_disks_delays_failover_only_briefly(
+    trio: Trio, durations_ms: list[int], grace_ms: int
+) -> None:
+    for server in trio.servers.values():
+        sync(server, *durations_ms)
+    trio.pass_time(100)
+    assert trio["n2"].node.disks.grace_ms(NodeId("n1")) == grace_ms
+
+
 def test_older_peer_is_sent_nothing_and_does_not_count_as_fast(trio: Trio) -> None:
     trio.update("n3", levels.RELEASE_0_7)
     sync(trio["n1"], 600, 600)

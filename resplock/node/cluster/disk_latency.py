@@ -174,12 +174,16 @@ class DiskLatencies:
 
     def grace_ms(self, id: NodeId) -> int:
         """Return how much longer than an election timeout a connected peer may be silent."""
-        longest_ms = self._announced.get(id, _FAST).longest_ms
+        latency = self._announced.get(id, _FAST)
+        longest_ms = latency.longest_ms
         # Followers need not wait for a leader that a faster node can replace.
         if longest_ms < limits.SLOW_SYNC_MS or (
             not self._core.is_leader and self._can_replace(id, longest_ms)
         ):
             return 0
+        # A follower's grace delays failover, so one stall in the past must not make it outlast the TTLs.
+        if not self._core.is_leader:
+            longest_ms = min(longest_ms, 2 * max(latency.typical_ms, limits.LONG_SYNC_MS))
         # A message can arrive at the start of one sync, and its reply need another.
         return 2 * min(longest_ms, limits.STALL_FATAL_MS)
 
