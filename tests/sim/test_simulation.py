@@ -34,7 +34,7 @@ from tests.sim.mutants.mutation import (
     WORKERS,
 )
 from tests.sim.mutants.stale_disks import IMAGES
-from tests.sim.simulation import Report, Simulation
+from tests.sim.simulation import Report, Simulation, simulate
 from tests.sim.workloads.library_scripts import NAMES, is_success
 
 pytestmark = pytest.mark.timeout(300)
@@ -96,6 +96,20 @@ def test_upgrade_before_first_election_needs_no_delay(seed: int) -> None:
 def test_lost_vote_fault_waits_for_report_of_lost_term() -> None:
     """The voter was restored from an image before, and starts with the candidate's report from that time."""
     assert Simulation(751098462701).run(25 * S).violation == ""
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(902611000028, id="all disks are slow, and the links had reordered votes"),
+        pytest.param(902611000064, id="four servers need a slow voter"),
+        pytest.param(902611000276, id="the follower applied a command that the leader cannot"),
+    ],
+)
+def test_liveness_limits_and_operator_follow_docs(seed: int) -> None:
+    assert simulate(seed).violation == ""
 
 
 def test_deposed_leader_keeps_reply_order_for_acl_user() -> None:

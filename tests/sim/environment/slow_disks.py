@@ -45,6 +45,8 @@ class SlowDisks:
         """Run the phase. All other faults must have been repaired."""
         simulation, knobs = self._simulation, self._knobs
         self._speed_up()
+        # The time limits need TCP's order. A pre-vote that overtakes a late vote costs a whole election.
+        simulation.network.reorders = False
         self._await(self._is_whole, knobs.healed, "the cluster does not recover from its faults")
         leader = self._leader()
         assert leader is not None
@@ -108,10 +110,12 @@ class SlowDisks:
         return len(fast) > len(self._simulation.hosts()) // 2
 
     @property
-    def _round(self) -> int:
-        """The longest election timeout, plus a sync."""
+    def _election(self) -> int:
+        """The time within which a new leader must commit."""
         timeouts = [each.node.settings.election_timeout_ms for each in self._simulation.processes()]
-        return max(timeouts) * MS + self._knobs.slow_sync
+        # With more than three servers, a slow voter may be unable to break a tie, and rivals must back off.
+        rounds = _ROUNDS if len(self._simulation.hosts()) <= 3 else 2 * _ROUNDS
+        return rounds * (max(timeouts) * MS + self._knobs.slow_sync)
 
     def _await(self, is_met: Callable[[], bool], duration: int, violation: str) -> None:
         deadline = self._world.now + duration
@@ -129,9 +133,7 @@ class SlowDisks:
         def has_committed() -> bool:
             return (leader := self._leader()) is not None and leader.core.commit_index > last_index
 
-        # With more than three servers, a slow voter may be unable to break a tie, and rivals must back off.
-        rounds = _ROUNDS if len(self._simulation.hosts()) <= 3 else 2 * _ROUNDS
-        self._await(has_committed, rounds * self._round, "I80: nothing commits on slow disks")
+        self._await(has_committed, self._election, "I80: nothing commits on slow disks")
 
     def _check_leader_is_fast(self) -> None:
         def is_fast() -> bool:
