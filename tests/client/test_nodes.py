@@ -79,7 +79,9 @@ class TestNodeChoice:
 def test_arguments_use_encoding_of_client(encoding: str) -> None:
     connection = redis.Connection(encoding=encoding)
     words = ("LOCK.RELEASE", "café", b"me", "VERSION", 7)
-    assert encode_command(words, connection.encoder) == b"".join(connection.pack_command(*words))
+    # With hiredis, redis-py 6.2 would pack a str as UTF-8, whatever the client's encoding.
+    expected = b"".join(connection.pack_command(*map(connection.encoder.encode, words)))
+    assert encode_command(words, connection.encoder) == expected
 
 
 def test_none_argument_raises_data_error() -> None:
