@@ -54,6 +54,7 @@
 #   make bench-cluster     `make bench` with three nodes.
 #   make bench-figures     Compare with Redis, RedisRaft and etcd, and update docs/figures.md and the README's chart.
 #   make bench-deployed    The same systems with TLS, a password and the commands that real clients send.
+#   make bench-endurance   Ten million lock cycles in the production setup: CPU time and memory must stay flat.
 #   make bench-contention  One hot lock: handoffs, waits and fairness, compared with etcd, redis-py and Redisson.
 #   make bench-release     CPU time per lock cycle, compared with a release.
 #   make bench-scaling     CPU time of each node by where clients connect, and the estimated capacity of a cluster.
@@ -271,7 +272,7 @@ test-packages: packages
 	$(SERIAL_PYTEST) --tier=all tests/packages
 	@scripts/test-packages
 
-BENCHMARKS := $(addprefix bench-,figures deployed contention release scaling far layouts failover slow-disks stability waiting extras history)
+BENCHMARKS := $(addprefix bench-,figures deployed endurance contention release scaling far layouts failover slow-disks stability waiting extras history)
 $(BENCHMARKS): $(COMPILED)
 	$(BIN)/python -m bench.$(subst -,_,$(@:bench-%=%)) $(ARGS)
 

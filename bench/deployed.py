@@ -3,9 +3,10 @@
 `make bench-deployed` runs this benchmark. It needs OpenSSL's headers, and a RedisRaft build with TLS.
 
 All connections use TLS, also those between nodes, and clients log in as a user who is limited to a key
-prefix. Connections are opened before the measurement starts.
+prefix. Connections are opened before the measurement starts. Every system is aged first, so that the
+results are those of its steady state.
 
-    resplock    the commands of the official clients, spread over all nodes
+    resplock    the commands of the official clients, spread over all nodes, and again on the leader
     Redis       the commands of redis-py's lock
     RedisRaft   the same, on the leader: followers redirect clients, except in an experimental mode
     etcd        a transaction and a delete, spread over all nodes
@@ -18,6 +19,7 @@ from __future__ import annotations
 
 import argparse
 import sys
+import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
@@ -28,16 +30,32 @@ from bench.compare import SETTLE_S, Measured, RunningLoad, take_turns
 from bench.output import dataset
 from bench.output.dataset import Dataset
 from bench.output.report import Point, Run
+from bench.output.terminal import bar, progress
 from bench.systems.security import Security
 from bench.systems.servers import SPARE_FILES, BenchError, benchmark, data_parent, raise_file_limit
 
 WORKLOADS: dict[str, tuple[str, ...]] = {
     dataset.REDIS: REDIS_PY,
     dataset.COMPILED_CLUSTER: OFFICIAL_CLIENTS,
+    dataset.LEADER_ONLY: OFFICIAL_CLIENTS,
     dataset.REDISRAFT: REDIS_PY,
     dataset.ETCD: (),
 }
 """The `scripts` argument of each system's load generator."""
+OURS = (dataset.COMPILED_CLUSTER, dataset.LEADER_ONLY)
+ON_LEADER = (dataset.LEADER_ONLY, dataset.REDISRAFT)
+AGING_POINT = Point(64, 8)
+AGING_CYCLES = 500_000
+"""More than the reply cache holds, so that every measured acquire evicts a reply."""
+OTHERS_AGING_S_MAX = 60
+
+
+def age(run: Callable[[Measured, Point], Run], server: Measured, seconds_per_run: float) -> None:
+    """Run AGING_CYCLES cycles. Only another system may stop earlier, after OTHERS_AGING_S_MAX."""
+    cycles, deadline = 0.0, time.monotonic() + OTHERS_AGING_S_MAX
+    while cycles < AGING_CYCLES and (server.label in OURS or time.monotonic() < deadline):
+        progress(f"aging {server.label}: {bar(cycles, AGING_CYCLES)}")
+        cycles += run(server, AGING_POINT).cycles_per_s * seconds_per_run
 
 
 def measure_survivors(
@@ -66,16 +84,21 @@ def measure(options: argparse.Namespace) -> Dataset:
 
     def run(server: Measured, point: Point) -> Run:
         label = server.label
-        generator, is_spread = systems[label].generator, label != dataset.REDISRAFT
+        generator, is_spread = systems[label].generator, label not in ON_LEADER
         with RunningLoad(
             generator, options, server, point, WORKLOADS[label], is_spread=is_spread
         ) as load:
-            return load.result(SETTLE_S if label == dataset.COMPILED_CLUSTER else 0.0)
+            result = load.result(SETTLE_S if label in OURS else 0.0)
+        # A ratio to a system that has all but stopped would be meaningless.
+        if result.cycles_per_s * options.seconds < point.connections:
+            raise BenchError("it completed fewer cycles than there are connections")
+        return result
 
     servers = [system.server for system in systems.values()]
     with ExitStack() as stack:
         for server in servers:
             stack.enter_context(server)
+            age(run, server, options.seconds)
         for point in options.points:
             results.runs += measure_survivors(run, servers, point, options.rounds)
     return results
@@ -95,7 +118,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument(
         "--points",
         type=parse_points,
-        default="64,256,1000,4000",
+        default="64,256,1000,4000,16x16",
         metavar="LIST",
         help="a list of CONNECTIONS or CONNECTIONSxPIPELINE (default: %(default)s)",
     )
@@ -118,8 +141,7 @@ def main() -> int:
     print(f"Medians of {results.rounds} runs of {results.seconds:g} s\n")
     print(publish.workload_tables(results))
     # Only the other systems may fail under load.
-    ours = (results.runs_of(dataset.COMPILED_CLUSTER, str(point)) for point in options.points)
-    if not all(ours):
+    if not all(results.runs_of(label, str(point)) for label in OURS for point in options.points):
         return 1
     if options.publish:
         results.save(publish.DEPLOYED_DATA)

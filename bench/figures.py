@@ -56,6 +56,15 @@ NODES = 3
 CLIENTS_PER_NODE = 8
 ATTEMPTS = 3
 """How often a run is tried. It fails if, for example, the leader changes."""
+SYSTEMS = (
+    dataset.REDIS,
+    dataset.COMPILED_SINGLE,
+    dataset.PURE_SINGLE,
+    dataset.COMPILED_CLUSTER,
+    dataset.PURE_CLUSTER,
+    dataset.REDISRAFT,
+    dataset.ETCD,
+)
 SCRIPT_SYSTEMS = (
     dataset.REDIS,
     dataset.COMPILED_SINGLE,
@@ -83,13 +92,10 @@ def required(path: Path | None, flag: str) -> Path:
 def find_systems(
     options: argparse.Namespace,
     results: Dataset,
-    labels: Sequence[str] = (),
+    labels: Sequence[str] = SYSTEMS,
     security: Security | None = None,
 ) -> dict[str, System]:
-    """Return the available systems by label. Record their versions, and why the others are skipped.
-
-    labels: the systems to consider; empty for all.
-    """
+    """Return the available systems by label. Record their versions, and why the others are skipped."""
     parent, lockbench = data_parent(), Lockbench(security)
 
     def compiled(nodes: int) -> System:
@@ -115,12 +121,13 @@ def find_systems(
         dataset.COMPILED_SINGLE: partial(compiled, 1),
         dataset.PURE_SINGLE: partial(pure_python, 1),
         dataset.COMPILED_CLUSTER: partial(compiled, NODES),
+        dataset.LEADER_ONLY: partial(compiled, NODES),
         dataset.PURE_CLUSTER: partial(pure_python, NODES),
         dataset.REDISRAFT: redisraft_cluster,
         dataset.ETCD: etcd_cluster,
     }
     systems = {}
-    for label in labels or factories:
+    for label in labels:
         try:
             system = factories[label]()
             server = system.server.secured(security)

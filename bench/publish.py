@@ -2,7 +2,7 @@
 
 usage: .venv/bin/python -m bench.publish
 
-bench.figures and bench.deployed do this after they have measured. Only the text between the markers
+bench.figures, bench.deployed and bench.endurance do this after they have measured. Only the text between
 `<!-- begin generated NAME -->` and `<!-- end generated NAME -->` is replaced.
 """
 
@@ -14,6 +14,8 @@ import textwrap
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
+from bench.endurance import plot
+from bench.endurance.timeline import Timeline
 from bench.output import chart, dataset
 from bench.output.dataset import FAULTS, Dataset
 from bench.output.report import ratios_of
@@ -21,12 +23,15 @@ from bench.systems.servers import ROOT, BenchError
 
 DATA = ROOT / "docs" / "figures.json"
 DEPLOYED_DATA = ROOT / "docs" / "figures-deployed.json"
+ENDURANCE_DATA = ROOT / "docs" / "figures-endurance.json"
 CHART = "docs/images/benchmarks.svg"
+PLOT = "images/endurance.svg"
 LINE_LENGTH = 120
 RATIOS = (
     (dataset.COMPILED_SINGLE, dataset.REDIS),
     (dataset.COMPILED_CLUSTER, dataset.REDIS),
     (dataset.COMPILED_CLUSTER, dataset.REDISRAFT),
+    (dataset.LEADER_ONLY, dataset.REDISRAFT),
     (dataset.COMPILED_CLUSTER, dataset.ETCD),
     (dataset.COMPILED_SINGLE, dataset.PURE_SINGLE),
     (dataset.COMPILED_CLUSTER, dataset.PURE_CLUSTER),
@@ -43,6 +48,11 @@ def table(header: list[str], rows: Iterable[list[str]], text_columns: int = 1) -
 def paragraph(text: str) -> str:
     """Wrap a paragraph of Markdown."""
     return textwrap.fill(text, LINE_LENGTH, break_on_hyphens=False)
+
+
+def short_version(version: str) -> str:
+    """Shorten the result of `Build.version` for use in a sentence."""
+    return version.replace(", version", "")
 
 
 def setup_section(results: Dataset) -> str:
@@ -124,7 +134,8 @@ def workload_tables(results: Dataset) -> str:
 def deployed_section(results: Dataset) -> str:
     """Describe the runs of bench.deployed, and format their tables."""
     text = (
-        f"Measured on {results.date} with `make bench-deployed`. Each value is the median of "
+        f"Measured on {results.date} with `make bench-deployed`, for "
+        f"{short_version(results.versions[dataset.COMPILED_CLUSTER])}. Each value is the median of "
         f"{results.rounds} runs of {results.seconds:g} s, after a warm-up of {results.warmup_s:g} s. "
         f"[{DEPLOYED_DATA.name}]({DEPLOYED_DATA.name}) has the versions and every run."
     )
@@ -148,30 +159,35 @@ def failover_section(results: Dataset) -> str:
     return table(["System", "Election timeout", "Rounds", *columns], rows)
 
 
-def summary_section(results: Dataset, deployed: Dataset) -> str:
-    """Format the README's figures. Each range covers the medians of all load points."""
-    workloads = {
-        "`LOCK` commands": results,
-        "Redis lock libraries": results.script_results(),
-        "Production setup": deployed,
-    }
-    rows = (
-        [system, baseline, *(range_cell(each, system, baseline) for each in workloads.values())]
-        for system, baseline in RATIOS
-        if {system, baseline} <= set(results.versions) and not baseline.startswith("resplock")
+def endurance_section(timeline: Timeline) -> str:
+    """Describe the run of bench.endurance, and format its summary."""
+    text = (
+        f"Measured on {timeline.date} with `make bench-endurance`, for {short_version(timeline.version)}. "
+        f"[{ENDURANCE_DATA.name}]({ENDURANCE_DATA.name}) has the samples."
     )
-    parts = [table(["Throughput of", "Relative to", *workloads], rows, 2)]
-    if rates := [
-        deployed.median(dataset.COMPILED_CLUSTER, point, lambda run: run.cycles_per_s)
-        for point in deployed.points
-        if deployed.runs_of(dataset.COMPILED_CLUSTER, point)
-    ]:
-        text = (
-            f"In the production setup, three nodes grant and release {min(rates):,.0f} to "
-            f"{max(rates):,.0f} locks per second. That benchmark starts with an empty reply cache, so "
-            "[sustained throughput](docs/figures.md#production-setup) can be lower."
-        )
-        parts.append(paragraph(text))
+    rows = (
+        [each.what, f"{each.value:,.{1 if each.unit == '%' else 0}f} {each.unit}".rstrip()]
+        for each in timeline.measurements()
+    )
+    parts = paragraph(text), f"![{plot.TITLE}]({PLOT})", table(["Measurement", "Result"], rows)
+    return "\n\n".join(parts)
+
+
+def summary_section(results: Dataset, deployed: Dataset, timeline: Timeline) -> str:
+    """Format the README's figures. Each range covers the medians of several load points."""
+    pipelined = [point for point in deployed.points if "x" in point]
+    plain = [point for point in deployed.points if point not in pipelined]
+    rows = (
+        [baseline, *(range_cell(deployed, baseline, points) for points in (plain, pipelined))]
+        for baseline in (dataset.REDIS, dataset.REDISRAFT, dataset.ETCD)
+    )
+    header = ["Three nodes, relative to", f"{plain[0]} to {plain[-1]} connections", "Pipelined"]
+    text = (
+        f"Under a [mixed load](docs/figures.md#endurance) of {timeline.cycles:,} cycles, three nodes "
+        f"sustain {timeline.median(lambda each: each.cycles_per_s):,.0f} cycles per second, and no node "
+        f"uses more than {max(each.memory_mb for each in timeline.samples):,.0f} MB of memory."
+    )
+    parts = [table(header, rows), paragraph(text)]
     if failover := results.failovers.get(dataset.COMPILED_CLUSTER):
         killed_ms, paused_ms = (statistics.median(failover.times_ms[fault]) for fault in FAULTS)
         text = (
@@ -183,15 +199,16 @@ def summary_section(results: Dataset, deployed: Dataset) -> str:
     return "\n\n".join(parts)
 
 
-def range_cell(results: Dataset, system: str, baseline: str) -> str:
-    medians = [
-        statistics.median(
-            ratios_of(results.runs_of(system, point), results.runs_of(baseline, point))
-        )
-        for point in results.points
-        if results.runs_of(system, point) and results.runs_of(baseline, point)
-    ]
-    return f"{min(medians):.2f} to {max(medians):.2f}" if medians else "Not measured"
+def range_cell(results: Dataset, baseline: str, points: list[str]) -> str:
+    """Format the range of the cluster's throughput ratios, over the points that both systems completed."""
+    pairs = (
+        (results.runs_of(dataset.COMPILED_CLUSTER, point), results.runs_of(baseline, point))
+        for point in points
+    )
+    medians = [statistics.median(ratios_of(*pair)) for pair in pairs if all(pair)]
+    if not medians:
+        return "Not measured"
+    return " to ".join(f"{each:.2f}" for each in sorted({min(medians), max(medians)}))
 
 
 def sections(results: Dataset) -> dict[str, str]:
@@ -216,25 +233,30 @@ def with_sections(page: Path, texts: dict[str, str]) -> str:
     return content
 
 
-def generated_files(results: Dataset, deployed: Dataset) -> dict[Path, str]:
+def generated_files(results: Dataset, deployed: Dataset, timeline: Timeline) -> dict[Path, str]:
     """Return the content of each file that depends on the results."""
     figures, readme = ROOT / "docs" / "figures.md", ROOT / "README.md"
     headlines = {
         "chart": f"![{chart.TITLE}]({CHART})",
-        "summary": summary_section(results, deployed),
+        "summary": summary_section(results, deployed, timeline),
     }
+    sustained = {"deployed": deployed_section(deployed), "endurance": endurance_section(timeline)}
     return {
-        figures: with_sections(
-            figures, sections(results) | {"deployed": deployed_section(deployed)}
-        ),
+        figures: with_sections(figures, sections(results) | sustained),
         readme: with_sections(readme, headlines),
         ROOT / CHART: chart.render(results),
+        figures.parent / PLOT: plot.render(timeline),
     }
+
+
+def stored_results() -> tuple[Dataset, Dataset, Timeline]:
+    """Return the arguments of `generated_files` that the docs show."""
+    return Dataset.load(DATA), Dataset.load(DEPLOYED_DATA), Timeline.load(ENDURANCE_DATA)
 
 
 def publish() -> None:
     """Update the docs from the stored results."""
-    for path, content in generated_files(Dataset.load(DATA), Dataset.load(DEPLOYED_DATA)).items():
+    for path, content in generated_files(*stored_results()).items():
         path.write_text(content)
 
 

@@ -63,7 +63,7 @@ class Scenario(NamedTuple):
         return f"{self.place}, {delay}{', leader killed' if self.kills_leader else ''}"
 
     def must_keep_locks(self, ttl_s: float) -> bool:
-        """Return whether docs/monitoring.md promises that no lock is lost."""
+        """Return whether docs/slow-disks.md promises that no lock is lost."""
         has_fast_quorum = self.place == "leader" or (
             self.place == "follower" and not self.kills_leader
         )

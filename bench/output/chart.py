@@ -92,6 +92,17 @@ def draw_panel(panel: Panel, left: int, baselines: dict[str, int]) -> Iterator[s
         yield text(left + width + 5, baselines[system], f"{value:,.{panel.decimals}f}")
 
 
+def document(title: str, width: int, height: int, elements: list[str]) -> str:
+    """Return an SVG document with the style sheet, a background and the elements."""
+    lines = [
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" viewBox="0 0 {width} {height}">',
+        f"<title>{title}</title>",
+        f"<style>{STYLE}</style>",
+        f'<rect width="{width}" height="{height}" rx="6" class="background"/>',
+    ]
+    return "\n".join([*lines, *elements, "</svg>", ""])
+
+
 def render(results: Dataset) -> str:
     """Return the SVG document."""
     shown = list(panels(results))
@@ -101,17 +112,11 @@ def render(results: Dataset) -> str:
     }
     width = MARGIN + LABEL_WIDTH + len(shown) * PANEL_WIDTH
     height = HEADER_HEIGHT + len(baselines) * ROW_HEIGHT + FOOTER_HEIGHT
-    elements = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" viewBox="0 0 {width} {height}">',
-        f"<title>{TITLE}</title>",
-        f"<style>{STYLE}</style>",
-        f'<rect width="{width}" height="{height}" rx="6" class="background"/>',
-        *(text(MARGIN, y, system) for system, y in baselines.items()),
-    ]
+    elements = [text(MARGIN, y, system) for system, y in baselines.items()]
     for column, panel in enumerate(shown):
         elements += draw_panel(panel, MARGIN + LABEL_WIDTH + column * PANEL_WIDTH, baselines)
     footer = (
         "Medians on one shared machine. Every system syncs to disk before it replies, "
         "and uses its default election timeout."
     )
-    return "\n".join([*elements, text(MARGIN, height - 12, footer, "note"), "</svg>", ""])
+    return document(TITLE, width, height, [*elements, text(MARGIN, height - 12, footer, "note")])

@@ -76,6 +76,7 @@ RELEASE = (
     Gate("exploration", "make explore", ("explore",), reads_docs=False),
     Gate("faults", "make safety ARGS='--seed {seed}'", ("safety",), reads_docs=False),
     Gate("overload", "make overload ARGS='--seed {seed}'", ("overload",), reads_docs=False),
+    Gate("endurance", "make bench-endurance", ("bench",), reads_docs=False),
     Gate("upgrade", "make test-update", ("e2e",)),
     Gate("drills", "make drills ARGS=--tier=drills", ("drills",)),
     Gate("deployments", "make test-deployments ARGS=--tier=deployments", ("deployments",)),

@@ -14,9 +14,11 @@ from bench.output import chart
 from bench.output.dataset import COMPILED_CLUSTER, ETCD, REDIS, REDISRAFT, Dataset, Failover
 from bench.output.report import Point, Run, confidence_interval
 from bench.systems.servers import PURE_PYTHON, BenchError
+from tests.bench.test_endurance import timeline_of
 from tests.releases.checkout import COMMITS
 
 SVG = "{http://www.w3.org/2000/svg}"
+TIMELINE = timeline_of([1] * 5)
 SCRIPT_RUNS = [Run(REDIS, "64", 800, 1, 2, [20]), Run(COMPILED_CLUSTER, "64", 320, 3, 4, [9, 9, 9])]
 
 
@@ -63,18 +65,20 @@ def test_generated_tables_contain_expected_row(results: Dataset, row: str) -> No
 
 def test_readme_range_includes_lowest_load_point(results: Dataset) -> None:
     results.runs += [Run(REDIS, "1", 100, 1, 2, [1]), Run(COMPILED_CLUSTER, "1", 20, 1, 2, [1])]
-    summary = publish.summary_section(results, results)
-    assert (
-        "| resplock, 3 nodes | Redis, 1 node | 0.20 to 0.60 | Not measured | 0.20 to 0.60 |"
-        in summary
-    )
-    assert "20 to 700 locks per second" in summary
+    results.runs += [
+        Run(REDIS, "2x2", 100, 1, 2, [1]),
+        Run(COMPILED_CLUSTER, "2x2", 90, 1, 2, [1]),
+    ]
+    summary = publish.summary_section(results, results, TIMELINE)
+    assert "| Redis, 1 node | 0.20 to 0.60 | 0.90 |" in summary
+    assert "| etcd, 3 nodes | Not measured | Not measured |" in summary
+    assert "6,000" in summary
     assert "after 2 ms" in summary
 
 
 def test_readme_range_omits_load_point_at_which_baseline_failed(results: Dataset) -> None:
     results.runs.append(Run(COMPILED_CLUSTER, "4000", 20, 1, 2, [1]))
-    assert publish.range_cell(results, COMPILED_CLUSTER, REDIS) == "0.60 to 0.60"
+    assert publish.range_cell(results, REDIS, results.points) == "0.60"
 
 
 def test_system_that_fails_one_round_has_no_result_at_that_point(results: Dataset) -> None:
@@ -94,6 +98,21 @@ def test_system_that_fails_one_round_has_no_result_at_that_point(results: Datase
     assert "| resplock, 3 nodes | 700 | 300 |" in rows
 
 
+@pytest.mark.parametrize(("label", "runs"), [(COMPILED_CLUSTER, 5), (ETCD, 0)])
+def test_aging_of_resplock_has_no_time_limit(
+    label: str, runs: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(deployed, "OTHERS_AGING_S_MAX", 0)
+    points = []
+
+    def run(_, point):
+        points.append(point)
+        return Run(label, str(point), deployed.AGING_CYCLES / 10, 1, 2, [1])
+
+    deployed.age(run, argparse.Namespace(label=label), seconds_per_run=2)
+    assert len(points) == runs
+
+
 def test_chart_bars_are_proportional_within_a_panel(results: Dataset) -> None:
     svg = ElementTree.fromstring(chart.render(results))
     _, *bars = (int(bar.attrib["width"]) / chart.BAR_WIDTH_MAX for bar in svg.iter(f"{SVG}rect"))
@@ -111,15 +130,14 @@ def test_only_text_between_the_markers_is_replaced(tmp_path: Path) -> None:
 
 
 def test_docs_have_marker_for_each_generated_section(results: Dataset) -> None:
-    page, readme, _ = publish.generated_files(results, results).values()
+    page, readme, *_ = publish.generated_files(results, results, TIMELINE).values()
     assert all(section in page for section in publish.sections(results).values())
     assert f"({publish.CHART})" in readme
 
 
 @pytest.mark.skipif(not publish.DATA.exists(), reason="no results have been published")
 def test_docs_match_the_published_results() -> None:
-    stored = Dataset.load(publish.DATA), Dataset.load(publish.DEPLOYED_DATA)
-    for path, content in publish.generated_files(*stored).items():
+    for path, content in publish.generated_files(*publish.stored_results()).items():
         assert path.read_text() == content, "run `python -m bench.publish`"
 
 
