@@ -15,7 +15,8 @@ Invariants:
 A vote takes two syncs, which on a slow disk is longer than an election timeout. Two rules make such an
 election succeed. A candidate that times out starts a pre-vote, which leaves its term unchanged, so it still
 counts the *late votes* of that term. And since another server's pre-vote may succeed first, each election
-that a server votes in doubles its wait for the result of the next, until it sees a leader commit an entry.
+that a server votes in doubles its wait for the result of the next, until it sees a leader commit an entry or
+starts an early election.
 
 The candidate's configuration determines which votes count, so even a learner replies to vote requests: it may
 not have received its promotion yet, and its vote may be needed (thesis 4.1; discovered in etcd's raft). A
