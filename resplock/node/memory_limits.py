@@ -29,7 +29,7 @@ from resplock.types import NodeId
 
 @final
 class MemoryLimitTracker:
-    """This node's memory limit, and the limits that connected peers have announced."""
+    """This node's memory limit, and the limits that its peers have announced."""
 
     __slots__ = (
         "_announced",
@@ -65,13 +65,13 @@ class MemoryLimitTracker:
         self.own, self._is_configured, self.is_withheld = limit, True, False
         self.invalidate()
         for link in self._peers.links.values():
-            self.announce(link)
+            self._announce_to(link)
 
     def withhold(self, provisional: MemoryLimit) -> None:
         """Neither announce nor log a limit for this node until the next `set_own`."""
         self.own, self.is_withheld = provisional, True
 
-    def announce(self, link: PeerLink) -> None:
+    def _announce_to(self, link: PeerLink) -> None:
         """Send this node's limit to a peer, unless its release could not decode the message."""
         if self._is_configured and not self.is_withheld and link.level >= levels.RELEASE_0_5:
             link.send(self.own)
@@ -81,9 +81,16 @@ class MemoryLimitTracker:
         self._announced[peer] = limit
         self.invalidate()
 
-    def on_link_down(self, peer: NodeId) -> None:
-        """Forget a peer's announcement, because it may come back with another limit."""
-        self._announced.pop(peer, None)
+    def on_link_up(self, link: PeerLink, has_restarted: bool) -> None:
+        """Repeat the announcement, which the previous link may have lost.
+
+        The peer's announcement stays valid unless the peer has restarted. A peer that did not notice the
+        break does not repeat it.
+        """
+        if has_restarted:
+            self._announced.pop(link.peer, None)
+        self.invalidate()
+        self._announce_to(link)
 
     def invalidate(self) -> None:
         """Compare the limits again, because the voters, the feature level or the leader may have changed."""
@@ -131,16 +138,20 @@ class MemoryLimitTracker:
         return commands <= limits.MEMORY_DEFERRED_COMMANDS_MAX
 
     def _current_limits(self) -> SetMemoryLimits:
-        """Return the voters' limits. A voter without a limit is left out, and one that has announced nothing
-        is listed as unknown, so that it keeps its logged limit.
+        """Return the voters' limits. A voter without a limit is left out. One that is disconnected or has
+        announced nothing is listed as unknown, so that it keeps its logged limit, which may be newer.
         """
         voters: list[NodeMemoryLimit] = []
         unknown: list[NodeId] = []
-        own = None if self.is_withheld else self.own
         for member in self._core.configuration.voters:
-            limit = own if member.id == self._core.id else self._announced.get(member.id)
+            limit = self._limit_of(member.id)
             if limit is None:
                 unknown.append(member.id)
             elif limit.limit_bytes:
                 voters.append(NodeMemoryLimit(member.id, limit.limit_bytes, limit.is_default))
         return SetMemoryLimits(tuple(voters), tuple(unknown))
+
+    def _limit_of(self, id: NodeId) -> MemoryLimit | None:
+        if id == self._core.id:
+            return None if self.is_withheld else self.own
+        return self._announced.get(id) if id in self._peers.links else None

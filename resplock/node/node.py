@@ -318,13 +318,12 @@ class Node:
         self.core.report_link_up(peer, previous == incarnation)
         self._forwarder.link_up(peer)
         self.recovery.on_link_up(self._peers.links[peer])
-        self.memory_limits.announce(self._peers.links[peer])
+        self.memory_limits.on_link_up(self._peers.links[peer], previous != incarnation)
 
     def link_down(self, peer: NodeId) -> None:
         """Stop using a broken link. The outcome of its outstanding requests is unknown."""
         if self._peers.disconnect(peer):
             self.upgrade.on_link_down(peer)
-            self.memory_limits.on_link_down(peer)
             self.core.report_link_down(peer)
             self._forwarder.link_down(peer)
             self.priorities.on_link_down(peer)

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from resplock import levels, limits
-from resplock.node.admin_requests import AdminRequest, RaiseLevel, RemoveServer
+from resplock.node.admin_requests import AdminRequest, RaiseLevel, RemoveServer, TransferLeadership
 from resplock.node.messages import MemoryLimit, decode, encode
 from resplock.operations import Done, Exec, Granted, Operation, SetMemoryLimits, SetRange, SetString
 from resplock.raft.messages import PeerError
@@ -157,11 +157,31 @@ def test_memory_limit_message_has_fixed_encoding_and_range() -> None:
 def test_withheld_limit_leaves_logged_limit_in_force(id: str) -> None:
     trio = cluster(**{id: 50 * MB})
     trio[id].node.memory_limits.withhold(MemoryLimit(10 * MB, is_default=True))
-    leader = trio["n1"].node
-    leader.memory_limits.on_link_down(NodeId("n2"))
-    leader.memory_limits.invalidate()
+    trio["n1"].node.link_up(NodeId("n2"), trio["n2"].incarnation + 1, levels.NEWEST)
     trio.pass_time(200)
     assert enforced(trio) == 50 * MB
     configure(trio[id], MemoryLimit(20 * MB, is_default=True))
     trio.pass_time(200)
     assert enforced(trio) == 20 * MB
+
+
+def test_limit_survives_a_reconnect_that_only_the_receiver_notices() -> None:
+    trio = cluster()
+    configure(trio["n3"], MemoryLimit(MB, is_default=True))
+    trio.pass_time(100)
+    trio["n1"].node.link_up(NodeId("n3"), trio["n3"].incarnation, levels.NEWEST)
+    submit(trio, "n1", *values(10))
+    trio.pass_time(100)
+    assert enforced(trio) == MB
+
+
+def test_disconnected_voter_keeps_a_logged_limit_that_the_new_leader_missed() -> None:
+    trio = cluster(n3=50 * MB)
+    trio.unlink(trio["n3"])
+    for one, other in ((trio["n1"], trio["n3"]), (trio["n3"], trio["n1"])):
+        one.node.link_up(other.id, other.incarnation, levels.NEWEST)
+    configure(trio["n3"], MemoryLimit(20 * MB))
+    trio.pass_time(200)
+    request(trio, TransferLeadership(NodeId("n2")))
+    assert trio["n2"].node.core.is_leader
+    assert enforced(trio, "n2") == 20 * MB

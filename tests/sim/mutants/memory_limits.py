@@ -140,6 +140,12 @@ def disconnected_voter_loses_memory_limit(patch: Patch) -> None:
     )
 
 
+@mutant_with(**MEMORY | {"memory_limits": (-4_000_000, -2_000_000), "faults": {"flap": 200 * MS}})
+def reconnect_forgets_announced_memory_limit(patch: Patch) -> None:
+    """I44: a peer that did not notice the break does not announce again, so its limit is never logged."""
+    edit_source(patch, MemoryLimitTracker.on_link_up, "if has_restarted:", "if True:")
+
+
 @mutant_with(**_UPGRADE)
 def memory_limits_ignore_older_releases(patch: Patch) -> None:
     """I44: a 0.4.0 node is sent a limit that it cannot decode."""
