@@ -250,3 +250,14 @@ async def test_selected_connection_of_exhausted_pool_is_awaited(
     with connect(server, 3) as observer:
         assert observer.execute_command("LOCK.GET", name)
     await lock.release()
+
+
+@pytest.mark.parametrize("db", [0, 3], ids=["own", "borrowed"])
+async def test_key_is_encoded_as_in_other_commands(
+    server: ServerProcess, program: Program, name: str, db: int
+) -> None:
+    """With hiredis, redis-py 6.2 sends UTF-8 whatever the encoding, and so do 0.6.0 and 0.7.0."""
+    client, key = program.client(server.port, encoding="latin-1"), f"{name}-café"
+    await maybe_await(client.select(db))
+    async with program.lock(client, key):
+        assert await maybe_await(client.execute_command("LOCK.GET", key))

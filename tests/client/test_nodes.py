@@ -79,14 +79,12 @@ class TestNodeChoice:
 def test_arguments_use_encoding_of_client(encoding: str) -> None:
     connection = redis.Connection(encoding=encoding)
     words = ("LOCK.RELEASE", "café", b"me", "VERSION", 7)
-    # With hiredis, redis-py 6.2 would pack a str as UTF-8, whatever the client's encoding.
-    expected = b"".join(connection.pack_command(*map(connection.encoder.encode, words)))
-    assert encode_command(words, connection.encoder) == expected
+    assert encode_command(words, connection) == b"".join(connection.pack_command(*words))
 
 
 def test_none_argument_raises_data_error() -> None:
     with pytest.raises(redis.DataError, match=r"Invalid input|must be str"):
-        encode_command(("LOCK.RELEASE", None, b"me"), redis.Connection().encoder)
+        encode_command(("LOCK.RELEASE", None, b"me"), redis.Connection())
 
 
 class TestErrorKinds:

@@ -121,7 +121,7 @@ class Pipeline:
         return bool(self._due)
 
     def encode(self, args: Args) -> bytes:
-        return encode_command(args, self.connection.encoder)
+        return encode_command(args, self.connection)
 
     def submit(self, request: Request, priority: Priority) -> None:
         """Queue a request. The caller must then tell the transport."""

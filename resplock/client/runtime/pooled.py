@@ -28,7 +28,7 @@ from resplock.client.protocol.retries import (
 from resplock.client.runtime import naming
 from resplock.client.runtime.driver import Driver, resolved
 from resplock.client.runtime.nodes import Endpoint, Node, name_of
-from resplock.client.runtime.resp import decode_strings
+from resplock.client.runtime.resp import decode_strings, for_packer
 
 Sender = Callable[[Args], Awaitable[Any]]
 
@@ -141,9 +141,9 @@ async def _set_name(endpoint: Endpoint, connection: Any, call: Sender) -> None:
 
 async def _call(pool: Any, connection: Any, until: float, args: Args) -> Any:
     """Return a command's reply. Close the connection if that may still arrive."""
-    timeout_s, encode = max(until - clock(), 0.0), pool.get_encoder().encode
+    timeout_s, words = max(until - clock(), 0.0), for_packer(args, pool.get_encoder())
     try:
-        await resolved(connection.send_command(args[0], *map(encode, args[1:]), check_health=False))
+        await resolved(connection.send_command(*words, check_health=False))
         if hasattr(connection, "_writer"):  # the caller cancels this task before the timeout
             return await connection.read_response(disable_decoding=True, timeout=timeout_s + 60)
         if not connection.can_read(timeout=timeout_s):

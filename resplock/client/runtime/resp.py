@@ -34,14 +34,24 @@ _LINES: dict[bytes, Callable[[bytes], Any]] = {
 }
 
 
-def encode_command(args: Args, encoder: Any) -> bytes:
-    """Encode a command with the settings of redis-py's `encoder`. Raises DataError.
+def for_packer(args: Args, encoder: Any) -> list[Any]:
+    """Prepare a command for redis-py's packer. Raises DataError.
 
-    Not with hiredis, which crashes the process if a signal handler raises while it converts an int.
+    Numbers are encoded, because hiredis crashes the process if a signal handler raises while it converts an
+    int. Strings are not: with hiredis, redis-py 6.2 ignores the client's encoding, and a lock must have the
+    same key as in the client's other commands and in earlier releases.
     """
-    parts, encoding, errors = [b"*%d\r\n" % len(args)], encoder.encoding, encoder.encoding_errors
+    return [arg if isinstance(arg, str) else encoder.encode(arg) for arg in args]
+
+
+def encode_command(args: Args, connection: Any) -> bytes:
+    """Encode a command as the redis-py connection would. Raises DataError."""
+    encoder = connection.encoder
+    if encoder.encoding != "utf-8":
+        return b"".join(connection.pack_command(*for_packer(args, encoder)))
+    parts, errors = [b"*%d\r\n" % len(args)], encoder.encoding_errors
     for arg in args:
-        data = arg.encode(encoding, errors) if type(arg) is str else encoder.encode(arg)
+        data = arg.encode("utf-8", errors) if type(arg) is str else encoder.encode(arg)
         parts.append(b"$%d\r\n%b\r\n" % (len(data), data))
     return b"".join(parts)
 
