@@ -12,7 +12,9 @@ import redis.asyncio.sentinel
 import redis.cluster
 import redis.sentinel
 
+import resplock
 from tests.client.programs import Program, maybe_await
+from tests.client.test_connections import connections_named
 from tests.client.test_waiting import until_waiting
 from tests.framework.cluster import Cluster, ClusterNode, paused
 from tests.framework.fixtures import MakeCluster
@@ -191,3 +193,14 @@ async def test_lock_follows_moved_redirects(
     cluster.leader().call("RAFT.TRANSFER")
     async with program.lock(client, name) as lock:
         assert await lock.owned()
+
+
+def test_disconnecting_the_pools_of_a_cluster_client_closes_lock_connections(
+    cluster: Cluster, name: str
+) -> None:
+    leader = cluster.leader()
+    with redis.RedisCluster(leader.host, leader.port, client_name="disconnected") as client:
+        with resplock.Lock(client, name):
+            assert connections_named(leader, "disconnected")
+        client.disconnect_connection_pools()
+        eventually(lambda: not connections_named(leader, "disconnected"))

@@ -140,9 +140,9 @@ class RuntimeBase:
         state: PoolState = vars(pool).setdefault(_POOL_STATE, new)
         if state is new:
             name = "disconnect" if not state.is_cluster else "aclose" if self.is_async else "close"
-            setattr(
-                pool, name, partial(_on_close, self.close_pool, state, _weak_method(pool, name))
-            )
+            for each in filter(partial(hasattr, pool), (name, "disconnect_connection_pools")):
+                close = _weak_method(pool, each)
+                setattr(pool, each, partial(_on_close, self.close_pool, state, close))
             if hasattr(pool, "reset"):
                 pool.reset = partial(_on_reset, state, _weak_method(pool, "reset"))
             if hasattr(pool, "make_connection"):
