@@ -203,17 +203,19 @@ async def test_locks_stay_within_max_connections(
     assert len(connections_named(server, user)) == size
 
 
-@pytest.mark.parametrize("change", ["no_client_info", "rotated_user"])
+@pytest.mark.parametrize(
+    ("change", "db"), [("no_client_info", 0), ("no_client_info", 3), ("rotated_user", 3)]
+)
 async def test_waiter_leaves_last_pooled_connection_to_holder(
-    server: ServerProcess, program: Program, name: str, change: str
+    server: ServerProcess, program: Program, name: str, change: str, db: int
 ) -> None:
-    """Neither the permission that `db` needs nor a provider's new user is a sign of SELECT or AUTH."""
+    """Neither the permission to run SELECT nor a provider's new user costs the waiter its queue position."""
     rules = ["+@lock", "+select", "+ping"] if change == "no_client_info" else ["+@all"]
     for user in ("old", "new"):
         server.call("ACL", "SETUSER", user, "reset", "on", ">secret", "~*", *rules)
     provider = redis.UsernamePasswordCredentialProvider("old", "secret")
     pool = program.module.BlockingConnectionPool(
-        port=server.port, db=3, max_connections=1, credential_provider=provider
+        port=server.port, db=db, max_connections=1, credential_provider=provider
     )
     client = program.keep(program.module.Redis.from_pool(pool))
     await maybe_await(client.ping())
@@ -225,7 +227,7 @@ async def test_waiter_leaves_last_pooled_connection_to_holder(
     )
     assert await holder.acquire()
     waiting = asyncio.create_task(background(program, waiter))
-    with connect(server, 3) as observer:
+    with connect(server, db) as observer:
         await asyncio.to_thread(
             eventually, lambda: observer.execute_command("LOCK.GET", name)["waiter_count"]
         )
@@ -261,3 +263,54 @@ async def test_key_is_encoded_as_in_other_commands(
     await maybe_await(client.select(db))
     async with program.lock(client, key):
         assert await maybe_await(client.execute_command("LOCK.GET", key))
+
+
+def without_client_info(server: ServerProcess) -> dict[str, str]:
+    server.call("ACL", "SETUSER", "blind", "on", ">secret", "~*", "+@lock", "+select", "+ping")
+    return {"username": "blind", "password": "secret"}
+
+
+@pytest.mark.parametrize("max_connections", [1, 10], ids=["polling", "queued"])
+@pytest.mark.parametrize("is_held_in_both", [False, True])
+async def test_select_applies_to_waiter_without_client_info(
+    server: ServerProcess, program: Program, name: str, max_connections: int, is_held_in_both: bool
+) -> None:
+    pool = program.module.BlockingConnectionPool(
+        port=server.port, db=2, max_connections=max_connections, **without_client_info(server)
+    )
+    client = program.keep(program.module.Redis.from_pool(pool))
+    await maybe_await(client.select(3))
+    lock = program.lock(client, name, thread_local=False)
+    with connect(server, 2) as configured, connect(server, 3) as selected:
+        for each in (selected, configured)[: 1 + is_held_in_both]:
+            each.execute_command("LOCK.ACQUIRE", name, "other", "TTL", 0)
+        assert not await lock.acquire(blocking_timeout=0.3)
+        selected.execute_command("LOCK.RENEW", name, "other", "TTL", 300)
+        assert await lock.acquire(blocking_timeout=DEADLINE_S)
+        assert selected.execute_command("LOCK.CHECK", name, lock.version)
+        assert not await maybe_await(lock.lost.wait(1))  # the loss listener looks in database 2
+        await lock.release()
+
+
+@pytest.mark.parametrize("max_connections", [1, 4])
+async def test_waiters_in_selected_database_leave_connections_to_holder(
+    server: ServerProcess, program: Program, name: str, max_connections: int
+) -> None:
+    pool = program.module.BlockingConnectionPool(port=server.port, max_connections=max_connections)
+    connections = [await maybe_await(pool.get_connection()) for _ in range(max_connections)]
+    for each in connections:
+        await maybe_await(each.send_command("SELECT", 3))
+        await maybe_await(each.read_response())
+        await maybe_await(pool.release(each))
+    client = program.keep(program.module.Redis.from_pool(pool))
+    holder, *waiters = (
+        program.lock(client, name, thread_local=False, retry_timeout=0) for _ in range(5)
+    )
+    assert await holder.acquire()
+    waiting = {asyncio.create_task(background(program, each)): each for each in waiters}
+    assert not (await asyncio.wait(waiting, timeout=0.5))[0]
+    await holder.release()
+    while waiting:
+        (done,), _ = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
+        assert done.result()
+        await waiting.pop(done).release()

@@ -6,8 +6,9 @@ REQUEST id resumes that entry, or receives the grant that was made in the meanti
 
 A blocking acquire first tries without WAIT, which is cheapest if the lock is free. It then waits on the
 connection that all waiters share. If the server is too old for that, the wait blocks a connection of its own,
-and is split into slices: after each slice, the request is resent on another connection. The server caches a
-final reply (held, timed out) by REQUEST id, so a new attempt needs a new id.
+and is split into slices: after each slice, the request is resent on another connection. If no connection may
+be blocked, the acquire polls. The server caches a final reply (held, timed out) by REQUEST id, so a new
+attempt needs a new id.
 
 Invariants:
 
@@ -59,6 +60,7 @@ from resplock.client.protocol.options import LockSettings
 from resplock.client.protocol.retries import (
     COMMAND_ERRORS,
     AdvisedBackoff,
+    CannotWait,
     ErrorKind,
     RetryBackoff,
     Skipped,
@@ -78,6 +80,8 @@ REPEAT_INTERVAL_S = 180.0
 _NONBLOCKING_REQUESTS_MAX = 3
 _WAIT_MIN_S = 0.001
 """The WAIT to request if the deadline has passed but the last request got no reply."""
+_POLL_INTERVAL_S = 0.1
+"""The pause before each request of a waiter that has no connection to wait on."""
 _WAIT_MAX_S = limits.WAIT_MS_MAX / 1000
 _REPLY_SLACK_S = 1.0
 """How long after the end of its WAIT a reply may still arrive."""
@@ -356,10 +360,9 @@ class Acquisition:
         if self._first_sent_at == math.inf:
             self._first_sent_at = now
         self._in_doubt = True  # until a reply arrives, even if this thread is interrupted
-        names = self._target.names
         if not self._is_queuing:
             # Once sent, the try must get its reply: the server would give the same one to a wait.
-            try_for = names if self._waits and not self._may_have_executed else ()
+            try_for = self._target.names if self._waits and not self._may_have_executed else ()
             try:
                 return (
                     yield Send(
@@ -372,6 +375,20 @@ class Acquisition:
                 )
             except Skipped:  # the lock is contended, so queue directly
                 self._is_queuing = True
+        try:
+            return (yield from self._wait(now))
+        except CannotWait:
+            self._is_shared, self._wait_ends_at = False, now
+        yield Sleep(min(_POLL_INTERVAL_S, max(self._deadline - self._clock(), 0.0)))
+        # With WAIT, because an earlier copy of the request may be in the queue.
+        args = self._args(("WAIT", 1))
+        return (
+            yield Send(args, self._patience_s, deadline=self._give_up_at, attempts=self._attempts)
+        )
+
+    def _wait(self, now: float) -> Steps[Any]:
+        """Wait on the shared connection, or else for one slice. Raises CannotWait."""
+        names = self._target.names
         try:
             self._is_shared, command = True, self._shared_command
             wait = SharedWait(

@@ -83,7 +83,7 @@ class Send(NamedTuple):
 
     timeout_s: how long to wait for the reply. The runtime extends it on a slow link.
     waits: whether the command waits in the server's queue. If so, the client's socket timeout does not apply,
-        and the reply must not be nil.
+        and the reply must not be nil. The runtime may raise `CannotWait`.
     deadline: the local time at which to give up, however slow the link or busy the client is.
     attempts: shared by all retries of the command. Without it, a late reply is dropped.
     try_for: for an acquire that would otherwise wait, its keys. The runtime raises `Skipped` instead of

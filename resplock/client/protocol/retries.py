@@ -47,6 +47,10 @@ class Skipped(Exception):
     """The runtime has declined an optional effect, and sent nothing."""
 
 
+class CannotWait(Exception):
+    """The runtime has no connection that a wait may block, and sent nothing."""
+
+
 COMMAND_ERRORS = (Unsent, exceptions.RedisError, OSError)
 """The exceptions that sending a command can raise."""
 

@@ -4,6 +4,8 @@ SELECT and AUTH change one pooled connection, and redis-py records neither the d
 override of `get_connection` may change any connection, depending on its caller. The locks' own connections
 cannot reproduce that, and would lock in another database or as another user. A pool that has reached
 `max_connections` also lends its connections, because the server may allow no more than that.
+
+Invariant: waits borrow at most half of a pool, so that their locks' holders can still renew and release.
 """
 
 from __future__ import annotations
@@ -14,13 +16,21 @@ from typing import Any
 from redis.exceptions import AuthenticationError, NoPermissionError, RedisError
 
 from resplock.client.protocol.commands import text
-from resplock.client.protocol.effects import Args, Priority, Send, clock
-from resplock.client.protocol.retries import Unsent, is_connection_limit, is_node_error, unwrap
+from resplock.client.protocol.effects import Args, Priority, Send, SharedWait, clock
+from resplock.client.protocol.retries import (
+    CannotWait,
+    Unsent,
+    is_connection_limit,
+    is_node_error,
+    unwrap,
+)
 from resplock.client.runtime import pooled
 from resplock.client.runtime.calls import Call, Turns
 from resplock.client.runtime.driver import Driver
-from resplock.client.runtime.nodes import Difference, Endpoint, Node
+from resplock.client.runtime.nodes import Difference, Endpoint, Node, next_endpoint
 from resplock.client.runtime.pooled import Sender
+
+OwnSender = Callable[[Call, Send], Awaitable[Any]]
 
 _BORROWERS_MAX = 16
 """The limit for concurrent commands other than those of holders and waiters."""
@@ -35,6 +45,7 @@ class Borrower:
         self._driver = driver
         self._endpoints = endpoints
         self._comparisons, self._commands = Turns(1), Turns(_BORROWERS_MAX)
+        self._waits: set[Call] = set()
 
     def has_found(self, *differences: Difference) -> bool:
         """Return whether any pool has one of these differences. After a failover, the next one may too."""
@@ -66,11 +77,41 @@ class Borrower:
         """Execute a `Send` on a pooled connection."""
         call.was_borrowed = True
         try:
-            if command.priority is Priority.OTHER and not command.waits:
+            if command.waits:
+                self._waits.add(call)
+                if len(self._waits) > pooled.limit_of(next_endpoint(self._endpoints).pool()) // 2:
+                    raise CannotWait
+            elif command.priority is Priority.OTHER:
                 await self._commands.enter(call, clock() + command.timeout_s, command.deadline)
             return await pooled.send(self._driver, Node(self._endpoints), command)
         finally:
+            self._waits.discard(call)
             self._commands.leave(call)
+
+    async def may_share(self, endpoint: Endpoint, wait: SharedWait, send_own: OwnSender) -> bool:
+        """Return whether the locks' own connection is known to be equivalent for a wait. Raises Unsent.
+
+        Without CLIENT INFO, the lock itself identifies the database. A renewal by an unknown owner changes
+        nothing, and its error has the holder's fencing token, which is unique across databases.
+        """
+        if self.is_required:
+            return False
+        if Difference.POSSIBLE_DATABASE not in endpoint.differences or endpoint.address is not None:
+            return True
+        command = Send((), wait.patience_s, deadline=wait.deadline)
+        on_pooled, on_own = self._senders(endpoint, command, send_own)
+        try:
+            for name in wait.names:
+                args = ("LOCK.RENEW", name, wait.request)
+                if (error := str(await _ask(on_pooled, args))).startswith("NOTOWNER"):
+                    if error != str(await _ask(on_own, args)):
+                        break
+                    endpoint.differences.discard(Difference.POSSIBLE_DATABASE)
+                    return True
+        except Exception as failure:
+            if not is_connection_limit(failure):
+                raise Unsent(unwrap(failure)) from failure
+        return False
 
     def must_compare(self, endpoint: Endpoint) -> bool:
         """Return whether the pool's next connection may have a change that is not known yet."""
@@ -79,23 +120,13 @@ class Borrower:
         is_open = self._comparisons.is_taken or pooled.next_socket(endpoint.pool()) is not None
         return is_open or endpoint.overrides_get_connection
 
-    async def compare(
-        self, endpoint: Endpoint, command: Send, send_own: Callable[[Call, Send], Awaitable[Any]]
-    ) -> None:
+    async def compare(self, endpoint: Endpoint, command: Send, send_own: OwnSender) -> None:
         """Record how the pool's next connection differs, within the limits of `command`. Raises Unsent."""
         call = Call(self._driver.signal())
-
-        def question(args: Args) -> Send:
-            return Send(args, command.timeout_s, deadline=command.deadline)
-
         try:
             await self._comparisons.enter(call, clock() + command.timeout_s, command.deadline)
             if not endpoint.is_compared:
-                await _compare(
-                    endpoint,
-                    lambda args: pooled.send(self._driver, Node([endpoint]), question(args)),
-                    lambda args: send_own(call, question(args)),
-                )
+                await _compare(endpoint, *self._senders(endpoint, command, send_own))
                 endpoint.is_compared = True
         except Exception as error:
             # A connection from another event loop is unusable, and has now been closed.
@@ -103,6 +134,19 @@ class Borrower:
                 raise Unsent(unwrap(error)) from error
         finally:
             self._comparisons.leave(call)
+
+    def _senders(
+        self, endpoint: Endpoint, command: Send, send_own: OwnSender
+    ) -> tuple[Sender, Sender]:
+        """Return senders for the pooled and the own connection, with the time limits of `command`."""
+
+        def question(args: Args) -> Send:
+            return Send(args, command.timeout_s, deadline=command.deadline)
+
+        return (
+            lambda args: pooled.send(self._driver, Node([endpoint]), question(args)),
+            lambda args: send_own(Call(self._driver.signal()), question(args)),
+        )
 
 
 async def _compare(endpoint: Endpoint, on_pooled: Sender, on_own: Sender) -> None:
@@ -113,10 +157,10 @@ async def _compare(endpoint: Endpoint, on_pooled: Sender, on_own: Sender) -> Non
     endpoint.client_name = theirs.get("name", "")
     if not theirs:
         found.add(Difference.UNKNOWN)
-        # The permission to run SELECT suggests its use, unless the pool's `db` already needs it.
-        if not int(settings.get("db") or 0):
-            if not isinstance(await _ask(on_pooled, _INVALID_SELECT), NoPermissionError):
-                found.add(Difference.DATABASE)
+        if not isinstance(await _ask(on_pooled, _INVALID_SELECT), NoPermissionError):
+            # An override may select for each caller, so nothing can show that it never does.
+            is_final = endpoint.overrides_get_connection
+            found.add(Difference.DATABASE if is_final else Difference.POSSIBLE_DATABASE)
     try:
         own = _fields(reply := await _ask(on_own, _INFO))
     except Unsent as unsent:

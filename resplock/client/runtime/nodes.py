@@ -26,6 +26,8 @@ class Difference(Enum):
     """What the application may have changed on a pooled connection. See `borrowing`."""
 
     DATABASE = auto()
+    POSSIBLE_DATABASE = auto()
+    """The user may run SELECT, and the server did not report the database."""
     LOGIN = auto()
     """The user differs, or the locks' own connection is rejected."""
     UNKNOWN = auto()

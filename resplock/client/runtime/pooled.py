@@ -53,14 +53,18 @@ def next_socket(pool: Any) -> Any:
     return _socket_of(top[0]) if top and getattr(pool, "pid", None) in (None, os.getpid()) else None
 
 
+def limit_of(pool: Any) -> int:
+    limit: int = getattr(pool, "max_connections", 2**31)
+    return limit
+
+
 def room_in(pool: Any) -> int:
     """Return how many more connections the pool may create."""
     if (connections := getattr(pool, "_connections", None)) is not None:  # a sync blocking pool
         count = len(connections)
     else:
         count = len(_idle(pool)) + len(getattr(pool, "_in_use_connections", ()))
-    limit: int = getattr(pool, "max_connections", 2**31)
-    return limit - count
+    return limit_of(pool) - count
 
 
 def is_exhausted(pool: Any) -> bool:

@@ -36,17 +36,21 @@ class PushConnection:
         """Return the reply to `args`. Without a command, return the next push, or None if none arrives."""
         session, pipeline = self._find_session(), self._pipeline
         channel = self._own_channel or session.connections.waits
-        if not self._subscription and session.borrower.has_found(Difference.DATABASE):
-            raise RedisError("this connection would look for the holds in another database")
         if pipeline is None:
             pipeline = await self._connect(session, channel)
             args = args or self._subscription
         elif not pipeline.error and pipeline not in session.connections.pipelines:
             raise Closed("the client's connection pool was replaced")
         if args:
-            return await session.exchange(
+            reply = await session.exchange(
                 channel, pipeline, Call(self._signal), Send(args, timeout_s)
             )
+            may_differ = session.borrower.has_found(
+                Difference.DATABASE, Difference.POSSIBLE_DATABASE
+            )
+            if may_differ and args[0] == "LOCK.CHECK" and not reply:
+                raise RedisError("this connection may have looked for the hold in another database")
+            return reply
         if not (self._inbox or pipeline.error):
             await self._signal.wait(timeout_s)
         if self._inbox:

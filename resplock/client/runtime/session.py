@@ -107,14 +107,16 @@ class Session:
         endpoint, channel = next_endpoint(self.connections.endpoints), self.connections.waits
         if endpoint.overrides_get_connection and not self.borrower.is_required:
             endpoint.is_compared = False  # the override may treat this caller differently
+        send_own = partial(self._send, channel)
         if self.borrower.must_compare(endpoint):
-            await self.borrower.compare(endpoint, command, partial(self._send, channel))
-        if self.borrower.is_required:
+            await self.borrower.compare(endpoint, command, send_own)
+        if not await self.borrower.may_share(endpoint, wait, send_own):
             if endpoint.overrides_get_connection:
                 raise Skipped
             # Not in slices, because the end of a slice closes the connection that the application changed.
             timeout_s = limits.WAIT_MS_MAX / 1000 + OVERRUN_S
-            return await self.send(wait.command(clock())._replace(timeout_s=timeout_s))
+            command = wait.command(clock())._replace(timeout_s=timeout_s)
+            return await self.borrower.send(self._call_of(command.attempts), command)
         self._count_waiter(wait, 1)
         try:
             return await self._send(channel, self._call_of(command.attempts), command, wait)
