@@ -314,3 +314,15 @@ async def test_waiters_in_selected_database_leave_connections_to_holder(
         (done,), _ = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
         assert done.result()
         await waiting.pop(done).release()
+
+
+async def test_auth_beside_credential_provider_applies(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    for user in ("provided", "chosen"):
+        server.call("ACL", "SETUSER", user, "on", ">secret", "~*", "+@all")
+    provider = redis.UsernamePasswordCredentialProvider("provided", "secret")
+    client = program.client(server.port, credential_provider=provider)
+    await maybe_await(client.auth("secret", "chosen"))
+    direct, _ = await holders(program, client, name, connect(server, 0))
+    assert direct[0] == "chosen"

@@ -168,10 +168,11 @@ async def _compare(endpoint: Endpoint, on_pooled: Sender, on_own: Sender) -> Non
             raise
         found.add(Difference.UNKNOWN)
         own = {"user": settings.get("username") or "default"} if theirs else {}
-    # A credential provider may have switched to another user since the pooled connection logged in.
-    has_auth = own.get("user") != theirs.get("user") and not settings.get("credential_provider")
-    if has_auth or isinstance(reply, AuthenticationError):
+    if isinstance(reply, AuthenticationError):
         found.add(Difference.LOGIN)
+    elif own.get("user") != theirs.get("user"):
+        # A credential provider may have switched to another user since the pooled connection logged in.
+        found.add(Difference.UNKNOWN if settings.get("credential_provider") else Difference.LOGIN)
     if theirs and theirs["db"] != own.get("db", str(settings.get("db", 0))):
         found.add(Difference.DATABASE)
 

@@ -31,7 +31,7 @@ class Difference(Enum):
     LOGIN = auto()
     """The user differs, or the locks' own connection is rejected."""
     UNKNOWN = auto()
-    """The server did not report the state of one of the two connections."""
+    """The two connections could not be compared, or it is unclear why their users differ."""
 
 
 class Endpoint:
