@@ -93,6 +93,28 @@ async def test_select_of_each_new_client_of_a_pool_applies(
         assert await holders(program, client, name, connect(server, db)) == as_user("default")
 
 
+@pytest.mark.parametrize("is_connected", [False, True], ids=["new", "existing"])
+@pytest.mark.parametrize("is_pipelined", [False, True], ids=["command", "pipeline"])
+async def test_later_select_of_client_without_locks_applies(
+    server: ServerProcess,
+    program: Program,
+    r: Any,
+    name: str,
+    is_connected: bool,
+    is_pipelined: bool,
+) -> None:
+    other = program.module.Redis(connection_pool=r.connection_pool)
+    if is_connected:
+        await maybe_await(other.ping())
+    await program.lock(r, name).locked()
+    await maybe_await(other.ping())
+    await program.lock(r, name).locked()
+    await maybe_await(
+        other.pipeline(False).select(3).execute() if is_pipelined else other.select(3)
+    )
+    assert await holders(program, r, name, connect(server, 3)) == as_user("default")
+
+
 async def test_select_of_single_connection_client_does_not_apply(
     server: ServerProcess, program: Program, name: str
 ) -> None:

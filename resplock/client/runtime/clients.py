@@ -12,7 +12,7 @@ import inspect
 import os
 import sys
 import weakref
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterable, Iterator
 from functools import partial
 from typing import Any, ClassVar, TypeVar
 
@@ -20,11 +20,12 @@ import redis
 import redis.asyncio
 
 from resplock.client.process import process_key
+from resplock.client.protocol.commands import text
 from resplock.client.protocol.effects import Args, Send, SharedWait, clock
 from resplock.client.protocol.named_owners import NamedOwners
 from resplock.client.runtime.driver import Driver, overrides
 from resplock.client.runtime.nodes import Endpoint, pool_of
-from resplock.client.runtime.pooled import room_in
+from resplock.client.runtime.pooled import connections_of, room_in
 from resplock.client.runtime.pushes import PushConnection
 from resplock.client.runtime.session import Session
 
@@ -32,6 +33,7 @@ Value = TypeVar("Value")
 RuntimeT = TypeVar("RuntimeT", bound="RuntimeBase")
 
 ORPHANS_MAX = 8
+_CHANGES = ("SELECT", "AUTH", "HELLO")
 _POOL_STATE, _LAST_POOL_STATE = "_resplock_pool", "_resplock_last_pool"
 
 
@@ -147,6 +149,8 @@ class RuntimeBase:
                 pool.reset = partial(_on_reset, state, _weak_method(pool, "reset"))
             if hasattr(pool, "make_connection"):
                 pool.make_connection = partial(_on_growth, state, new.make_pooled)
+                for connection in connections_of(pool):
+                    _observe(state, connection)
         return state
 
     def for_background(self: RuntimeT) -> RuntimeT:
@@ -187,9 +191,9 @@ def _add_client(state: PoolState, client: Any) -> None:
         if previous.members is not None:
             state.enable_discovery()
     if not state.is_cluster and hasattr(client, "response_callbacks"):
-        if not state.differences:  # until now, this client's SELECT or AUTH went unnoticed
+        if not state.differences:  # until now, this client's changes may have gone unnoticed
             state.is_compared = False
-        for command in ("CLIENT SETNAME", "SELECT", "AUTH", "HELLO"):
+        for command in ("CLIENT SETNAME", *_CHANGES):
             parse = client.response_callbacks.get(command)
             if isinstance(parse, partial) and parse.func is _on_change:
                 parse = parse.args[2]
@@ -204,18 +208,40 @@ def _on_change(state: PoolState, command: str, parse: Any, reply: Any, **options
     return reply if parse is None else parse(reply, **options)
 
 
+def _observe(state: PoolState, connection: Any) -> Any:
+    """Notice SELECT and AUTH on a pooled connection, also from a client that locks have never seen."""
+    if not state.overrides_get_connection:  # an override may send them for every command
+        for name, hook in (("send_command", _on_command), ("pack_commands", _on_pipeline)):
+            setattr(connection, name, partial(hook, state, _weak_method(connection, name)))
+    return connection
+
+
+def _on_command(state: PoolState, send: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
+    # Only handshakes and locks pass `check_health`.
+    if "check_health" not in options and text(args[0]).upper().startswith(_CHANGES):
+        state.is_compared = False
+    return send(*args, **options)
+
+
+def _on_pipeline(state: PoolState, pack: Callable[[Any], Any], commands: Iterable[Any]) -> Any:
+    commands = list(commands)
+    if any(text(args[0]).upper().startswith(_CHANGES) for args in commands):
+        state.is_compared = False
+    return pack(commands)
+
+
 def _on_growth(state: PoolState, make_connection: Callable[[], Any]) -> Any:
     """Give up the command connection when the pool creates its last one, to stay within its limit."""
     if room_in(state.pool()) <= 1:
         for session in state.own_sessions():
             session.connections.commands.close_when_unused()
-    return make_connection()
+    return _observe(state, make_connection())
 
 
-def _weak_method(pool: Any, name: str) -> Callable[..., Any]:
-    """Return a pool's method in a form that can be stored on the pool without a reference cycle."""
-    method: Callable[..., Any] = getattr(pool, name)
-    if name in vars(pool) or not inspect.ismethod(method):
+def _weak_method(target: Any, name: str) -> Callable[..., Any]:
+    """Return an object's method in a form that can be stored on it without a reference cycle."""
+    method: Callable[..., Any] = getattr(target, name)
+    if name in vars(target) or not inspect.ismethod(method):
         return method
     function, reference = method.__func__, weakref.ref(method.__self__)
 

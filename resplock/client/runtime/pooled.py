@@ -58,13 +58,16 @@ def limit_of(pool: Any) -> int:
     return limit
 
 
+def connections_of(pool: Any) -> list[Any]:
+    """Return the connections that the pool has created."""
+    if (connections := getattr(pool, "_connections", None)) is not None:  # a sync blocking pool
+        return list(connections)
+    return [*_idle(pool), *getattr(pool, "_in_use_connections", ())]
+
+
 def room_in(pool: Any) -> int:
     """Return how many more connections the pool may create."""
-    if (connections := getattr(pool, "_connections", None)) is not None:  # a sync blocking pool
-        count = len(connections)
-    else:
-        count = len(_idle(pool)) + len(getattr(pool, "_in_use_connections", ()))
-    return limit_of(pool) - count
+    return limit_of(pool) - len(connections_of(pool))
 
 
 def is_exhausted(pool: Any) -> bool:
