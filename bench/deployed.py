@@ -3,8 +3,8 @@
 `make bench-deployed` runs this benchmark. It needs OpenSSL's headers, and a RedisRaft build with TLS.
 
 All connections use TLS, also those between nodes, and clients log in as a user who is limited to a key
-prefix. Connections are opened before the measurement starts. Every system is aged first, so that the
-results are those of its steady state.
+prefix. Connections are opened before the measurement starts. Every system is aged first, and resplock
+again whenever its cached replies are about to expire, so that the results are those of the steady state.
 
     resplock    the commands of the official clients, spread over all nodes, and again on the leader
     Redis       the commands of redis-py's lock
@@ -20,6 +20,7 @@ from __future__ import annotations
 import argparse
 import sys
 import time
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
@@ -33,6 +34,7 @@ from bench.output.report import Point, Run
 from bench.output.terminal import bar, progress
 from bench.systems.security import Security
 from bench.systems.servers import SPARE_FILES, BenchError, benchmark, data_parent, raise_file_limit
+from resplock import limits
 
 WORKLOADS: dict[str, tuple[str, ...]] = {
     dataset.REDIS: REDIS_PY,
@@ -44,18 +46,41 @@ WORKLOADS: dict[str, tuple[str, ...]] = {
 """The `scripts` argument of each system's load generator."""
 OURS = (dataset.COMPILED_CLUSTER, dataset.LEADER_ONLY)
 ON_LEADER = (dataset.LEADER_ONLY, dataset.REDISRAFT)
-AGING_POINT = Point(64, 8)
-AGING_CYCLES = 500_000
+AGING_POINT = Point(32, 32)
+AGING_RUN_S = 5
+AGING_CYCLES = limits.REQUESTS_MAX * 11 // 10
 """More than the reply cache holds, so that every measured acquire evicts a reply."""
+RECENT_S = limits.REPLY_CACHE_TTL_MS / 1000 - 120
+"""How long a cycle's cached reply counts. The margin is for opening the connections of the next run."""
 OTHERS_AGING_S_MAX = 60
 
 
-def age(run: Callable[[Measured, Point], Run], server: Measured, seconds_per_run: float) -> None:
-    """Run AGING_CYCLES cycles. Only another system may stop earlier, after OTHERS_AGING_S_MAX."""
-    cycles, deadline = 0.0, time.monotonic() + OTHERS_AGING_S_MAX
-    while cycles < AGING_CYCLES and (server.label in OURS or time.monotonic() < deadline):
-        progress(f"aging {server.label}: {bar(cycles, AGING_CYCLES)}")
-        cycles += run(server, AGING_POINT).cycles_per_s * seconds_per_run
+class Aging:
+    """Runs load on a system until it has completed AGING_CYCLES cycles within the last RECENT_S."""
+
+    def __init__(
+        self, run: Callable[[Measured], float], clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        """run: runs some load, and returns the number of cycles."""
+        self._run, self._clock = run, clock
+        self._runs: dict[str, list[tuple[float, float]]] = defaultdict(list)
+        """The start time and the cycles of each system's runs."""
+
+    def top_up(self, server: Measured) -> None:
+        """Replace the cycles that are no longer recent. Another system may stop after OTHERS_AGING_S_MAX."""
+        label, start = server.label, self._clock()
+        while (cycles := self._recent_cycles(label)) < AGING_CYCLES:
+            now = self._clock()
+            if label not in OURS and now - start >= OTHERS_AGING_S_MAX:
+                return
+            if now - start >= RECENT_S:
+                raise BenchError("its cached replies expire before the cache is full")
+            progress(f"aging {label}: {bar(cycles, AGING_CYCLES)}")
+            self._runs[label].append((now, self._run(server)))
+
+    def _recent_cycles(self, label: str) -> float:
+        since = self._clock() - RECENT_S
+        return sum(cycles for start, cycles in self._runs[label] if start > since)
 
 
 def measure_survivors(
@@ -82,13 +107,26 @@ def measure(options: argparse.Namespace) -> Dataset:
     security = Security(data_parent() / "certs")
     systems = figures.find_systems(options, results, list(WORKLOADS), security)
 
-    def run(server: Measured, point: Point) -> Run:
+    aging_options = argparse.Namespace(seconds=AGING_RUN_S, warmup=0)
+
+    def start_load(server: Measured, point: Point, durations: argparse.Namespace) -> RunningLoad:
         label = server.label
         generator, is_spread = systems[label].generator, label not in ON_LEADER
-        with RunningLoad(
-            generator, options, server, point, WORKLOADS[label], is_spread=is_spread
-        ) as load:
-            result = load.result(SETTLE_S if label in OURS else 0.0)
+        return RunningLoad(
+            generator, durations, server, point, WORKLOADS[label], is_spread=is_spread
+        )
+
+    def run_aging(server: Measured) -> float:
+        with start_load(server, AGING_POINT, aging_options) as load:
+            return load.result().cycles_per_s * AGING_RUN_S
+
+    aging = Aging(run_aging)
+
+    def run(server: Measured, point: Point) -> Run:
+        if server.label in OURS:
+            aging.top_up(server)
+        with start_load(server, point, options) as load:
+            result = load.result(SETTLE_S if server.label in OURS else 0.0)
         # A ratio to a system that has all but stopped would be meaningless.
         if result.cycles_per_s * options.seconds < point.connections:
             raise BenchError("it completed fewer cycles than there are connections")
@@ -98,7 +136,8 @@ def measure(options: argparse.Namespace) -> Dataset:
     with ExitStack() as stack:
         for server in servers:
             stack.enter_context(server)
-            age(run, server, options.seconds)
+            if server.label not in OURS:
+                aging.top_up(server)
         for point in options.points:
             results.runs += measure_survivors(run, servers, point, options.rounds)
     return results

@@ -98,19 +98,38 @@ def test_system_that_fails_one_round_has_no_result_at_that_point(results: Datase
     assert "| resplock, 3 nodes | 700 | 300 |" in rows
 
 
-@pytest.mark.parametrize(("label", "runs"), [(COMPILED_CLUSTER, 5), (ETCD, 0)])
-def test_aging_of_resplock_has_no_time_limit(
-    label: str, runs: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(deployed, "OTHERS_AGING_S_MAX", 0)
-    points = []
+class AgingLoad:
+    """A load whose runs complete a fifth of the aging, on a virtual clock."""
 
-    def run(_, point):
-        points.append(point)
-        return Run(label, str(point), deployed.AGING_CYCLES / 10, 1, 2, [1])
+    def __init__(self, run_s):
+        self.now, self.runs, self._run_s = 0, 0, run_s
+        self._aging = deployed.Aging(self._run, lambda: self.now)
 
-    deployed.age(run, argparse.Namespace(label=label), seconds_per_run=2)
-    assert len(points) == runs
+    def _run(self, _):
+        self.now += self._run_s
+        self.runs += 1
+        return deployed.AGING_CYCLES / 5
+
+    def top_up(self, label):
+        self._aging.top_up(argparse.Namespace(label=label))
+        return self.runs
+
+
+@pytest.mark.parametrize(("label", "runs"), [(COMPILED_CLUSTER, 5), (ETCD, 2)])
+def test_only_other_systems_may_stop_aging_early(label: str, runs: int) -> None:
+    assert AgingLoad(run_s=30).top_up(label) == runs
+
+
+def test_aging_replaces_replies_before_they_expire() -> None:
+    load = AgingLoad(run_s=10)
+    assert [load.top_up(COMPILED_CLUSTER), load.top_up(COMPILED_CLUSTER)] == [5, 5]
+    load.now += deployed.RECENT_S
+    assert load.top_up(COMPILED_CLUSTER) == 10
+
+
+def test_aging_fails_if_the_cache_cannot_fill() -> None:
+    with pytest.raises(BenchError, match="expire"):
+        AgingLoad(run_s=200).top_up(COMPILED_CLUSTER)
 
 
 def test_chart_bars_are_proportional_within_a_panel(results: Dataset) -> None:
