@@ -1,4 +1,4 @@
-"""Liveness with slow disks that stay in place, and the rules I80 to I84.
+"""Liveness with slow disks that stay in place, and the rules I80 to I85.
 
 This phase follows the repair of all other faults. It slows down some disks, perhaps kills the leader,
 and then demands a leader, progress and stability. The checks use the disks' real latencies, not the announced
@@ -22,6 +22,8 @@ _HANDOVER = 30 * S
 """The time within which a slow leader must give way."""
 _STABLE = 8 * S
 """The shortest tenure that counts as stable. It outlasts `limits.SLOW_DISK_MS` and a handover."""
+_STALL = 9 * S
+_GRACE_AFTER_STALL = 2 * S
 _ROUNDS = 12
 """How many election timeouts and syncs it may take until a new leader commits."""
 
@@ -70,6 +72,8 @@ class SlowDisks:
         self._check_outliers()
         self._speed_up()
         self._check_timeouts_are_normal()
+        if knobs.slow_disks == "all" and len(simulation.hosts()) >= 3:
+            self._check_failover_after_stall()
         simulation.safety.coverage["slow disk phases"] += 1
 
     def _speed_up(self) -> None:
@@ -109,13 +113,12 @@ class SlowDisks:
         fast = [each for each in self._simulation.processes() if not each.host.sync_delay]
         return len(fast) > len(self._simulation.hosts()) // 2
 
-    @property
-    def _election(self) -> int:
-        """The time within which a new leader must commit."""
+    def _election(self, sync: int) -> int:
+        """Return the time within which a new leader must commit, if a sync takes `sync`."""
         timeouts = [each.node.settings.election_timeout_ms for each in self._simulation.processes()]
         # With more than three servers, a slow voter may be unable to break a tie, and rivals must back off.
         rounds = _ROUNDS if len(self._simulation.hosts()) <= 3 else 2 * _ROUNDS
-        return rounds * (max(timeouts) * MS + self._knobs.slow_sync)
+        return rounds * (max(timeouts) * MS + sync)
 
     def _await(self, is_met: Callable[[], bool], duration: int, violation: str) -> None:
         deadline = self._world.now + duration
@@ -133,7 +136,8 @@ class SlowDisks:
         def has_committed() -> bool:
             return (leader := self._leader()) is not None and leader.core.commit_index > last_index
 
-        self._await(has_committed, self._election, "I80: nothing commits on slow disks")
+        duration = self._election(self._knobs.slow_sync)
+        self._await(has_committed, duration, "I80: nothing commits on slow disks")
 
     def _check_leader_is_fast(self) -> None:
         def is_fast() -> bool:
@@ -179,3 +183,28 @@ class SlowDisks:
             limits.SYNC_WINDOW_MS * MS + _STABLE,
             "I84: timeouts stay long after the disks have recovered",
         )
+
+    def _check_failover_after_stall(self) -> None:
+        """Stall each disk once, and suspend the leader as soon as the cluster has recovered."""
+        for host in self._simulation.hosts():
+            host.sync_delay = _STALL
+        self._world.run(self._world.now + S)
+        self._speed_up()
+        self._world.run(self._world.now + _STALL - S)
+        self._await(
+            lambda: (
+                self._is_whole()
+                and not any(each.is_syncing for each in self._simulation.processes())
+            ),
+            self._knobs.healed,
+            "I85: the cluster does not recover from a stall",
+        )
+        leader = self._leader()
+        assert leader is not None
+        leader.suspend()
+        self._await(
+            lambda: self._leader() not in (None, leader),
+            _GRACE_AFTER_STALL + self._election(0),
+            "I85: a past stall delays the failover",
+        )
+        leader.resume()

@@ -97,6 +97,12 @@ def grace_outlasts_slow_disk(patch: Patch) -> None:
     )
 
 
+@mutant_with(**SLOW | {"slow_disks": "all"})
+def follower_grace_is_unlimited(patch: Patch) -> None:
+    """I85: after one stall, followers wait twice its duration for a silent leader."""
+    edit_source(patch, DiskLatencies.grace_ms, "if not self._core.is_leader:", "if False:")
+
+
 @mutant_with(**SLOW_LEADER)
 def slow_leader_keeps_leading(patch: Patch) -> None:
     """I81: only priorities cause a handover."""
