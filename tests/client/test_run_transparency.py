@@ -19,7 +19,7 @@ import pytest
 
 from resplock.cli.run.signals import CATCHABLE
 from tests.client.shells import PROMPT, InteractiveShell, Job, command_line, is_stopped, processes
-from tests.framework.process import COMMAND, ServerProcess
+from tests.framework.process import COMMAND, ServerProcess, reset_libc_signal
 from tests.framework.waiting import eventually
 from tests.framework.wire import by_field
 
@@ -165,6 +165,7 @@ class TestInheritance:
     def test_command_inherits_same_process_state(
         self, start: Start, tmp_path: Path, run: Words, script: str
     ) -> None:
+        reset_libc_signal()
         direct = self.describe(start, tmp_path, script, ())
         wrapped = self.describe(start, tmp_path, script, (*run, "--"))
         added = [

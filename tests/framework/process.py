@@ -13,6 +13,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any
@@ -42,6 +43,17 @@ def environment(settings: Mapping[str, str] | None = None) -> dict[str, str]:
         if not name.startswith("RESPLOCK_") and name != "PYTHONDONTWRITEBYTECODE"
     }
     return {**kept, "COLUMNS": "100", **(settings or {})}
+
+
+def reset_libc_signal() -> None:
+    """Let child processes start with the default action for signal 33, which glibc reserves for threads.
+
+    make leaves it ignored. A process's first thread installs glibc's handler, so `resplock run` cannot pass
+    on the ignored state as a shell does. For the same reason, a thread is the only way to reset it here.
+    """
+    thread = threading.Thread()
+    thread.start()
+    thread.join()
 
 
 def with_file_size_limit(file_bytes_max: int) -> tuple[str, ...]:

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 import resplock.client
-from tests.framework.process import environment
+from tests.framework.process import environment, reset_libc_signal
 from tests.old_clients import python_internals
 from tests.releases.checkout import check_out
 
@@ -114,6 +114,7 @@ def test_every_file_is_run_or_excluded(version: str, tmp_path: Path) -> None:
 )
 def test_released_tests_pass(version: str, name: str, tmp_path: Path) -> None:
     prepare(version, tmp_path)
+    reset_libc_signal()
     command = [
         *(sys.executable, "-m", "pytest", "-q", "--tb=short", f"tests/client/test_{name}.py"),
         "--confcutdir=tests/client",  # the top-level fixtures use internals
