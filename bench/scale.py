@@ -3,7 +3,7 @@
     memory       resident memory after loading the locks, then PING latency when idle, under light
                  traffic, during a snapshot, during more commands, and during full garbage collections
     restart      time from restarting the killed server until PING and LOCK.GET reply correctly
-    connections  memory per idle connection, on a separate server
+    connections  memory per idle connection, without and with TLS, on separate servers
     costs        CPU time and bytes written; see bench.measurements.costs
 
 Requires the repository's .venv. `make scale` runs this benchmark.
@@ -28,6 +28,7 @@ from bench.launchers import startup_profile
 from bench.measurements.costs import measure_costs
 from bench.output.results import Measurement, run
 from bench.output.terminal import progress
+from bench.systems.security import Security
 from bench.systems.servers import (
     SPARE_FILES,
     BenchError,
@@ -45,6 +46,8 @@ MEMORY_MB_MAX = 525.0
 RESTART_S_MAX = 5.0
 STALL_MS_MAX = 50.0
 CONNECTIONS_MB_MAX = 125.0
+TLS_CONNECTIONS_MAX = 2_000
+"""Fewer than without TLS, because each handshake takes milliseconds."""
 TTL_MS = 3_600_000
 EXTRA_BATCH = 50
 """Lock cycles per batch. Batches are small so that PING latency reflects stalls, not the batch size."""
@@ -237,23 +240,29 @@ def measure_restart(server: Resplock, options: argparse.Namespace) -> Iterator[M
     )
 
 
-def measure_connections(server: Server, options: argparse.Namespace) -> Iterator[Measurement]:
-    """Measure the memory use of connections that stay idle after one PING."""
-    before = server.memory_mb()
+def memory_with_connections_mb(server: Server, count: int) -> float:
+    """Return the server's resident memory with connections that stay idle after one PING."""
     with ExitStack() as stack:
-        for number in range(options.connections):
+        for number in range(count):
             client = stack.enter_context(Client(server.connect()))
             if client.call("PING") != b"PONG":
                 raise BenchError(f"connection {number} was refused")
-        after = server.memory_mb()
+        return server.memory_mb()
+
+
+def measure_connections(parent: Path, count: int) -> Iterator[Measurement]:
+    """Measure the memory use of idle connections, without and with TLS."""
+    with Resplock(parent) as server:
+        before, after = server.memory_mb(), memory_with_connections_mb(server, count)
     yield Measurement("resident memory, no connections", before, "MB")
     yield Measurement(
-        f"resident memory, {options.connections:,} idle connections",
-        after,
-        "MB",
-        CONNECTIONS_MB_MAX,
+        f"resident memory, {count:,} idle connections", after, "MB", CONNECTIONS_MB_MAX
     )
-    yield Measurement("memory per connection", (after - before) * 1e3 / options.connections, "kB")
+    yield Measurement("memory per connection", (after - before) * 1e3 / count, "kB")
+    count = min(count, TLS_CONNECTIONS_MAX)
+    with Resplock(parent).secured(Security(parent / "certs")) as server:
+        before, after = server.memory_mb(), memory_with_connections_mb(server, count)
+    yield Measurement("memory per TLS connection", (after - before) * 1e3 / count, "kB")
 
 
 def parse_options() -> argparse.Namespace:
@@ -292,8 +301,7 @@ def measure(options: argparse.Namespace) -> Iterator[Measurement]:
                 yield from measure_restart(server, options)
     if options.only in (None, "connections"):
         raise_file_limit(options.connections + SPARE_FILES, "--connections")
-        with Resplock(parent) as server:
-            yield from measure_connections(server, options)
+        yield from measure_connections(parent, options.connections)
     if options.only in (None, "costs"):
         with Resplock(parent) as server:
             yield from measure_costs(server)
