@@ -30,6 +30,11 @@ OVERRUN_S = 5.0
 """How late a call may return. It must cancel its request, and the machine may be loaded."""
 
 
+def _wait_for_connection(trial: Trial) -> None:
+    """Skip the startup of `resplock run`, which is a process per job, and not part of its wait limit."""
+    wait_until(lambda: trial.proxy.connections or trial.proxy.commands(), "the client connects")
+
+
 @scenario(Feature.LATE_REPLIES)
 def slow_link(trial: Trial) -> None:
     ttl_s = 5
@@ -46,6 +51,7 @@ def grants_expire_in_transit(trial: Trial) -> None:
     trial.proxy.latency_s = 1.5 * ttl_s
     driver = trial.driver()
     job = trial.start(driver, ttl_s=ttl_s, wait_ms=1000)
+    _wait_for_connection(trial)
     expect_failure(job, "unavailable", timeout_s=1 + OVERRUN_S)
     # The first lock may still be in the lock-delay of a grant that the client never saw.
     job = trial.start(driver, name=f"{trial.lock}/other", ttl_s=ttl_s, **TRY)
@@ -109,6 +115,7 @@ def busy_client_on_hung_node(trial: Trial) -> None:
 def wait_limit_with_hung_cluster(trial: Trial) -> None:
     trial.proxy.inject("", Fault.DROP_COMMAND)
     job = trial.start(trial.driver([trial.proxy.port] * 5), ttl_s=LONG_TTL_S, wait_ms=1000)
+    _wait_for_connection(trial)
     expect_failure(job, "unavailable", timeout_s=1 + OVERRUN_S)
 
 
