@@ -45,6 +45,7 @@ _STARTING = threading.Lock()
 _KILL_AT_S = 5
 _SETTLED_S = 10
 """The grant latency is that of the scenario's last seconds."""
+_ELECTION_TIMEOUT_S = 0.5
 _TOLERATED_SHARE = 0.1
 """With --check, no lock may be lost while all syncs take at most this share of the TTL."""
 
@@ -62,13 +63,15 @@ class Scenario(NamedTuple):
         delay = f"{self.seconds:g} s stall" if self.is_stall else f"{self.seconds * 1000:g} ms"
         return f"{self.place}, {delay}{', leader killed' if self.kills_leader else ''}"
 
-    def must_keep_locks(self, ttl_s: float) -> bool:
+    def must_keep_locks(self, ttl_s: float, had_election: bool) -> bool:
         """Return whether docs/slow-disks.md promises that no lock is lost."""
         has_fast_quorum = self.place == "leader" or (
             self.place == "follower" and not self.kills_leader
         )
+        # The delay starts suddenly, so the leader may step down before any follower can report it.
+        loses_leader = self.kills_leader or (had_election and self.seconds >= _ELECTION_TIMEOUT_S)
         # An election takes about twice as many syncs as a renewal does.
-        tolerated_s = ttl_s * _TOLERATED_SHARE / (3 if self.kills_leader else 1)
+        tolerated_s = ttl_s * _TOLERATED_SHARE / (3 if loses_leader else 1)
         return has_fast_quorum or self.seconds <= tolerated_s
 
 
@@ -193,7 +196,7 @@ def problem_of(scenario: Scenario, result: Result, ttl_s: float = TTL_S) -> str:
     """Return the documented promise that resplock's result breaks, or an empty string."""
     if result.latency_s is None:
         return "no lock was granted at the end"
-    if result.lost and scenario.must_keep_locks(ttl_s):
+    if result.lost and scenario.must_keep_locks(ttl_s, had_election=result.terms > 0):
         return f"{result.lost} of {HOLDERS} locks were lost"
     is_slow_leader = scenario.place == "leader" and scenario.seconds >= 0.5
     if is_slow_leader and result.latency_s >= scenario.seconds:

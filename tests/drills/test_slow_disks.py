@@ -151,6 +151,8 @@ def test_check_fails_on_lost_locks_slow_grants_and_outages() -> None:
     assert result == pytest.approx(Result(lost=1, outage_s=7, latency_s=1.2, terms=0), abs=1e-3)
     assert "lost" in slow_disks.problem_of(Scenario("all", 1.0), result)
     assert not slow_disks.problem_of(Scenario("all", 2.0), result)
+    assert not slow_disks.problem_of(Scenario("all", 0.6), result._replace(terms=1))
+    assert "lost" in slow_disks.problem_of(Scenario("all", 0.4), result._replace(terms=1))
     assert "slow disk" in slow_disks.problem_of(Scenario("leader", 0.6), result._replace(lost=0))
     outage = slow_disks.summarize([], start, start + 13, terms=22)
     assert "no lock" in slow_disks.problem_of(Scenario("follower", 2.0, kills_leader=True), outage)
