@@ -14,5 +14,7 @@ pytestmark = pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 @pytest.mark.parametrize("kind", KINDS)
 def test_estimate_is_close_to_resident_memory(kind: str) -> None:
-    estimated, resident = measure_in_subprocess(kind, 8 << 20)
+    # Released keys leave a bounded number of empty slots, about 4 MB, which a small sample would overweight.
+    data_bytes = (48 if kind == "remembered grant" else 8) << 20
+    estimated, resident = measure_in_subprocess(kind, data_bytes)
     assert estimated / 4 < resident < estimated * 1.5
