@@ -146,6 +146,30 @@ async def test_auth_and_select_apply(
     assert await holders(program, client, name, connect(server, 3)) == as_user(user)
 
 
+@pytest.mark.parametrize("is_late", [False, True], ids=["before_first_lock", "after_first_lock"])
+@pytest.mark.parametrize("rules", [["+@all"], ["+@lock"]], ids=["all", "no_client_info"])
+async def test_auth_of_cluster_client_applies(
+    server: ServerProcess, program: Program, name: str, rules: list[str], is_late: bool
+) -> None:
+    server.call("ACL", "SETUSER", "in-cluster", "reset", "on", ">secret", "~*", *rules)
+    client = program.keep(program.module.RedisCluster(host="127.0.0.1", port=server.port))
+    if is_late:
+        await program.lock(client, name).locked()
+    await maybe_await(client.auth("secret", "in-cluster"))
+    assert await holders(program, client, name, connect(server, 0)) == as_user("in-cluster")
+
+
+@pytest.mark.parametrize("is_late", [False, True], ids=["before_first_lock", "after_first_lock"])
+async def test_name_of_cluster_client_applies(
+    server: ServerProcess, program: Program, name: str, is_late: bool
+) -> None:
+    client = program.keep(program.module.RedisCluster(host="127.0.0.1", port=server.port))
+    if is_late:
+        await program.lock(client, name).locked()
+    await maybe_await(client.client_setname("billing"))
+    assert await holders(program, client, name, connect(server, 0)) == [("default", "billing")] * 2
+
+
 @pytest.mark.filterwarnings("ignore:.*lib_name:DeprecationWarning")
 async def test_auth_is_the_only_login(make_server: MakeServer, program: Program) -> None:
     server = make_server()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -145,6 +146,23 @@ async def test_holder_and_waiter_survive_two_failovers(
         await holder.release()
         assert await waiting
         await waiter.release()
+
+
+@pytest.mark.parametrize("fault", ["killed", pytest.param("paused", marks=pytest.mark.slow)])
+async def test_cluster_client_that_borrows_connections_fails_over(
+    cluster: Cluster, program: Program, name: str, fault: str
+) -> None:
+    """After `auth()`, locks use the pool of whichever node they currently send to."""
+    leader, witness = cluster.leader(), cluster.followers()[0]
+    leader.call("ACL", "SETUSER", "borrower", "on", ">secret", "~*", "+@all")
+    client = cluster_client(program, cluster)
+    await maybe_await(client.auth("secret", "borrower"))
+    async with program.lock(client, name, TTL_S, thread_local=False) as holder:
+        assert by_field(witness.call("LOCK.GET", name))["user"] == b"borrower"
+        with paused(leader) if fault == "paused" else nullcontext(leader.kill9()):
+            await asyncio.to_thread(witness.call_when_available, "LOCK.GET", name)
+            await until_renewed(witness, name)
+            assert not holder.lost
 
 
 @pytest.mark.parametrize("connect", CONNECT)

@@ -25,6 +25,7 @@ I/O:
     async_driver.py    transports, for asyncio
     threads.py         the timer and worker threads
     dialing.py         opening a connection with redis-py
+    node_pools.py      finding a node's pool in a RedisCluster
     pooled.py          sending a command on a connection of the pool
     tls.py             reusing TLS contexts and sessions
     naming.py          the default client name, PROGRAM@HOST

@@ -27,6 +27,7 @@ from resplock.client.protocol.retries import (
 from resplock.client.runtime import pooled
 from resplock.client.runtime.calls import Call, Turns
 from resplock.client.runtime.driver import Driver
+from resplock.client.runtime.node_pools import known_pool
 from resplock.client.runtime.nodes import Difference, Endpoint, Node, next_endpoint
 from resplock.client.runtime.pooled import Sender
 
@@ -67,7 +68,7 @@ class Borrower:
             return True
         if endpoint.address is not None:  # the pool leads only to its default node
             return False
-        is_exhausted = pooled.is_exhausted(endpoint.pool())
+        is_exhausted = pooled.is_exhausted(known_pool(endpoint))
         if may_differ or not endpoint.is_compared:
             return command.priority is not Priority.RENEWAL or not is_exhausted
         # The pool is only full. After a failure, its other connections may be just as stale.
@@ -79,7 +80,8 @@ class Borrower:
         try:
             if command.waits:
                 self._waits.add(call)
-                if len(self._waits) > pooled.limit_of(next_endpoint(self._endpoints).pool()) // 2:
+                pool = known_pool(next_endpoint(self._endpoints))
+                if len(self._waits) > pooled.limit_of(pool) // 2:
                     raise CannotWait
             elif command.priority is Priority.OTHER:
                 await self._commands.enter(call, clock() + command.timeout_s, command.deadline)
@@ -117,8 +119,8 @@ class Borrower:
         """Return whether the pool's next connection may have a change that is not known yet."""
         if endpoint.is_compared or endpoint.address is not None:
             return False
-        is_open = self._comparisons.is_taken or pooled.next_socket(endpoint.pool()) is not None
-        return is_open or endpoint.overrides_get_connection
+        is_open = pooled.next_socket(known_pool(endpoint)) is not None
+        return is_open or self._comparisons.is_taken or endpoint.overrides_get_connection
 
     async def compare(self, endpoint: Endpoint, command: Send, send_own: OwnSender) -> None:
         """Record how the pool's next connection differs, within the limits of `command`. Raises Unsent."""
@@ -152,7 +154,7 @@ class Borrower:
 async def _compare(endpoint: Endpoint, on_pooled: Sender, on_own: Sender) -> None:
     if isinstance(reply := await _ask(on_pooled, _INFO), AuthenticationError):
         return  # the application has not logged in yet
-    pool: Any = endpoint.pool()
+    pool = known_pool(endpoint)
     theirs, found, settings = _fields(reply), endpoint.differences, pool.connection_kwargs
     endpoint.client_name = theirs.get("name", "")
     if not theirs:

@@ -61,7 +61,7 @@ class PoolState(Endpoint):
 
     def reconnect(self) -> None:
         """Make later calls use new connections, with the pool's current settings and name."""
-        self.client_name, self.is_compared = "", self.is_cluster
+        self.client_name, self.is_compared = "", False
         for session in self.own_sessions():
             for pipeline in session.connections.pipelines.copy():
                 pipeline.retire()
@@ -190,11 +190,13 @@ def _add_client(state: PoolState, client: Any) -> None:
         previous.predecessors = []
         if previous.members is not None:
             state.enable_discovery()
-    if not state.is_cluster and hasattr(client, "response_callbacks"):
+    # A sync RedisCluster applies these after the callbacks of its nodes.
+    callbacks = getattr(client, "cluster_response_callbacks", None)
+    if (callbacks := callbacks or getattr(client, "response_callbacks", None)) is not None:
         if not state.differences:  # until now, this client's changes may have gone unnoticed
             state.is_compared = False
         for command in ("CLIENT SETNAME", *_CHANGES):
-            parse = client.response_callbacks.get(command)
+            parse = callbacks.get(command)
             if isinstance(parse, partial) and parse.func is _on_change:
                 parse = parse.args[2]
             client.set_response_callback(command, partial(_on_change, state, command, parse))

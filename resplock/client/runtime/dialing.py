@@ -16,12 +16,13 @@ from typing import Any
 import redis.asyncio
 from redis import exceptions
 from redis.backoff import NoBackoff
-from redis.exceptions import ConnectionError, ResponseError
+from redis.exceptions import ResponseError
 
 from resplock.client.protocol.effects import Arg, Args, clock
 from resplock.client.protocol.retries import is_node_error
 from resplock.client.runtime import naming, tls
 from resplock.client.runtime.driver import Driver, overrides, resolved
+from resplock.client.runtime.node_pools import find_pool
 from resplock.client.runtime.nodes import Node, name_of
 from resplock.client.runtime.pipeline import Pipeline
 
@@ -78,9 +79,8 @@ def _with_likely_cause(error: Exception, pipeline: Pipeline) -> Exception:
 
 async def _new_connection(node: Node) -> Any:
     """Return a redis-py connection for a node, not yet connected."""
-    pool: Any = node.endpoint.pool()
+    pool = await find_pool(node)
     if node.endpoint.is_cluster:
-        pool = await _pool_in_cluster(pool, node)
         is_custom = hasattr(pool, "make_connection") and overrides(pool, "make_connection")
         return _make_outside(pool, pool.make_connection if is_custom else None)
     if node.address is not None and hasattr(kind := pool.connection_class, "connect_to"):
@@ -123,26 +123,6 @@ def _configure(connection: Any, *, has_pushes: bool) -> None:
     connection.socket_connect_timeout = connection.socket_connect_timeout or TIMEOUT_S
     if has_pushes:
         connection.protocol, connection.encoder.decode_responses = 3, False
-
-
-async def _pool_in_cluster(client: Any, node: Node) -> Any:
-    """Return the object with the connection settings of a fallback node, or else of the leader."""
-    manager, found = client.nodes_manager, None
-    is_async = isinstance(client, redis.asyncio.RedisCluster)
-    try:
-        if node.address is not None:
-            name = "{}:{}".format(*node.address)
-            found = client.get_node(*node.address) or manager.startup_nodes.get(name)
-        if found is None:
-            if is_async:  # it loads the slot map on first use
-                await client.initialize()
-            if node.endpoint.is_slot_map_stale:
-                await resolved(manager.initialize())
-                node.endpoint.is_slot_map_stale = False
-            found = client.get_node_from_key("")
-        return found if is_async else client.get_redis_connection(found).connection_pool
-    except exceptions.RedisClusterException as error:
-        raise ConnectionError(str(error)) from error
 
 
 # --- host names with several addresses -----------------------------------------------------------

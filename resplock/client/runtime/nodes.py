@@ -51,7 +51,7 @@ class Endpoint:
         self.is_slot_map_stale = False
         self.client_name: str | bytes = ""
         """The name that the application has set with CLIENT SETNAME, if any."""
-        self.is_compared = self.is_cluster
+        self.is_compared = False
         """Whether a pooled connection was compared with the locks' own since the application changed one."""
         self.differences: set[Difference] = set()
         self.overrides_get_connection = False
@@ -82,7 +82,7 @@ class Endpoint:
 
     def failed(self, node: Node, error: Exception) -> None:
         """Follow a -MOVED redirect, or else switch to the node that failed least recently."""
-        self.is_slot_map_stale = True
+        self.is_slot_map_stale = self.is_cluster
         if isinstance(error, MovedError):  # a redirect does not count as a failure
             self.address = (error.host, error.port)
             return

@@ -27,6 +27,7 @@ from resplock.client.protocol.retries import (
 )
 from resplock.client.runtime import naming
 from resplock.client.runtime.driver import Driver, resolved
+from resplock.client.runtime.node_pools import find_pool, known_pool
 from resplock.client.runtime.nodes import Endpoint, Node, name_of
 from resplock.client.runtime.resp import decode_strings, for_packer
 
@@ -79,7 +80,7 @@ def is_exhausted(pool: Any) -> bool:
 
 async def send(driver: Driver, node: Node, command: Send) -> Any:
     """Execute a `Send` on the next connection of the node's pool."""
-    pool: Any = node.endpoint.pool()
+    pool = known_pool(node.endpoint)
     timeout_s = command.reply_timeout_s(pool.connection_kwargs.get("socket_timeout"))
     until = min(clock() + timeout_s, command.deadline)
     signal, unwritten, replies = driver.signal(), {None: command.args}, []
@@ -93,8 +94,8 @@ async def send(driver: Driver, node: Node, command: Send) -> Any:
 
     try:
         # `get_connection` may still block, in an override or after a race, and a renewal must time out.
-        is_renewal = command.priority is Priority.RENEWAL
-        cancel = driver.start_borrowing(work, None if is_renewal else next_socket(pool))
+        needs_timeout = command.priority is Priority.RENEWAL or node.endpoint.is_slot_map_stale
+        cancel = driver.start_borrowing(work, None if needs_timeout else next_socket(pool))
         try:
             while not replies and clock() < until:
                 await signal.wait(until - clock())
@@ -120,7 +121,7 @@ async def send(driver: Driver, node: Node, command: Send) -> Any:
 
 async def _borrow(node: Node, take_command: Callable[[], Args], until: float) -> Any:
     """Send the command that `take_command` returns, unless its caller has given up by then."""
-    pool: Any = node.endpoint.pool()
+    pool = await find_pool(node)
     connection = await resolved(pool.get_connection())
     try:
         node.name, call = name_of(connection), partial(_call, pool, connection, until)
