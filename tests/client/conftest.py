@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+import weakref
+from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 import pytest
 
 from resplock.client.protocol import logs
+from resplock.client.protocol.hold import Hold
 from tests.client.programs import Program
 from tests.framework.fixtures import (
     cluster,
@@ -59,3 +61,19 @@ def name(request: pytest.FixtureRequest) -> str:
 def _reset_log_limits() -> None:
     logs.failover.reset()
     logs.failed_renewal.reset()
+
+
+@pytest.fixture(autouse=True)
+def _end_remaining_holds(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Stop renewing the locks that a test has left held. They would connect and log during later tests."""
+    holds: weakref.WeakSet[Hold] = weakref.WeakSet()
+    start = Hold.__init__
+
+    def start_and_record(hold: Hold, **fields: Any) -> None:
+        start(hold, **fields)
+        holds.add(hold)
+
+    monkeypatch.setattr(Hold, "__init__", start_and_record)
+    yield
+    for hold in list(holds):
+        hold.end()

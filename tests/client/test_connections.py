@@ -208,4 +208,4 @@ async def test_connection_closed_while_loop_was_blocked_needs_no_retry(
     eventually(lambda: not connections_named(server, client_name))
     suspend(monkeypatch, 1)
     async with lock:
-        assert "failing over" not in caplog.text
+        assert f"failing over from 127.0.0.1:{server.port}" not in caplog.text
