@@ -86,6 +86,15 @@ def test_follower_gives_grace_only_to_irreplaceable_leader(trio: Trio) -> None:
     assert trio["n2"].node.core.grace_ticks == {"n1": 24}
 
 
+def test_transferee_gets_no_grace_if_faster_quorum_exists(trio: Trio) -> None:
+    """The leader proposes nothing during a transfer, so one stalled disk would block all renewals."""
+    sync(trio["n2"], 3_000)
+    trio.pass_time(100)
+    node = trio["n1"].node
+    assert node.core.transfer(NodeId("n2")) is None
+    assert node.disks.grace_ms(NodeId("n2")) == 0
+
+
 @pytest.mark.parametrize(
     ("durations_ms", "grace_ms"), [([4_000, 1, 1], 2_000), ([2_000] * 3, 4_000)]
 )

@@ -176,13 +176,15 @@ class DiskLatencies:
         """Return how much longer than an election timeout a connected peer may be silent."""
         latency = self._announced.get(id, _FAST)
         longest_ms = latency.longest_ms
-        # Followers need not wait for a leader that a faster node can replace.
+        # No command commits while followers wait for their leader, or the leader for its transferee.
+        delays_commands = not self._core.is_leader or self._core.transferee == id
+        # They need not wait for a node that a faster one can replace.
         if longest_ms < limits.SLOW_SYNC_MS or (
-            not self._core.is_leader and self._can_replace(id, longest_ms)
+            delays_commands and self._can_replace(id, longest_ms)
         ):
             return 0
-        # A follower's grace delays failover, so one stall in the past must not make it outlast the TTLs.
-        if not self._core.is_leader:
+        # One stall in the past must not make that wait outlast the TTLs.
+        if delays_commands:
             longest_ms = min(longest_ms, 2 * max(latency.typical_ms, limits.LONG_SYNC_MS))
         # A message can arrive at the start of one sync, and its reply need another.
         return 2 * min(longest_ms, limits.STALL_FATAL_MS)

@@ -1,4 +1,4 @@
-"""Liveness with slow disks that stay in place, and the rules I80 to I85.
+"""Liveness with slow disks that stay in place, and the rules I80 to I86.
 
 This phase follows the repair of all other faults. It slows down some disks, perhaps kills the leader,
 and then demands a leader, progress and stability. The checks use the disks' real latencies, not the announced
@@ -74,6 +74,8 @@ class SlowDisks:
         self._check_timeouts_are_normal()
         if knobs.slow_disks == "all" and len(simulation.hosts()) >= 3:
             self._check_failover_after_stall()
+        elif knobs.slow_disks == "follower" and len(simulation.hosts()) >= 3:
+            self._check_transfer_after_stall(followers[0])
         simulation.safety.coverage["slow disk phases"] += 1
 
     def _speed_up(self) -> None:
@@ -184,9 +186,9 @@ class SlowDisks:
             "I84: timeouts stay long after the disks have recovered",
         )
 
-    def _check_failover_after_stall(self) -> None:
-        """Stall each disk once, and suspend the leader as soon as the cluster has recovered."""
-        for host in self._simulation.hosts():
+    def _stall(self, hosts: list[Host]) -> Process:
+        """Stall these disks once, and return the leader as soon as the cluster has recovered."""
+        for host in hosts:
             host.sync_delay = _STALL
         self._world.run(self._world.now + S)
         self._speed_up()
@@ -201,6 +203,10 @@ class SlowDisks:
         )
         leader = self._leader()
         assert leader is not None
+        return leader
+
+    def _check_failover_after_stall(self) -> None:
+        leader = self._stall(self._simulation.hosts())
         leader.suspend()
         self._await(
             lambda: self._leader() not in (None, leader),
@@ -208,3 +214,18 @@ class SlowDisks:
             "I85: a past stall delays the failover",
         )
         leader.resume()
+
+    def _check_transfer_after_stall(self, host: Host) -> None:
+        """Transfer leadership to a node that stalls for the second time."""
+        leader, target = self._stall([host]), host.process
+        if target is None or target is leader:
+            return
+        target.suspend()
+        leader.call(leader.core.transfer, host.id)
+        self._world.run(self._world.now + _POLL)
+        self._await(
+            lambda: not leader.core.is_transferring,
+            self._election(0),
+            "I86: a transfer to a stalled node blocks all commands",
+        )
+        target.resume()

@@ -100,7 +100,13 @@ def grace_outlasts_slow_disk(patch: Patch) -> None:
 @mutant_with(**SLOW | {"slow_disks": "all"})
 def follower_grace_is_unlimited(patch: Patch) -> None:
     """I85: after one stall, followers wait twice its duration for a silent leader."""
-    edit_source(patch, DiskLatencies.grace_ms, "if not self._core.is_leader:", "if False:")
+    edit_source(patch, DiskLatencies.grace_ms, "if delays_commands:", "if False:")
+
+
+@mutant_with(**SLOW | {"slow_disks": "follower"})
+def transfer_waits_for_stalled_target(patch: Patch) -> None:
+    """I86: the leader proposes nothing for four times the target's last stall."""
+    edit_source(patch, DiskLatencies.grace_ms, " or self._core.transferee == id", "")
 
 
 @mutant_with(**SLOW_LEADER)
