@@ -340,3 +340,24 @@ def test_pipeline_at_max_locks_waits_once_for_lagging_state(
         server.loop.fire_timers()
         server.settle()
     assert [str(reply)[:4] for reply in client.take()] == ["BUSY"] * 3
+
+
+def test_transaction_at_max_locks_is_executed_and_ends(server: FakeServer) -> None:
+    """A connection that stayed in MULTI would reply QUEUED, which redis-py takes for a renewal."""
+    client = server.connect()
+    for line in ("ACL SETUSER u on nopass +@all ~* max-locks=1", "AUTH u x", "SET a 1"):
+        assert call(server, client, line) == b"OK"
+    for line in ("WATCH missing", "MULTI"):
+        assert call(server, client, line) == b"OK"
+    for line in ("SET b 1", "DEL a"):
+        assert call(server, client, line) == b"QUEUED"
+    rejected, deleted = call(server, client, "EXEC")
+    assert (str(rejected)[:4], deleted) == ("BUSY", 1)
+    assert client.connection.transaction is None
+
+
+def test_renewal_of_lost_lock_at_max_locks_reports_the_loss(server: FakeServer) -> None:
+    client = server.connect()
+    for line in ("ACL SETUSER u on nopass +@all ~* max-locks=1", "AUTH u x", "SET a 1"):
+        assert call(server, client, line) == b"OK"
+    assert str(call(server, client, "LOCK.RENEW lost me")).startswith("NOTHELD")

@@ -18,15 +18,18 @@ from resplock.node import Node
 from resplock.state.table import LockTable
 from resplock.types import LockName
 
-_RELEASING_OPERATIONS: Final = (
+_EXEMPT_OPERATIONS: Final = (
+    ops.Renew,
     ops.Release,
     ops.Cancel,
     ops.Del,
     ops.DelMany,
     ops.DelEx,
     ops.GetDel,
+    ops.Watch,
+    ops.Exec,
 )
-"""Operations that never increase a user's quota usage."""
+"""Operations that never increase a user's quota usage. The steps of an `Exec` count when they are queued."""
 
 _QueueKey: TypeAlias = tuple[LockName, bytes]
 
@@ -106,7 +109,7 @@ class UserQuotas:
         self, node: Node, operation: ops.Operation
     ) -> tuple[list[LockName], _QueueKey | None]:
         """Return the keys that an operation may create, and the queue entry that it may add."""
-        if isinstance(operation, _RELEASING_OPERATIONS):
+        if isinstance(operation, _EXEMPT_OPERATIONS):
             return [], None
         names = ops.keys_read_by(operation)
         new = [name for name in names if node.table.locks.get(name) is None]
