@@ -602,9 +602,6 @@ class Server:
             logger.info(
                 "the peer port is not available, using another one", port=port, reason=str(error)
             )
-        self._loopback_warning = await peer_port.loopback_warning(settings)
-        if self._loopback_warning:
-            logger.warning(self._loopback_warning)
         if wants_peers and settings.tls_cluster != "yes" and settings.host not in _LOOPBACK_HOSTS:
             logger.warning(
                 "anyone who can reach the peer port can change any lock without a password: use "
@@ -625,6 +622,10 @@ class Server:
             tls_port=settings.announce_tls_port or settings.tls_port,
         )
         peers.identity = self._identity
+        # Last, because peers can connect during the lookup, and must get the identity.
+        self._loopback_warning = await peer_port.loopback_warning(settings)
+        if self._loopback_warning:
+            logger.warning(self._loopback_warning)
 
     def _load_node(self, cluster: ClusterFile) -> Node:
         """Recover the node from its data directory: the current snapshot, followed by the log."""
