@@ -136,6 +136,18 @@ def child_reconnects_asyncio_client() -> None:
     assert loop.run_until_complete(connection_id()) == parent_id
 
 
+def child_reconnects_asyncio_cluster_client() -> None:
+    async def connection_id() -> int:
+        async with resplock.AsyncLock(async_client, name):
+            return await async_client.client_id()
+
+    async_client: Any = redis.asyncio.RedisCluster(host="127.0.0.1", port=port)
+    loop = asyncio.new_event_loop()
+    parent_id = loop.run_until_complete(connection_id())
+    assert int(in_child(lambda: asyncio.run(connection_id()))) != parent_id
+    assert loop.run_until_complete(connection_id()) == parent_id
+
+
 SCENARIOS = (
     siblings_exclude_each_other,
     copies_with_the_same_pid_get_different_ids,
@@ -145,6 +157,7 @@ SCENARIOS = (
     inherited_flag_is_set_at_deadline,
     waiting_acquire_continues_only_in_parent,
     child_reconnects_asyncio_client,
+    child_reconnects_asyncio_cluster_client,
 )
 
 if __name__ == "__main__":

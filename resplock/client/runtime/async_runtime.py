@@ -31,6 +31,7 @@ from resplock.client.protocol.options import Duration, to_seconds_or_none
 from resplock.client.runtime.async_driver import AsyncDriver, current_driver
 from resplock.client.runtime.clients import PoolState, RuntimeBase
 from resplock.client.runtime.driver import Driver, resolved
+from resplock.client.runtime.node_pools import all_pools
 from resplock.client.runtime.session import Session
 
 Result = TypeVar("Result")
@@ -207,9 +208,10 @@ def _detach_inherited_streams(state: PoolState) -> None:
 
     The streams are never closed, because that would unregister them from the parent's selector.
     """
-    for connection in getattr(state.pool(), "_available_connections", ()):
-        _inherited_streams.append(connection._writer)
-        connection._reader = connection._writer = None
+    for pool in all_pools(state):
+        for connection in getattr(pool, "_available_connections", ()):
+            _inherited_streams.append(connection._writer)
+            connection._reader = connection._writer = None
 
 
 _inherited_streams: list[Any] = []

@@ -42,6 +42,15 @@ async def find_pool(node: Node) -> Any:
         raise ConnectionError(str(error)) from error
 
 
+def all_pools(endpoint: Endpoint) -> list[Any]:
+    """Return the pools of all known nodes, without I/O."""
+    client: Any = endpoint.pool()
+    if not endpoint.is_cluster:
+        return [client]
+    nodes = (*client.get_nodes(), *client.nodes_manager.startup_nodes.values())
+    return [_pool_of(client, each) for each in nodes]
+
+
 def _find_node(client: Any, address: Address | None) -> Any:
     if address is None:
         return None
