@@ -8,9 +8,10 @@ from typing import Any
 
 import pytest
 import redis
+import redis.asyncio
 
 import resplock
-from resplock.client.runtime import naming
+from resplock.client.runtime import naming, pooled
 from tests.client.programs import Program, maybe_await
 from tests.client.test_connections import connections_named
 from tests.client.test_waiting import background
@@ -223,10 +224,10 @@ def test_renewal_fails_over_although_get_connection_hangs(server: ServerProcess,
 async def test_unchanged_pool_is_asked_once_and_not_used(
     server: ServerProcess, program: Program, r: Any, name: str
 ) -> None:
-    pooled = await maybe_await(r.client_id())
+    own_id = await maybe_await(r.client_id())
     for _ in range(2):
         async with program.lock(r, name):
-            assert b"cmd=client|info" in server.call("CLIENT", "LIST", "ID", pooled)
+            assert b"cmd=client|info" in server.call("CLIENT", "LIST", "ID", own_id)
 
 
 @pytest.mark.parametrize("kind", ["ConnectionPool", "BlockingConnectionPool"])
@@ -372,3 +373,14 @@ async def test_auth_beside_credential_provider_applies(
     await maybe_await(client.auth("secret", "chosen"))
     direct, _ = await holders(program, client, name, connect(server, 0))
     assert direct[0] == "chosen"
+
+
+async def test_concurrent_releases_borrow_few_connections(server: ServerProcess, name: str) -> None:
+    client = redis.asyncio.Redis(port=server.port, **without_client_info(server))
+    async with client:
+        await client.ping()
+        locks = [resplock.AsyncLock(client, f"{name}/{number}") for number in range(60)]
+        for each in locks:
+            assert await each.acquire()
+        await asyncio.gather(*(each.release() for each in locks))
+        assert len(pooled.connections_of(client.connection_pool)) <= 16

@@ -34,7 +34,7 @@ from resplock.client.runtime.pooled import Sender
 OwnSender = Callable[[Call, Send], Awaitable[Any]]
 
 _BORROWERS_MAX = 16
-"""The limit for concurrent commands other than those of holders and waiters."""
+"""The limit for concurrent commands of one priority, other than waits. Each may open a connection."""
 _INFO: Args = ("CLIENT", "INFO")
 _INVALID_SELECT: Args = ("SELECT", -1)
 
@@ -45,7 +45,8 @@ class Borrower:
     def __init__(self, driver: Driver, endpoints: Sequence[Endpoint]) -> None:
         self._driver = driver
         self._endpoints = endpoints
-        self._comparisons, self._commands = Turns(1), Turns(_BORROWERS_MAX)
+        self._comparisons = Turns(1)
+        self._commands = {each: Turns(_BORROWERS_MAX) for each in Priority}
         self._waits: set[Call] = set()
 
     def has_found(self, *differences: Difference) -> bool:
@@ -76,19 +77,19 @@ class Borrower:
 
     async def send(self, call: Call, command: Send) -> Any:
         """Execute a `Send` on a pooled connection."""
-        call.was_borrowed = True
+        call.was_borrowed, turns = True, self._commands[command.priority]
         try:
             if command.waits:
                 self._waits.add(call)
                 pool = known_pool(next_endpoint(self._endpoints))
                 if len(self._waits) > pooled.limit_of(pool) // 2:
                     raise CannotWait
-            elif command.priority is Priority.OTHER:
-                await self._commands.enter(call, clock() + command.timeout_s, command.deadline)
+            else:
+                await turns.enter(call, clock() + command.timeout_s, command.deadline)
             return await pooled.send(self._driver, Node(self._endpoints), command)
         finally:
             self._waits.discard(call)
-            self._commands.leave(call)
+            turns.leave(call)
 
     async def may_share(self, endpoint: Endpoint, wait: SharedWait, send_own: OwnSender) -> bool:
         """Return whether the locks' own connection is known to be equivalent for a wait. Raises Unsent.
