@@ -8,10 +8,15 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import os
+import re
 import signal
 import sys
+import threading
+import time
 import traceback
 from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 import redis
@@ -21,10 +26,31 @@ import resplock
 from resplock.client.lock_base import new_id, new_token
 from tests.framework.waiting import DEADLINE_S, eventually
 
-FORKS: dict[str, Callable[[], int]] = {
-    "with_hooks": os.fork,
-    "without_hooks": ctypes.PyDLL(None).fork,  # as uWSGI forks
-}
+
+def other_threads() -> list[str]:
+    """Return the state and the numbers of context switches of each other thread."""
+    lines = []
+    for task in Path("/proc/self/task").iterdir():
+        if int(task.name) != threading.get_native_id():
+            with suppress(OSError):  # the thread has exited
+                lines += re.findall(r"State:\s+\w|switches:\s+\d+", (task / "status").read_text())
+    return lines
+
+
+def fork_without_hooks() -> int:
+    """Fork as uWSGI does. The child can deadlock in CPython if another thread is waiting for the GIL.
+
+    The client prevents that only in a real uWSGI master, so wait here until the other threads are idle.
+    """
+    fork = ctypes.PyDLL(None).fork
+    before = None
+    while (threads := other_threads()) != before or "State:\tR" in threads:
+        before = threads
+        time.sleep(0.02)  # longer than the interval at which a thread that waits for the GIL wakes
+    return int(fork())
+
+
+FORKS: dict[str, Callable[[], int]] = {"with_hooks": os.fork, "without_hooks": fork_without_hooks}
 TTL_S = 3.0
 
 
