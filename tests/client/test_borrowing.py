@@ -384,3 +384,38 @@ async def test_concurrent_releases_borrow_few_connections(server: ServerProcess,
             assert await each.acquire()
         await asyncio.gather(*(each.release() for each in locks))
         assert len(pooled.connections_of(client.connection_pool)) <= 16
+
+
+async def test_cluster_client_without_client_info_does_not_borrow(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    rules = ("+@lock", "+cluster", "+command", "+client|id")
+    server.call("ACL", "SETUSER", "locker", "on", ">secret", "~*", *rules)
+    login = {"username": "locker", "password": "secret"}
+    client = program.keep(program.module.RedisCluster("127.0.0.1", server.port, **login))
+    pooled_id = await maybe_await(client.client_id())
+    async with program.lock(client, name):
+        assert b"cmd=client|" in server.call("CLIENT", "LIST", "ID", pooled_id)
+
+
+async def test_select_applies_to_user_that_may_select_only_that_database(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    server.call("ACL", "SETUSER", "third", "on", ">secret", "~*", "+@lock", "+select|3")
+    client = program.client(server.port, username="third", password="secret")
+    await maybe_await(client.select(3))
+    async with program.lock(client, name):
+        with connect(server, 3) as observer:
+            assert observer.exists(name)
+
+
+async def test_exhausted_pool_is_not_a_node_failure(
+    server: ServerProcess, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    login = without_client_info(server)
+    async with redis.asyncio.Redis(port=server.port, max_connections=2, **login) as client:
+        await client.ping()
+        locks = [resplock.AsyncLock(client, f"{name}/{i}", retry_timeout=0) for i in range(8)]
+        assert all(await asyncio.gather(*(each.acquire(blocking=False) for each in locks)))
+        await asyncio.gather(*(each.release() for each in locks))
+    assert "failing over from the server" not in caplog.text

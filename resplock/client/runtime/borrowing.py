@@ -10,7 +10,9 @@ Invariant: waits borrow at most half of a pool, so that their locks' holders can
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable, Callable, Sequence
+from types import SimpleNamespace
 from typing import Any
 
 from redis.exceptions import AuthenticationError, NoPermissionError, RedisError
@@ -24,7 +26,7 @@ from resplock.client.protocol.retries import (
     is_node_error,
     unwrap,
 )
-from resplock.client.runtime import pooled
+from resplock.client.runtime import naming, pooled
 from resplock.client.runtime.calls import Call, Turns
 from resplock.client.runtime.driver import Driver
 from resplock.client.runtime.node_pools import known_pool
@@ -37,6 +39,7 @@ _BORROWERS_MAX = 16
 """The limit for concurrent commands of one priority, other than waits. Each may open a connection."""
 _INFO: Args = ("CLIENT", "INFO")
 _INVALID_SELECT: Args = ("SELECT", -1)
+_DENIED_USER = re.compile(r"User (\S+) has no permissions")
 
 
 class Borrower:
@@ -157,8 +160,12 @@ async def _compare(endpoint: Endpoint, on_pooled: Sender, on_own: Sender) -> Non
         return  # the application has not logged in yet
     pool = known_pool(endpoint)
     theirs, found, settings = _fields(reply), endpoint.differences, pool.connection_kwargs
-    endpoint.client_name = theirs.get("name", "")
-    if not theirs:
+    if "db" in theirs:
+        endpoint.client_name = theirs.get("name", "")
+    else:
+        endpoint.client_name = await naming.ask_name(SimpleNamespace(**settings), on_pooled)
+    # A RedisCluster has only one database.
+    if ("user" if endpoint.is_cluster else "db") not in theirs:
         found.add(Difference.UNKNOWN)
         if not isinstance(await _ask(on_pooled, _INVALID_SELECT), NoPermissionError):
             # An override may select for each caller, so nothing can show that it never does.
@@ -176,7 +183,7 @@ async def _compare(endpoint: Endpoint, on_pooled: Sender, on_own: Sender) -> Non
     elif own.get("user") != theirs.get("user"):
         # A credential provider may have switched to another user since the pooled connection logged in.
         found.add(Difference.UNKNOWN if settings.get("credential_provider") else Difference.LOGIN)
-    if theirs and theirs["db"] != own.get("db", str(settings.get("db", 0))):
+    if "db" in theirs and theirs["db"] != own.get("db", str(settings.get("db", 0))):
         found.add(Difference.DATABASE)
 
 
@@ -191,5 +198,8 @@ async def _ask(sender: Sender, args: Args) -> Any:
 
 
 def _fields(reply: Any) -> dict[str, str]:
+    """Return the fields of a reply to CLIENT INFO. If the command was denied, only the user is known."""
+    if isinstance(reply, NoPermissionError) and (match := _DENIED_USER.search(str(reply))):
+        return {"user": match[1]}
     words = text(reply).split() if isinstance(reply, (str, bytes)) else []
     return {key: value for key, _, value in (word.partition("=") for word in words)}

@@ -12,6 +12,9 @@ from functools import partial
 from typing import Any
 
 from redis.exceptions import (
+    ConnectionError,
+    MaxConnectionsError,
+    MovedError,
     ResponseError,
     TimeoutError,
 )
@@ -32,6 +35,8 @@ from resplock.client.runtime.nodes import Endpoint, Node, name_of
 from resplock.client.runtime.resp import decode_strings, for_packer
 
 Sender = Callable[[Args], Awaitable[Any]]
+
+_POLL_S = 0.01
 
 
 # --- the state of a pool, which redis-py does not make public ------------------------------------
@@ -75,6 +80,11 @@ def is_exhausted(pool: Any) -> bool:
     return not _idle(pool) and room_in(pool) <= 0
 
 
+def _is_exhaustion(error: Exception) -> bool:
+    # The pools of older redis-py versions raise a plain ConnectionError.
+    return isinstance(error, MaxConnectionsError) or str(error) == "Too many connections"
+
+
 # --- one command ---------------------------------------------------------------------------------
 
 
@@ -84,17 +94,29 @@ async def send(driver: Driver, node: Node, command: Send) -> Any:
     timeout_s = command.reply_timeout_s(pool.connection_kwargs.get("socket_timeout"))
     until = min(clock() + timeout_s, command.deadline)
     signal, unwritten, replies = driver.signal(), {None: command.args}, []
+    is_renewal = command.priority is Priority.RENEWAL
+
+    async def borrow() -> Any:
+        while True:
+            try:
+                return await _borrow(node, partial(unwritten.pop, None, ()), until)
+            except ConnectionError as error:
+                # The pool does not signal a return. A renewal has other ways to the server.
+                may_poll = not is_renewal and clock() + 2 * _POLL_S < until
+                if not (unwritten and may_poll and _is_exhaustion(error)):
+                    raise
+            await driver.signal().wait(_POLL_S)
 
     async def work() -> None:
         try:
-            replies.append(await _borrow(node, partial(unwritten.pop, None, ()), until))
+            replies.append(await borrow())
         except Exception as error:  # noqa: BLE001 - the caller gets it
             replies.append(error)
         signal.set()
 
     try:
         # `get_connection` may still block, in an override or after a race, and a renewal must time out.
-        needs_timeout = command.priority is Priority.RENEWAL or node.endpoint.is_slot_map_stale
+        needs_timeout = is_renewal or node.endpoint.is_slot_map_stale
         cancel = driver.start_borrowing(work, None if needs_timeout else next_socket(pool))
         try:
             while not replies and clock() < until:
@@ -112,10 +134,14 @@ async def send(driver: Driver, node: Node, command: Send) -> Any:
         return decode_strings(reply, pool.get_encoder()) if command.args[0] == "LOCK.GET" else reply
     explain(reply, command, node.name)
     # Neither the end of a wait nor an exhausted pool says anything about the node.
-    is_normal = is_exhausted(pool) if is_unsent else command.waits and type(reply) is TimeoutError
+    if is_unsent:  # other callers may have returned their connections since the error
+        is_normal = is_exhausted(pool) or _is_exhaustion(reply)
+    else:
+        is_normal = command.waits and type(reply) is TimeoutError
     if is_node_error(reply) and not (is_normal or is_throttled(reply)):
         node.endpoint.failed(node, reply)
-        logs.failover.warn(clock(), node.name, reply)
+        if not isinstance(reply, MovedError):
+            logs.failover.warn(clock(), node.name, reply)
     raise Unsent(reply) if is_unsent else reply
 
 
