@@ -15,7 +15,10 @@ for (let round = 0; round < 5; round++) {
   try {
     await client.withLock("example", { ttlMs: 10_000 }, async ({ token, signal }) => {
       console.log(`started ${token}`);
-      signal.addEventListener("abort", () => console.log(`lost ${token}`));
+      // The signal is also aborted at the release.
+      signal.addEventListener("abort", () => {
+        if (signal.reason instanceof LockLostError) console.log(`lost ${token}`);
+      });
       await sleep(seconds * 1_000, undefined, { signal });
       console.log(`finished ${token}`);
     });
