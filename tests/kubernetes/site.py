@@ -264,7 +264,13 @@ class Release:
     def acquire(self, lock: str) -> bool:
         """Try to take a lock for an hour."""
         command = f"resplock run --lock {lock} --wait 0 --at-least 1h -- echo granted"
-        done = self.site.attempt(f"kubectl exec {self.name}-0 -- {command}")
+
+        def attempt() -> subprocess.CompletedProcess[str] | None:
+            done = self.site.attempt(f"kubectl exec {self.name}-0 -- {command}")
+            # For 30 s, the DNS cache may still report that a new pod's name does not exist.
+            return None if "failure in name resolution" in done.stderr else done
+
+        done = until(attempt, "the pod's name to resolve")
         assert done.returncode == 0 or "could not acquire" in done.stderr, done.stderr
         return done.stdout == "granted\n"
 
