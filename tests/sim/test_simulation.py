@@ -112,6 +112,12 @@ def test_liveness_limits_and_operator_follow_docs(seed: int) -> None:
     assert simulate(seed).violation == ""
 
 
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_truncated_user_change_keeps_reply_order() -> None:
+    assert simulate(144951237).violation == ""
+
+
 def test_deposed_leader_keeps_reply_order_for_acl_user() -> None:
     """An overwritten batch is returned together with a later one that was rejected for lack of a leader."""
     simulation = Simulation(121738618748)

@@ -187,7 +187,10 @@ class Connection(asyncio.Protocol):
         self.access = registry.auth.default
         """The permissions of the client's user, which is `default` before AUTH."""
         self.acl_index = self.access.acl_index
-        """The log index of the latest permission change that invalidates this client's in-flight commands."""
+        """The log index of the latest permission change that invalidates this client's in-flight commands.
+
+        It never decreases, or a command could run after a later one was rejected, and get that reply.
+        """
         self.outstanding_commands: bytes | Sequence[list[bytes]] | None = None
         """All outstanding commands, raw or parsed, if they arrived in one read; otherwise None.
 
@@ -910,7 +913,8 @@ class Connection(asyncio.Protocol):
 
     def set_access(self, access: Access) -> None:
         """Switch to a user's permissions."""
-        self.access, self.acl_index = access, access.acl_index
+        # A stuck node enforces the user changes in its log, and a new leader can truncate them.
+        self.access, self.acl_index = access, max(self.acl_index, access.acl_index)
         self._registry.user_changed(self)
         self._update_sender()
         self._fast_path.set_access(access)

@@ -14,6 +14,7 @@ from resplock import levels, limits
 from resplock.operations import Del, Eval, Exec, KeepAlive
 from resplock.server.clients import registry
 from resplock.server.clients.access_control import quota_waits
+from resplock.server.clients.access_control.access import Access
 from tests.server.fakes import FakeClient, FakeServer, array
 
 
@@ -324,6 +325,18 @@ def test_script_in_flight_stays_valid_when_user_gains_full_access(server: FakeSe
     call(server, admin, "ACL SETUSER u +@all &*")
     assert client.connection.access.has_full_access
     assert client.connection.acl_index == before
+
+
+def test_rejected_commands_stay_rejected_if_user_change_is_truncated(server: FakeServer) -> None:
+    """A command that the leader returns must not run after a later one has got BUSY."""
+    client, admin = server.connect(), server.connect()
+    call(server, admin, "ACL SETUSER u on nopass +@all ~*")
+    call(server, client, "AUTH u x")
+    original = client.connection.access
+    changed = Access(replace(original.user, is_enabled=False, changed_at=original.acl_index + 10))
+    for access in (changed, original):
+        client.connection.set_access(access)
+        assert client.connection.acl_index == changed.acl_index
 
 
 def test_pipeline_at_max_locks_waits_once_for_lagging_state(

@@ -35,6 +35,8 @@ class Login:
         self.user = access.user
         """The user, as the node knew it at the login."""
         self.has_ended = False
+        self.acl_index = access.acl_index
+        """As `Connection.acl_index`, which never decreases."""
 
 
 class AccessControl:
@@ -121,6 +123,7 @@ class AccessControl:
             access = review.next_access(login.access, has_credentials=True)
             login.has_ended = access is None
             login.access = access or self.auth.without_permissions(login.access)
+            login.acl_index = max(login.acl_index, login.access.acl_index)
         self._logins = [login for login in self._logins if not login.has_ended]
         self.acl_index = table.users.changed_at
         self._node.on_acl_change(_acl_index_of)
@@ -133,7 +136,7 @@ class AccessControl:
 
 def _acl_index_of(client: Client) -> int:
     login = getattr(client, "login", None)
-    return 0 if login is None else login.access.acl_index
+    return 0 if login is None else login.acl_index
 
 
 def _fail(error: StorageError) -> None:

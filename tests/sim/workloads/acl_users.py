@@ -256,6 +256,8 @@ class Connection:
             password = self.process.simulation.logins.password_at(self.process, self.user)
             if (login := self.process.gate.log_in(self.user, password)) is None:
                 return None
+            if self.login is not None:  # its commands may still be in flight
+                login.acl_index = max(login.acl_index, self.login.acl_index)
             self.login = login
             self.process.gate.keep(login)
         return self.login
