@@ -15,7 +15,7 @@ import threading
 import time
 import traceback
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
@@ -150,28 +150,24 @@ def waiting_acquire_continues_only_in_parent() -> None:
     assert lock.owned()
 
 
-def child_reconnects_asyncio_client() -> None:
+def check_child_reconnects(async_client: Any) -> None:
     async def connection_id() -> int:
         async with resplock.AsyncLock(async_client, name):
             return await async_client.client_id()
 
-    async_client = redis.asyncio.Redis(port=port)
-    loop = asyncio.new_event_loop()
-    parent_id = loop.run_until_complete(connection_id())
-    assert int(in_child(lambda: asyncio.run(connection_id()))) != parent_id
-    assert loop.run_until_complete(connection_id()) == parent_id
+    with closing(asyncio.new_event_loop()) as loop:
+        parent_id = loop.run_until_complete(connection_id())
+        assert int(in_child(lambda: asyncio.run(connection_id()))) != parent_id
+        assert loop.run_until_complete(connection_id()) == parent_id
+        loop.run_until_complete(async_client.aclose())
+
+
+def child_reconnects_asyncio_client() -> None:
+    check_child_reconnects(redis.asyncio.Redis(port=port))
 
 
 def child_reconnects_asyncio_cluster_client() -> None:
-    async def connection_id() -> int:
-        async with resplock.AsyncLock(async_client, name):
-            return await async_client.client_id()
-
-    async_client: Any = redis.asyncio.RedisCluster(host="127.0.0.1", port=port)
-    loop = asyncio.new_event_loop()
-    parent_id = loop.run_until_complete(connection_id())
-    assert int(in_child(lambda: asyncio.run(connection_id()))) != parent_id
-    assert loop.run_until_complete(connection_id()) == parent_id
+    check_child_reconnects(redis.asyncio.RedisCluster(host="127.0.0.1", port=port))
 
 
 SCENARIOS = (
