@@ -253,6 +253,21 @@ def test_release_can_repeat_only_delex_within_minimum_hold_time(
     assert is_linearizable(steps) is is_valid
 
 
+@pytest.mark.parametrize(
+    ("evicted", "at", "is_valid"), [(b"r1", 4, True), (b"r1", 8, False), (b"r2", 4, False)]
+)
+def test_request_is_executed_again_only_after_its_eviction(
+    evicted: bytes, at: int, is_valid: bool
+) -> None:
+    steps = [
+        acquire(A, 0, 1, "granted", 1, request=b"r1"),
+        release(A, 2, 3, "released"),
+        Step("evict", at, at + 1, A, request=evicted),
+        acquire(A, 6, 7, "granted", 2, request=b"r1"),
+    ]
+    assert is_linearizable(steps) is is_valid
+
+
 def test_pipelined_commands_must_take_effect_in_order() -> None:
     first = Step("release", 0, 9, A, reply=("notheld",), call=1)
     second = Step("acquire", 0, 9, A, reply=("granted", 1), call=2, after=1)

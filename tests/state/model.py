@@ -250,6 +250,8 @@ class Model:
     """Clients that have gone, and whose waits and holds are not all ended yet."""
     served: list[tuple[ModelPlace, Granted]] = field(default_factory=list)
     """The places that this entry has granted their locks."""
+    evicted: list[tuple[bytes, bytes]] = field(default_factory=list)
+    """The owners and REQUEST IDs whose replies this entry has evicted."""
     ended: list[WaitEnded] = field(default_factory=list)
     events: list[LockEvent] = field(default_factory=list)
     cycles: dict[int, set[Edge]] = field(default_factory=dict)
@@ -276,7 +278,7 @@ class Model:
 
     def apply(self, first: int, stamp: int, operations: list[Operation]) -> list[Answer]:
         self.now, self.index = stamp, first
-        self.served, self.ended, self.events, self.cycles = [], [], [], {}
+        self.served, self.evicted, self.ended, self.events, self.cycles = [], [], [], [], {}
         self.ends_left = limits.EXPIRATIONS_PER_ENTRY
         while self.ends_left > 0 and self.end_next():
             pass
@@ -285,7 +287,7 @@ class Model:
                 self.ends_left > 0
                 and answer.at + limits.REPLY_CACHE_TTL_MS <= stamp + self.reply_lead
             ):
-                del self.remembered[key]
+                self.evict(key)
                 self.ends_left -= 1
         for end in self.others.waits:
             if self.ends_left > 0 and 0 < end <= stamp:
@@ -688,13 +690,17 @@ class Model:
             self.hold_of(name, owner).history[-1].request = reply
         mine = [key for key in self.remembered if key[0] == owner]
         if len(mine) > limits.REQUESTS_PER_OWNER and (self.reply_lead or not is_current):
-            del self.remembered[mine[0]]
+            self.evict(mine[0])
         if len(self.remembered) > limits.REQUESTS_MAX:
             heaviest = self.heaviest_replies() if is_current else []
             count = limits.REQUESTS_EVICTED_TOGETHER if self.level >= levels.RELEASE_0_8 else 1
             evicted = heaviest[: -limits.REQUESTS_PER_LIGHT_USER][:count]
             for key in evicted or [*self.remembered][:1]:
-                del self.remembered[key]
+                self.evict(key)
+
+    def evict(self, key: tuple[bytes, bytes]) -> None:
+        del self.remembered[key]
+        self.evicted.append(key)
 
     def heaviest_replies(self) -> list[tuple[bytes, bytes]]:
         """Return the requests of the heaviest connection or owner; none if all are light."""

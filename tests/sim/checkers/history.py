@@ -134,6 +134,8 @@ class History:
     keys: list[LockName]
     calls: list[Call] = field(default_factory=list)
     hold_events: list[HoldEvent] = field(default_factory=list)
+    evictions: list[Step] = field(default_factory=list)
+    """The reference model's evictions from the reply cache."""
     outcomes: dict[int, list[Any]] = field(default_factory=lambda: defaultdict(list))
     """By call number: the final result from each log entry that contained the call."""
     promoted: dict[int, list[Granted]] = field(default_factory=lambda: defaultdict(list))
@@ -364,6 +366,7 @@ class History:
             )
             by_key[moment.name].append(step)
         for name in self.keys:
+            by_key[name] += self._observable_evictions(by_key[name])
             by_key[name].append(Step("get", now, now, reply=("info", *final.get(name, ()))))
             explained = is_linearizable(by_key[name])
             self.checked += 1
@@ -371,6 +374,17 @@ class History:
                 self.undecided += 1
             elif not explained:
                 raise Violation(f"{name!r} is not linearizable:\n{format_steps(by_key[name])}")
+
+    def _observable_evictions(self, steps: list[Step]) -> list[Step]:
+        """Return the evictions that a step may follow with the same ID. The others only slow the search."""
+        returned: dict[tuple[bytes, bytes], list[int]] = defaultdict(list)
+        for step in steps:
+            returned[step.owner, step.request].append(step.returned)
+        return [
+            each
+            for each in self.evictions
+            if len(times := returned[each.owner, each.request]) > 1 and max(times) >= each.invoked
+        ]
 
     def _reentrant_cancellations(self) -> Iterator[tuple[LockName, Step]]:
         """Yield an optional release for each cancellation that may have decremented a reentrancy count.

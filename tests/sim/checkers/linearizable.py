@@ -10,8 +10,8 @@ A step without a reply may take effect at any time between its invocation and it
 A hold whose grant no client saw has fencing token 0 (`UNSEEN`) until a reply reveals it.
 
 The model combines Jepsen's lock models: owner-aware and fenced, reentrant, shared, and semaphore. Grants to
-waiters ("promote") and expirations ("expire") are separate steps, taken from the log. Without a log, each
-hold has a TTL instead, and may expire at any time after it.
+waiters ("promote"), expirations ("expire") and evictions from the reply cache ("evict") are separate steps,
+taken from the log. Without a log, each hold has a TTL instead, and may expire at any time after it.
 """
 
 from __future__ import annotations
@@ -181,6 +181,12 @@ def _repeat_request(state: State, step: Step, earlier: tuple[Any, ...]) -> State
     if reply[0] == "lost" and earlier[1] in (UNSEEN, reply[1]):
         return _lost(state, step)
     return None
+
+
+def _evict(state: State, step: Step) -> State:
+    """Evict the reply to a REQUEST, so that a later acquire with that ID is executed again."""
+    key = step.owner + b"/" + step.request
+    return state._replace(remembered=tuple(each for each in state.remembered if each[0] != key))
 
 
 def _lost(state: State, step: Step) -> State | None:
@@ -449,6 +455,7 @@ TRANSITIONS: dict[str, Callable[[State, Step], State | None]] = {
     "check": _check,
     "expire": _expire,
     "promote": _promote,
+    "evict": _evict,
     "set": _set,
     "set nx": _set_nx,
     "set xx": _set_xx,
@@ -471,6 +478,7 @@ The possible replies, where v is a fencing token:
     get                   info owner v [owner v ...] | nil
     check                 1 | 0
     expire, promote       no reply, but the step certainly happened
+    evict                 the same
     set, set nx, set xx   set | not set
     set anew              set
     delete, delex         deleted [value] | nothing (with an owner, deletes only that value)
@@ -488,7 +496,7 @@ def is_linearizable(
 
 
 def _is_certain(step: Step) -> bool:
-    return step.reply is not None or step.kind in ("expire", "promote")
+    return step.reply is not None or step.kind in ("expire", "promote", "evict")
 
 
 class _Search:

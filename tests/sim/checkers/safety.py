@@ -52,7 +52,7 @@ from tests.sim.checkers import attribution
 from tests.sim.checkers.elements import elements_of
 from tests.sim.checkers.entry import AppliedEntry as Applied
 from tests.sim.checkers.history import HoldEvent, kind_of, tag_of
-from tests.sim.checkers.linearizable import NEVER
+from tests.sim.checkers.linearizable import NEVER, Step
 from tests.sim.checkers.model_check import ModelChecker
 from tests.sim.environment import canary
 from tests.sim.environment.world import MS, S, Violation
@@ -603,6 +603,8 @@ class SafetyChecker:
                 )
             for tag in {tag_of(command) for command in place.commands} - {None}:
                 history.promoted[tag].append(Granted(version, 0))
+        for owner, request in self.locks.model.evicted:
+            history.evictions.append(Step("evict", appended, now, owner, request=request))
         self._record_grants(entry)
         for operation, outcome in zip(entry.operations, entry.outcomes, strict=True):
             tag = tag_of(operation)
