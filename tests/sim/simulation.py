@@ -258,6 +258,9 @@ class Simulation:
         self.operator.restarts_immediately = True
         self.network.heal()
         self.network.jitter = min(self.knobs.jitter, 10 * MS)
+        if self.knobs.log_interval_bytes_max < Knobs.log_interval_bytes_max:
+            # A follower catches up only if the retained log outlasts its snapshot transfer (`LogRetention`).
+            self.transfers.window_bytes = Knobs.snapshot_window_bytes
         for host in self.hosts():
             host.disk.is_full = False
             host.sync_factor = 1

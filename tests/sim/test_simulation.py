@@ -118,6 +118,17 @@ def test_truncated_user_change_keeps_reply_order() -> None:
     assert simulate(144951237).violation == ""
 
 
+@pytest.mark.slow
+def test_evicted_request_id_may_be_granted_again() -> None:
+    assert simulate(144951456).violation == ""
+
+
+@pytest.mark.slow
+def test_follower_catches_up_if_retained_log_outlasts_snapshot_transfer() -> None:
+    """The leader retains 750 bytes of log, and a snapshot takes over 3 s through the run's 64-byte window."""
+    assert simulate(144951461).violation == ""
+
+
 def test_deposed_leader_keeps_reply_order_for_acl_user() -> None:
     """An overwritten batch is returned together with a later one that was rejected for lack of a leader."""
     simulation = Simulation(121738618748)
