@@ -436,9 +436,11 @@ class SafetyChecker:
         """Check a state machine that was loaded from `meta`, and observe every entry that it applies."""
         self._check_restored(process, table, meta)
         if self._simulation.knobs.memory_limits:
-            self._simulation.memory.check_replica(
-                f"the snapshot of {process.id}", table, meta.index
-            )
+            memory, where = self._simulation.memory, f"the snapshot of {process.id}"
+            if self._is_comparable(meta.index):
+                memory.check_replica(where, table, meta.index)
+            else:
+                memory.check_estimate(where, table, meta.index)
         if self._long_list is not None:
             self._long_list.check_restored(process.id, table, meta.index)
         for caller in self._simulation.poison_clients:
@@ -450,9 +452,15 @@ class SafetyChecker:
         """Return the events that the first replica to apply an entry collected."""
         return self._results[first][2]
 
+    def _is_comparable(self, index: int) -> bool:
+        """Return whether a snapshot at `index` must equal the state that was recorded there.
+
+        A configuration entry's state and memory estimate are recorded before the entry raises the level.
+        """
+        return all(at != index for at, _ in self._configurations)
+
     def _check_restored(self, process: Process, table: LockTable, meta: SnapshotMeta) -> None:
-        # The level rises only after a configuration entry's state was recorded, so skip those indexes.
-        is_known = meta.index > 0 and all(at != meta.index for at, _ in self._configurations)
+        is_known = meta.index > 0 and self._is_comparable(meta.index)
         if is_known and self._states.get(meta.index, b"") not in (
             b"",
             self._serialize_state(table),

@@ -160,14 +160,18 @@ class MemoryLimitScenario:
 
     # --- every replica ----------------------------------------------------------------------------
 
-    def check_replica(self, where: str, table: LockTable, index: int) -> None:
-        """Check a state machine that has applied, or was restored at, `index`."""
+    def check_estimate(self, where: str, table: LockTable, index: int) -> None:
+        """Check that the estimate equals a recount of the records."""
         memory = table.memory
         if memory.used_bytes != (counted := table.recount_memory()):
             raise Violation(
                 f"I40: {where} estimates {memory.used_bytes} bytes at index {index}, but has {counted}"
             )
-        found = memory.used_bytes, memory.limit_bytes
+
+    def check_replica(self, where: str, table: LockTable, index: int) -> None:
+        """Check a state machine that has applied, or was restored at, `index`."""
+        self.check_estimate(where, table, index)
+        found = table.memory.used_bytes, table.memory.limit_bytes
         if found != self._meters.get(index, found):
             raise Violation(
                 f"I40: {where} has the usage and limit {found} at index {index}, not {self._meters[index]}"
