@@ -9,7 +9,6 @@ docs/compatibility.md, and skipped_redis_tests.md.
 from __future__ import annotations
 
 import argparse
-import os
 import re
 import shutil
 import subprocess
@@ -27,6 +26,7 @@ from tests.compat.fetching import CACHE, CannotFetch, fetch_debian_source
 from tests.compat.page import write_suites
 from tests.compat.servers import ONE_NODE, Servers
 from tests.compat.suite import PROGRAMS, ROOT
+from tests.framework.ports import Ports
 
 TYPES = ("hash", "list", "list-2", "list-3", "set", "zset", "sort")
 USERS = ("acl", "acl-v2")
@@ -142,9 +142,13 @@ def main() -> int:
 
 def _run(source: Path, suite: str) -> list[Outcome]:
     """Run a suite against a new node."""
+    ports = Ports()
     with Servers() as servers, tempfile.TemporaryDirectory(prefix="resplock-suites-") as scratch:
         prepare(source, Path(scratch))
-        return list(run(suite, Path(scratch), *servers.get(ONE_NODE).address))
+        try:
+            return list(run(suite, Path(scratch), *servers.get(ONE_NODE).address, ports.take()))
+        finally:
+            ports.release()
 
 
 def _require_tcl() -> None:
@@ -190,15 +194,14 @@ def _path(suite: str) -> str:
     return f"unit/{suite}" if suite in (*USERS, *SCRIPTS, "sort") else f"unit/type/{suite}"
 
 
-def run(suite: str, scratch: Path, host: str, port: int) -> Iterator[Outcome]:
-    """Run one suite, and yield the result of each test."""
+def run(suite: str, scratch: Path, host: str, port: int, runner_port: int) -> Iterator[Outcome]:
+    """Run one suite, and yield the result of each test. Redis's test runner listens on `runner_port`."""
     # The ACL tests need a dedicated server, and ours is one.
     tags = [tag for tag in TAGS if suite not in USERS or tag != "external:skip"]
     command = [
         *("tclsh", "tests/test_helper.tcl", "--host", host, "--port", str(port)),
         *("--single", _path(suite), "--clients", "1", "--durable"),
-        # Use distinct ports, because suites run concurrently.
-        *("--baseport", str(21_000 + os.getpid() % 300 * 100 + SUITES.index(suite) * 10)),
+        *("--baseport", str(runner_port + 32)),  # the runner listens 32 below its base port
         *("--ignore-encoding", "--ignore-digest", "--timeout", str(SILENCE_S_MAX)),
         *("--skipfile", f"skipped-{suite}", "--tags", " ".join([f"-{tag}" for tag in tags])),
     ]
