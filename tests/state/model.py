@@ -595,7 +595,9 @@ class Model:
         if any(hold is None or hold.version != answer.outcome.version for hold in holds):
             return Lost(answer.outcome.version)
         options = operation.options or AcquireOptions()
-        if self.level >= levels.RELEASE_0_8 and self.contradicts(answer.names, holds, options):
+        if self.level >= levels.RELEASE_0_8 and (
+            self.contradicts(answer.names, holds, options) or has_slot_beyond_limit(holds, options)
+        ):
             return SOME
         if any(has_too_many(hold.clients(), hold.mode, options) for hold in holds):
             return Busy("")
@@ -766,6 +768,8 @@ class Model:
             return SOME
         if any(has_too_many(hold.clients(), hold.mode, options) for hold in mine):
             return Busy("")
+        if self.level >= levels.RELEASE_0_7 and has_slot_beyond_limit(mine, options):
+            return SOME
         if mine:
             for hold in mine:
                 self.extend(hold, operation)
@@ -807,8 +811,6 @@ class Model:
                 return True
             if options.limit and hold.permits != options.permits:
                 return True
-            if self.level >= levels.RELEASE_0_7 and (hold.number or 0) >= options.limit > 0:
-                return True  # I67
         return bool(mine) and (len(mine) < len(names) or len({h.version for h in mine}) > 1)
 
     def place_of(self, names: tuple[LockName, ...], owner: bytes) -> ModelPlace | None:
@@ -1370,6 +1372,11 @@ def has_too_many(clients: list[ClientId], mode: str, options: AcquireOptions) ->
     if mode == "exclusive":
         limit = limits.ONCLOSE_CLIENTS_PER_HOLD
     return options.on_close and len({*clients, options.client}) > limit
+
+
+def has_slot_beyond_limit(holds: list[ModelHold], options: AcquireOptions) -> bool:
+    """Return whether an acquire would grant a slot that is not below its LIMIT (I67)."""
+    return any((hold.number or 0) >= options.limit > 0 for hold in holds)
 
 
 def granted(hold: ModelHold, ttl: int, waiters: int) -> Granted:

@@ -10,7 +10,7 @@ from resplock.state import snapshots
 from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.state.snapshots.digests import TableDigest
 from tests.state.harness import A, B, State, client
-from tests.state.twin import image
+from tests.state.twin import Twin, image
 
 LIVE, DEAD = client(1), client(2, "n2")
 
@@ -112,6 +112,25 @@ def test_connection_beyond_limit_is_rejected(state, request_id, shared, limit):
     assert isinstance(last, ops.Busy)
     _, again = state.run(close(connections[0]), tied(connections[-1], request_id, shared=shared))
     assert isinstance(again, ops.Granted)
+
+
+@pytest.mark.parametrize("level", [levels.RELEASE_0_7, levels.NEWEST])
+def test_connection_limit_is_checked_before_slot_limit(level):
+    """Replies are replicated, so the order of the two checks must stay that of 0.7.0."""
+
+    def acquire(owner, connection, request, limit):
+        options = ops.ExtendedOptions(
+            limit=limit, on_close=True, client=connection, wants_slot=True
+        )
+        return ops.AcquireExtended(A, owner, 0, request, (), options)
+
+    twin = Twin(level)
+    serials = range(limits.ONCLOSE_CLIENTS_PER_SHARED_HOLD)
+    twin.step(0, [acquire(b"other", DEAD, b"", 2)])
+    twin.step(0, [acquire(b"me", client(serial), b"r1", 2) for serial in serials])
+    from_new, from_tied = twin.step(0, [acquire(b"me", each, b"", 1) for each in (DEAD, LIVE)])
+    assert isinstance(from_new, ops.Busy)
+    assert "the owner holds slot 1" in from_tied.text
 
 
 def test_late_copy_does_not_shorten_lock_delay(state):
