@@ -814,14 +814,6 @@ def acquire_ignores_request_id(patch: Patch) -> None:
     )
 
 
-@mutant_with(**BUSY | {"requests": 0.9, "redirects": False, "faults": {"partition": 1 * S}})
-def replayed_grant_hides_ended_hold(patch: Patch) -> None:
-    """etcd issue 11456: a repeated REQUEST reports a grant whose hold has ended."""
-    patch.setattr(
-        LockTable, "replay_cached_reply", lambda self, earlier, operation, index: earlier.outcome
-    )
-
-
 @mutant
 def owner_index_records_only_one_lock(patch: Patch) -> None:
     """I11: the owner index records only one lock per owner."""

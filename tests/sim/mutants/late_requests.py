@@ -20,6 +20,12 @@ FULL_CACHE = QUEUES | {"requests": 0.9, "requests_max": 40, "requests_per_light_
 
 
 @mutant_with(**LATE_COPIES)
+def replayed_grant_hides_ended_hold(patch: Patch) -> None:
+    """etcd issue 11456: a repeated REQUEST reports a grant whose hold has ended."""
+    edit_source(patch, LockTable.replay_cached_reply, "ops.Lost(outcome.version)", "outcome")
+
+
+@mutant_with(**LATE_COPIES)
 def repeated_request_takes_onclose_tie(patch: Patch) -> None:
     """I23: the disconnect of a late copy's connection releases a live holder's lock."""
     patch.setattr(ties, "with_copy", lambda terms, client: replace(terms, client=client))
