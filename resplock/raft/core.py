@@ -79,8 +79,8 @@ class RaftCore(Replica):
       may have entries that the others lack; `Node` then transfers leadership.
     - `is_suspended`: whether applying entries is paused.
     - `grace_ticks`: by peer, how much longer than usual it may be silent, because its syncs are slow. A
-      leader waits that much longer before it steps down, and a follower before it campaigns. A lease is
-      unaffected.
+      leader waits that much longer before it steps down, a follower before it campaigns, and a voter before
+      it starts another election. A lease is unaffected.
     - `leader_clock_ms`, `leader_clock_term`: the last known clock and the term of the most recent leader,
       which may have been this server.
 

@@ -16,7 +16,7 @@ A vote takes two syncs, which on a slow disk is longer than an election timeout.
 election succeed. A candidate that times out starts a pre-vote, which leaves its term unchanged, so it still
 counts the *late votes* of that term. And since another server's pre-vote may succeed first, each election
 that a server votes in doubles its wait for the result of the next, until it sees a leader commit an entry or
-starts an early election.
+starts an early election. With more than three voters, that wait also includes a slow peer's grace.
 
 The candidate's configuration determines which votes count, so even a learner replies to vote requests: it may
 not have received its promotion yet, and its vote may be needed (thesis 4.1; discovered in etcd's raft). A
@@ -46,7 +46,8 @@ from resplock.types import Index, NodeId, Term, TimestampMs
 def tick(replica: Replica) -> None:
     """Advance the election timer on a server that is not the leader."""
     replica.election_elapsed += 1
-    grace = 0 if replica.leader_id is None else replica.grace_ticks.get(replica.leader_id, 0)
+    leader_id = replica.leader_id
+    grace = voter_grace(replica) if leader_id is None else replica.grace_ticks.get(leader_id, 0)
     if replica.election_elapsed >= replica.election_timeout + grace:
         replica.restart_election_timer()
         replica.leader_id = None
@@ -54,6 +55,20 @@ def tick(replica: Replica) -> None:
             _probe_for_removal(replica)
         else:
             campaign(replica)
+
+
+def voter_grace(replica: Replica) -> int:
+    """Return how many more ticks to wait after an election without a known winner, because a peer is slow.
+
+    Rivals that ask for pre-votes while a voter is in its sync get them at the same moment, and split the next
+    vote too. The backoff alone needs several elections to outlast that sync. With a quorum of two, there is
+    no reason to wait, because a voter that is not a rival breaks the tie.
+    """
+    if replica.leader_id is not None or not replica.election_backoffs:
+        return 0
+    if replica.membership.quorum <= 2:
+        return 0
+    return max(replica.grace_ticks.values(), default=0)
 
 
 def campaign(replica: Replica) -> None:
@@ -186,9 +201,11 @@ def schedule_early_campaign(replica: Replica, not_before_ms: int = 0) -> None:
 
 
 def campaign_early(replica: Replica) -> None:
-    """Start the scheduled early election, unless it was canceled."""
+    """Start the scheduled early election, unless it was canceled or a voter may still be in its sync."""
     if replica.is_early_campaign_scheduled:
         replica.is_early_campaign_scheduled = False
+        if voter_grace(replica):
+            return
         replica.early_campaigns += 1
         # If a message or a sync takes longer than the jitter, every early election ends in a split vote.
         # Backing off for those would delay the regular election, which breaks the tie, eightfold.
@@ -373,8 +390,8 @@ def count_vote(replica: Replica, from_id: NodeId, granted: bool) -> None:
 def keep_backoff(replica: Replica) -> None:
     """Give the loser of an election as long a timeout as it had in that election.
 
-    Otherwise, the rivals of a split vote would all ask for pre-votes while a slow voter is still in its sync,
-    get them at the same moment, and split the next vote too.
+    This separates the rivals of a split vote if `voter_grace` is too short: a 0.7.0 voter announces no
+    latency, and the grace for a disk that has only just slowed down is limited.
     """
     replica.election_timeout <<= max(replica.election_backoffs - 1, 0)
 

@@ -171,6 +171,23 @@ def test_follower_waits_longer_only_for_slow_leader(slow_id: NodeId, grace: int)
     assert ticks_until(core, Role.PRE_CANDIDATE) == timeout + grace
 
 
+@pytest.mark.parametrize(("size", "grace", "waits"), [(4, 25, True), (4, 0, False), (3, 25, False)])
+def test_loser_of_split_vote_waits_for_slow_voter(size: int, grace: int, waits: bool) -> None:
+    cluster = Cluster(size)
+    cluster.elect("n1")
+    core = cluster.core("n2")
+    core.grace_ticks = {NodeId(f"n{size}"): grace}
+    core.report_link_down(N1)
+    core.campaign_early()
+    for voter in core.membership.voter_ids[2:]:
+        core.step(PreVoteReply(core.term, voter, N2, core.term, granted=True))
+    assert core.role is Role.CANDIDATE, "the first election is not delayed"
+    core.step(VoteReply(core.term, N3, N2, granted=False))
+    timeout = core.election_timeout
+    core.campaign_early()
+    assert ticks_until(core, Role.PRE_CANDIDATE) == (timeout + grace if waits else 0)
+
+
 @pytest.mark.parametrize(("slow_id", "fast_id"), [(N2, N3), (N3, N2)])
 def test_transfer_prefers_fast_disk(slow_id: NodeId, fast_id: NodeId) -> None:
     leader = Cluster(3).elect("n1")

@@ -134,6 +134,11 @@ def test_snapshot_at_level_change_has_memory_estimate_of_new_level() -> None:
     assert simulate(87607644).violation == ""
 
 
+@pytest.mark.slow
+def test_rivals_on_slow_disks_stop_splitting_votes() -> None:
+    assert simulate(2519649).violation == ""
+
+
 def test_deposed_leader_keeps_reply_order_for_acl_user() -> None:
     """An overwritten batch is returned together with a later one that was rejected for lack of a leader."""
     simulation = Simulation(121738618748)

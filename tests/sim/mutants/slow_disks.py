@@ -38,10 +38,19 @@ def elections_do_not_back_off(patch: Patch) -> None:
     patch.setattr(Replica, "await_election", Replica.restart_election_timer)
 
 
-@mutant_with(**SLOW_RIVALS)
+@mutant_with(
+    **SLOW_RIVALS
+    | {"slow_sync": 6 * S, "announces_losses": True, "clients": 1, "operations_per_s": 1}
+)
 def lost_election_ends_backoff(patch: Patch) -> None:
-    """I80: the rivals of a split vote get their next pre-votes at the same moment, and split it again."""
+    """I80: if a sync outlasts a voter's grace, the rivals of a split vote split every later vote too."""
     patch.setattr(elections, "keep_backoff", lambda replica: None)
+
+
+@mutant_with(**SLOW_RIVALS | {"servers": 5, "announces_losses": True})
+def rivals_do_not_wait_for_slow_voter(patch: Patch) -> None:
+    """I80: after one split vote, the rivals split every vote until the backoff outlasts a sync."""
+    patch.setattr(elections, "voter_grace", lambda replica: 0)
 
 
 @mutant_with(**SLOW_VOTER | {"slow_sync": 1 * MS, "delay": 60 * MS, "jitter": 50})
