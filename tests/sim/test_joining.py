@@ -34,6 +34,10 @@ def test_recorded_seeds_pass_without_mutants() -> None:
     assert events <= coverage.keys()
 
 
+def test_cluster_revived_below_level_18_keeps_tokens_of_its_holds() -> None:
+    assert Deployment(113430423).run() == ""
+
+
 def test_run_is_deterministic() -> None:
     first, second = Deployment(1), Deployment(1)
     assert first.run() == second.run()

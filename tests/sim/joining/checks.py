@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from resplock import levels
 from resplock.raft.configurations import member_ids, tombstone, with_replacement
 from resplock.raft.entries import Configuration
 from resplock.raft.proposals import check_change
@@ -123,7 +124,9 @@ class JoiningChecker:
             self._retired.add(self.cluster_id)
             self.cluster_id, self.grants = cluster_id, self._successor_grants
             self._successor_grants = None
-            self._restored = list(self.grants)
+            # Below level 18, --ignore-cluster leaves the holds their old tokens.
+            is_old = pod.server.node.table.feature_level < levels.RELEASE_0_8
+            self._restored = [] if is_old else list(self.grants)
             self._removed.clear()
         self.check_grants(pod, up_to=earlier_token)
         if token <= earlier_token:
