@@ -50,7 +50,10 @@ class FailureDetector:
         self.replaced[node] = previous
 
     def on_reply(self, node: NodeId) -> None:
-        """Record that a node's connected incarnation has replied, so the one that it replaced has exited."""
+        """Record that a node's connected incarnation has replied, so the one that it replaced has exited.
+
+        The transport must not deliver a dead process's replies after its successor has connected.
+        """
         previous = self.replaced.pop(node, None)
         if previous is not None:
             self._exited[node] = previous

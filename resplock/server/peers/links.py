@@ -16,6 +16,9 @@ Invariants:
   peer never returns to a session that it has left, so it is enough that each session through which this node
   receives began after the first frame of the previous one. This also holds for peers before 0.8.0, which do
   fall back.
+- A frame that arrives after `link_up` for a new incarnation proves that the previous incarnation has exited.
+  The sender was running after the previous `link_up`: it has either read this node's reply to its handshake,
+  or accepted a dial that began later.
 - If a request or its reply is lost, the requester gets a `link_down`: the end that notices the loss closes
   the session that carried the request.
 """
@@ -132,7 +135,13 @@ class Link:
         self.receiving: Session | None = None
         """The session through which the peer sends; None until its first frame since `link_up`."""
         self._fresh_dial_min = 0
-        """Dials with a lower number began before the first frame of the latest receiving session."""
+        """Dials with a lower number began before the first frame of the latest receiving session, or before
+        a `link_up` for an earlier incarnation.
+        """
+        self._incarnation = 0
+        """The peer's incarnation at the latest `link_up`."""
+        self._dial_at_link_up = 0
+        """Dials with a lower number began before the latest `link_up`."""
         self.since_ms = 0
         """The time at which the link last came up or went down."""
         self.last_error = ""
@@ -152,6 +161,8 @@ class Link:
 
     def session_up(self, session: Session) -> None:
         """Handle a session whose two streams are both open."""
+        if session.incarnation != self._incarnation:
+            self._fresh_dial_min = max(self._fresh_dial_min, self._dial_at_link_up)
         if self._may_be_abandoned(session):
             session.end("the link broke during the handshake")
             return
@@ -173,7 +184,7 @@ class Link:
             self.peers.wake_dialer(self.id)
 
     def _may_be_abandoned(self, session: Session) -> bool:
-        """Return whether a new session could deliver older frames than the link has already delivered.
+        """Return whether a new session could deliver a dead process's frames, or older ones than before.
 
         An acceptor can send as soon as it has replied to the handshake, and that reply can be delayed.
         """
@@ -216,6 +227,7 @@ class Link:
 
     def _bring_up(self, session: Session) -> None:
         self.sending = session
+        self._incarnation, self._dial_at_link_up = session.incarnation, self.peers.next_session()
         self.since_ms = now_ms()
         if self.since_ms - self._logged_ms >= _LOG_INTERVAL_MS:
             self._logged_ms = self.since_ms

@@ -35,6 +35,24 @@ async def send_until_received(sender: Node, receiver: Node, text: str) -> None:
     await eventually(lambda: sender.forward(receiver, text) and text in texts(receiver))
 
 
+async def start_slow_dial(
+    dialer: Node, acceptor: Node, monkeypatch: pytest.MonkeyPatch
+) -> asyncio.Event:
+    """Open a session whose handshake replies reach the dialer only once the returned event is set."""
+    dial, replied, streams = dialer.peers.dial, asyncio.Event(), []
+
+    async def dial_slowly(*arguments: Any) -> Any:
+        stream, hello = await dial(*arguments)
+        streams.append(stream)
+        await replied.wait()
+        return stream, hello
+
+    monkeypatch.setattr(dialer.peers, "dial", dial_slowly)
+    dialer.set_members(acceptor)
+    await eventually(lambda: len(streams) == 2)
+    return replied
+
+
 @pytest.mark.parametrize("was_heard", [True, False])
 @pytest.mark.parametrize("tls", ["no", "yes"])
 @on_uvloop
@@ -62,17 +80,7 @@ async def test_frames_behind_late_handshake_reply_are_dropped(
 ) -> None:
     """The sender has used the session, and a later one, before the receiver's dial completes."""
     async with nodes("n1", "n2", acquainted=False) as (sender, receiver):
-        dial, replied, streams = receiver.peers.dial, asyncio.Event(), []
-
-        async def dial_slowly(*arguments: Any) -> Any:
-            stream, hello = await dial(*arguments)
-            streams.append(stream)
-            await replied.wait()
-            return stream, hello
-
-        monkeypatch.setattr(receiver.peers, "dial", dial_slowly)
-        receiver.set_members(sender)
-        await eventually(lambda: len(streams) == 2)
+        replied = await start_slow_dial(receiver, sender, monkeypatch)
         assert sender.forward(receiver, "release")
         link = sender.peers.link(receiver.id)
         # The sender gives the session up, but the receiver does not learn of that.
@@ -84,6 +92,27 @@ async def test_frames_behind_late_handshake_reply_are_dropped(
         await eventually(lambda: abandoned.ended.is_set() or "release" in texts(receiver))
         assert "release" not in texts(receiver)
         await send_until_received(sender, receiver, "recovered")
+
+
+@pytest.mark.parametrize("old_process_dials", [False, True])
+@on_uvloop
+async def test_frames_of_replaced_process_are_dropped(
+    monkeypatch: pytest.MonkeyPatch, old_process_dials: bool
+) -> None:
+    """A frame of the old process would make the leader conclude that the new one has exited."""
+    async with nodes("n1", "n2", "n2", acquainted=False) as (leader, old, new):
+        replied = await start_slow_dial(leader, old, monkeypatch)
+        assert old.send(leader, 1)
+        stalled = old.peers.link(leader.id).sending
+        new.set_members(leader)
+        await leader.linked(new)
+        if old_process_dials:  # its own handshake is late too
+            new.set_members()
+            old.set_members(leader)
+            await eventually(lambda: len(leader.events_of("up")) == 2)
+        replied.set()
+        await eventually(lambda: stalled.ended.is_set() or leader.received_from("n2"))
+        assert leader.received_from("n2") == []
 
 
 @on_uvloop

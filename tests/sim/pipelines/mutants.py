@@ -41,6 +41,12 @@ def handshake_proves_restart(patch: Patch) -> None:
     edit_source(patch, FailureDetector.on_restart, "self.replaced[node]", "self._exited[node]")
 
 
+@mutant("pitfall 36", seed=22624586)
+def dial_outlives_its_acceptor(patch: Patch) -> None:
+    """A dead process's acknowledgment arrives behind its delayed handshake reply."""
+    edit_source(patch, Link.session_up, "self._dial_at_link_up", "0")
+
+
 @mutant("H12", seed=1)
 def command_overtakes_wait(patch: Patch) -> None:
     """A connection runs later commands while its waits are in flight."""
