@@ -120,7 +120,7 @@ cat >Corefile <<END
 END
 start kube-controller-manager --kubeconfig kubeconfig --leader-elect=false --secure-port 0 \
     --service-account-private-key-file sa.key --root-ca-file certs/apiserver.crt --flex-volume-plugin-dir flex \
-    --pvclaimbinder-sync-period 3s --node-monitor-grace-period 5m
+    --pvclaimbinder-sync-period 3s --namespace-sync-period 10s --node-monitor-grace-period 5m
 start kube-scheduler --kubeconfig kubeconfig --leader-elect=false --secure-port 0
 start kubelet --kubeconfig kubeconfig --config kubelet.yaml --root-dir "$state/kubelet" --cert-dir certs \
     --node-ip 10.77.0.1,fd77::1 --volume-plugin-dir "$state/flex"
