@@ -69,14 +69,21 @@ def test_rendered_manifest_scales_down_while_node_is_down(
         release.wait_until_healthy()
 
 
+@pytest.mark.parametrize("is_last_down", [False, True])
 def test_rendered_manifest_scales_to_1_and_restarts_pods(
-    release: Release, workload: Workload
+    release: Release, workload: Workload, is_last_down: bool
 ) -> None:
-    """Kubernetes deletes all three pods concurrently. A single node cannot restart without an outage."""
-    assert release.acquire("before-shrinking")
+    """Kubernetes deletes all three pods concurrently. A single node cannot restart without an outage.
+
+    The last node is also down if its signal arrives some seconds before the others.
+    """
+    lock = f"before-shrinking-{is_last_down}"
+    assert release.acquire(lock)
     with workload.step("scaling to 1 with a new setting", Impact.OUTAGE):
-        apply(release, replicas=1, settings={"maxclients": 5000})
-    assert not release.acquire("before-shrinking")
+        if is_last_down:
+            release.break_node(2)
+        apply(release, replicas=1, settings={"maxclients": 5000 + is_last_down})
+    assert not release.acquire(lock)
     with workload.step("scaling back to 3"):
         apply(release, replicas=3)
 

@@ -106,6 +106,15 @@ def test_node_that_has_long_been_isolated_stops_immediately() -> None:
     assert stops_at_ms("abc", {}, unready_ms=ISOLATED_MS) == 0
 
 
+@pytest.mark.parametrize("ids", ["ab", "abc"])
+def test_needed_node_outlasts_restart_of_lower_id(ids: str) -> None:
+    """After a scale-down with a new setting, the returning node needs a quorum to remove the others."""
+    both_wait = [{"a": WAITING}] * (FUTILE_MS // ROUND_MS + 1)
+    assert stops_at_ms(ids, *both_wait, {}) == FUTILE_MS + ISOLATED_MS
+    restart = [{}] * (ISOLATED_MS // ROUND_MS - 1)
+    assert stops_at_ms(ids, *both_wait, *restart, {"a": UP}) >= 2 * FUTILE_MS
+
+
 @pytest.mark.parametrize("ids", ["abc", "abcd", "abcde"])
 def test_concurrent_stops_keep_quorum_in_any_interleaving(ids: str) -> None:
     """Each signal, probe and decision is a separate step, so a node decides on outdated replies."""

@@ -92,7 +92,10 @@ class StopGuard:
         # Two voters have no quorum without this one, and a cluster that stops as a whole needs none. A voter
         # that is down does not count as running, because nothing restarts it when its cluster is deleted.
         is_any_running = any(not reports[id].stop_phase for id in others if id in reports)
-        if len(others) >= quorum and is_any_running:
+        # The lowest ID goes first. A scale-down drops the highest IDs, so that node is the one that returns.
+        must_yield = is_serving and any(id < self._id and reports[id].stop_phase for id in serving)
+        # After its restart, that node may need this one for the quorum that removes this one.
+        if must_yield or (len(others) >= quorum and is_any_running):
             self._last_repairable_ms = now_ms
         if (
             now_ms - self._last_served_ms >= ISOLATED_MS
@@ -105,8 +108,6 @@ class StopGuard:
             self.missing = [id for id in others if id not in staying]
         else:
             self.missing = _missing_links(staying, reports, quorum)
-        # The lowest ID goes first. A scale-down drops the highest IDs, so that node is the one that returns.
-        must_yield = is_serving and any(id < self._id and reports[id].stop_phase for id in serving)
         is_safe = len(staying) >= quorum and not self.missing and not must_yield
         if is_safe and self.phase is StopPhase.LEAVING:
             return True
