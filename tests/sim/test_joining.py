@@ -38,6 +38,10 @@ def test_cluster_revived_below_level_18_keeps_tokens_of_its_holds() -> None:
     assert Deployment(113430423).run() == ""
 
 
+def test_operator_replaces_stray_node_that_blocks_quorum() -> None:
+    assert Deployment(771300000268).run() == ""
+
+
 def test_run_is_deterministic() -> None:
     first, second = Deployment(1), Deployment(1)
     assert first.run() == second.run()

@@ -512,11 +512,7 @@ class Deployment:
         self._restart(stray, 200 * MS)
         try:
             if self.rng.random() < 0.5:  # its cluster has served, so it must see the real one first
-                stray.rivalry, uuid = Rivalry(), stray.me.uuid
-                yield from self._wait(
-                    lambda: uuid in self.checker.rival_seen_by or stray.me.uuid != uuid,
-                    "shows the cluster to the stray node",
-                )
+                yield from self._show_cluster_to(stray)
             pause = self.rng.choice((0, 2 * S))  # a full or a rolling restart
             for pod in self._wanted:
                 self._restart(pod, self.rng.randrange(100 * MS))
@@ -530,6 +526,19 @@ class Deployment:
         finally:
             self._stray, self._restarted_beside_stray = None, []
         yield from self._wait(self._is_complete, "replaces the stray node")
+
+    def _show_cluster_to(self, stray: Pod) -> Script:
+        """Wait until a stray node that has served sees the cluster serve, or has lost its volume."""
+        stray.rivalry, uuid, stray_id = Rivalry(), stray.me.uuid, stray.cluster.cluster_id
+
+        def is_done() -> bool:
+            # After an outage, the members cannot tell which cluster is right, and wait for the operator.
+            waiting = [pod for pod in self._wanted if pod.rivalry.rival_id == stray_id]
+            if 2 * (self._size - 1 - len(waiting)) <= self._size:
+                self._stray = None  # so that `_repair` replaces its volume
+            return uuid in self.checker.rival_seen_by or stray.me.uuid != uuid
+
+        yield from self._wait(is_done, "shows the cluster to the stray node")
 
     def _reinstall(self) -> Script:
         self._note("reinstall")
