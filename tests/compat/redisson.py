@@ -118,8 +118,10 @@ REDISSON_TESTS = Suite(
         "Listener() expected: ": _TIMING,
         # These compare TTLs with fixed values, which allows as little as 10 ms for two commits.
         "TimeoutDrift_Descrete() Expected": _TIMING,
-        # This allows 10 ms between a lock's log entry and the reply to PTTL, which includes a disk sync.
+        # Both of its checks allow 10 ms between a lock's log entry and the reply to PTTL, which includes a
+        # disk sync.
         "testRemainTimeToLive() Expecting actual: 35": _TIMING,
+        "testRemainTimeToLive() Expecting actual: 29": _TIMING,
         # If the writer tries while the second reader holds the lock, it sleeps for that reader's 10 s, and
         # the test waits only 6 s. It can fail on Redis too.
         "testReadLockLeaseTimeoutDiffThreadsRRW": _TIMING,
