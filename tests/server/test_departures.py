@@ -44,12 +44,18 @@ def unlinked(ids: str) -> JoinReport:
     return JoinReport(unlinked=tuple(map(NodeId, ids)))
 
 
-def stops_at_ms(ids: str, *rounds: dict[str, JoinReport], unready_ms: int = 0) -> int:
-    """Return when node b stops. It gets the reports of `rounds` in turn, and then the last one forever."""
+def stops_at_ms(
+    ids: str, *rounds: dict[str, JoinReport], unready_ms: int = 0, is_linked: bool = False
+) -> int:
+    """Return when node b stops. It gets the reports of `rounds` in turn, and then the last one forever.
+
+    is_linked: whether b serves even if no serving node replies to its probes.
+    """
     guard = StopGuard("b", 0, unready_ms)
     for number, now_ms in enumerate(range(0, NEVER_MS, ROUND_MS)):
         reports = rounds[min(number, len(rounds) - 1)]
-        if guard.finish_round(voters(ids), reports, now_ms, is_serving=not unready_ms):
+        is_serving = is_linked or any(not each.is_unready for each in reports.values())
+        if guard.finish_round(voters(ids), reports, now_ms, is_serving=is_serving):
             return now_ms
     return NEVER_MS
 
@@ -104,6 +110,11 @@ def test_stop_waits_only_while_quorum_needs_node(
 
 def test_node_that_has_long_been_isolated_stops_immediately() -> None:
     assert stops_at_ms("abc", {}, unready_ms=ISOLATED_MS) == 0
+
+
+def test_serving_node_is_not_isolated_although_its_probes_fail() -> None:
+    """A restarted peer has connected to it, but the peer's name still resolves to its old address."""
+    assert stops_at_ms("abc", {}, is_linked=True) == FUTILE_MS
 
 
 @pytest.mark.parametrize("ids", ["ab", "abc"])

@@ -86,7 +86,8 @@ class StopGuard:
         if len(others) in (0, len(configuration.voters)):
             return True
         serving = [id for id in others if id in reports and not reports[id].is_unready]
-        if serving:
+        # If this node serves, it has links to a quorum, even if DNS caches still misdirect its probes.
+        if serving or is_serving:
             self._last_served_ms = now_ms
         quorum = len(configuration.voters) // 2 + 1
         # Two voters have no quorum without this one, and a cluster that stops as a whole needs none. A voter
