@@ -111,6 +111,8 @@ class NotProposed(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=5)
 class AclOutdated(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=8):
     """Rejects the request `serial`, because its permissions were checked before the user change at
     `acl_index`. For a `ForwardCommands`, all later ones of the same round are rejected too.
+
+    With an `acl_index` of 0, it only asks a peer with a congested link to repeat its queries.
     """
 
     serial: Natural

@@ -328,6 +328,16 @@ class Node:
             self._forwarder.link_down(peer)
             self.priorities.on_link_down(peer)
 
+    def link_congested(self, peer: NodeId) -> None:
+        """Send a peer's outstanding queries back, because their replies could overflow its link.
+
+        A peer that lags can underestimate the replies (see `query_window`). It receives the rejection after
+        the unsent replies, so it repeats the queries only once it has read those.
+        """
+        link = self._peers.links.get(peer)
+        if link is not None and self._reads.withdraw(lambda client: client is link.reads):
+            link.reject_outdated_reads(acl_index=0)
+
     def member_seen(self, member: Member) -> None:
         """Record the identity that a server presented in a handshake. Call this before `link_up`."""
         self._peers.identify(member)

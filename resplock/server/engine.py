@@ -541,6 +541,8 @@ class Engine(TurnIO):
             return
         self._turn_start_ns, stamp_ms = monotonic_ns(), now_ms()
         try:
+            for peer_id in self.peers.congested_peers():
+                node.link_congested(peer_id)
             self._driver.propose(stamp_ms, unix_ms())
             self.latencies.record_started(node.proposals.added, self._turn_start_ns)
             self._driver.complete()  # always completes, because `write` blocks

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from resplock import limits
+from resplock.node.messages import AclOutdated
 from resplock.resp.commands import find
 from tests.node.servers import Caller, Trio
 
@@ -73,3 +74,27 @@ def test_leader_spreads_large_reads_over_turns(trio: Trio) -> None:
     trio.settle()
     assert [client for turn in replies for client, _ in turn] == callers
     assert (max(map(len, replies)) - 1) * len(VALUE) < limits.QUERY_WINDOW_BYTES
+
+
+def test_congested_link_gets_no_replies_until_queries_are_repeated(trio: Trio) -> None:
+    leader, follower, caller = trio["n1"], trio["n2"], Caller()
+    lines = [b"SET", b"k", VALUE.encode()], [b"GET", b"k"], [b"GET", b"other"]
+    write, *reads = (find(argv).bind(argv, 0) for argv in lines)
+    trio.drops_entries_to = {"n2"}
+    leader.node.submit(Caller(), [write])
+    trio.pass_time(200)
+    expected = [leader.node.query_stale(query) for query in reads]
+    assert VALUE in repr(expected[0])
+    for query in reads * QUERIES:
+        follower.node.submit_query(caller, query)
+    follower.settle()
+    assert forwarded(trio) == 2 * QUERIES  # the follower lacks the large value
+    while follower.node_outbox:
+        leader.node.receive(follower.id, follower.node_outbox.popleft()[1])
+    leader.settle()  # starts the queries that fit into the window
+
+    leader.node.link_congested(follower.id)
+    leader.settle()
+    assert {type(message) for _, message in leader.node_outbox} == {AclOutdated}
+    trio.settle()
+    assert caller.results == expected * QUERIES

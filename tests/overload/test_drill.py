@@ -4,18 +4,23 @@ from __future__ import annotations
 
 import os
 import sys
+import time
 from collections.abc import Callable
 from itertools import islice
 from pathlib import Path
 
 import pytest
 
-from resplock import limits
+from resplock import levels, limits
+from resplock.node.forwarder import Forwarder
+from resplock.node.node import Node
+from resplock.node.requests.query_window import QueryWindow
 from resplock.server.engine import Engine
 from resplock.state.store import Store
 from tests.framework.mutation import with_patches
 from tests.overload import drill, loads
 from tests.overload.loads import Load
+from tests.state.harness import new_table
 
 _LEAKED: list[bytes] = []
 
@@ -80,3 +85,27 @@ def test_broken_server_fails(mutant: Callable[[], None], problem: str, tmp_path:
     setup = drill.Setup(is_noisy=True, through=with_patches(mutant))
     outcome = drill.run(Load("lock", "followers", 1, 16, seconds=1), setup, tmp_path)
     assert problem in "\n".join(outcome.problems)
+
+
+def slow_followers() -> None:
+    """Like followers with slow disks, lack the values, and read more slowly than the leader writes."""
+    add, empty = QueryWindow.add, new_table(levels.NEWEST)
+    QueryWindow.add = lambda window, serial, queries, _: add(window, serial, queries, empty)
+    on_results = Forwarder.on_results
+    Forwarder.on_results = lambda *call: time.sleep(0.02) or on_results(*call)
+
+
+def congestion_is_ignored() -> None:
+    Node.link_congested = lambda *_: None
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("mutants", [(), (congestion_is_ignored,)], ids=["correct", "mutant"])
+def test_large_reads_on_lagging_followers_fit_into_links(
+    mutants: tuple[Callable[[], None], ...], tmp_path: Path
+) -> None:
+    setup = drill.Setup(is_noisy=True, through=with_patches(slow_followers, *mutants))
+    outcome = drill.run(Load("get", "followers", 100, 16, 60_000), setup, tmp_path)
+    problems = [problem.split(" ", 1)[1] for problem in outcome.problems]
+    assert problems == (["closed an overloaded peer link"] if mutants else [])

@@ -3,7 +3,8 @@
 Pure. The leader evaluates all confirmed queries in one turn, which must not stall its event loop. It also
 closes a link with more than `limits.PEER_UNSENT_BYTES_MAX` unsent. A fixed number of queries would have to
 allow for 1 MiB each, and would throttle small reads over distant links, so a node
-estimates each reply from its own state. A wrong estimate affects only flow control.
+estimates each reply from its own state. If a follower's state lags and its estimate is too low, the leader
+sends the excess queries back (`Node.link_congested`).
 """
 
 from __future__ import annotations

@@ -307,6 +307,11 @@ class Peers:
         self._raft.clear()
         self._commands.clear()
 
+    def congested_peers(self) -> list[NodeId]:
+        """Return the peers whose unsent node messages exceed half of the size that closes a link."""
+        bytes_max = limits.PEER_UNSENT_BYTES_MAX // 2
+        return [id for id, stream in self._commands.items() if stream.unsent_bytes > bytes_max]
+
     def status(self, peer_id: NodeId) -> LinkStatus:
         """Return the state of the link to a peer."""
         link = self.links.get(peer_id)
