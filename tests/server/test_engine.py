@@ -105,6 +105,9 @@ class FakePeers:
         self.sent.append(message)
         self._events.append(f"send {type(message).__name__}")
 
+    def congested_peers(self) -> list[NodeId]:
+        return []
+
     def send_node(self, peer_id: NodeId, message: Any, *, may_drop: bool = False) -> None:
         self.sent.append((peer_id, message))
         self._events.append(f"send {type(message).__name__}")
