@@ -54,6 +54,12 @@ def expire(invoked: int, returned: int, version: int) -> Step:
     return Step("expire", invoked, returned, version=version)
 
 
+UNSEEN_GRANT_THEN_NEW_HOLD = (
+    acquire(A, 0, NEVER, request=b"r"),
+    Step("delete", 2, 3, reply=("deleted", A)),
+    Step("set nx", 4, 5, A, reply=("set",)),
+)
+
 POSSIBLE = {
     "acquire, release, acquire by another owner": [
         acquire(A, 0, 1, "granted", 1),
@@ -103,6 +109,15 @@ POSSIBLE = {
         acquire(A, 0, NEVER, request=b"r"),
         acquire(A, 2, 3, "granted", 1, request=b"r"),
     ],
+    "unseen grant does not take the token of the owner's next hold": [
+        *UNSEEN_GRANT_THEN_NEW_HOLD,
+        get(6, 7, "info", A, 5),
+        acquire(A, 8, 9, "lost", 1, request=b"r"),
+    ],
+    "unseen grant is lost while the owner's next hold is unseen too": [
+        *UNSEEN_GRANT_THEN_NEW_HOLD,
+        acquire(A, 8, 9, "lost", 1, request=b"r"),
+    ],
     "retry gets original rejection": [
         acquire(B, 0, 1, "granted", 1),
         acquire(A, 2, 3, "held", B, 1, request=b"r"),
@@ -149,6 +164,15 @@ POSSIBLE = {
 }
 
 IMPOSSIBLE = {
+    "retry of an ended unseen grant gets the owner's next hold": [
+        *UNSEEN_GRANT_THEN_NEW_HOLD,
+        acquire(A, 8, 9, "granted", 5, request=b"r"),
+    ],
+    "retry of an ended unseen grant reports the owner's next hold as lost": [
+        *UNSEEN_GRANT_THEN_NEW_HOLD,
+        get(6, 7, "info", A, 5),
+        acquire(A, 8, 9, "lost", 5, request=b"r"),
+    ],
     "two holders": [acquire(A, 0, 1, "granted", 1), acquire(B, 2, 3, "granted", 2)],
     "a stale read": [
         acquire(A, 0, 1, "granted", 1),

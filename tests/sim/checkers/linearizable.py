@@ -117,7 +117,18 @@ def _end_of(step: Step) -> int:
 
 def _added(state: State, step: Step, version: int) -> State:
     hold = Hold(step.owner, version, state.last, step.hold, until=_end_of(step))
+    # The owner's earlier grants have ended, so none of them may later get the token of this hold.
+    state = _revise_unseen_grants(state, step.owner, ("ended",))
     return state._replace(holds=(*state.holds, hold), last=max(state.last, version))
+
+
+def _revise_unseen_grants(state: State, owner: bytes, revised: tuple[Any, ...]) -> State:
+    """Replace the owner's remembered grants whose fencing token is unknown."""
+    remembered = tuple(
+        (key, revised if reply == ("granted", UNSEEN) and key.startswith(owner + b"/") else reply)
+        for key, reply in state.remembered
+    )
+    return state._replace(remembered=remembered)
 
 
 def _changed(state: State, old: Hold, new: Hold | None) -> State:
@@ -134,13 +145,9 @@ def _assume_token(state: State, owner: bytes, version: int) -> State | None:
         return state if hold.version == version else None
     if version <= hold.floor:
         return None
-    told = ("granted", version)
-    remembered = tuple(
-        (key, told if reply == ("granted", UNSEEN) and key.startswith(owner + b"/") else reply)
-        for key, reply in state.remembered
-    )
     known = _changed(state, hold, hold._replace(version=version))
-    return known._replace(last=max(state.last, version), remembered=remembered)
+    known = _revise_unseen_grants(known, owner, ("granted", version))
+    return known._replace(last=max(state.last, version))
 
 
 def _acquire(state: State, step: Step) -> State | None:
@@ -171,6 +178,9 @@ def _repeat_request(state: State, step: Step, earlier: tuple[Any, ...]) -> State
     reply = step.reply
     if reply is None:
         return state
+    if earlier[0] == "ended":
+        mine = _hold_of(state, step.owner)
+        return state if reply[0] == "lost" and not (mine and mine.version == reply[1]) else None
     if earlier[0] == "held":
         same = reply[0] == "held" and earlier[1] == reply[1]
         return state if same and earlier[2] in (UNSEEN, reply[2]) else None
