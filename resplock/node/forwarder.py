@@ -121,7 +121,7 @@ class Forwarder:
         self._required_acl_index = 0
         """The log index of the user change that this node must apply before it forwards again."""
         self._may_be_stalled = False
-        """Whether a link has come up or commands were sent back since the last `_unblock_returned`."""
+        """Whether a link has come up or commands were sent back since the last `_reveal_losses`."""
 
     @property
     def last_pending_serial(self) -> int:
@@ -155,7 +155,7 @@ class Forwarder:
         else:
             self._forward_requests(leader)
             if self._may_be_stalled and self._has_current_acl:
-                self._unblock_returned(leader)
+                self._reveal_losses(leader)
             if self._settings.redirects:
                 self.redirect(leader)
             else:
@@ -180,25 +180,28 @@ class Forwarder:
         if self.backlog.batch.clients and self.backlog.can_dispatch():
             self._forward_batch(self.backlog.take_batch(), leader)
 
-    def _unblock_returned(self, leader: PeerLink) -> None:
-        """Forward a no-op if returned commands are waiting for an earlier batch, which may have been lost.
+    def _reveal_losses(self, leader: PeerLink) -> None:
+        """Forward a no-op, because only a later command reveals a lost batch (see `forwarded_outcomes`).
 
-        Only a later command reveals such a loss, but the backlog holds back all of its commands until the
-        returned ones are requeued. A no-op belongs to no client, so it may overtake them.
+        The no-op bypasses the backlog and the pipeline's limit, which could hold it back or reject it. It
+        belongs to no client, so it may overtake queued commands.
         """
         self._may_be_stalled = False
-        pipeline = self.pipeline
-        if pipeline and pipeline.is_returning and pipeline.view == self._view:
+        if self.pipeline and self.pipeline.view == self._view:
             batch = Batch()
             batch.acl_index = self.backlog.acl_index
             batch.add(None, [RecordOrigins()])
-            self._forward_batch(batch, leader)
+            self._send_batch(batch, leader)
 
     def _forward_batch(self, batch: Batch, leader: PeerLink) -> None:
-        """Forward a batch, and mark the commands that the leader may reject without a log entry."""
+        """Forward a batch, or reject it if the pipeline is full."""
         if self.pipeline.commands + len(batch.operations) > limits.PROPOSALS_QUEUED_MAX:
             self.pipeline.reject(batch, Busy("too many commands are waiting for the leader"))
-            return
+        else:
+            self._send_batch(batch, leader)
+
+    def _send_batch(self, batch: Batch, leader: PeerLink) -> None:
+        """Send a batch, and mark the commands that the leader may reject without a log entry."""
         batch.rejections = self._admission.check_forward(batch.operations, leader)
         logged = batch.logged
         # All of the commands need a newer release or feature level, so there is nothing to send.
@@ -208,7 +211,7 @@ class Forwarder:
         payload_bytes = len(encode_batch(logged))
         if batch.should_split(payload_bytes, limits.FORWARDED_COMMANDS_MAX):
             for half in batch.split():
-                self._forward_batch(half, leader)
+                self._send_batch(half, leader)
             return
         # The leader could not propose it. An oversized message would also close the link at each retry.
         if payload_bytes > PAYLOAD_BYTES_MAX:
@@ -374,13 +377,8 @@ class Forwarder:
             self._may_be_stalled = True
 
     def link_up(self, peer: NodeId) -> None:
-        """Resolve the commands that were forwarded to the leader over a previous link.
-
-        Their outcome is known once a later command completes (see `forwarded_outcomes`), so this submits a
-        no-op.
-        """
+        """Schedule `_reveal_losses` if commands were forwarded to this peer over a previous link."""
         if self.pipeline and self.pipeline.view == (peer, self.core.term):
-            self.backlog.batch.add(None, [RecordOrigins()])
             self._may_be_stalled = True
 
     def link_down(self, peer: NodeId) -> None:

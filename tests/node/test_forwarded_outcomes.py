@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from resplock import levels
+from resplock import levels, limits
 from resplock.node import NodeSettings
 from resplock.node.forwarder import Forwarder
 from resplock.node.requests.forwarded_outcomes import OVERTAKEN
@@ -207,6 +207,32 @@ def test_link_reset_to_same_leader_leaves_nothing_in_doubt(trio: Trio, arrives: 
     trio.pass_time(200)
     assert result_types(caller) == ["Granted"]
     assert count(trio, acquire("a")) == 1
+
+
+def test_lost_command_is_retried_if_link_returns_before_leader(trio: Trio) -> None:
+    """A node without a leader rejects its whole backlog."""
+    follower = trio["n2"]
+    caller = ask(follower, acquire("a"))
+    trio.unlink(follower)
+    trio.isolated = {"n2"}
+    trio.pass_time(2 * 500 + 50)
+    assert follower.node.core.leader_id is None
+    trio.link(follower)
+    trio.pass_time(100)
+    trio.isolated = set()
+    trio.pass_time(500)
+    assert result_types(caller) == ["Granted"]
+    assert count(trio, acquire("a")) == 1
+
+
+def test_lost_command_is_retried_with_full_pipeline(
+    trio: Trio, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(limits, "PROPOSALS_QUEUED_MAX", 2)
+    caller = ask(trio["n2"], acquire("a"), acquire("b"))
+    relink(trio)
+    trio.pass_time(200)
+    assert result_types(caller) == ["Granted", "Granted"]
 
 
 def test_lost_command_is_not_retried_after_later_command(trio: Trio) -> None:

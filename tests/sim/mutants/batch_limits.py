@@ -23,4 +23,4 @@ def full_entry_has_no_room_for_origins(patch: Patch) -> None:
 @mutant_with(**SMALL_BATCHES)
 def forwarded_message_fills_whole_entry(patch: Patch) -> None:
     """I70: a follower forwards as many commands as an entry holds."""
-    edit_source(patch, Forwarder._forward_batch, "FORWARDED_COMMANDS_MAX", "BATCH_COMMANDS_MAX")
+    edit_source(patch, Forwarder._send_batch, "FORWARDED_COMMANDS_MAX", "BATCH_COMMANDS_MAX")

@@ -60,9 +60,9 @@ def lost_wait_is_resubmitted_after_later_one(patch: Patch) -> None:
 
 
 @mutant("H13", seed=1)
-def returned_commands_wait_for_lost_batch(patch: Patch) -> None:
-    """After an ACL change, a follower sends nothing that would reveal a lost batch."""
-    patch.setattr(Forwarder, "_unblock_returned", lambda forwarder, leader: None)
+def lost_batch_waits_for_timeout(patch: Patch) -> None:
+    """After a broken link, a follower sends nothing that would reveal a lost batch."""
+    patch.setattr(Forwarder, "_reveal_losses", lambda forwarder, leader: None)
 
 
 @mutant("H9", seed=7)
