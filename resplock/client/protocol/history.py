@@ -445,7 +445,7 @@ _GAPS = {
     "retention": "records were deleted to stay within the age or size limit",
     "clock": "the wall clock stepped back, so times are ambiguous",
     "pollers": "too many clients were polling, so some waits are missing",
-    "contention": "too many locks were contended, so the least contended are missing",
+    "contention": "too many locks were contended, so the least contended, or some holders, are missing",
     "timeout": "waits are not ranked because the query timed out; use a shorter time range",
 }
 _STATUSES = {

@@ -26,7 +26,7 @@ from resplock.server.history.rows import (
     WaitRow,
     from_text,
 )
-from resplock.state.journal.records import EVERYTHING
+from resplock.state.journal.records import EVERYTHING, MINUTE_MS, RANKING
 
 Row = TypeVar("Row", HoldRow, WaitRow)
 
@@ -44,8 +44,11 @@ def merge(query: Query, answers: Mapping[str, Answer]) -> dict[str, Any]:
     usable = [each for each in answers.values() if each.status == "ok"]
     usable.sort(key=lambda each: -each.progress.index)
     reply: dict[str, Any]
+    gaps = _gaps(query, usable)
     if query.kind == "ranking":
-        reply = {"locks": _ranking(usable, query.count), "cursor": 0}
+        ranked = _ranking(usable, query.count)
+        reply = {"locks": [_describe_lock(key, rows) for key, rows in ranked.items()], "cursor": 0}
+        gaps += _unlisted_holders(query, usable, ranked)
     else:
         floor = max((each.floor for each in usable), default=0)
         page: Sequence[HoldRow | WaitRow]
@@ -56,7 +59,7 @@ def merge(query: Query, answers: Mapping[str, Answer]) -> dict[str, Any]:
             page, cursor = _page(_holds(usable), floor, query)
         name = "waits" if query.kind == "waits" else "holds"
         reply = {name: [_describe(row, query.hides_addresses) for row in page], "cursor": cursor}
-    gaps = _coalesce(_gaps(query, usable))
+    gaps = _coalesce(gaps)
     reply["complete"] = int(not gaps and len(usable) == len(answers))
     reply["nodes"] = [{"id": id, "status": answers[id].status} for id in sorted(answers)]
     reply["gaps"] = [_describe_gap(gap, query.readable is None) for gap in gaps]
@@ -126,8 +129,11 @@ def _describe(row: HoldRow | WaitRow, hides_addresses: bool) -> dict[str, Any]:
     return {name: fields[name] for name in ("key", "owner", "owner_masked")} | fields
 
 
-def _ranking(answers: Sequence[Answer], count: int) -> list[dict[str, Any]]:
-    """Rank the locks. Every node counts queued waiting, so the largest total wins; polling adds up."""
+def _ranking(answers: Sequence[Answer], count: int) -> dict[str, list[ContentionRow]]:
+    """Return the rows that add up to each of the first locks, in order.
+
+    Every node counts queued waiting, so the largest total wins; polling adds up.
+    """
     queued: dict[str, ContentionRow] = {}
     parts: dict[str, list[ContentionRow]] = {}
     for answer in answers:
@@ -139,7 +145,7 @@ def _ranking(answers: Sequence[Answer], count: int) -> list[dict[str, Any]]:
     for key, row in queued.items():
         parts.setdefault(key, []).append(row)
     ranked = sorted((-sum(row.waited_ms for row in rows), key) for key, rows in parts.items())
-    return [_describe_lock(key, parts[key]) for _, key in ranked[:count]]
+    return {key: parts[key] for _, key in ranked[:count]}
 
 
 def _describe_lock(key: str, rows: Sequence[ContentionRow]) -> dict[str, Any]:
@@ -197,6 +203,21 @@ def _gaps(query: Query, answers: Sequence[Answer]) -> list[GapRow]:
         # If there are too many pieces, keep the wider gaps, which are still true.
         common = overlaps if len(overlaps) <= _GAPS_MAX else common
     return local + common
+
+
+def _unlisted_holders(
+    query: Query, answers: Sequence[Answer], ranked: Mapping[str, Sequence[ContentionRow]]
+) -> list[GapRow]:
+    """Return a gap if a ranked lock is so far down in one node's answer that its holders are not listed."""
+    for answer in answers:
+        rows = sorted(answer.locks, key=lambda row: (-row.waited_ms, row.key))
+        for row in rows[query.locks_with_holders :]:
+            if row.waited_ms and not row.holders and row in ranked.get(row.key, ()):
+                # A ranking covers whole minutes.
+                first, last = query.from_ms, min(query.to_ms, answers[0].progress.at)
+                first, last = first - first % MINUTE_MS, last - last % MINUTE_MS + MINUTE_MS - 1
+                return [GapRow(0, "contention", RANKING, "", first, max(first, last))]
+    return []
 
 
 def _length_ms(gap: GapRow) -> int:

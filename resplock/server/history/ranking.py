@@ -55,7 +55,7 @@ def rank(store: Store, query: Query) -> tuple[list[ContentionRow], int]:
         # A day is rolled up from hours, so it also lacks what they left out.
         if each.length_ms >= HOUR_MS:
             kinds |= _TRIMMED[HOUR_MS] | _TRIMMED[each.length_ms]
-    return _add_up(store, ranges, Filter(query), query.count + min(query.count + 10, 100)), kinds
+    return _add_up(store, ranges, Filter(query), query.locks_with_holders), kinds
 
 
 def _cover(length_ms: int, start: int, end: int, stale: list[_Stale]) -> Iterator[_Range]:

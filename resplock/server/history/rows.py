@@ -166,6 +166,11 @@ class Query(msgspec.Struct, frozen=True):
     is_late: bool = False
     hides_addresses: bool = True
 
+    @property
+    def locks_with_holders(self) -> int:
+        """How many rows of a node's ranking list their holders, which are expensive to add up."""
+        return self.count + min(self.count + 10, 100)
+
 
 class Answer(msgspec.Struct):
     """One node's answer.

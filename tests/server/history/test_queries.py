@@ -158,6 +158,25 @@ def test_merged_reply_reports_only_gaps_common_to_all_nodes() -> None:
     assert gaps_of(sampled, Gap("retention", LOST, 0, 99)) == []
 
 
+@pytest.mark.parametrize(("count", "reasons"), [(1, ["contention"]), (10, [])])
+async def test_ranking_reports_gap_if_node_omits_holders(
+    make_replica: MakeReplica, count: int, reasons: list[str]
+) -> None:
+    """The first lock overall is only the 16th on the second node."""
+    nodes = make_replica(), make_replica()
+    polling = [{"top": 9_000}, {"top": 1_000} | {f"k{number}": 2_000 for number in range(15)}]
+    for node, waits in zip(nodes, polling, strict=True):
+        for key, wait_ms in waits.items():
+            node.run(f"SET {key} holder NX", f"SET {key} poller NX")
+            node.run(f"DEL {key}", f"SET {key} poller NX", f"DEL {key}", after_ms=wait_ms)
+    reply = await ask(nodes, "ranking", count=count)
+    top = reply["locks"][0]
+    caused_ms = sum(each["caused_ms"] for each in top["holders"])
+    assert (top["key"], top["waited_ms"]) == (b"top", 10_000)
+    assert [gap["reason"] for gap in reply["gaps"]] == reasons
+    assert reply["complete"] == (caused_ms == 10_000)
+
+
 def test_many_gaps_are_merged_into_few_that_cover_them(tmp_path: Path) -> None:
     times = range(EPOCH, EPOCH + DAY_MS, 2 * MINUTE_MS)
     gaps = [Gap("sampled", RELEASED, at, at + 9, at, 1, at % 7 + 1) for at in times]
