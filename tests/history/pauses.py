@@ -172,7 +172,9 @@ class Pauses:
             self._check([killed])
 
     def _wait_for(self, count: int) -> None:
-        """Wait for new overlaps, in which each library has lost its lock, and for a forgotten release."""
+        """Wait for new overlaps, in which each library has lost its lock, and for a forgotten release with a
+        successor.
+        """
         first = len(self.jobs)
 
         def has_enough() -> bool:
@@ -180,7 +182,12 @@ class Pauses:
             jobs = self.jobs[first:]
             found = overlaps_in(jobs)
             has_both = len({job.version is None for job in found}) == 2
-            has_forgotten = any(job.outcome == "forgotten" for job in jobs)
+            has_forgotten = any(
+                later.key == job.key and job.finished < later.entered < math.inf
+                for job in jobs
+                if job.outcome == "forgotten"
+                for later in jobs
+            )
             return len(found) >= count and has_both and has_forgotten
 
         eventually(has_enough, f"{count} overlaps", deadline_s=2 * DEADLINE_S + 3 * count)
