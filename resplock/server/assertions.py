@@ -17,6 +17,7 @@ query gets an error reply, and the lock history records a gap. All of them log t
 from __future__ import annotations
 
 import asyncio
+import socket
 import sys
 from typing import Any
 
@@ -42,4 +43,7 @@ def _handle_exception(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) 
     error = context.get("exception")
     if isinstance(error, AssertionError):
         logs.exit_with_error(error)
+    # uvloop abandons the name lookup of a dial that times out, and the dialer has reported that timeout.
+    if isinstance(error, socket.gaierror) and type(context.get("future")) is asyncio.Future:
+        return
     loop.default_exception_handler(context)

@@ -9,12 +9,14 @@ import ast
 import asyncio
 import contextlib
 import re
+import socket
 import threading
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+import uvloop
 from structlog.testing import CapturingLogger
 
 import resplock
@@ -129,3 +131,15 @@ def test_server_warns_if_assertions_are_disabled(
     with contextlib.closing(asyncio.new_event_loop()) as loop:
         assertions.exit_on_failed_assertion(loop)
     assert [call.method_name for call in logger.calls] == ["warning"] * optimize
+
+
+@pytest.mark.parametrize(
+    ("error", "is_logged"), [(socket.gaierror(socket.EAI_AGAIN, "late"), False), (OSError(), True)]
+)
+def test_abandoned_name_lookup_is_not_logged(
+    caplog: pytest.LogCaptureFixture, error: OSError, is_logged: bool
+) -> None:
+    with contextlib.closing(uvloop.new_event_loop()) as loop:
+        assertions.exit_on_failed_assertion(loop)
+        loop.create_future().set_exception(error)
+    assert ("never retrieved" in caplog.text) == is_logged
