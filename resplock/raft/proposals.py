@@ -74,6 +74,8 @@ def propose_configuration(
     index = Index(replica.log.last_index + 1)
     entry = config(replica.term, index, replica.clock_ms, configuration)
     replication.append(replica, entry)
+    # If the last follower has just been removed, no heartbeat reply will confirm the pending reads.
+    replication.confirm_reads(replica)
     return entry
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from resplock.raft.configurations import without_member
 from resplock.raft.messages import Heartbeat, HeartbeatReply
 from resplock.raft.reads import ReadQueue
 from resplock.raft.ready import ReadState
@@ -70,6 +71,17 @@ def test_sole_voter_confirms_read_without_messages() -> None:
     ready = leader.ready()
     assert answered(ready.reads) == [(7, 1)]
     assert ready.send_now == ()
+
+
+def test_removal_of_last_follower_confirms_pending_read() -> None:
+    cluster = Cluster(2)
+    leader = cluster.elect("n1")
+    read_id = cluster.read("n1")
+    cluster.work("n1")
+    cluster.in_flight.clear()
+    leader.propose_configuration(without_member(leader.configuration, N2))
+    cluster.work("n1")
+    assert read_id in cluster.servers[N1].answered
 
 
 def test_reply_to_earlier_round_does_not_confirm_newer_read() -> None:

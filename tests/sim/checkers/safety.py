@@ -249,6 +249,8 @@ class SafetyChecker:
             )
         if core.is_leader and self.leaders.get(core.term) != core.id:
             self._check_leader(process)
+        if core.is_leader and core.is_sole_voter and core.reads._rounds:
+            raise Violation(f"I87: {core.id} is the only voter, but has an unconfirmed read")
         commit_index = core.commit_index
         if commit_index > self.high_commit[0]:
             term = core.log.term_at(commit_index)

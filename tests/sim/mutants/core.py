@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from types import SimpleNamespace
 from typing import Any
 
 from msgspec.structs import replace
@@ -288,6 +289,13 @@ def leader_serves_reads_without_heartbeat_round(patch: Patch) -> None:
     patch.setattr(
         replication, "confirm_reads", lambda replica: replica.reads.confirm(replica.reads.round)
     )
+
+
+@mutant_with(**BUSY | {"servers": 2}, lease=False, delay=10 * MS, faults={"membership": 200 * MS})
+def read_waits_for_removed_follower(patch: Patch) -> None:
+    """I87: as in 0.7.0, only a heartbeat reply or a later read confirms a read."""
+    without_confirmation = SimpleNamespace(**vars(replication) | {"confirm_reads": lambda _: None})
+    patch.setattr(proposals, "replication", without_confirmation)
 
 
 @mutant_with(**BUSY, lease=False, delay=10 * MS, faults=PAUSES)
