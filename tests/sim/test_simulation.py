@@ -59,6 +59,12 @@ def test_script_may_get_busy_after_backlog_of_scripts_that_fail_to_compile() -> 
 
 
 @pytest.mark.slow
+def test_level_raise_can_end_early_expiry_of_cached_replies() -> None:
+    """From level 18 on, cached replies within their budget do not count toward the memory limit."""
+    assert simulate(240844871).violation == ""
+
+
+@pytest.mark.slow
 def test_waiter_may_get_in_doubt_from_node_that_catches_up_through_tiny_window() -> None:
     """A wiped node gets 1,600 bytes per tick, and is still 1,000 log indexes behind after 30 seconds."""
     assert Simulation(229194464277).run().violation == ""

@@ -184,9 +184,9 @@ class MemoryLimitScenario:
     ) -> None:
         """Check each command of an entry. senders: those of its leading commands, on which ties depend."""
         shadow = self._shadow
+        shadow.raise_level(table.feature_level)  # first, because it can lower the usage
         is_tight = 0 < self._limit_bytes // 100 * 75 <= shadow.memory.used_bytes
         self.reply_lead_ms = max(limits.REPLY_CACHE_TTL_MS - _REPLY_TTL_MS_MIN, 0) * is_tight
-        shadow.raise_level(table.feature_level)
         shadow.apply(entry.first, entry.stamp_ms, ())
         oldest_ms = shadow.reply_cache.next_deadline_ms
         if shadow.expiries_left > 0 and 0 < oldest_ms <= entry.stamp_ms + self.reply_lead_ms:
