@@ -258,7 +258,8 @@ class Simulation:
         self.operator.restarts_immediately = True
         self.network.heal()
         self.network.jitter = min(self.knobs.jitter, 10 * MS)
-        if self.knobs.log_interval_bytes_max < Knobs.log_interval_bytes_max:
+        has_small_disk = self.knobs.log_interval_bytes_max < Knobs.log_interval_bytes_max
+        if has_small_disk or "SNAPSHOT_LOG_BYTES_MIN" in self.knobs.small_limits:
             # A follower catches up only if the retained log outlasts its snapshot transfer (`LogRetention`).
             self.transfers.window_bytes = Knobs.snapshot_window_bytes
         for host in self.hosts():

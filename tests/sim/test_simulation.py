@@ -65,6 +65,12 @@ def test_level_raise_can_end_early_expiry_of_cached_replies() -> None:
 
 
 @pytest.mark.slow
+def test_operator_can_trust_diverged_leader_that_has_no_successor() -> None:
+    """One follower is wiped, and the other needs a snapshot, which a diverged leader does not send."""
+    assert simulate(156300290).violation == ""
+
+
+@pytest.mark.slow
 def test_waiter_may_get_in_doubt_from_node_that_catches_up_through_tiny_window() -> None:
     """A wiped node gets 1,600 bytes per tick, and is still 1,000 log indexes behind after 30 seconds."""
     assert Simulation(229194464277).run().violation == ""

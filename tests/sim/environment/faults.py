@@ -511,12 +511,24 @@ class Operator:
             ]
             self.trusted_id = min(intact, default=leader.id)
             request = CheckConsistency(trusted=self.trusted_id)
-        # The consistent voters were removed before the leader knew of the divergence.
-        if len(configuration.voters) == 1 and leader.node.recovery.health.divergence_reason:
+        if leader.node.recovery.health.divergence_reason and not self._has_successor(leader):
             request = CheckConsistency(trusted=leader.id)
         if request is not None:
             self._request_deadline = self._world.now + self._TIMEOUT
             self.request(request)
+
+    def _has_successor(self, leader: Process) -> bool:
+        """Return whether another voter can catch up from the leader's log, without a snapshot.
+
+        A diverged leader has none if the voters that had its entries were removed or have lost their disks.
+        """
+        servers = self._simulation.servers
+        others = [servers[each.uuid] for each in leader.core.configuration.voters]
+        return any(
+            not host.is_retired and host.disk.last_index >= leader.core.log.first_index - 1
+            for host in others
+            if host is not leader.host
+        )
 
     def _next_change(self, now: Configuration) -> AdminRequest | None:
         members = {member.id: member.uuid for member in now.voters + now.learners}
