@@ -71,6 +71,12 @@ def test_operator_can_trust_diverged_leader_that_has_no_successor() -> None:
 
 
 @pytest.mark.slow
+def test_node_that_lacks_user_change_may_close_onclose_connection_during_call() -> None:
+    """The node gets one entry per append, never reaches the user change, and so cannot forward."""
+    assert simulate(771230023).violation == ""
+
+
+@pytest.mark.slow
 def test_waiter_may_get_in_doubt_from_node_that_catches_up_through_tiny_window() -> None:
     """A wiped node gets 1,600 bytes per tick, and is still 1,000 log indexes behind after 30 seconds."""
     assert Simulation(229194464277).run().violation == ""

@@ -621,6 +621,9 @@ class Client:
 
     def disconnected(self) -> None:
         """Treat any pending calls as in doubt."""
+        # Such a node closes connections with ONCLOSE holds, and the reset can overtake its rejections.
+        if self.connection is not None and self.connection.process.node.is_partitioned:
+            self._abandon_wait()
         self.connection = None
         if self._waiting:
             self._abandon()
