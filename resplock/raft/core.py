@@ -81,10 +81,12 @@ class RaftCore(Replica):
     - `grace_ticks`: by peer, how much longer than usual it may be silent, because its syncs are slow. A
       leader waits that much longer before it steps down, a follower before it campaigns, and a voter before
       it starts another election. A lease is unaffected.
+    - `vote_ticks`: how long this server currently takes to persist a vote. A candidate waits that much longer
+      for the votes of the others.
     - `leader_clock_ms`, `leader_clock_term`: the last known clock and the term of the most recent leader,
       which may have been this server.
 
-    `quorum_first`, `is_degraded`, `is_suspended` and `grace_ticks` may be set at any time.
+    `quorum_first`, `is_degraded`, `is_suspended`, `grace_ticks` and `vote_ticks` may be set at any time.
     """
 
     __slots__ = ()

@@ -16,7 +16,7 @@ A vote takes two syncs, which on a slow disk is longer than an election timeout.
 election succeed. A candidate that times out starts a pre-vote, which leaves its term unchanged, so it still
 counts the *late votes* of that term. And since another server's pre-vote may succeed first, each election
 that a server votes in doubles its wait for the result of the next, until it sees a leader commit an entry or
-starts an early election. With more than three voters, that wait also includes a slow peer's grace.
+starts an early election. `voter_grace` adds the time that slow disks are known to need.
 
 The candidate's configuration determines which votes count, so even a learner replies to vote requests: it may
 not have received its promotion yet, and its vote may be needed (thesis 4.1; discovered in etcd's raft). A
@@ -58,17 +58,21 @@ def tick(replica: Replica) -> None:
 
 
 def voter_grace(replica: Replica) -> int:
-    """Return how many more ticks to wait after an election without a known winner, because a peer is slow.
+    """Return how many more ticks to wait after an election without a known winner, because a disk is slow.
 
-    Rivals that ask for pre-votes while a voter is in its sync get them at the same moment, and split the next
-    vote too. The backoff alone needs several elections to outlast that sync. With a quorum of two, there is
-    no reason to wait, because a voter that is not a rival breaks the tie.
+    Rivals grant each other pre-votes, so one that times out starts the next term before the deciding vote is
+    durable. The backoff alone needs several elections to outlast that sync. A candidate therefore allows the
+    voters as much time as its own vote took.
+
+    Rivals with faster disks than a voter's need that voter's grace instead. With a quorum of two they do not,
+    because one of them can elect the other.
     """
     if replica.leader_id is not None or not replica.election_backoffs:
         return 0
+    own_ticks = replica.vote_ticks if replica.role is Role.CANDIDATE else 0
     if replica.membership.quorum <= 2:
-        return 0
-    return max(replica.grace_ticks.values(), default=0)
+        return own_ticks
+    return max([own_ticks, *replica.grace_ticks.values()])
 
 
 def campaign(replica: Replica) -> None:

@@ -111,6 +111,7 @@ class Replica:
         "uncommitted_bytes",
         "verified_index",
         "vote",
+        "vote_ticks",
         "votes_received",
         "voting_peers",
         "was_caught_up",
@@ -181,6 +182,8 @@ class Replica:
         """The number of elections in which this server has voted since it last saw a leader commit."""
         self.grace_ticks: dict[NodeId, int] = {}
         """How much longer than usual each peer may be silent; see `RaftCore`."""
+        self.vote_ticks = 0
+        """How long this server takes to persist a vote; see `RaftCore`."""
         self.heartbeat_elapsed = 0
         self.last_leader_contact = 0
         """The tick of the last message from any leader. Starts at 0, so startup counts for a lease."""

@@ -77,6 +77,13 @@ def test_grace_ends_after_fast_syncs_or_idle_time_or_restart(trio: Trio) -> None
         assert core.grace_ticks == {}
 
 
+def test_vote_duration_follows_latest_sync(trio: Trio) -> None:
+    for duration_ms, vote_ticks in ((600, 24), (8_000, 320), (1, 0)):
+        sync(trio["n2"], duration_ms)
+        trio.pass_time(100)
+        assert trio["n2"].node.core.vote_ticks == vote_ticks
+
+
 def test_follower_gives_grace_only_to_irreplaceable_leader(trio: Trio) -> None:
     sync(trio["n1"], 600)
     trio.pass_time(100)

@@ -188,6 +188,24 @@ def test_loser_of_split_vote_waits_for_slow_voter(size: int, grace: int, waits: 
     assert ticks_until(core, Role.PRE_CANDIDATE) == (timeout + grace if waits else 0)
 
 
+@pytest.mark.parametrize("size", [3, 5])
+def test_candidate_waits_as_long_as_its_own_vote_took(size: int) -> None:
+    core = Cluster(size).core("n1")
+    core.vote_ticks = 80
+    become_candidate(core)
+    timeout = core.election_timeout
+    assert ticks_until(core, Role.PRE_CANDIDATE) == timeout + 80
+
+
+def test_slow_vote_does_not_delay_retry_of_lost_election() -> None:
+    core = Cluster(3).core("n1")
+    core.vote_ticks = 80
+    become_candidate(core)
+    for voter in (N2, N3):
+        core.step(VoteReply(core.term, voter, N1, granted=False))
+    assert ticks_until(core, Role.PRE_CANDIDATE) < 2 * TIMEOUT
+
+
 @pytest.mark.parametrize(("slow_id", "fast_id"), [(N2, N3), (N3, N2)])
 def test_transfer_prefers_fast_disk(slow_id: NodeId, fast_id: NodeId) -> None:
     leader = Cluster(3).elect("n1")

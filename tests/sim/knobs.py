@@ -102,6 +102,9 @@ class Knobs:
     """The time that those disks add to each sync."""
     slow_disk_crash: bool = False
     """Whether the leader dies in that phase, and only a bare quorum survives."""
+    slow_disk_step_down: bool = False
+    """Whether the leader steps down in that phase, unless it dies, so that all servers take part in an
+    election."""
     has_early_slow_disks: bool = False
     """Whether random disks are as slow during the fault phase."""
 
@@ -382,6 +385,7 @@ def draw_slow_disks(rng: random.Random, knobs: Knobs, share: float = 0.15) -> Kn
         slow_sync=rng.choice((200, 600, 1_000, 2_000)) * MS,
         slow_disk_crash=rng.random() < 0.5,
         has_early_slow_disks=rng.random() < 0.3,
+        slow_disk_step_down=rng.random() < 0.7,
         append_bytes_max=4 << 20,
         inflight_messages_max=256,
         overlaps=False,

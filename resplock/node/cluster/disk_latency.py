@@ -157,7 +157,7 @@ class DiskLatencies:
     # --- conclusions -----------------------------------------------------------------------------
 
     def tick(self, now_ms: int, tick_ms: int) -> None:
-        """Update `is_outlier` and the core's `grace_ticks`. Call this before each tick of the core."""
+        """Update `is_outlier`, and the core's `grace_ticks` and `vote_ticks`. Call before each core tick."""
         self._add_fast_syncs()
         self._update_own(now_ms)
         typical_ms = self.own.typical_ms
@@ -171,6 +171,9 @@ class DiskLatencies:
         self.is_outlier = since_ms is not None and now_ms - since_ms >= limits.SLOW_DISK_MS
         graces = [(id, self.grace_ms(id) // tick_ms) for id in self._peers.links]
         self._core.grace_ticks = {id: ticks for id, ticks in graces if ticks}
+        # A vote takes two syncs. A candidate's latest sample is its own vote, so no past stall counts.
+        latest_ms = self._samples[-1].duration_ms if self._samples else 0
+        self._core.vote_ticks = 2 * latest_ms // tick_ms
 
     def grace_ms(self, id: NodeId) -> int:
         """Return how much longer than an election timeout a connected peer may be silent."""

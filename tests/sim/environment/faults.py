@@ -523,10 +523,10 @@ class Operator:
         A diverged leader has none if the voters that had its entries were removed or have lost their disks.
         """
         servers = self._simulation.servers
-        others = [servers[each.uuid] for each in leader.core.configuration.voters]
+        voters = [servers[each.uuid] for each in leader.core.configuration.voters]
         return any(
             not host.is_retired and host.disk.last_index >= leader.core.log.first_index - 1
-            for host in others
+            for host in voters
             if host is not leader.host
         )
 

@@ -1,8 +1,8 @@
 """Liveness with slow disks that stay in place, and the rules I80 to I86.
 
-This phase follows the repair of all other faults. It slows down some disks, perhaps kills the leader,
-and then demands a leader, progress and stability. The checks use the disks' real latencies, not the announced
-ones.
+This phase follows the repair of all other faults. It slows down some disks, perhaps kills or deposes the
+leader, and then demands a leader, progress and stability. The checks use the disks' real latencies, not the
+announced ones.
 """
 
 from __future__ import annotations
@@ -66,6 +66,8 @@ class SlowDisks:
         if knobs.slow_disk_crash:
             self._world.run(self._world.now + self._rng.choice((1, 2 * S)))
             self._kill_until_bare_quorum(slow)
+        elif knobs.slow_disk_step_down:
+            leader.call(leader.core.step_down)
         self._check_progress()
         self._check_leader_is_fast()
         self._check_stability()

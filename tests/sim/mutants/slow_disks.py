@@ -53,6 +53,12 @@ def rivals_do_not_wait_for_slow_voter(patch: Patch) -> None:
     patch.setattr(elections, "voter_grace", lambda replica: 0)
 
 
+@mutant_with(**SLOW | {"slow_disks": "all", "slow_sync": 2 * S, "slow_disk_step_down": True})
+def candidate_ignores_duration_of_own_vote(patch: Patch) -> None:
+    """I80: two rivals start each next term while the third server is persisting the deciding vote."""
+    edit_source(patch, DiskLatencies.tick, "2 * latest_ms // tick_ms", "0")
+
+
 @mutant_with(**SLOW_VOTER | {"slow_sync": 1 * MS, "delay": 60 * MS, "jitter": 50})
 def early_elections_back_off(patch: Patch) -> None:
     """I80: distant followers split every early election, and then wait eight election timeouts."""
