@@ -45,6 +45,8 @@ _STARTING = threading.Lock()
 _KILL_AT_S = 5
 _SETTLED_S = 10
 """The grant latency is that of the scenario's last seconds."""
+_CYCLE_SYNCS = 10
+"""The most syncs between two grants to a client: four and a retry for its release, and for its acquire."""
 _ELECTION_TIMEOUT_S = 0.5
 _TOLERATED_SHARE = 0.1
 """With --check, no lock may be lost while all syncs take at most this share of the TTL."""
@@ -85,6 +87,8 @@ class Result(NamedTuple):
     """The median latency of the last grants; None if there were none."""
     terms: int
     """The number of terms that started."""
+    final_pause_s: float
+    """The time without a grant at the end of the scenario."""
 
     def __str__(self) -> str:
         latency = "no grants" if self.latency_s is None else f"{self.latency_s * 1000:,.0f} ms"
@@ -189,17 +193,19 @@ def summarize(lines: Sequence[str], start: float, end: float, terms: int) -> Res
         outage_s=max(later - earlier for earlier, later in itertools.pairwise(times)),
         latency_s=statistics.median(latencies) if latencies else None,
         terms=terms,
+        final_pause_s=end - times[-2],
     )
 
 
 def problem_of(scenario: Scenario, result: Result, ttl_s: float = TTL_S) -> str:
     """Return the documented promise that resplock's result breaks, or an empty string."""
-    if result.latency_s is None:
+    cycle_s = 0 if scenario.is_stall else _CYCLE_SYNCS * scenario.seconds
+    if result.final_pause_s >= max(_SETTLED_S, cycle_s):
         return "no lock was granted at the end"
     if result.lost and scenario.must_keep_locks(ttl_s, had_election=result.terms > 0):
         return f"{result.lost} of {HOLDERS} locks were lost"
     is_slow_leader = scenario.place == "leader" and scenario.seconds >= 0.5
-    if is_slow_leader and result.latency_s >= scenario.seconds:
+    if is_slow_leader and (result.latency_s is None or result.latency_s >= scenario.seconds):
         return "grants still wait for the slow disk"
     return ""
 

@@ -148,11 +148,20 @@ def test_check_fails_on_lost_locks_slow_grants_and_outages() -> None:
     start = time.time()
     lines = ["lost", *(f"grant {start + at - 1.2} {start + at}" for at in (2, 9, 12))]
     result = slow_disks.summarize(lines, start, start + 13, terms=0)
-    assert result == pytest.approx(Result(lost=1, outage_s=7, latency_s=1.2, terms=0), abs=1e-3)
+    expected = Result(lost=1, outage_s=7, latency_s=1.2, terms=0, final_pause_s=1)
+    assert result == pytest.approx(expected, abs=1e-3)
     assert "lost" in slow_disks.problem_of(Scenario("all", 1.0), result)
     assert not slow_disks.problem_of(Scenario("all", 2.0), result)
     assert not slow_disks.problem_of(Scenario("all", 0.6), result._replace(terms=1))
     assert "lost" in slow_disks.problem_of(Scenario("all", 0.4), result._replace(terms=1))
     assert "slow disk" in slow_disks.problem_of(Scenario("leader", 0.6), result._replace(lost=0))
-    outage = slow_disks.summarize([], start, start + 13, terms=22)
+    outage = slow_disks.summarize([], start, start + 21, terms=22)
     assert "no lock" in slow_disks.problem_of(Scenario("follower", 2.0, kills_leader=True), outage)
+
+
+def test_check_allows_one_lock_cycle_between_grants() -> None:
+    pause = slow_disks.summarize([], 0, 15, terms=0)
+    assert not slow_disks.problem_of(Scenario("all", 2.0), pause)
+    assert "no lock" in slow_disks.problem_of(Scenario("all", 1.0), pause)
+    assert "no lock" in slow_disks.problem_of(Scenario("all", 8.0, is_stall=True), pause)
+    assert "slow disk" in slow_disks.problem_of(Scenario("leader", 2.0), pause)
