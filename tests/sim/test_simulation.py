@@ -77,6 +77,12 @@ def test_node_that_lacks_user_change_may_close_onclose_connection_during_call() 
 
 
 @pytest.mark.slow
+def test_node_may_close_former_connection_of_onclose_hold_during_wait() -> None:
+    """A second connection takes over the hold and closes, while the first one waits for another lock."""
+    assert simulate(881000611).violation == ""
+
+
+@pytest.mark.slow
 def test_waiter_may_get_in_doubt_from_node_that_catches_up_through_tiny_window() -> None:
     """A wiped node gets 1,600 bytes per tick, and is still 1,000 log indexes behind after 30 seconds."""
     assert Simulation(229194464277).run().violation == ""

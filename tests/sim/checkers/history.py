@@ -81,7 +81,7 @@ class Call:
     returned: int = NEVER
     result: Result | None = None
     is_abandoned: bool = False
-    """Whether the client, or a node without a leader, deliberately disconnected during the call."""
+    """Whether the client or its node deliberately disconnected during the call."""
     first_step: int | None = None
     """In a transaction of LOCK commands, the call number of its first step, which is tagged."""
 

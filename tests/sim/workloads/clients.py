@@ -135,6 +135,8 @@ class Connection:
         """Whether the connection may have ONCLOSE holds."""
         self.closed_at = NEVER
         """When the node learned that the connection is closed."""
+        self.is_aborted = False
+        """Whether the node closed it, to tell the client that its ONCLOSE holds may have ended."""
         self.replied_calls: set[int | None] = set()
         """The numbers of the calls that the node replied to before the client left."""
         self._pending_replies: deque[Call] = deque()
@@ -209,6 +211,7 @@ class Connection:
 
     def abort(self) -> None:
         """Close the connection from the server side."""
+        self.is_aborted = True
         self.process.world.after(_DISCONNECT_DELAY, self.reset)
 
     def _reply(self, results: list[Result]) -> None:
@@ -621,8 +624,7 @@ class Client:
 
     def disconnected(self) -> None:
         """Treat any pending calls as in doubt."""
-        # Such a node closes connections with ONCLOSE holds, and the reset can overtake its rejections.
-        if self.connection is not None and self.connection.process.node.is_partitioned:
+        if self.connection is not None and self.connection.is_aborted:
             self._abandon_wait()
         self.connection = None
         if self._waiting:
