@@ -83,6 +83,11 @@ def test_node_may_close_former_connection_of_onclose_hold_during_wait() -> None:
 
 
 @pytest.mark.slow
+def test_item_may_be_lost_if_its_entry_also_presumes_its_node_dead() -> None:
+    assert simulate(123436024).violation == ""
+
+
+@pytest.mark.slow
 def test_waiter_may_get_in_doubt_from_node_that_catches_up_through_tiny_window() -> None:
     """A wiped node gets 1,600 bytes per tick, and is still 1,000 log indexes behind after 30 seconds."""
     assert Simulation(229194464277).run().violation == ""

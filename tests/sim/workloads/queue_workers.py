@@ -90,9 +90,11 @@ class ItemChecker:
                 self._pushed.update([item for _, item in operation.pairs])
             elif isinstance(operation, BlockingPop) and isinstance(outcome, Blocked):
                 self._waiting[entry.first + number] = operation
-            elif isinstance(operation, NodeGone):
-                self._gone.update(clients_of_gone_node(self._claimed.values(), operation))
         served = [self._end(each) for each in ended]
+        # After the waits, because a `NodeGone` also discards the items that its own entry has handed out.
+        for operation in entry.operations:
+            if isinstance(operation, NodeGone):
+                self._gone.update(clients_of_gone_node(self._claimed.values(), operation))
         self._check_order([each for each in served if each], table)
 
     def _end(self, each: WaitEnded | ItemOffered) -> int:
