@@ -235,6 +235,32 @@ def test_lost_command_is_retried_with_full_pipeline(
     assert result_types(caller) == ["Granted", "Granted"]
 
 
+def test_new_leader_does_not_return_rejected_commands_of_peer(
+    trio: Trio, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The peer would also resubmit its later commands, which the new leader proposes."""
+    monkeypatch.setattr(limits, "PROPOSALS_QUEUED_MAX", 3)
+    previous, leader, follower = trio["n1"], trio["n2"], trio["n3"]
+    ask(leader, acquire("a"))
+    _, delayed = leader.node_outbox.pop()
+    trio.drops_entries = True  # so that the log does not resolve the delayed command
+    previous.node.core.transfer(leader.id)
+    trio.pass_time(200)
+    assert leader.node.core.is_leader
+
+    ask(leader, acquire("b"), acquire("c"))
+    rejected = ask(follower, acquire("d"), acquire("e"))
+    trio.settle()
+    later = ask(follower, acquire("f"))
+    trio.settle()
+    previous.node.receive(leader.id, delayed)
+    trio.drops_entries = False
+    trio.pass_time(500)
+    assert count(trio, acquire("f")) == 1
+    assert result_types(later) == ["Granted"]
+    assert result_types(rejected) == ["Busy", "Busy"]
+
+
 def test_lost_command_is_not_retried_after_later_command(trio: Trio) -> None:
     """The client sends another command while the link reconnects."""
     one, two, follower = Caller(), Caller(), trio["n2"]

@@ -175,6 +175,11 @@ def test_deposed_leader_keeps_reply_order_for_acl_user() -> None:
     assert [call for call in simulation.rules.calls if call.is_rejected and call.outcome] == []
 
 
+@pytest.mark.slow
+def test_new_leader_with_full_backlog_does_not_return_commands_of_peers() -> None:
+    assert simulate(51140654).violation == ""
+
+
 def test_script_load_may_get_busy_after_backlog_of_scripts() -> None:
     assert Simulation(121738618925).run(11 * S).violation == ""
 

@@ -157,8 +157,24 @@ class Backlog:
     def reject_all(self, result: Result) -> None:
         """Reject all queued commands with `result`, including those returned by the pipeline."""
         self.requeue_returned()
+        if self.core.is_leader and self.pipeline and self.pipeline.view[1] < self.core.term:
+            self._reject_forwarded(result)
         if self.batch.clients:
             self.pipeline.reject(self._take_all(), result)
+
+    def _reject_forwarded(self, result: Result) -> None:
+        """Reject the commands of peers immediately, instead of behind the batches of an earlier term.
+
+        They could be returned along with those batches. Their peers would then get `NotProposed`, and also
+        resubmit their later commands, which this leader still proposes.
+        """
+        own = self.batch.empty_copy()
+        for client, operations in self.batch.by_client():
+            if isinstance(client, RemoteBatch):
+                client.deliver([result] * len(operations))
+            else:
+                own.add(client, operations)
+        self.batch = own
 
     def on_acl_change(
         self,

@@ -10,11 +10,13 @@ from msgspec.structs import replace
 from resplock.node import leader
 from resplock.node.batches import Batch
 from resplock.node.requests import pipeline
+from resplock.node.requests.backlog import Backlog
 from resplock.node.requests.forwarded_outcomes import origins_of, resolve
 from resplock.node.requests.pipeline import Pipeline
 from resplock.operations import RecordOrigins
 from tests.sim.environment.world import MS, S
 from tests.sim.mutants.mutation import ACL_USERS, BUSY, Patch, mutant_with
+from tests.sim.small_limits import PIPELINE_DEPTH, batch_limits
 
 KILLS = BUSY | {"redirects": False, "faults": {"kill": 1 * S}}
 BROKEN_LINKS = ACL_USERS | {
@@ -54,6 +56,20 @@ def lost_command_is_resubmitted_after_later_one(patch: Patch) -> None:
         return resolve(batches, ())
 
     patch.setattr(pipeline, "resolve", resolved)
+
+
+@mutant_with(
+    **BROKEN_LINKS
+    | {
+        "redirects": False,
+        "jitter": 100 * MS,
+        "faults": {"transfer": 300 * MS},
+        "small_limits": batch_limits(PIPELINE_DEPTH, PIPELINE_DEPTH + 1, 2 * PIPELINE_DEPTH),
+    }
+)
+def new_leader_returns_rejected_commands_of_peers(patch: Patch) -> None:
+    """H5, H10: a peer also resubmits its later commands, which the new leader proposes."""
+    patch.setattr(Backlog, "_reject_forwarded", lambda self, result: None)
 
 
 @mutant_with(
