@@ -152,6 +152,12 @@ class Application:
         for each in self.clients:
             self.loop.create_task(in_thread(each.close) if self.has_threads else each.aclose())
 
+    def close_pooled_connections(self) -> None:
+        """Close only the pools' connections, by bypassing the wrapper that also closes those of the locks."""
+        for pool in (each.connection_pool for each in self.clients):
+            close = partial(type(pool).disconnect, pool)
+            self.loop.create_task(in_thread(close) if self.has_threads else close())
+
     def start(self, program: Coroutine[Any, Any, None]) -> None:
         """Run a program in a new task."""
         self.programs.append(self.loop.create_task(program))

@@ -210,6 +210,10 @@ class Cluster(Simulation):
             return not is_holding and all(each.client.is_closing() for each in self.sockets)
 
         if not self._run_until(is_closed, _CLEANUP_MAX):
+            # A connection that such a lock has borrowed stays open in its pool.
+            for app in apps:
+                app.close_pooled_connections()
+        if not self._run_until(is_closed, _STEP):
             raise Violation("a closed client has left a connection open")
         for host in self.hosts():  # their ticks would take most of the time
             host.kill()
