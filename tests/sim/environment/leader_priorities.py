@@ -121,6 +121,10 @@ class LeaderPriorities:
         self._simulation.safety.coverage["handovers from slow disks"] += 1
         if "slow-disk" in self._knobs.faults or self._knobs.has_early_slow_disks:
             return
+        # A restarted node has fewer earlier syncs in its average, which therefore rises sooner.
+        window_start = self._world.now - limits.SYNC_WINDOW_MS * MS
+        if leader.started_at > max(target.started_at, window_start):
+            return
         if leader.host.sync_delay <= target.host.sync_delay and target.host.sync_delay:
             raise Violation(f"I30: {leader.id} hands over to {target.id}, whose disk is no faster")
 
