@@ -185,6 +185,11 @@ def test_new_leader_with_full_backlog_does_not_return_commands_of_peers() -> Non
     assert simulate(51140654).violation == ""
 
 
+@pytest.mark.slow
+def test_login_ends_if_snapshot_skips_deletion_of_recreated_user() -> None:
+    assert simulate(128921189).violation == ""
+
+
 def test_script_load_may_get_busy_after_backlog_of_scripts() -> None:
     assert Simulation(121738618925).run(11 * S).violation == ""
 

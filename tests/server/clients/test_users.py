@@ -15,6 +15,7 @@ from resplock.operations import Del, Eval, Exec, KeepAlive
 from resplock.server.clients import registry
 from resplock.server.clients.access_control import quota_waits
 from resplock.server.clients.access_control.access import Access
+from resplock.state.users import Users
 from tests.server.fakes import FakeClient, FakeServer, array
 
 
@@ -218,6 +219,20 @@ def test_deleting_and_recreating_user_closes_old_clients(server: FakeServer) -> 
     server.engine.on_users_changed()
     server.loop.run()
     assert again.open, "it has logged in after that"
+
+
+def test_recreating_user_that_snapshot_lacks_closes_old_clients(server: FakeServer) -> None:
+    """A lagging node installs the snapshot, and applies the next entry, in one event-loop iteration."""
+    client, admin = server.connect(), server.connect()
+    call(server, admin, "ACL SETUSER u on nopass +@all ~*")
+    call(server, client, "AUTH u x")
+    user = server.engine.table.users.get(b"u")
+    server.engine.table.users = Users()
+    server.engine.table.users.put(user, 101)
+    server.engine.on_users_changed()
+    server.loop.run()
+    assert not client.open
+    assert admin.open
 
 
 @pytest.mark.parametrize(

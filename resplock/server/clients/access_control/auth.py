@@ -46,6 +46,8 @@ class Authenticator:
         self._password = password
         self._warn = warn
         self._accesses: dict[bytes, Access] = {}
+        self._reviewed_users: Users | None = None
+        """The state machine's users at the last `take_removed`. A snapshot replaces that object."""
         self.acl_log = AclLog()
         self.level = levels.FIRST
         """The feature level of the cluster."""
@@ -109,8 +111,14 @@ class Authenticator:
         return self.access(user)
 
     def take_removed(self) -> set[bytes]:
-        """Return the names of the users deleted since the last call, even if they have been recreated."""
+        """Return the names of the users that may have been deleted since the last call, even if they have
+        been recreated.
+        """
         removed: set[bytes] = set()
+        # A snapshot records no deletions, and a user that it lacks may have been created again since.
+        if self._current_users() is not self._reviewed_users:
+            self._reviewed_users = self._current_users()
+            removed |= self._accesses.keys() - {DEFAULT_USER}
         for users in (self._current_users(), self.latest_users()):
             removed |= users.removed
             users.removed.clear()
