@@ -43,6 +43,8 @@ class Users:
         """A cache of compiled permissions, cleared whenever a user changes."""
         self.changed_at = 0
         """The log index of the last change to any user."""
+        self.restored_at = 0
+        """`changed_at` in the snapshot that this state was restored from. Local to this node."""
         self.file = CommittedUsersFile()
         self.removed: set[bytes] = set()
         """The users that were deleted since this node last updated its connections. They may have been
@@ -164,7 +166,7 @@ class Users:
         self._by_name.update((user.name, user) for user in users)
         self.removed.update(user.name for user in users)  # any may have been recreated
         # This is called for each chunk, and only the first one has `changed_at`.
-        self.changed_at = max(self.changed_at, changed_at)
+        self.changed_at = self.restored_at = max(self.changed_at, changed_at)
 
     def _changed(self, index: int) -> None:
         self._permissions.clear()

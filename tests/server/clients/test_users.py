@@ -228,6 +228,7 @@ def test_recreating_user_that_snapshot_lacks_closes_old_clients(server: FakeServ
     call(server, client, "AUTH u x")
     user = server.engine.table.users.get(b"u")
     server.engine.table.users = Users()
+    server.engine.table.users.restore([], 100)
     server.engine.table.users.put(user, 101)
     server.engine.on_users_changed()
     server.loop.run()

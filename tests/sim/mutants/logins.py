@@ -87,4 +87,4 @@ def login_survives_recreation_of_user(patch: Patch) -> None:
 )
 def login_survives_deletion_that_snapshot_skips(patch: Patch) -> None:
     """I61: a snapshot lacks a user, the next entry recreates it, and the node keeps the user's clients."""
-    edit_source(patch, Authenticator.take_removed, "self._accesses.keys()", "set()")
+    edit_source(patch, Authenticator.take_removed, "self._accesses.items()", "()")

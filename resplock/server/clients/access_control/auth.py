@@ -118,7 +118,11 @@ class Authenticator:
         # A snapshot records no deletions, and a user that it lacks may have been created again since.
         if self._current_users() is not self._reviewed_users:
             self._reviewed_users = self._current_users()
-            removed |= self._accesses.keys() - {DEFAULT_USER}
+            removed |= {
+                name
+                for name, access in self._accesses.items()
+                if 0 < access.user.changed_at < self._reviewed_users.restored_at
+            }
         for users in (self._current_users(), self.latest_users()):
             removed |= users.removed
             users.removed.clear()
