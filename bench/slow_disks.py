@@ -46,7 +46,7 @@ _KILL_AT_S = 5
 _SETTLED_S = 10
 """The grant latency is that of the scenario's last seconds."""
 _CYCLE_SYNCS = 10
-"""The most syncs between two grants to a client: four and a retry for its release, and for its acquire."""
+"""The longest lock cycle, in syncs: an acquire and a release each take up to four, plus one retry."""
 _ELECTION_TIMEOUT_S = 0.5
 _TOLERATED_SHARE = 0.1
 """With --check, no lock may be lost while all syncs take at most this share of the TTL."""
