@@ -12,6 +12,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
@@ -66,7 +67,9 @@ class ForkedProcess:
     def send_signal(self, number: signal.Signals) -> None:
         """Send a signal, unless the process has exited."""
         if self.poll() is None:
-            os.kill(self.pid, number)
+            # The fork server reaps a process before it reports the exit status.
+            with suppress(ProcessLookupError):
+                os.kill(self.pid, number)
 
 
 def _pipe() -> tuple[IO[str], IO[str]]:
