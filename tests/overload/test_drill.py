@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import sys
-import time
 from collections.abc import Callable
 from itertools import islice
 from pathlib import Path
@@ -16,6 +16,7 @@ from resplock.node.forwarder import Forwarder
 from resplock.node.node import Node
 from resplock.node.requests.query_window import QueryWindow
 from resplock.server.engine import Engine
+from resplock.server.peers.stream import Stream
 from resplock.state.store import Store
 from tests.framework.mutation import with_patches
 from tests.overload import drill, loads
@@ -23,6 +24,8 @@ from tests.overload.loads import Load
 from tests.state.harness import new_table
 
 _LEAKED: list[bytes] = []
+_STALL_S = 5
+"""Half of the time for which a follower waits for the leader's reply."""
 
 
 def test_loads_stay_within_cap_and_cover_every_dimension() -> None:
@@ -88,11 +91,29 @@ def test_broken_server_fails(mutant: Callable[[], None], problem: str, tmp_path:
 
 
 def slow_followers() -> None:
-    """Like followers with slow disks, lack the values, and read more slowly than the leader writes."""
+    """Like followers with slow disks, lack the values, and stop reading after the first large replies.
+
+    The followers keep forwarding queries meanwhile, so the leader's backlog does not depend on CPU time.
+    """
     add, empty = QueryWindow.add, new_table(levels.NEWEST)
     QueryWindow.add = lambda window, serial, queries, _: add(window, serial, queries, empty)
-    on_results = Forwarder.on_results
-    Forwarder.on_results = lambda *call: time.sleep(0.02) or on_results(*call)
+    data_received, on_results = Stream.data_received, Forwarder.on_results
+    latest, has_stalled = None, False
+
+    def remember_stream(stream: Stream, data: bytes) -> None:
+        nonlocal latest
+        latest = stream
+        data_received(stream, data)
+
+    def stall_once(forwarder: Forwarder, serial: int, results: list[object]) -> None:
+        nonlocal has_stalled
+        if len(results) > 1 and serial in forwarder.queries and not has_stalled:
+            has_stalled = True
+            latest.pause()
+            asyncio.get_running_loop().call_later(_STALL_S, latest.resume)
+        on_results(forwarder, serial, results)
+
+    Stream.data_received, Forwarder.on_results = remember_stream, stall_once
 
 
 def congestion_is_ignored() -> None:
