@@ -77,7 +77,7 @@ FAULTS = (
     Fault("power", "leader"),
     Fault("kill", "follower"),
 )
-"""The first rounds use this order, so that a run of two rounds detects every mutant."""
+"""The first rounds use this order, so that two rounds have the fault that each mutant needs."""
 FAULTS_PER_ROUND = 4
 """Few, because each fault leaves unanswered commands, which slow down the checkers' search."""
 DURATIONS_S = (0.3, 5.0)

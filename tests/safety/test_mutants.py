@@ -41,6 +41,8 @@ EXPOSED_BY: dict[str, tuple[Fault, str]] = {
     "late_peer_frames": (faults.DELAY_CONNECTIONS, NOT_LINEARIZABLE.format(".+")),
 }
 """For each mutant, the fault that it needs, and a pattern for the violation."""
+ROUNDS_MAX = {"late_peer_frames": 12}
+"""A round has few late commands, and most change no reply, so up to half of the rounds miss this mutant."""
 SKIP_REASONS = {
     "isolate": network.skip_reason,
     "power": disks.skip_reason,
@@ -70,7 +72,10 @@ def run_round(plan: Plan, mutant: str, output: Path) -> Round:
 def test_round_with_mutant_has_violation(mutant: str, tmp_path: Path) -> None:
     fault, pattern = EXPOSED_BY[mutant]
     assert fault in (ANY_FAULT, *FIRST_ROUND.faults, *SECOND_ROUND.faults)
-    round = run_round(FIRST_ROUND._replace(faults=(fault,)), mutant, tmp_path)
+    for plan in islice(faults.plans(seed=1), ROUNDS_MAX.get(mutant, 1)):
+        round = run_round(plan._replace(faults=(fault,)), mutant, tmp_path)
+        if round.check.violations or round.error:
+            break
     assert re.search(pattern, "\n".join(round.check.violations)), round.error
 
 
