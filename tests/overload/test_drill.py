@@ -93,7 +93,7 @@ def test_broken_server_fails(mutant: Callable[[], None], problem: str, tmp_path:
 def slow_followers() -> None:
     """Like followers with slow disks, lack the values, and stop reading after the first large replies.
 
-    The followers keep forwarding queries meanwhile, so the leader's backlog does not depend on CPU time.
+    The followers keep forwarding queries meanwhile, so even a slow leader builds up a backlog.
     """
     add, empty = QueryWindow.add, new_table(levels.NEWEST)
     QueryWindow.add = lambda window, serial, queries, _: add(window, serial, queries, empty)

@@ -42,7 +42,7 @@ EXPOSED_BY: dict[str, tuple[Fault, str]] = {
 }
 """For each mutant, the fault that it needs, and a pattern for the violation."""
 ROUNDS_MAX = {"late_peer_frames": 12}
-"""A round has few late commands, and most change no reply, so up to half of the rounds miss this mutant."""
+"""A round has few late commands, and most change no reply, so a single round often misses this mutant."""
 SKIP_REASONS = {
     "isolate": network.skip_reason,
     "power": disks.skip_reason,
