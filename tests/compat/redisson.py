@@ -122,6 +122,9 @@ REDISSON_TESTS = Suite(
         # disk sync.
         "testRemainTimeToLive() Expecting actual: 35": _TIMING,
         "testRemainTimeToLive() Expecting actual: 29": _TIMING,
+        # A waiter that gets the lock 20 ms after its expiry fails an assertion and keeps the lock, so the
+        # main thread cannot unlock it. It can fail on Redis too.
+        "FairLockTest.testExpire() attempt to unlock": _TIMING,
         # If the writer tries while the second reader holds the lock, it sleeps for that reader's 10 s, and
         # the test waits only 6 s. It can fail on Redis too.
         "testReadLockLeaseTimeoutDiffThreadsRRW": _TIMING,
