@@ -24,8 +24,29 @@ for part in (resplock.raft.core, resplock.resp.parser, resplock.script.compiler,
     assert not part.__file__.endswith(".py"), part.__file__
 sys.exit(pytest.main(["-q", "-p", "no:cacheprovider", *sys.argv[1:]]))
 """
+NODE_TESTS_WITH_MOCKS = (
+    "consistency_check",
+    "forwarded_outcomes",
+    "idempotent_set",
+    "item_reports",
+    "pipeline",
+    "poison_entries",
+    "query_window",
+    "reads",
+    "reply_order",
+    "taint",
+    "upgrade",
+    "users_barrier",
+    "waiters",
+    "waiting",
+)
+"""Compiled code ignores monkeypatches, and rejects a mock of the wrong type."""
 SUITES = {
     "raft": ("tests/raft",),
+    "node": (
+        "tests/node",
+        *(f"--ignore=tests/node/test_{name}.py" for name in NODE_TESTS_WITH_MOCKS),
+    ),
     "state": ("tests/state", "-k", "not model and not redis and not when_patched"),
     "scripts": ("tests/script",),
     "requests": tuple(

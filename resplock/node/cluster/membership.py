@@ -186,7 +186,6 @@ class MembershipManager:
         """Take the next step of the oldest request, and reply if it has finished or timed out."""
         if pending.deadline_ms is None:
             pending.deadline_ms = now_ms + MEMBERSHIP_CHANGE_MS_MAX
-        pending.rejection = None
         assert not isinstance(pending.request, CheckConsistency | SkipCommand), (
             "not a membership request"
         )
@@ -235,6 +234,7 @@ class MembershipManager:
     ) -> Done | CommandError | None:
         """Propose the requested change unless it is in effect. Return `Done` once it is committed."""
         core = self._core
+        pending.rejection = None
         target = _target_configuration(core.configuration, request)
         if isinstance(request, AddServer):
             # If this server has moved, log its new addresses first. A later call then adds the member.
@@ -257,6 +257,7 @@ class MembershipManager:
     def _raise_on_request(self, pending: PendingRequest) -> Done | CommandError | None:
         """Raise the level without waiting for `upgrade_after_ms`. Return `Done` once that is committed."""
         core = self._core
+        pending.rejection = None
         if core.membership.index > core.commit_index:
             return None
         if self._upgrade.common_level > core.configuration.level:

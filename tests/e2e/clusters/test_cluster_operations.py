@@ -287,6 +287,19 @@ class TestMembership:
         assert "cannot be reached" in reply
         assert members(cluster) == before
 
+    @pytest.mark.slow
+    def test_removal_that_would_lose_quorum_is_rejected(self, make_cluster: MakeCluster) -> None:
+        """The leader retries for ten seconds, in case the other voter returns."""
+        cluster = make_cluster(3, *LONG_ELECTION_TIMEOUT).start()
+        leader, (dead, alive) = cluster.leader(), cluster.followers()
+        dead.kill9()
+        leader.wait_for_log("connection to peer lost")
+        reply = leader.call("RAFT.REMOVE", alive.id)
+        assert isinstance(reply, ErrorReply)
+        assert "permanently lost" in reply
+        assert leader.call("RAFT.REMOVE", dead.id) == "OK"
+        cluster.forget(dead)
+
     def test_last_node_cannot_be_removed(self, make_cluster: MakeCluster) -> None:
         cluster = make_cluster(1).start()
         assert isinstance(cluster["n1"].call("RAFT.REMOVE", "n1"), ErrorReply)
