@@ -71,6 +71,12 @@ def test_operator_can_trust_diverged_leader_that_has_no_successor() -> None:
 
 
 @pytest.mark.slow
+def test_node_connects_to_leader_whose_removal_is_only_in_its_own_log() -> None:
+    """The old leader logs the removal just before a blackout, and the removed node wins the election."""
+    assert simulate(135771498).violation == ""
+
+
+@pytest.mark.slow
 def test_node_that_lacks_user_change_may_close_onclose_connection_during_call() -> None:
     """The node gets one entry per append, never reaches the user change, and so cannot forward."""
     assert simulate(771230023).violation == ""

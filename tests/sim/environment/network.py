@@ -3,8 +3,8 @@
 It mirrors `resplock.server.peers`. Two processes that can reach each other have a session, which lasts until
 one dies or traffic is blocked for too long. Each end learns independently when the session starts and ends.
 Within a session, Raft messages can be lost, duplicated or reordered. Node messages form a stream: they arrive
-once and in order, stall while traffic is blocked, and are lost only when the session ends. Removed servers
-cannot connect.
+once and in order, stall while traffic is blocked, and are lost only when the session ends. A process that
+has applied a server's removal does not connect to that server.
 """
 
 from __future__ import annotations
@@ -128,8 +128,8 @@ class Network:
             one.is_suspended
             or other.is_suspended
             or not self.can_exchange(one.id, other.id)
-            or tombstone(one.host.member) in other.core.configuration.removed
-            or tombstone(other.host.member) in one.core.configuration.removed
+            or tombstone(one.host.member) in other.node.applier.applied_configuration.removed
+            or tombstone(other.host.member) in one.node.applier.applied_configuration.removed
             or one.release < other.node.applier.applied_configuration.level
             or other.release < one.node.applier.applied_configuration.level
         )
