@@ -10,6 +10,11 @@ INFLIGHT_BYTES_MAX = 128 << 20
 """The cap on a drill's requests and replies in flight. It is half of the memory at which a node disconnects
 clients (docs/limits.md), so every load must be served.
 """
+TLS_CONNECTIONS_MAX = 1000
+"""The cap on TLS connections to each node. redis-benchmark opens all of its connections, and then completes
+their handshakes one at a time. With a slow key exchange, such as P-384, it would not finish thousands of them
+within the server's handshake timeout.
+"""
 _COMMAND_BYTES = 100
 """A generous size for a command and its reply, without the value."""
 _DATA_BYTES = 4 << 20
@@ -81,7 +86,8 @@ FIXED = (
     Load("set", "all", 4000, 4),
     Load("get", "leader", 1500, 800),
     Load("get", "followers", 4000, 16),
-    Load("lock", "leader", 4000, 64, tls=True),
+    Load("lock", "leader", 4000, 64),
+    Load("lock", "leader", TLS_CONNECTIONS_MAX, 256, tls=True),
     Load("lock", "followers", 150, 1024),
     Load("wait", "all", 1000, 4),
     Load("script", "all", 50, 1024),
@@ -125,8 +131,7 @@ def sample(seed: int) -> Iterator[Load]:
             rng.choice((3, 1_000, 60_000)) if kind in ("set", "get", "pipe") else 3,
             tls=rng.random() < 0.5,
         )
-        # redis-benchmark spins on one TLS handshake at a time, so the others can reach the server's timeout.
-        if load.tls and load.connections > 1000:
+        if load.tls and load.connections > TLS_CONNECTIONS_MAX:
             continue
         commands_max = _INFLIGHT_COMMANDS_MAX.get(kind, 1_000_000)
         if load.inflight_bytes <= INFLIGHT_BYTES_MAX and load.inflight_commands <= commands_max:

@@ -31,6 +31,8 @@ _STALL_S = 5
 def test_loads_stay_within_cap_and_cover_every_dimension() -> None:
     sample = list(islice(loads.sample(1), 300))
     assert max(load.inflight_bytes for load in (*loads.FIXED, *sample)) <= loads.INFLIGHT_BYTES_MAX
+    with_tls = [load for load in (*loads.FIXED, *sample) if load.tls]
+    assert max(load.connections for load in with_tls) == loads.TLS_CONNECTIONS_MAX
     for field in ("kind", "target", "tls"):
         assert {getattr(each, field) for each in loads.FIXED} == {
             getattr(each, field) for each in sample
