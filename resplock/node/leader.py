@@ -28,7 +28,7 @@ from resplock.node.messages import (
     ForwardQueries,
     NotProposed,
 )
-from resplock.node.pending_user_changes import changes_users, unapplied_changes
+from resplock.node.pending_user_changes import LoggedUsers, changes_users
 from resplock.node.recovery import Recovery
 from resplock.node.requests.backlog import keep_local_commands
 from resplock.node.requests.client_requests import ClientRequests
@@ -373,10 +373,11 @@ class Leader:
     def has_unapplied_user_changes(self) -> bool:
         """Return whether the log may contain user changes that this node has not applied yet."""
         core = self.core
-        if core.apply_lag > limits.APPLY_LAG_MAX:
+        logged = LoggedUsers(core)
+        if core.apply_lag > limits.APPLY_LAG_MAX or not logged.scan(core.term_start - 1):
             # The log is too long to scan in one turn, so assume that it does.
             return True
-        return next(unapplied_changes(core, core.term_start), None) is not None
+        return logged.has_changes
 
     def step_down(self) -> None:
         """Give up the leader's role, and leave all unproposed requests to the next leader.

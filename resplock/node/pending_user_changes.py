@@ -6,7 +6,7 @@ node applies nothing. `LoggedUsers` lets both authenticate clients with the user
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Final, NamedTuple, final
 
 import msgspec
@@ -20,16 +20,6 @@ from resplock.types import Index
 
 _PAGE_BYTES: Final = 2 << 20
 """How much of the log one `LoggedUsers.scan` reads, so that a long log does not block the event loop."""
-
-
-def unapplied_changes(core: RaftCore, end: int) -> Iterator[tuple[int, UserOperation]]:
-    """Yield the unapplied user changes before the index `end`, each with its log index."""
-    index = core.applied_index + 1
-    while index < end:
-        entry = core.log.entry_at(Index(index))
-        assert entry is not None, "an unapplied entry is missing from the log"
-        yield from _changes_in(entry, core.skips.offsets_in(entry, core.last_index))
-        index = entry.last + 1
 
 
 def changes_users(operations: Sequence[Operation]) -> bool:

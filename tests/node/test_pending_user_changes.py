@@ -52,3 +52,18 @@ def test_truncated_change_is_forgotten() -> None:
     trio.pass_time(1_000)
     assert scanned(logged, deposed).get(b"u") is None
     assert not logged.has_changes
+
+
+@pytest.mark.parametrize(("entries", "is_assumed"), [(1, False), (20, True)])
+def test_new_leader_assumes_user_change_in_log_too_large_to_scan(
+    entries: int, is_assumed: bool
+) -> None:
+    server = Server().lead()
+    for _ in range(entries):
+        server.do(SetString(name("k"), b"v" * (256 << 10)))
+    last_index = server.node.core.last_index
+    assert last_index < limits.APPLY_LAG_MAX
+    server.start()
+    server.lead()
+    assert server.node.backlog.acl_barrier == (last_index if is_assumed else 0)
+    assert not server.node.backlog.awaits_acl_barrier
