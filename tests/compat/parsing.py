@@ -32,7 +32,9 @@ def _junit_case(element: ElementTree.Element) -> Case:
         # JUnit reports a stack trace for a skipped test.
         reason = one_line(child.get("message") or (child.text or "").partition("\n")[0])
         if child.tag in ("failure", "error"):
-            return Case(name, FAILED, reason)
+            # A Java assertion's message does not identify the assertion.
+            location = re.search(r"\(\w+Test\.java:\d+\)", child.text or "")
+            return Case(name, FAILED, f"{reason} {location[0]}" if location else reason)
         if child.tag == "skipped":
             return Case(name, SKIPPED, reason)
     return Case(name, PASSED)

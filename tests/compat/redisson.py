@@ -48,6 +48,8 @@ _CHANGED = (
     (r"org\.testcontainers\.shaded\.", ""),
     # One test leaks a thread that spins on a core.
     (r"while \(true\) \{\s*// doSomething", "while (!Thread.interrupted()) {"),
+    # testMultiRead sleeps for as long as its other thread, and then expects that thread to have unlocked.
+    (r"Thread\.sleep\(1000\);(?=\s*Assertions\.assertFalse\(readLock2\.get)", "t.join();"),
     # Equivalents for methods that Java 17 lacks.
     (r"\.threadId\(\)", ".getId()"),
     (r"Thread\.sleep\((Duration\.\w+\(\d+\))\)", r"Thread.sleep(\1.toMillis())"),

@@ -22,6 +22,19 @@ def test_junit_report_is_parsed(tmp_path):
     ]
 
 
+def test_java_failure_names_line_of_test(tmp_path):
+    report = tmp_path / "report"
+    report.write_text(
+        """<testsuite><testcase classname="LockTest" name="testRead()"><failure message="was true">
+        at org.junit.jupiter.api.Assertions.assertFalse(Assertions.java:231)
+        at org.redisson.LockTest.testRead(LockTest.java:402)
+        </failure></testcase></testsuite>"""
+    )
+    assert parsing.junit(report, "") == [
+        Case("LockTest.testRead()", FAILED, "was true (LockTest.java:402)")
+    ]
+
+
 def test_mocha_report_is_parsed(tmp_path):
     report = tmp_path / "report"
     told = {
