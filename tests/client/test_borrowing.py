@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+from functools import partial
 from typing import Any
 
 import pytest
@@ -14,7 +15,7 @@ import resplock
 from resplock.client.runtime import naming, pooled
 from tests.client.programs import Program, maybe_await
 from tests.client.test_connections import connections_named
-from tests.client.test_waiting import background
+from tests.client.test_waiting import background, until_waiting
 from tests.framework.fixtures import MakeServer
 from tests.framework.process import ServerProcess
 from tests.framework.proxy import Proxy, proxy
@@ -404,9 +405,61 @@ async def test_select_applies_to_user_that_may_select_only_that_database(
     server.call("ACL", "SETUSER", "third", "on", ">secret", "~*", "+@lock", "+select|3")
     client = program.client(server.port, username="third", password="secret")
     await maybe_await(client.select(3))
-    async with program.lock(client, name):
-        with connect(server, 3) as observer:
-            assert observer.exists(name)
+    assert await holders(program, client, name, connect(server, 3)) == as_user("third")
+
+
+async def test_override_applies_to_user_that_may_select_only_that_database(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    server.call("ACL", "SETUSER", "third", "on", ">secret", "~*", "+@lock", "+select|3")
+    DATABASE.set(3)
+    pool = selecting_pool(program, port=server.port, username="third", password="secret")
+    client = program.keep(program.module.Redis.from_pool(pool))
+    assert await holders(program, client, name, connect(server, 3)) == as_user("third")
+
+
+async def test_waiters_of_override_share_connection_without_client_info(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    pool = selecting_pool(
+        program, port=server.port, max_connections=4, **without_client_info(server)
+    )
+    client = program.keep(program.module.Redis.from_pool(pool))
+    server.call("LOCK.ACQUIRE", name, "other", "TTL", 0)
+    DATABASE.set(0)
+    waiters = []
+    for count in (1, 2, 3):  # only two could borrow
+        lock = program.lock(client, name, thread_local=False)
+        waiters.append((lock, asyncio.create_task(background(program, lock))))
+        await until_waiting(server, name, count)
+    server.call("LOCK.RELEASE", name, "other")
+    for lock, waiting in waiters:
+        assert await waiting
+        await lock.release()
+
+
+async def test_override_applies_to_concurrent_waiters(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    """The first waiter's connection is unchanged, which must not let the second one wait in database 0."""
+    pool = selecting_pool(program, port=server.port)
+    client = program.keep(program.module.Redis.from_pool(pool))
+    await program.lock(client, name).locked()
+    with connect(server, 0) as first, connect(server, 3) as second:
+        for each in (first, second):
+            each.execute_command("LOCK.ACQUIRE", name, "other", "TTL", 0)
+        waiters = []
+        for db, observer in ((0, first), (3, second)):
+            DATABASE.set(db)
+            lock = program.lock(client, name, thread_local=False)
+            waiters.append((db, observer, lock, asyncio.create_task(background(program, lock))))
+        for db, observer, lock, waiting in waiters:
+            describe = partial(observer.execute_command, "LOCK.GET", name)
+            await asyncio.to_thread(eventually, lambda get=describe: get()["waiter_count"] == 1)
+            observer.execute_command("LOCK.RELEASE", name, "other")
+            assert await waiting
+            DATABASE.set(db)
+            await lock.release()
 
 
 async def test_exhausted_pool_is_not_a_node_failure(

@@ -68,7 +68,9 @@ class AsyncRuntime(RuntimeBase):
         return current_driver()
 
     @staticmethod
-    async def close_pool(sessions: list[Session], close: Callable[[], Any]) -> Any:
+    async def close_pool(
+        sessions: list[Session], copies: list[Any], close: Callable[[], Any]
+    ) -> Any:
         driver = current_driver()
         for session in (each for each in sessions if each.driver is driver):
             session.close()
@@ -78,6 +80,8 @@ class AsyncRuntime(RuntimeBase):
                 del session.instances[LossListener]
                 listener.job.cancel()
         try:
+            for pool in copies:
+                await pool.disconnect()
             return await resolved(close())
         finally:
             await driver.finish_closing()

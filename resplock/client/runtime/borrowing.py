@@ -29,7 +29,7 @@ from resplock.client.protocol.retries import (
 from resplock.client.runtime import naming, pooled
 from resplock.client.runtime.calls import Call, Turns
 from resplock.client.runtime.driver import Driver
-from resplock.client.runtime.node_pools import known_pool
+from resplock.client.runtime.node_pools import is_copyable, known_pool
 from resplock.client.runtime.nodes import Difference, Endpoint, Node, next_endpoint
 from resplock.client.runtime.pooled import Sender
 
@@ -38,7 +38,6 @@ OwnSender = Callable[[Call, Send], Awaitable[Any]]
 _BORROWERS_MAX = 16
 """The limit for concurrent commands of one priority, other than waits. Each may open a connection."""
 _INFO: Args = ("CLIENT", "INFO")
-_INVALID_SELECT: Args = ("SELECT", -1)
 _DENIED_USER = re.compile(r"User (\S+) has no permissions")
 
 
@@ -61,6 +60,14 @@ class Borrower:
         """Whether the locks' own connections are known to be unusable, even for waits and failovers."""
         return self.has_found(Difference.DATABASE, Difference.LOGIN)
 
+    @property
+    def has_opaque_override(self) -> bool:
+        """Whether an override may select a database for each caller, and the server does not report it."""
+        return any(
+            each.overrides_get_connection and Difference.POSSIBLE_DATABASE in each.differences
+            for each in self._endpoints
+        )
+
     def is_preferred(self, endpoint: Endpoint, call: Call, command: Send, is_full: bool) -> bool:
         """Return whether to borrow a connection for a command that does not wait."""
         may_differ = endpoint.overrides_get_connection
@@ -70,8 +77,8 @@ class Borrower:
             return False
         if self.is_required:
             return True
-        if endpoint.address is not None:  # the pool leads only to its default node
-            return False
+        if endpoint.address is not None:
+            return self.has_opaque_override or _prefers_copy(endpoint, command)
         is_exhausted = pooled.is_exhausted(known_pool(endpoint))
         if may_differ or not endpoint.is_compared:
             return command.priority is not Priority.RENEWAL or not is_exhausted
@@ -102,8 +109,10 @@ class Borrower:
         """
         if self.is_required:
             return False
-        if Difference.POSSIBLE_DATABASE not in endpoint.differences or endpoint.address is not None:
+        if Difference.POSSIBLE_DATABASE not in endpoint.differences:
             return True
+        if endpoint.address is not None and not endpoint.overrides_get_connection:
+            return True  # the connection that the application may have changed has failed
         command = Send((), wait.patience_s, deadline=wait.deadline)
         on_pooled, on_own = self._senders(endpoint, command, send_own)
         try:
@@ -112,7 +121,8 @@ class Borrower:
                 if (error := str(await _ask(on_pooled, args))).startswith("NOTOWNER"):
                     if error != str(await _ask(on_own, args)):
                         break
-                    endpoint.differences.discard(Difference.POSSIBLE_DATABASE)
+                    if not endpoint.overrides_get_connection:
+                        endpoint.differences.discard(Difference.POSSIBLE_DATABASE)
                     return True
         except Exception as failure:
             if not is_connection_limit(failure):
@@ -126,12 +136,19 @@ class Borrower:
         is_open = pooled.next_socket(known_pool(endpoint)) is not None
         return is_open or self._comparisons.is_taken or endpoint.overrides_get_connection
 
+    def must_compare_for_waiter(self, endpoint: Endpoint) -> bool:
+        """Like `must_compare`, but true for every waiter if an override may treat its caller differently."""
+        if not endpoint.overrides_get_connection or self.is_required:
+            return self.must_compare(endpoint)
+        return endpoint.address is None or is_copyable(endpoint)
+
     async def compare(self, endpoint: Endpoint, command: Send, send_own: OwnSender) -> None:
         """Record how the pool's next connection differs, within the limits of `command`. Raises Unsent."""
         call = Call(self._driver.signal())
         try:
             await self._comparisons.enter(call, clock() + command.timeout_s, command.deadline)
-            if not endpoint.is_compared:
+            # An override may treat each caller differently.
+            if not endpoint.is_compared or endpoint.overrides_get_connection:
                 await _compare(endpoint, *self._senders(endpoint, command, send_own))
                 endpoint.is_compared = True
         except Exception as error:
@@ -155,6 +172,18 @@ class Borrower:
         )
 
 
+def _prefers_copy(endpoint: Endpoint, command: Send) -> bool:
+    """Return whether to borrow on a fallback node, although no difference has been found.
+
+    An acquire must, because it may be the first for which an override selects a database. Commands for a
+    held lock are safe in any database, so they avoid a copy that may still lead to the failed node.
+    """
+    if not is_copyable(endpoint):
+        return False
+    reached = [(each.host, each.port) for each in pooled.connections_of(known_pool(endpoint))]
+    return command.priority is Priority.OTHER or endpoint.address in reached
+
+
 async def _compare(endpoint: Endpoint, on_pooled: Sender, on_own: Sender) -> None:
     if isinstance(reply := await _ask(on_pooled, _INFO), AuthenticationError):
         return  # the application has not logged in yet
@@ -166,11 +195,8 @@ async def _compare(endpoint: Endpoint, on_pooled: Sender, on_own: Sender) -> Non
         endpoint.client_name = await naming.ask_name(SimpleNamespace(**settings), on_pooled)
     # A RedisCluster has only one database.
     if ("user" if endpoint.is_cluster else "db") not in theirs:
-        found.add(Difference.UNKNOWN)
-        if not isinstance(await _ask(on_pooled, _INVALID_SELECT), NoPermissionError):
-            # An override may select for each caller, so nothing can show that it never does.
-            is_final = endpoint.overrides_get_connection
-            found.add(Difference.DATABASE if is_final else Difference.POSSIBLE_DATABASE)
+        # A denied probe could not rule out SELECT, because a rule such as +select|3 allows one database.
+        found.update((Difference.UNKNOWN, Difference.POSSIBLE_DATABASE))
     try:
         own = _fields(reply := await _ask(on_own, _INFO))
     except Unsent as unsent:

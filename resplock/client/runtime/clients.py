@@ -85,8 +85,8 @@ class RuntimeBase:
         raise NotImplementedError
 
     @staticmethod
-    def close_pool(sessions: list[Session], close: Callable[[], Any]) -> Any:
-        """Close the sessions of a pool, and return the result of redis-py's own `close`."""
+    def close_pool(sessions: list[Session], copies: list[Any], close: Callable[[], Any]) -> Any:
+        """Close the sessions and copies of a pool, and return the result of redis-py's own `close`."""
         raise NotImplementedError
 
     def session(self) -> Session:
@@ -261,6 +261,7 @@ def _on_reset(state: PoolState, reset: Callable[..., Any], /, *args: Any, **opti
     is_inherited = getattr(state.pool(), "pid", os.getpid()) != os.getpid()
     result = reset(*args, **options)
     if not is_inherited:
+        state.copies = {}
         state.reconnect()
     return result
 
@@ -276,7 +277,8 @@ def _on_close(
     # Sentinel closes only the idle connections, whenever it finds a new leader.
     closes_all = args[0] if args else options.get("inuse_connections", True)
     sessions = state.own_sessions() if closes_all and not sys.is_finalizing() else []
-    return close_pool(sessions, partial(close, *args, **options))
+    copies = list(state.copies.values()) if closes_all else []
+    return close_pool(sessions, copies, partial(close, *args, **options))
 
 
 def _flatten(client: Any) -> Iterator[Any]:

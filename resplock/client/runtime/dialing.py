@@ -79,8 +79,9 @@ def _with_likely_cause(error: Exception, pipeline: Pipeline) -> Exception:
 
 async def _new_connection(node: Node) -> Any:
     """Return a redis-py connection for a node, not yet connected."""
-    pool = await find_pool(node)
+    pool: Any = node.endpoint.pool()
     if node.endpoint.is_cluster:
+        pool = await find_pool(node)
         is_custom = hasattr(pool, "make_connection") and overrides(pool, "make_connection")
         return _make_outside(pool, pool.make_connection if is_custom else None)
     if node.address is not None and hasattr(kind := pool.connection_class, "connect_to"):

@@ -27,7 +27,7 @@ class Difference(Enum):
 
     DATABASE = auto()
     POSSIBLE_DATABASE = auto()
-    """The user may run SELECT, and the server did not report the database."""
+    """The server did not report the database."""
     LOGIN = auto()
     """The user differs, or the locks' own connection is rejected."""
     UNKNOWN = auto()
@@ -55,6 +55,8 @@ class Endpoint:
         """Whether a pooled connection was compared with the locks' own since the application changed one."""
         self.differences: set[Difference] = set()
         self.overrides_get_connection = False
+        self.copies: dict[Address, Any] = {}
+        """Copies of the pool for other nodes, if it overrides `get_connection`. See `node_pools`."""
         self.make_connection: Callable[[], Any] | None = None
         """The application's override of that method of the pool, if any."""
         self._failures: dict[Address | None, int] = {}

@@ -151,11 +151,26 @@ async def _borrow(node: Node, take_command: Callable[[], Args], until: float) ->
     connection = await resolved(pool.get_connection())
     try:
         node.name, call = name_of(connection), partial(_call, pool, connection, until)
+        if node.address is not None and pool is node.endpoint.copies.get(node.address):
+            await _verify_member(node.endpoint, connection, call)
         if (args := take_command()) and args[0] in ("LOCK.ACQUIRE", "LOCK.MACQUIRE"):
             await _set_name(node.endpoint, connection, call)
         return await call(args) if args else None
     finally:
         await resolved(pool.release(connection))
+
+
+async def _verify_member(endpoint: Endpoint, connection: Any, call: Sender) -> None:
+    """Check that a discovered address leads to a member, once per socket. Raises ConnectionError."""
+    socket = _socket_of(connection)
+    if endpoint.members is None or getattr(connection, "_resplock_verified", None) is socket:
+        return
+    try:
+        reply = await call(("CLUSTER", "NODES"))
+    except ResponseError as error:
+        reply = error
+    endpoint.members.update((connection.host, connection.port), reply, clock())
+    connection._resplock_verified = socket
 
 
 async def _set_name(endpoint: Endpoint, connection: Any, call: Sender) -> None:

@@ -86,7 +86,7 @@ class Session:
             raise Skipped
         call, channel = self._call_of(command.attempts), self.connections.commands
         if command.waits:
-            if self.borrower.is_required:
+            if self.borrower.is_required or self.borrower.has_opaque_override:
                 return await self.borrower.send(call, command)
             return await self._send_slice(call, command)
         endpoint = next_endpoint(self.connections.endpoints)
@@ -105,10 +105,8 @@ class Session:
         """Execute a `SharedWait`."""
         command = wait.command(clock())._replace(timeout_s=wait.patience_s)
         endpoint, channel = next_endpoint(self.connections.endpoints), self.connections.waits
-        if endpoint.overrides_get_connection and not self.borrower.is_required:
-            endpoint.is_compared = False  # the override may treat this caller differently
         send_own = partial(self._send, channel)
-        if self.borrower.must_compare(endpoint):
+        if self.borrower.must_compare_for_waiter(endpoint):
             await self.borrower.compare(endpoint, command, send_own)
         if not await self.borrower.may_share(endpoint, wait, send_own):
             if endpoint.overrides_get_connection:
