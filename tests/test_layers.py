@@ -24,8 +24,8 @@ def test_import_contracts_hold() -> None:
     [
         ("tests", r"tests(\.| import .*\b)e2e"),  # what suites share belongs in tests/framework
         ("scripts", r"tests(\.| import .*\b)e2e"),
-        # The framework borrows only the simulator's linearizability checker, and the code that fetches Go.
-        ("tests/framework", r"tests\b(?!\.(framework|sim\.checkers|compat\.(fetching|suite)))"),
+        # The framework borrows only the simulator's linearizability checker.
+        ("tests/framework", r"tests\b(?!\.(framework|sim\.checkers))"),
         ("bench", r"tests"),  # importing it would select the pure-Python build
     ],
 )

@@ -12,7 +12,6 @@ Modules:
     lock_programs.py   the suites for lock libraries in other languages, and for replayed commands
     modes.py           cluster size, client type and protocol version
     suite.py           the types of suites and their outcomes
-    fetching.py        downloads the libraries into .tools/compat with their package managers
     servers.py         the servers under test: one node, three nodes, and Redis as the reference
     running.py         runs one suite against one server
     parsing.py         parses test reports

@@ -28,16 +28,8 @@ from tests.compat.modes import (
 )
 from tests.compat.redisson import REDISSON, REDISSON_TESTS
 from tests.compat.servers import REDIS
-from tests.compat.suite import (
-    PROGRAMS,
-    Git,
-    Mode,
-    Npm,
-    Origin,
-    Pip,
-    Run,
-    Suite,
-)
+from tests.compat.suite import PROGRAMS, Mode, Run, Suite
+from tests.framework.origins import Git, Npm, Origin, Pip
 
 
 def _pytest(run: Run, *words: str) -> list[str]:

@@ -11,7 +11,8 @@ import redis
 from tests.compat import parsing
 from tests.compat.lock_programs import GO_LIBRARIES, PHP_LIBRARIES, node_library
 from tests.compat.servers import THREE_NODES
-from tests.compat.suite import PROGRAMS, Installed, Mode, Run, Suite
+from tests.compat.suite import PROGRAMS, Mode, Run, Suite
+from tests.framework.origins import Installed
 
 MODE = Mode("standalone, three nodes", THREE_NODES)
 _PROGRAM = str(PROGRAMS / "failovers.py")

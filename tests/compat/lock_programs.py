@@ -10,9 +10,10 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from tests.compat import parsing
-from tests.compat.fetching import build
 from tests.compat.modes import BOTH_SIZES, EACH_WAY, WITH_TLS
-from tests.compat.suite import PROGRAMS, Debian, Go, Maven, Mode, Npm, Replayed, Run, Suite
+from tests.compat.suite import PROGRAMS, Mode, Run, Suite
+from tests.framework.fetching import build
+from tests.framework.origins import Debian, Go, Maven, Npm, Replayed
 
 LOCK_PROGRAM = "lock program"
 

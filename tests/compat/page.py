@@ -18,7 +18,7 @@ from tests.compat.catalogue import SUITES
 from tests.compat.modes import WAYS
 from tests.compat.results import Result
 from tests.compat.servers import REDIS
-from tests.compat.suite import ROOT
+from tests.framework.fetching import ROOT
 from tests.framework.tools import find_tool
 
 PAGE = ROOT / "docs" / "compatibility.md"

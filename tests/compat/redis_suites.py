@@ -22,10 +22,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from resplock.script import script_sha1
-from tests.compat.fetching import CACHE, CannotFetch, fetch_debian_source
 from tests.compat.page import write_suites
 from tests.compat.servers import ONE_NODE, Servers
-from tests.compat.suite import PROGRAMS, ROOT
+from tests.compat.suite import PROGRAMS
+from tests.framework.fetching import CACHE, ROOT, CannotFetch, fetch_debian_source
 from tests.framework.ports import Ports
 
 TYPES = ("hash", "list", "list-2", "list-3", "set", "zset", "sort")

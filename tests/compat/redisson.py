@@ -12,7 +12,8 @@ from pathlib import Path
 from tests.compat import parsing
 from tests.compat.modes import BOTH_SIZES, EACH_WAY
 from tests.compat.servers import ONE_NODE, REDIS
-from tests.compat.suite import PROGRAMS, Git, Maven, Run, Suite
+from tests.compat.suite import PROGRAMS, Run, Suite
+from tests.framework.origins import Git, Maven
 
 _REDISSON = "org.redisson:redisson:4.8.0"
 
@@ -50,6 +51,11 @@ _CHANGED = (
     (r"while \(true\) \{\s*// doSomething", "while (!Thread.interrupted()) {"),
     # testMultiRead sleeps for as long as its other thread, and then expects that thread to have unlocked.
     (r"Thread\.sleep\(1000\);(?=\s*Assertions\.assertFalse\(readLock2\.get)", "t.join();"),
+    # testLockAcquiredTimeoutDrift_Descrete expects two TTLs to differ, but can read both in one millisecond.
+    (
+        r"(?=thirdTTL = .*\s.*\s*Assertions\.assertTrue\(thirdTTL < secondTTLAgain)",
+        "Thread.sleep(2); ",
+    ),
     # Equivalents for methods that Java 17 lacks.
     (r"\.threadId\(\)", ".getId()"),
     (r"Thread\.sleep\((Duration\.\w+\(\d+\))\)", r"Thread.sleep(\1.toMillis())"),

@@ -12,7 +12,8 @@ from pathlib import Path
 import msgspec
 
 from tests.compat.servers import REDIS
-from tests.compat.suite import FAILED, PASSED, ROOT, SKIPPED, Case, Mode, Outcome, Suite
+from tests.compat.suite import FAILED, PASSED, SKIPPED, Case, Mode, Outcome, Suite
+from tests.framework.fetching import ROOT
 
 FILE = ROOT / "docs" / "compatibility.json"
 ON_REDIS_TOO = "fails on Redis too"

@@ -14,10 +14,11 @@ import threading
 import time
 from pathlib import Path
 
-from tests.compat.fetching import CannotFetch, fetch
 from tests.compat.servers import REDIS, THREE_NODES_TLS, Server, Servers
-from tests.compat.suite import FAILED, PROGRAMS, Case, Fetched, Mode, Npm, Outcome, Run, Suite
+from tests.compat.suite import FAILED, PROGRAMS, Case, Mode, Outcome, Run, Suite
 from tests.framework import certificates
+from tests.framework.fetching import CannotFetch, fetch
+from tests.framework.origins import Fetched, Npm
 
 _STARTS = "the suite starts"
 """The case that fails if a suite reports no cases. The same failure on Redis does not excuse it."""

@@ -1,4 +1,4 @@
-"""The types that describe a suite: its library's origin, how it runs, and its outcome."""
+"""The types that describe a suite: how it runs, and its outcome."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.framework.origins import Fetched, Origin
+
 PASSED, FAILED, SKIPPED = "passed", "failed", "skipped"
 
 HERE = Path(__file__).parent
-ROOT = HERE.parent.parent
 PROGRAMS = HERE / "programs"
 
 
@@ -22,127 +23,6 @@ class Case(NamedTuple):
     """PASSED, FAILED or SKIPPED."""
     reason: str = ""
     """Why the case failed or was skipped, in one line."""
-
-
-class Pip(NamedTuple):
-    """PyPI packages, installed into a separate directory."""
-
-    packages: tuple[str, ...]
-    """The requirements. The first is the library, pinned with ==."""
-    source: bool = False
-    """Whether to fetch the source distribution too, for its tests."""
-
-    @property
-    def pinned(self) -> tuple[str, str]:
-        """The library's name and version."""
-        name, _, version = self.packages[0].partition("==")
-        return name, version
-
-
-class Npm(NamedTuple):
-    """npm packages, installed into a separate directory."""
-
-    packages: tuple[str, ...]
-    """The first is the library, pinned as name@version."""
-
-    @property
-    def pinned(self) -> tuple[str, str]:
-        """The library's name and version."""
-        name, _, version = self.packages[0].rpartition("@")
-        return name, version
-
-
-class Maven(NamedTuple):
-    """Maven Central artifacts, copied with their dependencies into a separate directory."""
-
-    packages: tuple[str, ...]
-    """group:name:version; the first is the library."""
-    source: Git | None = None
-    """The library's repository, for the tests, which are not on Maven Central."""
-
-    @property
-    def pinned(self) -> tuple[str, str]:
-        """The library's name and version."""
-        _, name, version = self.packages[0].split(":")
-        return name, version
-
-
-class Go(NamedTuple):
-    """Go modules from the module proxy, required by a generated module."""
-
-    packages: tuple[str, ...]
-    """The first is the library, pinned as path@version."""
-
-    @property
-    def pinned(self) -> tuple[str, str]:
-        """The library's path and version."""
-        path, _, version = self.packages[0].partition("@v")
-        return path, version
-
-
-class Debian(NamedTuple):
-    """Debian packages, unpacked into a separate directory."""
-
-    packages: tuple[str, ...]
-    """The first is the library, pinned as name=version.*"""
-
-    @property
-    def pinned(self) -> tuple[str, str]:
-        """The library's name and version."""
-        name, _, version = self.packages[0].partition("=")
-        return name, version.removesuffix(".*")
-
-
-class Conda(NamedTuple):
-    """A conda-forge program with its dependencies, in a separate directory."""
-
-    package: str
-    """Pinned as name=version."""
-
-    @property
-    def pinned(self) -> tuple[str, str]:
-        """The package's name and version."""
-        name, _, version = self.package.partition("=")
-        return name, version
-
-
-class Git(NamedTuple):
-    """A Git repository, for a library that is in no package registry, with its PyPI dependencies."""
-
-    url: str
-    commit: str
-    packages: tuple[str, ...] = ()
-
-    @property
-    def pinned(self) -> tuple[str, str]:
-        """The library's name and version."""
-        return self.url.rpartition("/")[2], self.commit[:7]
-
-
-class Replayed(NamedTuple):
-    """A library that is not fetched, because none of the supported registries has it."""
-
-    pinned: tuple[str, str]
-    """The library's name, and the version whose commands are replayed."""
-
-
-class Installed(NamedTuple):
-    """A library that is already installed as a test dependency."""
-
-    pinned: tuple[str, str]
-    """The library's name and version."""
-
-
-Origin = Pip | Npm | Maven | Go | Debian | Conda | Git | Replayed | Installed
-
-
-class Fetched(NamedTuple):
-    """The location of a fetched library."""
-
-    packages: Path
-    """The directory for PYTHONPATH, NODE_PATH or the class path."""
-    source: Path
-    """The unpacked source distribution, the package's directory, or the clone."""
 
 
 class Mode(NamedTuple):

@@ -1,7 +1,8 @@
 from tests.compat import parsing, results
 from tests.compat.results import Result
 from tests.compat.servers import ONE_NODE, REDIS, THREE_NODES
-from tests.compat.suite import FAILED, PASSED, SKIPPED, Case, Mode, Outcome, Pip, Suite
+from tests.compat.suite import FAILED, PASSED, SKIPPED, Case, Mode, Outcome, Suite
+from tests.framework.origins import Pip
 
 ONE, THREE = Mode("one node", ONE_NODE), Mode("three nodes", THREE_NODES)
 LOCKERY = Suite(

@@ -18,13 +18,13 @@ from pathlib import Path
 from bench.output.results import Measurement, run
 from bench.systems.servers import CHECKOUT, BenchError, cpu_s_of, memory_mb_of
 from resplock import limits
-from tests.compat.fetching import CannotFetch
 from tests.conformance import servers
 from tests.conformance.clients import build
 from tests.conformance.driver import Job
 from tests.conformance.harness import Trial
 from tests.conformance.scenarios.load import accepted_connections, queue_behind
 from tests.conformance.scenarios.steps import FAILOVER_TTL_S, connections, expect_held, finish, hold
+from tests.framework.fetching import CannotFetch
 
 CLIENTS = ("asyncio", "python", "go", "typescript")
 

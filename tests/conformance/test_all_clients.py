@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat.fetching import CannotFetch
 from tests.conformance import harness, mutants
 from tests.conformance.clients import NAMES, Client, build
 from tests.conformance.scenarios import SCENARIOS
+from tests.framework.fetching import CannotFetch
 
 pytestmark = [
     pytest.mark.conformance,

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat.fetching import CannotFetch
 from tests.conformance.clients import Client
 from tests.conformance.faults import controls, matrix, onclose
 from tests.conformance.test_all_clients import REQUESTED, SELECTED, clients  # noqa: F401 - a fixture
+from tests.framework.fetching import CannotFetch
 
 pytestmark = [pytest.mark.conformance, pytest.mark.e2e, pytest.mark.timeout(3600)]
 

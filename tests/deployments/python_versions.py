@@ -15,8 +15,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.compat.fetching import CannotFetch, fetch
-from tests.compat.suite import ROOT, Conda
+from tests.framework.fetching import ROOT, CannotFetch, fetch
+from tests.framework.origins import Conda
 from tests.framework.process import environment
 
 VERSIONS = ("3.9", "3.10", "3.14")

@@ -14,8 +14,8 @@ from typing import Any, Literal, NamedTuple
 
 from celery import Celery
 
-from tests.compat.fetching import fetch
-from tests.compat.suite import ROOT, Pip
+from tests.framework.fetching import ROOT, fetch
+from tests.framework.origins import Pip
 from tests.framework.process import environment
 from tests.framework.waiting import eventually
 

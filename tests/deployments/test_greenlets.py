@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat.fetching import fetch
 from tests.deployments.servers import GREENLETS
+from tests.framework.fetching import fetch
 from tests.framework.process import ServerProcess, environment
 
 pytestmark = [

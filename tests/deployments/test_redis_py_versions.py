@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from tests.compat.fetching import fetch
-from tests.compat.suite import ROOT, Pip
+from tests.framework.fetching import ROOT, fetch
+from tests.framework.origins import Pip
 from tests.framework.process import environment
 
 pytestmark = [pytest.mark.deployments, pytest.mark.e2e, pytest.mark.timeout(900)]
@@ -30,6 +30,7 @@ TESTS = (
     "test_cluster.py::test_renewal_and_acquire_fail_over_from_hung_leader",
     "test_cluster.py::test_holder_and_waiter_survive_two_failovers",
     "test_borrowing.py",
+    "test_discovery.py",
 )
 
 

@@ -13,6 +13,8 @@ Servers:
     ports             reserves TCP ports
     certificates      TLS certificates
     tools             locates redis-cli, redis-server and strace
+    fetching          downloads libraries and programs into .tools/compat with their package managers
+    origins           the sources that `fetching` supports
 
 Clients:
 

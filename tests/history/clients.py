@@ -17,9 +17,10 @@ from redis.exceptions import LockNotOwnedError
 from redis.retry import Retry
 
 import resplock
-from tests.compat.fetching import build, fetch
 from tests.compat.redisson import REDISSON
-from tests.compat.suite import PROGRAMS, Maven, Npm
+from tests.compat.suite import PROGRAMS
+from tests.framework.fetching import build, fetch
+from tests.framework.origins import Maven, Npm
 from tests.framework.process import environment
 from tests.framework.waiting import DEADLINE_S
 from tests.history.journal import Identity

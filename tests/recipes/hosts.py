@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat.fetching import CannotFetch, fetch
-from tests.compat.suite import Conda, Fetched, Origin, Pip
+from tests.framework.fetching import CannotFetch, fetch
+from tests.framework.origins import Conda, Fetched, Origin, Pip
 from tests.framework.process import environment
 from tests.framework.waiting import eventually
 from tests.recipes import referee

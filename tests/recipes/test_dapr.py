@@ -7,9 +7,9 @@ import subprocess
 
 import pytest
 
-from tests.compat.fetching import build
-from tests.compat.suite import Go
 from tests.framework.cluster import Cluster
+from tests.framework.fetching import build
+from tests.framework.origins import Go
 from tests.framework.pages import ROOT
 from tests.recipes.hosts import fetched
 from tests.recipes.recipes import block

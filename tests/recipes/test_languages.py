@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat.fetching import CACHE, build
-from tests.compat.suite import Maven
 from tests.framework.cluster import Cluster
+from tests.framework.fetching import CACHE, build
+from tests.framework.origins import Maven
 from tests.framework.pages import ROOT
 from tests.framework.process import environment
 from tests.framework.waiting import eventually

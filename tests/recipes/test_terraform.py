@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat.fetching import build
-from tests.compat.suite import Go
+from tests.framework.fetching import build
+from tests.framework.origins import Go
 from tests.framework.pages import ROOT
 from tests.recipes import s3
 from tests.recipes.hosts import Site, fetched

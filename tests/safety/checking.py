@@ -6,7 +6,7 @@ import subprocess
 import time
 from dataclasses import replace
 
-from tests.compat.fetching import CannotFetch
+from tests.framework.fetching import CannotFetch
 from tests.framework.histories import porcupine
 from tests.framework.histories.history import (
     History,

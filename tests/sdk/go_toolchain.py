@@ -7,8 +7,7 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-from tests.compat.fetching import CannotFetch
-from tests.compat.suite import ROOT
+from tests.framework.fetching import ROOT, CannotFetch
 
 SDK = ROOT / "sdk" / "go"
 

@@ -10,7 +10,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from tests.compat.fetching import CannotFetch
+from tests.framework.fetching import CannotFetch
 
 ROOT = Path(__file__).parents[2]
 SDK = ROOT / "sdk" / "typescript"

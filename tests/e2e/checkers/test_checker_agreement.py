@@ -14,8 +14,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.compat.fetching import CannotFetch
 from tests.framework.cluster import Cluster
+from tests.framework.fetching import CannotFetch
 from tests.framework.histories import porcupine
 from tests.framework.histories.cluster_load import Trial
 from tests.framework.histories.history import History, Violation, by_key, check, is_linearizable

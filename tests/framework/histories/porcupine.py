@@ -16,8 +16,7 @@ from math import inf
 from pathlib import Path
 from typing import Any
 
-from tests.compat.fetching import CACHE, build, fetch
-from tests.compat.suite import Go
+from tests.framework.fetching import CACHE, build, fetch
 from tests.framework.histories.history import (
     Command,
     History,
@@ -26,6 +25,7 @@ from tests.framework.histories.history import (
     Violation,
     by_key,
 )
+from tests.framework.origins import Go
 
 SOURCE = Path(__file__).with_suffix(".go")
 PORCUPINE = Go(("github.com/anishathalye/porcupine@v1.3.1",))

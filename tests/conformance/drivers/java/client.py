@@ -3,9 +3,9 @@
 import subprocess
 from pathlib import Path
 
-from tests.compat.fetching import fetch
-from tests.compat.suite import ROOT, Maven
 from tests.conformance.clients import Client, Feature
+from tests.framework.fetching import ROOT, fetch
+from tests.framework.origins import Maven
 
 JEDIS = Maven(("redis.clients:jedis:7.5.3",))
 HAS = {Feature.LOSS_CHECK, Feature.UNCANCELABLE_RELEASE}

@@ -10,8 +10,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.compat.suite import (
-    ROOT,
+from tests.framework.origins import (
     Conda,
     Debian,
     Fetched,
@@ -25,6 +24,7 @@ from tests.compat.suite import (
     Replayed,
 )
 
+ROOT = Path(__file__).parents[2]
 CACHE = ROOT / ".tools" / "compat"
 _DEADLINE_S = 300.0
 
