@@ -19,7 +19,7 @@ def resume(runner: Runner, gates: Sequence[Gate], keeps_going: bool) -> list[Res
     failures = {}
     for gate in gates:
         if not runner.stored_result(gate).has_passed:
-            result = runner.run(gate)
+            result = runner.run(gate, stores_pass=True)
             if not result.has_passed:
                 failures[gate] = result
                 if not keeps_going:
@@ -54,7 +54,8 @@ def main(arguments: Sequence[str], root: Path) -> int:
         except BlockingIOError:
             parser.error(f"another check is running in {root}; wait until it ends")
         if options.check == "ci":
-            results = [runner.run(gate) for gate in gates]
+            # The passes are in a tracked file, which a contributor's run must leave unchanged.
+            results = [runner.run(gate, stores_pass=False) for gate in gates]
         else:
             results = resume(runner, gates, options.keep_going)
     print(f"\n{summary(gates, results)}")

@@ -79,9 +79,11 @@ RELEASE = (
     Gate("endurance", "make bench-endurance", ("bench",), reads_docs=False),
     Gate("upgrade", "make test-update", ("e2e",)),
     Gate("drills", "make drills ARGS=--tier=drills", ("drills",)),
-    Gate("deployments", "make test-deployments ARGS=--tier=deployments", ("deployments",)),
+    Gate("deployments", "make test-deployments ARGS=--tier=deployments", ("deployments", "client")),
     Gate("pythons", "make test-pythons", ("deployments", "client")),
-    Gate("compatibility", "make compat ARGS=--page && make redis-suites", ("compat",)),
+    Gate("compatibility", "make compat ARGS='--page --except Redisson'", ("compat",)),
+    Gate("redisson", "make compat ARGS='--page --only Redisson'", ("compat",)),
+    Gate("redis-suites", "make redis-suites", ("compat",)),
     Gate("history", "make test-history", ("history",), reads_docs=False),
     Gate("access", "make test-access ARGS=--tier=access", ("e2e",), reads_docs=False),
     Gate("recipes", "make recipes", ("recipes",)),
@@ -90,10 +92,12 @@ RELEASE = (
     Gate("packages", "make test-packages"),
 )
 
+PASSES_FILE = "scripts/gates/passes.txt"
 GENERATED_FILES = (
     "docs/compatibility.json",
     "docs/compatibility.md",
     "tests/compat/skipped_redis_tests.md",
+    PASSES_FILE,
 )
 """What the gates write. These files are not inputs, or the check would invalidate its own passes."""
 

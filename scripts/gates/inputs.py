@@ -43,20 +43,24 @@ def _unused_tests(gate: Gate, root: Path, files: set[str]) -> set[str]:
 
     A reference to another suite uses all of its files, except for test modules that it does not name.
     """
-    referenced: set[str] = set()
+    suites: set[str] = set()
+    modules: set[str] = set()
 
     def is_used(name: str) -> bool:
         _, suite, *rest = name.split("/")
         module = re.search(r"/(test_\w+)\.py$", name)
-        is_reachable = not rest or suite in referenced
-        return suite in gate.suites or (is_reachable and (not module or module[1] in referenced))
+        is_reachable = not rest or suite in suites
+        return suite in gate.suites or (is_reachable and (not module or module[1] in modules))
 
     while used := set(filter(is_used, files)):
         files = files - used
         for name in used:
             if name.endswith(".py"):
-                references = _REFERENCE.findall((root / name).read_text("utf-8"))
-                referenced.update(re.findall(r"\w+", " ".join(references)))
+                for reference in _REFERENCE.findall((root / name).read_text("utf-8")):
+                    words = re.findall(r"\w+", reference)
+                    # In `tests.framework.histories.history`, only `framework` is a suite.
+                    suites.update(words[1:2] if reference.startswith("tests.") else words)
+                    modules.update(words)
     return files
 
 

@@ -1,7 +1,7 @@
 """Run gates one at a time, and store their passes.
 
-Invariant: a pass is stored under a hash only if the gate's latest run with that hash exited with status 0,
-had no unexpected skip, and ended with the inputs with which it started.
+Invariant: a pass is stored under a hash only if the gate's latest complete run with that hash exited with
+status 0, had no unexpected skip, and ended with the inputs with which it started.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import NamedTuple
 from scripts.gates import reports
 from scripts.gates.catalog import Gate
 from scripts.gates.inputs import input_hash
+from scripts.gates.passes import Passes
 
 _SELECTING_VARIABLES = ("ARGS", "MAKEFLAGS", "MAKELEVEL", "PYTEST_", "CONFORMANCE_", "RESPLOCK_")
 """The prefixes of variables that could make a gate test less than its command says."""
@@ -36,21 +37,19 @@ class Runner:
     def __init__(self, root: Path) -> None:
         self._root = root
         self.directory = root / "build" / "gates"
-        self._passes = self.directory / "passed"
-        self._passes.mkdir(parents=True, exist_ok=True)
+        self.directory.mkdir(parents=True, exist_ok=True)
+        self._passes = Passes(root)
 
     def stored_result(self, gate: Gate) -> Result:
         """Return whether the gate has passed with its current inputs, and how long it took."""
-        record = self._passes / f"{gate.name}-{input_hash(gate, self._root)}"
-        if record.exists():
-            return Result(True, "passed", float(record.read_text()))
-        return Result(False, "pending")
+        duration_s = self._passes.duration_s(gate.name, input_hash(gate, self._root))
+        return (
+            Result(False, "pending") if duration_s is None else Result(True, "passed", duration_s)
+        )
 
-    def run(self, gate: Gate) -> Result:
-        """Run the gate, even if it has passed before."""
+    def run(self, gate: Gate, *, stores_pass: bool) -> Result:
+        """Run the gate, even if it has passed before. A failure revokes that pass."""
         digest = input_hash(gate, self._root)
-        record = self._passes / f"{gate.name}-{digest}"
-        record.unlink(missing_ok=True)
         output = self.directory / gate.name
         shutil.rmtree(output, ignore_errors=True)
         output.mkdir()
@@ -71,9 +70,10 @@ class Runner:
             )
         else:
             result = Result(True, "passed", duration_s)
-        if result.has_passed and input_hash(gate, self._root) == digest:
-            (output / "pass").write_text(f"{duration_s:.1f}\n")
-            (output / "pass").replace(record)
+        if not result.has_passed:
+            self._passes.revoke(gate.name, digest)
+        elif stores_pass and input_hash(gate, self._root) == digest:
+            self._passes.store(gate.name, digest, duration_s)
         print(f"== {gate.name}: {result.status} ({_minutes(duration_s)})", flush=True)
         return result
 

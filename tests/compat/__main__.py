@@ -16,9 +16,9 @@ from tests.compat.suite import FAILED, PASSED, SKIPPED, Mode, Outcome, Suite
 def main() -> int:
     """Return 1 if a suite did not run, or a case that passes on Redis fails without a known reason."""
     arguments = _arguments()
-    chosen = list(_chosen(arguments.only, arguments.mode))
+    chosen = list(_chosen(arguments.only, arguments.excluded, arguments.mode))
     if not chosen:
-        _say("no suite matches --only and --mode, which are case-sensitive; see --list")
+        _say("no suite matches --only, --except and --mode, which are case-sensitive; see --list")
         return 1
     if arguments.list:
         for suite, mode in chosen:
@@ -30,7 +30,7 @@ def main() -> int:
         for suite, mode in chosen:
             outcomes.append(runner.run(suite, mode))
             _tell(outcomes[-1])
-    if arguments.page or not (arguments.only or arguments.mode):
+    if arguments.page or not (arguments.only or arguments.excluded or arguments.mode):
         tested = page.setting()
         results.keep([results.result_of(each, tested) for each in outcomes], SUITES)
         page.write()
@@ -40,6 +40,12 @@ def main() -> int:
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.compat", description=__doc__)
     parser.add_argument("--only", metavar="LIBRARY", help="only libraries with this in their name")
+    parser.add_argument(
+        "--except",
+        dest="excluded",
+        metavar="LIBRARY",
+        help="all libraries but those with this in their name",
+    )
     parser.add_argument("--mode", metavar="TEXT", help="only modes with this in their name")
     parser.add_argument(
         "--page", action="store_true", help="store the results and write the page also after a part"
@@ -48,8 +54,12 @@ def _arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def _chosen(library: str | None, name: str | None) -> Iterator[tuple[Suite, Mode]]:
+def _chosen(
+    library: str | None, excluded: str | None, name: str | None
+) -> Iterator[tuple[Suite, Mode]]:
     for suite in SUITES:
+        if excluded and excluded in suite.library:
+            continue
         for mode in suite.modes:
             if (library or "") in suite.library and (name or "") in mode.name:
                 yield suite, mode

@@ -7,9 +7,10 @@ import pytest
 
 from tests.compat import __main__ as command
 from tests.compat import running
-from tests.compat.fetching import CannotFetch
 from tests.compat.servers import ONE_NODE, REDIS
-from tests.compat.suite import PASSED, Case, Mode, Pip, Suite
+from tests.compat.suite import PASSED, Case, Mode, Suite
+from tests.framework.fetching import CannotFetch
+from tests.framework.origins import Pip
 
 
 @pytest.mark.parametrize(
@@ -38,3 +39,12 @@ def test_exit_status(monkeypatch, only, fetch_error, cases, status):
     monkeypatch.setattr(running, "_converse", lambda run, server: ("", ""))
     monkeypatch.setattr(sys, "argv", ["compat", "--only", only])
     assert command.main() == status
+
+
+def test_only_and_except_partition_suites(monkeypatch, capsys):
+    def listed(*options):
+        monkeypatch.setattr(sys, "argv", ["compat", "--list", *options])
+        assert command.main() == 0
+        return capsys.readouterr().out.splitlines()
+
+    assert sorted(listed("--only", "Redisson") + listed("--except", "Redisson")) == sorted(listed())

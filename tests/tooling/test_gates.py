@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -17,15 +18,17 @@ ROOT = Path(__file__).parents[2]
 FILES = {
     ".gitignore": "build/\n__pycache__/\n",
     "server.py": "",
+    "scripts/gates/catalog.py": "",
     "docs/page.md": "",
     catalog.GENERATED_FILES[0]: "",
     "tests/conftest.py": "",
     "tests/sim/test_a.py": "from tests.state import (\n    model,\n    test_shared,\n)\n",
-    "tests/state/model.py": "COMMAND = ['-m', 'tests.tools.server']\n",
+    "tests/state/model.py": "COMMAND = ['-m', 'tests.tools.model']\n",
     "tests/state/test_shared.py": "",
     "tests/state/test_other.py": "import tests.drills.site\n",
     "tests/tools/data.json": "",
     "tests/drills/site.py": "",
+    "tests/model/site.py": "",
 }
 ALL = ["everything", "sim", "drills"]
 
@@ -97,6 +100,7 @@ def test_release_resumes_at_failed_gate(repository: Repository, failure: str) ->
         ("tests/state/test_shared.py", ["everything", "sim"]),
         ("tests/tools/data.json", ["everything", "sim"]),
         ("tests/state/test_other.py", ["everything"]),
+        ("tests/model/site.py", ["everything"]),  # only modules of other suites have that name
         (catalog.GENERATED_FILES[0], []),
     ],
 )
@@ -106,6 +110,24 @@ def test_change_reruns_dependent_gates(
     assert repository.run("release") == (0, ALL)
     repository.commit({changed: "# changed\n"})
     assert repository.run("release") == (0, gates)
+
+
+def test_release_resumes_in_clone(
+    repository: Repository, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    assert repository.run("release", "sim") == (0, ["sim"])
+    repository.commit({})
+    root = tmp_path_factory.mktemp("clone")
+    repository.git("clone", ".", str(root))
+    shutil.copytree(repository.root / "build", root / "build", ignore=lambda *_: ["gates"])
+    repository.root = root
+    assert repository.run("release") == (0, ["everything", "drills"])
+
+
+def test_merge_conflict_in_passes_is_rejected(repository: Repository) -> None:
+    repository.commit({catalog.PASSES_FILE: "<<<<<<< HEAD\n"})
+    with pytest.raises(SystemExit, match="GATE HASH SECONDS"):
+        repository.run("release")
 
 
 def test_edit_during_gate_leaves_it_without_pass(repository: Repository) -> None:
@@ -126,7 +148,8 @@ def test_seed_changes_only_with_inputs(repository: Repository) -> None:
 
 def test_ci_runs_every_gate_and_its_failure_revokes_pass(repository: Repository) -> None:
     assert repository.run("ci") == (0, ALL[:2])
-    assert repository.run("release") == (0, ["drills"])
+    assert not (repository.root / catalog.PASSES_FILE).exists()
+    assert repository.run("release") == (0, ALL)
     repository.set_script("everything", "echo flaky >&2; false")
     assert repository.run("ci") == (1, ALL[:2])
     assert (repository.root / "build/gates/everything/log").read_text() == "flaky\n"
