@@ -203,7 +203,7 @@ class TestLostDisks:
             node.kill9()
             shutil.copytree(node.data_dir, copy)
             node.start()
-            load.run_until_replies(WARM_UP)
+            _wait_for_new_watermark(cluster, node)
             node.kill9()
             node.wipe()
             copy.rename(node.data_dir)
@@ -211,6 +211,24 @@ class TestLostDisks:
             node.wait_for_log("the data directory was restored from a stale copy")
             node.wait_for_log("this server has caught up and resumed voting")
             load.run_until_replies(WARM_UP)
+
+
+def _wait_for_new_watermark(cluster: Cluster, node: ClusterNode) -> None:
+    """Wait until the node has acknowledged a committed entry that was not yet in its log.
+
+    Replies to clients do not imply this, because the other nodes form a quorum.
+    """
+    last_index = node.status()["last_log_index"]
+
+    def is_acknowledged() -> bool:
+        status = cluster.leader().status()
+        return status is not None and any(
+            min(peer[b"match_index"], status["commit_index"]) > last_index
+            for peer in status["peers"]
+            if peer[b"id"].decode() == node.id
+        )
+
+    eventually(is_acknowledged, f"{node.id} acknowledges a new entry")
 
 
 def _is_voter(node: ClusterNode) -> bool:
