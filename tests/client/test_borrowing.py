@@ -127,13 +127,17 @@ async def test_select_of_single_connection_client_does_not_apply(
 
 
 async def test_hold_in_selected_database_is_renewed_and_not_reported_lost(
-    program: Program, r: Any, name: str
+    server: ServerProcess, program: Program, r: Any, name: str
 ) -> None:
     await maybe_await(r.select(3))
-    async with program.lock(r, name, 1.5) as lock:
-        # Release midway between two renewals. During a renewal, the release would borrow a second
-        # connection, to which redis-py has not applied `select`.
-        assert not await maybe_await(lock.lost.wait(1.75))
+    lock = program.lock(r, name, 1.5)
+    assert await lock.acquire()
+    assert not await maybe_await(lock.lost.wait(1.6))
+    # A release during a renewal would borrow a second connection, which is still in database 0.
+    with connect(server, 3) as observer:
+        assert observer.execute_command("LOCK.GET", name) is not None
+        observer.execute_command("LOCK.BREAK", name)
+    assert await maybe_await(lock.lost.wait(DEADLINE_S))
 
 
 @pytest.mark.parametrize("rules", [["+@all"], ["+@lock", "+select"]], ids=["all", "no_client_info"])
