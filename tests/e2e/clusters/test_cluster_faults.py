@@ -218,7 +218,7 @@ def _wait_for_new_watermark(cluster: Cluster, node: ClusterNode) -> None:
 
     Replies to clients do not imply this, because the other nodes form a quorum.
     """
-    last_index = node.status()["last_log_index"]
+    last_index = eventually(node.status)["last_log_index"]
 
     def is_acknowledged() -> bool:
         status = cluster.leader().status()
