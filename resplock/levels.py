@@ -35,9 +35,20 @@ RELEASE_0_7: Final = 17
 """The rules of release 0.7.0."""
 RELEASE_0_8: Final = 18
 """The rules of release 0.8.0."""
-NEWEST: Final = RELEASE_0_8
+RELEASE_0_9: Final = 19
+"""The rules of release 0.9.0."""
+NEWEST: Final = RELEASE_0_9
 """The highest level that this release supports."""
-KNOWN: Final = (FIRST, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, RELEASE_0_6, RELEASE_0_7, RELEASE_0_8)
+KNOWN: Final = (
+    FIRST,
+    RELEASE_0_3,
+    RELEASE_0_4,
+    RELEASE_0_5,
+    RELEASE_0_6,
+    RELEASE_0_7,
+    RELEASE_0_8,
+    RELEASE_0_9,
+)
 """The levels of all releases, in ascending order."""
 
 

@@ -12,9 +12,10 @@ COMMITS = {
     "0.5.0": "254b313",
     "0.6.0": "97e1c4b",
     "0.7.0": "1dca64e",
+    "0.8.0": "d5cd7be",
 }
 """The commit of each release that can still run in a cluster with the current one."""
-LEVELS = {"0.1.0": 1, "0.3.0": 13, "0.4.0": 14, "0.5.0": 15, "0.6.0": 16, "0.7.0": 17}
+LEVELS = {"0.1.0": 1, "0.3.0": 13, "0.4.0": 14, "0.5.0": 15, "0.6.0": 16, "0.7.0": 17, "0.8.0": 18}
 """The feature level of each release."""
 _ROOT = Path(__file__).parents[2]
 

@@ -226,6 +226,8 @@ class Knobs:
     """The same for release 0.6.0."""
     starts_at_0_7: bool = False
     """The same for release 0.7.0."""
+    starts_at_0_8: bool = False
+    """The same for release 0.8.0."""
     is_mixed: bool = False
     """Whether only one server starts with that release, in a new cluster (see `mixed_clusters`)."""
 
@@ -279,17 +281,16 @@ class Knobs:
     @property
     def oldest_level(self) -> int:
         """The newest feature level supported by the release that all servers start with."""
-        if self.is_old:
-            return levels.FIRST
-        if self.is_former:
-            return levels.RELEASE_0_3
-        if self.starts_at_0_4:
-            return levels.RELEASE_0_4
-        if self.starts_at_0_5:
-            return levels.RELEASE_0_5
-        if self.starts_at_0_6:
-            return levels.RELEASE_0_6
-        return levels.RELEASE_0_7 if self.starts_at_0_7 else levels.NEWEST
+        starts = {
+            levels.FIRST: self.is_old,
+            levels.RELEASE_0_3: self.is_former,
+            levels.RELEASE_0_4: self.starts_at_0_4,
+            levels.RELEASE_0_5: self.starts_at_0_5,
+            levels.RELEASE_0_6: self.starts_at_0_6,
+            levels.RELEASE_0_7: self.starts_at_0_7,
+            levels.RELEASE_0_8: self.starts_at_0_8,
+        }
+        return next((level for level, is_start in starts.items() if is_start), levels.NEWEST)
 
 
 def draw(rng: random.Random) -> Knobs:
@@ -470,7 +471,8 @@ def draw_recent_upgrade(rng: random.Random, knobs: Knobs, *, may_mix: bool) -> K
         starts_at_0_4=share < 0.3,
         starts_at_0_5=0.3 <= share < 0.6,
         starts_at_0_6=0.6 <= share < 0.7,
-        starts_at_0_7=share >= 0.7,
+        starts_at_0_7=0.7 <= share < 0.8,
+        starts_at_0_8=share >= 0.8,
         faults=faults,
     )
 
