@@ -777,6 +777,19 @@ class Node:
         return self._now_ms - since_ms >= limits.NODE_GONE_MS
 
     @property
+    def isolated_ms(self) -> int | None:
+        """How long this node has been isolated, or None if it is not.
+
+        A node is *isolated* if it was removed, or has had no leader for longer than an election takes.
+        """
+        since_ms = self._unavailable_since_ms
+        if since_ms is None or self.core.is_leader:
+            return None
+        if not self.core.is_removed:
+            since_ms += self.settings.outage_ms
+        return self._now_ms - since_ms if self._now_ms >= since_ms else None
+
+    @property
     def awaits_token_floor(self) -> bool:
         """Whether fencing tokens must rise to the wall clock, and that entry is not applied yet."""
         return self.table.last_version < self.token_floor

@@ -46,3 +46,8 @@ class NodeSettings(msgspec.Struct, frozen=True):
     def tick_ms(self) -> int:
         """The length of a Raft tick, which is the interval between heartbeats."""
         return max(self.election_timeout_ms // limits.HEARTBEATS_PER_ELECTION_TIMEOUT, 1)
+
+    @property
+    def outage_ms(self) -> int:
+        """The time without contact that counts as an outage. It allows for a failover with a split vote."""
+        return max(limits.NODE_GONE_MS, 4 * self.election_timeout_ms)

@@ -4,13 +4,14 @@ I/O layer, but it performs no I/O. The view is rebuilt from the settings and the
 the leader or the configuration changes.
 
 For Redis clients, the leader owns all data. While no leader is known, the last known leader is reported as
-the owner. Clients that contact it learn that it is no longer the leader, and repeat the discovery.
+the owner. Clients that contact it learn that it is no longer the leader, and repeat the discovery. An
+isolated node may never learn of the next leader, so it guesses; see `with_guessed_owner`.
 """
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Protocol
 
 import msgspec
@@ -22,6 +23,8 @@ from resplock.types import NodeId, Term
 
 SHARD_NAME = hashlib.sha1(b"resplock shard", usedforsecurity=False).hexdigest()
 """The ID of the only shard, for Redis Cluster clients."""
+_GUESS_INTERVAL_MS = 10_000
+"""How long an isolated node names the same owner. Clients that poll the topology reconnect at each change."""
 
 
 class NodeView(msgspec.Struct, frozen=True):
@@ -167,6 +170,25 @@ class Topology:
             leader=leader,
             owner=nodes.get(self._owner_id) if self._owner_id is not None else None,
         )
+
+
+def with_guessed_owner(
+    view: ClusterView, linked: Collection[NodeId], isolated_ms: int
+) -> ClusterView:
+    """Return an isolated node's view, with an owner that may still be part of a quorum.
+
+    Naming no owner would strand clients such as Lettuce, which ask only the first Sentinel that they can
+    reach. Any node of the quorum will do, because followers forward commands. The candidates take turns, in
+    case one is down.
+
+    linked: the peers that this node is connected to. None of them is the leader, or this node would know.
+    """
+    voters = [node for node in view.others if node.is_voter]
+    candidates = [node for node in voters if node.id not in linked] or voters
+    if view.leader is not None or view.owner in candidates or not candidates:
+        return view
+    owner = candidates[isolated_ms // _GUESS_INTERVAL_MS % len(candidates)]
+    return msgspec.structs.replace(view, owner=owner)
 
 
 def _node_view(member: Member, is_voter: bool) -> NodeView:

@@ -288,6 +288,7 @@ class FakeEngine:
             ),
             not_ready_reason=None,
             is_partitioned=False,
+            isolated_ms=None,
             is_loading=False,
             is_caught_up=True,
             has_no_leader=False,

@@ -5,11 +5,13 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
 from resplock.config import Settings
 from resplock.raft.entries import Configuration, Member
 from resplock.server.clients.messaging.leader_events import LeaderEvents
 from resplock.server.clients.messaging.pubsub import PubSub
-from resplock.server.topology import ClusterView, Topology
+from resplock.server.topology import ClusterView, Topology, with_guessed_owner
 from resplock.types import NodeId
 
 
@@ -186,3 +188,22 @@ class TestSentinelEvents:
             "-sdown: master resplock 10.0.0.1 7379",
             "-odown: master resplock 10.0.0.1 7379",
         ]
+
+
+@pytest.mark.parametrize(
+    ("last_leader", "linked", "owners"),
+    [
+        ("n1", [], {"n2", "n3"}),
+        (None, [], {"n2", "n3"}),
+        ("n1", ["n2", "n3"], {"n2", "n3"}),
+        ("n2", [], {"n2"}),
+        ("n2", ["n2"], {"n3"}),
+    ],
+)
+def test_isolated_node_names_owners_that_may_have_a_quorum(
+    last_leader: str | None, linked: list[str], owners: set[str]
+) -> None:
+    topology = Topology(Settings(node_id="n1"))
+    topology.view(core(last_leader, *THREE), 7379)
+    view = topology.view(core(None, *THREE), 7379)
+    assert {with_guessed_owner(view, linked, 1000 * s).owner.id for s in range(60)} == owners

@@ -18,6 +18,7 @@ I/O layer. A module imports only the modules below it in this list:
     async_waits           lock waits that do not block their connection
     output                reply encoding and buffering
     attachments           holds and queue entries that end with their connection
+    isolation             makes the clients of an isolated node reconnect
     registry_interface    the registry's interface to a connection
     access_control/       authentication, permissions and per-user limits
     messaging/            what the server pushes: messages, lock events and MONITOR output

@@ -565,19 +565,15 @@ class Connection(asyncio.Protocol):
         self.output.deliver(results)
         self._outstanding -= len(results)
         if results and type(results[-1]) is NoLeader:
-            self._drain_if_node_removed()
+            self._drain_if_node_isolated()
         if self._has_more and self._registry.turn_budget.is_spent():
             self.end_turn()
         elif self._has_more or self._state is not _OPEN:
             self._resume()
 
-    def _drain_if_node_removed(self) -> None:
-        """Make the client of a removed node reconnect, so that a load balancer can route it to a member.
-
-        Clients retry CLUSTERDOWN on the same connection, and would do so until their locks expire.
-        """
-        is_removed = self._registry.settings.auto_join and self._engine.node.core.is_removed
-        if is_removed and self._state is _OPEN:
+    def _drain_if_node_isolated(self) -> None:
+        """Close after a CLUSTERDOWN reply if the client should try another node; see `isolation`."""
+        if self._state is _OPEN and self._registry.should_reconnect(self):
             self._state = ConnectionState.DRAINING
 
     def confirm_subscription(self, value: Push, subscriptions: int) -> None:

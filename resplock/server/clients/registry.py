@@ -27,6 +27,7 @@ from resplock.node import Node
 from resplock.operations import Moved, User
 from resplock.resp.replies import Encoder
 from resplock.resp.values import ErrorValue
+from resplock.server.clients import isolation
 from resplock.server.clients.access_control.access import check_connection_limit
 from resplock.server.clients.access_control.auth import Authenticator
 from resplock.server.clients.access_control.quota_waits import QuotaWaits
@@ -434,6 +435,12 @@ class Clients:
             return 0  # it has run a command since the last sweep
         return now_ms() - activity.idle_since_ms
 
+    def should_reconnect(self, connection: Connection) -> bool:
+        """Return whether a client that needs a leader should try another node. An operator never should."""
+        if not isolation.should_reconnect(self._engine.node, now_ms() - connection.created_ms):
+            return False
+        return not connection.last_command.startswith("raft.")
+
     def _sweep(self) -> None:
         """Check the next slice of connections, starting a new sweep if the last one is complete."""
         timestamp_ms = now_ms()
@@ -503,6 +510,8 @@ class Clients:
                 return "no leader, so a blocking command without a timeout may never complete"
             if connection.async_waits:
                 return "no leader, so the client's waiters may lose their queue positions"
+        if self.should_reconnect(connection) and isolation.needs_leader(self.pubsub.of(connection)):
+            return "no leader, so a subscriber may be missing messages"
         if connection.commands_run != activity.commands_run or not connection.idle:
             activity.commands_run = connection.commands_run
             activity.idle_since_ms = timestamp_ms

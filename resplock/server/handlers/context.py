@@ -26,7 +26,7 @@ from resplock.server.memory_limit import set_limit
 from resplock.server.peers import Hello, Identity, LinkStatus
 from resplock.server.tasks import raise_task_error
 from resplock.server.tls import TlsReloader
-from resplock.server.topology import ClusterView, Topology
+from resplock.server.topology import ClusterView, Topology, with_guessed_owner
 from resplock.server.users_file import UsersFileWatcher
 from resplock.types import NodeId
 
@@ -166,14 +166,25 @@ class ServerContext:
         local_address = connection.local_address if connection else ""
         if connection and connection.is_tls:
             return self.tls_view(local_address)
-        return self.topology.view(self.engine.node.core, self.port, local_address)
+        view = self.topology.view(self.engine.node.core, self.port, local_address)
+        return self._guess_owner_if_isolated(view)
 
     def tls_view(self, local_address: str = "") -> ClusterView:
         """Return the cluster view with TLS ports. local_address: where the client connected to."""
         settings = self.settings
         ports = dict(self.peers.tls_ports) if self.peers else {}
         ports[NodeId(settings.node_id)] = settings.announce_tls_port or settings.tls_port
-        return self._tls_topology.view(self.engine.node.core, self.port, local_address, ports)
+        view = self._tls_topology.view(self.engine.node.core, self.port, local_address, ports)
+        return self._guess_owner_if_isolated(view)
+
+    def _guess_owner_if_isolated(self, view: ClusterView) -> ClusterView:
+        isolated_ms = self.engine.node.isolated_ms
+        if isolated_ms is None:
+            return view
+        linked = [
+            node.id for node in view.others if (link := self.link(node.id)) and link.connected
+        ]
+        return with_guessed_owner(view, linked, isolated_ms)
 
     def tls_address(self, address: str) -> str:
         """Map a node's client address to its TLS address."""
