@@ -41,7 +41,7 @@ class Server:
 
     def reconnect_if_unusable(self) -> None:
         """Reconnect the main client if its last command closed or blocked the connection."""
-        if not self._client.open or self._client.connection.blocked:
+        if not self._client.open or self._client.connection.replies.is_blocked:
             self.fake.engine.blocked.clear()
             self._client.transport.lose_connection()
             self._client = self.connect()

@@ -454,6 +454,10 @@ class FakeClient:
         return replies
 
     @property
+    def memory_bytes(self) -> int:
+        return self._server.clients.memory_bytes(self.connection)
+
+    @property
     def open(self) -> bool:
         return not self.transport.closing
 

@@ -4,6 +4,7 @@ I/O layer. A module imports only the modules below it in this list:
 
     acl_changes           applies ACL changes to open connections
     registry              all connections: admission, timeouts, memory limit
+    scheduler             decides when a command may start, to keep program order
     dispatch              routes a command to the log, the read path or a local handler
     transaction_commands  MULTI, EXEC and WATCH
     feature_gate          rejects commands above the cluster's feature level
@@ -11,13 +12,8 @@ I/O layer. A module imports only the modules below it in this list:
     flush                 incremental FLUSHDB and FLUSHALL
     slow_queue            throttles the expensive commands of all clients
     listing               CLIENT LIST lines
-    connection            one connection: parsing, command order, backpressure
-    lifecycle             connection states
-    fast_path             fast path that bypasses the dispatcher
-    transaction           commands queued since MULTI
-    async_waits           lock waits that do not block their connection
-    output                reply encoding and buffering
-    attachments           holds and queue entries that end with their connection
+    connection            one connection: reads commands and writes replies
+    parts/                the parts of a connection: session, reply order, flow control and others
     isolation             makes the clients of an isolated node reconnect
     registry_interface    the registry's interface to a connection
     access_control/       authentication, permissions and per-user limits

@@ -23,8 +23,8 @@ from resplock.resp.parser import Parser
 from resplock.server.clients.access_control.access import Access
 from resplock.server.clients.access_control.auth import Authenticator
 from resplock.server.clients.access_control.login_review import LoginReview
-from resplock.server.clients.async_waits import Wait
 from resplock.server.clients.connection import Connection
+from resplock.server.clients.parts.async_waits import Wait
 from resplock.server.clients.registry import Clients
 from resplock.state.locks.grants import names_of
 from resplock.types import LockName, key_of
@@ -42,10 +42,10 @@ def apply_acl_changes(clients: Clients, node: Node) -> None:
     )
     unchanged: set[Access] = set()  # look up each user once, not once per connection
     for connection in clients:
-        if connection.access in unchanged:
+        if connection.login.access in unchanged:
             continue
-        previous, acl_index = connection.access, connection.acl_index
-        access = review.next_access(previous, has_credentials=connection.was_authenticated)
+        previous, acl_index = connection.login.access, connection.login.acl_index
+        access = review.next_access(previous, has_credentials=connection.login.was_authenticated)
         if access is None:
             _end_login(clients, connection)
             continue
@@ -56,27 +56,27 @@ def apply_acl_changes(clients: Clients, node: Node) -> None:
         # `set_access` has advanced `acl_index`, the index of the last permission change, which rejects the
         # in-flight commands. Undo that if they are all still allowed.
         if access.acl_index == previous.acl_index or _allows_outstanding(connection, previous):
-            connection.acl_index = acl_index
+            connection.login.acl_index = acl_index
         if access.acl_index == previous.acl_index:
             continue  # the permissions are the same; for example, only a password has changed
-        if (transaction := connection.transaction) is not None:
+        if (transaction := connection.session.transaction) is not None:
             transaction.access = access
             if not _allows_all(access, previous, transaction.commands):
                 transaction.fail()
         if not _may_keep_waiting(connection):
             clients.close(connection, "ACL user lost permission for the blocked command")
-        if connection.subscriptions and not _may_stay_subscribed(clients, connection):
+        if connection.session.subscriptions and not _may_stay_subscribed(clients, connection):
             clients.close(connection, "ACL user lost permission for a subscribed channel")
     node.on_acl_change(partial(_acl_index_of, auth), _with_current_user)
 
 
 def _end_login(clients: Clients, connection: Connection) -> None:
     """Deny the commands of a connection that have not started, and close it after the others' replies."""
-    connection.set_access(clients.auth.without_permissions(connection.access))
+    connection.set_access(clients.auth.without_permissions(connection.login.access))
     clients.warn("client closed: ACL user was deleted or replaced", connection)
     connection.close_when_drained()
     # Draining can take long, as during CLIENT PAUSE. The client must get no grant or message meanwhile.
-    if not connection.is_closed and (connection.async_waits or connection.subscriptions):
+    if not connection.is_closed and (connection.async_waits or connection.session.subscriptions):
         connection.abort()
 
 
@@ -92,14 +92,14 @@ def _acl_index_of(auth: Authenticator, client: Client) -> int:
     if connection.is_closed:
         # Its commands stay queued, but `apply_acl_changes` no longer visits it.
         current = connection.current_access
-        if current.acl_index != connection.access.acl_index:
+        if current.acl_index != connection.login.access.acl_index:
             return current.acl_index
-    return connection.acl_index
+    return connection.login.acl_index
 
 
 def _with_current_user(client: Client, operation: Operation) -> Operation:
     connection = _connection_of(client)
-    return operation if connection is None else connection.access.with_user(operation)
+    return operation if connection is None else connection.login.access.with_user(operation)
 
 
 def _connection_of(client: Client) -> Connection | None:
@@ -111,13 +111,13 @@ def _connection_of(client: Client) -> Connection | None:
 
 def _allows_outstanding(connection: Connection, previous: Access) -> bool:
     """Return whether the user's new permissions allow all of a connection's outstanding commands."""
-    commands = connection.outstanding_commands
+    commands = connection.replies.outstanding_commands
     if isinstance(commands, bytes):
         parser = Parser(authenticated=True)
         parser.feed(commands)
         commands = parser.commands(PIPELINE_DEPTH_MAX)
     # None: the commands were not kept, so they cannot be checked and count as denied.
-    return commands is not None and _allows_all(connection.access, previous, commands)
+    return commands is not None and _allows_all(connection.login.access, previous, commands)
 
 
 def _allows_all(access: Access, previous: Access, commands: Sequence[list[bytes]]) -> bool:
@@ -133,9 +133,9 @@ def _allows_all(access: Access, previous: Access, commands: Sequence[list[bytes]
 
 def _may_keep_waiting(connection: Connection) -> bool:
     """Return whether the user may still run a connection's blocked command and its ASYNCWAIT waits."""
-    access = connection.access
-    if connection.blocked:
-        last = connection.last
+    access = connection.login.access
+    if connection.replies.is_blocked:
+        last = connection.session.last
         assert last is not None, "blocked without a command"
         command = find([last]) if isinstance(last, bytes) else last
         if not _allows_wait(access, command.full_name, connection.attachment.blocked_keys):
@@ -160,4 +160,4 @@ def _may_stay_subscribed(clients: Clients, connection: Connection) -> bool:
     own = clients.pubsub.of(connection)
     channels = [ChannelAccess(name) for name in (*own.channels, *own.shard_channels)]
     patterns = [ChannelAccess(pattern, is_pattern=True) for pattern in own.patterns]
-    return all(map(connection.access.permissions.may_subscribe, (*channels, *patterns)))
+    return all(map(connection.login.access.permissions.may_subscribe, (*channels, *patterns)))

@@ -29,7 +29,7 @@ def check_busy_key(
         return False
     try:
         # Bind again with a valid TTL and payload, to get the key and the options.
-        restore = command.bind([*argv[:2], b"0", _EMPTY_PAYLOAD, *argv[4:]], connection.db)
+        restore = command.bind([*argv[:2], b"0", _EMPTY_PAYLOAD, *argv[4:]], connection.session.db)
     except CommandError:
         return False  # invalid option
     if not isinstance(restore, Restore) or restore.replaces:

@@ -1,7 +1,7 @@
 """Routes each command to the log, the read path or a local handler.
 
-I/O layer. A `Connection` decides when a command runs, then calls `Dispatcher.dispatch`. Most commands bypass
-this module: the connection itself batches and proposes the commands in `binders`.
+I/O layer. The `Scheduler` decides when a command runs, then calls `Dispatcher.dispatch`. Most commands bypass
+this module: the scheduler itself batches and proposes the commands in `binders`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,19 @@ from functools import partial
 from typing import Any, Final, TypeAlias, cast
 
 from resplock.errors import CommandError
-from resplock.operations import Exec, FlushDb, KeepAlive, Operation, Publish, Query, Watch
+from resplock.operations import (
+    Acquire,
+    AcquireAll,
+    BlockingPop,
+    Exec,
+    FlushDb,
+    KeepAlive,
+    Operation,
+    Publish,
+    Query,
+    Watch,
+)
+from resplock.operations.connection_bound import is_connection_bound
 from resplock.resp.commands import BoundCommand, Command, Flag, LocalCall, Route
 from resplock.resp.redaction import redact
 from resplock.server.clients import transaction_commands
@@ -87,10 +99,10 @@ class Dispatcher:
         try:
             self._check(connection, command, argv)
         except CommandError as error:
-            if connection.transaction is not None:
+            if connection.session.transaction is not None:
                 transaction_commands.reject(connection, command, error)
             raise
-        if connection.transaction is not None and transaction_commands.queue(
+        if connection.session.transaction is not None and transaction_commands.queue(
             connection, command, argv
         ):
             return None
@@ -102,12 +114,12 @@ class Dispatcher:
         """Raise CommandError if the client may not run or queue a command now."""
         if self._startup_gate:
             self._startup_gate.check(command)
-        if not connection.authenticated and Flag.NO_AUTH not in command.flags:
-            raise connection.unauthenticated_error("Authentication required.")
+        if not connection.login.authenticated and Flag.NO_AUTH not in command.flags:
+            raise connection.login.unauthenticated_error("Authentication required.")
         if not command.is_batchable:
             connection.end_turn()  # binding can be slow, even for a queued or rejected command
         check_command(self._engine, command)
-        if not connection.access.is_unrestricted:
+        if not connection.login.access.is_unrestricted:
             self._check_access(connection, command, argv)
         if command.name in AUDITED and command.matches_arity(argv):
             audit.record(connection, command, argv)
@@ -117,29 +129,29 @@ class Dispatcher:
     ) -> BoundCommand | None:
         """Bind a command's arguments. Return None if `check_busy_key` will reply. Raises CommandError."""
         try:
-            bound = command.bind(argv, connection.db)
+            bound = command.bind(argv, connection.session.db)
         except CommandError as error:
             if command.name == "RESTORE":
                 if check_busy_key(connection, self._engine, command, argv, error):
                     return None
             if command.name == "WATCH" and command.matches_arity(argv):
                 # Redis would accept this key, but it is invalid here. EXEC must not run unguarded.
-                connection.watch_failed = True
+                connection.session.watch_failed = True
             raise
         if isinstance(bound, Query):
             check_query(self._engine, command.name, bound)
-        connection.last = command
-        return connection.access.admit(bound, self._engine.node)
+        connection.session.last = command
+        return connection.login.access.admit(bound, self._engine.node)
 
     def _check_access(self, connection: Connection, command: Command, argv: list[bytes]) -> None:
         """Raise NOPERM if the user may not run a command, or BUSY if the user's rate limit is exceeded."""
-        access = connection.access
+        access = connection.login.access
         table = self._engine.node.table
-        access.count_command(now_ms(), connection.id, command, argv, connection.db, table)
+        access.count_command(now_ms(), connection.id, command, argv, connection.session.db, table)
         # With the wrong arity, the keys cannot be found, and binding rejects the command anyway.
         if not command.matches_arity(argv) or (denial := access.denial(command, argv)) is None:
             return
-        connection.last = command
+        connection.session.last = command
         self._record_denial(connection, denial.reason.value, denial.subject, access.user.name)
         raise denial.error(access.user)
 
@@ -149,7 +161,7 @@ class Dispatcher:
         """Route a bound command to the component that executes it."""
         if isinstance(bound, LocalCall):
             self._run_locally(connection, bound)
-        elif connection.reads_locally(command):
+        elif connection.session.reads_locally(command):
             connection.output.reply_result(self._engine.node.query_stale(cast(Query, bound)))
         elif command.route is Route.READ:
             if command.is_batchable:
@@ -177,7 +189,34 @@ class Dispatcher:
             handle_local = partial(self.handle_in_transaction, connection)
             transaction_commands.execute(connection, self._engine, handle_local)
         else:
-            connection.propose(cast(Operation, bound))
+            self.propose(connection, cast(Operation, bound))
+
+    def propose(self, connection: Connection, operation: Operation) -> None:
+        """Propose a single operation, which may block or request an ONCLOSE hold. Raises BUSY."""
+        if is_connection_bound(operation):
+            self._propose_attached(connection, operation)
+        elif isinstance(operation, BlockingPop):
+            self._propose_blocking(connection, connection.attachment.attach_blocking_pop(operation))
+        else:
+            connection.propose([operation])
+
+    def _propose_attached(self, connection: Connection, acquire: Any) -> None:
+        options = acquire.options
+        attached = connection.attachment.attach(acquire, options)
+        # ONCLOSE without a blocking wait, or LOCK.ENQUEUE: the reply is immediate.
+        if not (options.wait_ms > 0 and options.blocking):
+            connection.propose([attached])
+        elif connection.async_waits is not None:
+            connection.async_waits.start(attached)
+        else:
+            self._propose_blocking(connection, attached)
+
+    def _propose_blocking(
+        self, connection: Connection, operation: Acquire | AcquireAll | BlockingPop
+    ) -> None:
+        connection.mark_outstanding(None)
+        connection.attachment.set_blocking_operation(operation)
+        self._engine.submit_waiting(connection, operation)
 
     def _run_locally(self, connection: Connection, call: LocalCall) -> None:
         """Run a local command, and record its duration unless it is flagged FAST."""

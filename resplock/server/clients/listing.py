@@ -8,7 +8,6 @@ from __future__ import annotations
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.registry_interface import Registry
 from resplock.server.clients.traffic import socket_byte_counts
-from resplock.server.clients.transaction import transaction_bytes
 from resplock.server.clocks import now_ms
 
 
@@ -19,41 +18,43 @@ def client_line(clients: Registry[Connection], connection: Connection) -> str:
     resplock lacks are constants.
     """
     subscriptions = clients.pubsub.of(connection)
-    sent, received = socket_byte_counts(connection.socket)
+    sent, received = socket_byte_counts(connection.endpoint.socket)
     fields = {
         "id": connection.id,
         "addr": connection.address,
         "laddr": connection.local_address,
-        "fd": connection.file_descriptor,
-        "name": connection.name.decode(errors="replace"),
+        "fd": connection.endpoint.file_descriptor,
+        "name": connection.session.name.decode(errors="replace"),
         "age": (now_ms() - connection.created_ms) // 1000,
         "idle": clients.idle_ms(connection) // 1000,
         "flags": _flags(clients, connection),
-        "db": connection.db,
+        "db": connection.session.db,
         "sub": len(subscriptions.channels),
         "psub": len(subscriptions.patterns),
         "ssub": len(subscriptions.shard_channels),
-        "multi": -1 if connection.transaction is None else len(connection.transaction),
-        "qbuf": connection.parser.buffered,
+        "multi": -1
+        if connection.session.transaction is None
+        else len(connection.session.transaction),
+        "qbuf": connection.input.parser.buffered,
         "qbuf-free": 0,
         "argv-mem": 0,
-        "multi-mem": transaction_bytes(connection.transaction, connection.watched_keys),
+        "multi-mem": connection.session.transaction_bytes,
         "rbs": 0,
         "rbp": 0,
         "obl": 0,
         "oll": 0,
-        "omem": connection.unsent_bytes,
-        "tot-mem": connection.parser.buffered + connection.unsent_bytes,
+        "omem": connection.endpoint.unsent_bytes,
+        "tot-mem": connection.input.parser.buffered + connection.endpoint.unsent_bytes,
         "events": "r",
-        "cmd": connection.last_command,
-        "user": connection.access.user.name.decode(errors="replace"),
+        "cmd": connection.session.last_command,
+        "user": connection.login.access.user.name.decode(errors="replace"),
         "redir": -1,
         "resp": connection.protocol_version,
-        "lib-name": connection.library_name.decode(errors="replace"),
-        "lib-ver": connection.library_version.decode(errors="replace"),
+        "lib-name": connection.session.library_name.decode(errors="replace"),
+        "lib-ver": connection.session.library_version.decode(errors="replace"),
         "tot-net-in": received,
         "tot-net-out": sent,
-        "tot-cmds": connection.commands_run,
+        "tot-cmds": connection.flow.commands_run,
     }
     return " ".join(f"{name}={value}" for name, value in fields.items()) + "\n"
 
@@ -62,11 +63,11 @@ def _flags(clients: Registry[Connection], connection: Connection) -> str:
     """Return the flags of a connection in Redis's order; N for none."""
     flags = {
         "O": connection in clients.monitors,
-        "P": connection.subscriptions,
-        "x": connection.transaction is not None,
-        "b": connection.blocked or bool(connection.async_waits),
-        "r": connection.read_only,
-        "e": connection.no_evict,
-        "T": connection.no_touch,
+        "P": connection.session.subscriptions,
+        "x": connection.session.transaction is not None,
+        "b": connection.replies.is_blocked or bool(connection.async_waits),
+        "r": connection.session.read_only,
+        "e": connection.session.no_evict,
+        "T": connection.session.no_touch,
     }
     return "".join(letter for letter, is_set in flags.items() if is_set) or "N"

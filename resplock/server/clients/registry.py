@@ -43,8 +43,8 @@ from resplock.server.clients.messaging.lock_events import LockEvents
 from resplock.server.clients.messaging.monitors import Monitors
 from resplock.server.clients.messaging.pubsub import PubSub
 from resplock.server.clients.pause import Pause
+from resplock.server.clients.scheduler import Scheduler
 from resplock.server.clients.traffic import Traffic
-from resplock.server.clients.transaction import transaction_bytes
 from resplock.server.clients.turn_budget import TurnBudget
 from resplock.server.clients.write_window import WriteWindow
 from resplock.server.clocks import now_ms, unix_ms
@@ -127,6 +127,7 @@ class Clients:
         )
         self.startup_gate = StartupGate(engine.node, self.auth, self._on_users_known)
         self.dispatcher = Dispatcher(engine, self.pubsub, self.startup_gate, self.record_denial)
+        self._scheduler = Scheduler(self, self.dispatcher)
         self.maxclients = settings.maxclients
         """The effective limit: the setting, capped by the file descriptor limit. See `start`."""
         self.timeout_s = settings.timeout
@@ -176,7 +177,7 @@ class Clients:
     def _on_users_known(self) -> None:
         """Resume delayed commands, and repeat the anonymous and certificate logins."""
         for connection in self:
-            if connection.was_authenticated:
+            if connection.login.was_authenticated:
                 continue
             peer, local = split_host(connection.address), split_host(connection.local_address)
             # The client was admitted while `default` was disabled or had a password.
@@ -208,7 +209,7 @@ class Clients:
     def blocked(self) -> int:
         """The number of outstanding blocking commands. Each ASYNCWAIT wait counts as one blocked client."""
         return sum(
-            connection.blocked + len(connection.async_waits or ())
+            connection.replies.is_blocked + len(connection.async_waits or ())
             for connection in self._connections.values()
         )
 
@@ -216,7 +217,7 @@ class Clients:
     def commands_run(self) -> int:
         """The number of commands run by all connections since startup or CONFIG RESETSTAT."""
         return self._closed_command_count + sum(
-            connection.commands_run for connection in self._connections.values()
+            connection.flow.commands_run for connection in self._connections.values()
         )
 
     @property
@@ -230,7 +231,7 @@ class Clients:
 
     def connect(self) -> Connection:
         """Return the protocol object of a new connection."""
-        return Connection(self, self._engine, self.dispatcher.dispatch)
+        return Connection(self, self._engine, self._scheduler.run)
 
     def admit(self, connection: Connection, transport: asyncio.Transport) -> ErrorValue | None:
         """Admit a connection and return None, or return the error that rejects it.
@@ -262,13 +263,13 @@ class Clients:
         self.authenticate_anonymously(connection)
         if self.settings.tls_auth_clients_user == "cn":
             name = common_name(transport.get_extra_info("peercert") or {})
-            connection.certificate_name = name.encode()
+            connection.login.certificate_name = name.encode()
             if (rejection := self._authenticate_by_certificate(connection)) is not None:
                 return rejection
         self._connections[connection.id] = connection
         self._activity[connection.id] = _Activity(connection.created_ms)
         self.user_changed(connection)
-        self.traffic.add(connection)
+        self.traffic.add(connection.endpoint)
         connection.node_mode_changed()
         if self._drained is not None:  # accepted just as shutdown started
             connection.shut_down()
@@ -295,16 +296,20 @@ class Clients:
         if self._connections.pop(connection.id, None) is not None:
             del self._activity[connection.id]
             self.user_changed(connection)
-            self._closed_command_count += connection.commands_run
-            self.pubsub.remove(connection)
-            self.lock_events.remove(connection)
-            self.monitors.remove(connection)
+            self._closed_command_count += connection.flow.commands_run
+            self.unsubscribe(connection)
             self.quota_waits.remove(connection.id)
-            self.liveness.unregister(connection)
             if self.on_closed is not None:
                 self.on_closed(connection)
             if not self._connections and self._drained is not None and not self._drained.done():
                 self._drained.set_result(None)
+
+    def unsubscribe(self, connection: Connection) -> None:
+        """End a connection's subscriptions, LOCK.WATCH, MONITOR and CLIENT ALIVE."""
+        self.pubsub.remove(connection)
+        self.lock_events.remove(connection)
+        self.monitors.remove(connection)
+        self.liveness.unregister(connection)
 
     def user_changed(self, connection: Connection) -> None:
         """Count a connection toward its current user, if it is open and authenticated."""
@@ -313,7 +318,7 @@ class Clients:
             self._count_by_user[previous] -= 1
             if not self._count_by_user[previous]:
                 del self._count_by_user[previous]
-        if connection.authenticated and connection.id in self._connections:
+        if connection.login.authenticated and connection.id in self._connections:
             self._counted_as[connection.id] = connection.user_name
             self._count_by_user[connection.user_name] += 1
 
@@ -352,13 +357,13 @@ class Clients:
 
         A client over the limit stays connected, because it may be about to authenticate as another user.
         """
-        is_allowed, connection.limit_message = self.auth.allows_anonymous, ""
+        is_allowed, connection.login.limit_message = self.auth.allows_anonymous, ""
         if is_allowed:
             try:
                 self._check_connection_limit(connection, self.auth.default.user)
             except CommandError as error:
-                is_allowed, connection.limit_message = False, error.text
-        connection.authenticated = connection.parser.authenticated = is_allowed
+                is_allowed, connection.login.limit_message = False, error.text
+        connection.login.authenticated = connection.input.parser.authenticated = is_allowed
         self.user_changed(connection)
 
     def _authenticate_by_certificate(self, connection: Connection) -> ErrorValue | None:
@@ -366,13 +371,13 @@ class Clients:
 
         Return the error that rejects the client if the user has too many connections.
         """
-        if not connection.certificate_name:
+        if not connection.login.certificate_name:
             return None  # no certificate, which must not match a user with the empty name
         if self.startup_gate.is_waiting:
             # `_on_users_known` tries again. The parser may meanwhile read a command of any size.
-            connection.parser.authenticated = True
+            connection.input.parser.authenticated = True
             return None
-        user = self.auth.get(connection.certificate_name)
+        user = self.auth.get(connection.login.certificate_name)
         if user is None or not user.is_enabled:
             return None
         try:
@@ -388,7 +393,7 @@ class Clients:
         self, connection: Connection, reason: str, subject: bytes, user: bytes
     ) -> None:
         """Record a denial in ACL LOG."""
-        context = "toplevel" if connection.transaction is None else "multi"
+        context = "toplevel" if connection.session.transaction is None else "multi"
         line = client_line(self, connection).rstrip()
         self.auth.acl_log.add(reason, context, subject, user, line, unix_ms())
 
@@ -431,7 +436,7 @@ class Clients:
     def idle_ms(self, connection: Connection) -> int:
         """Return the time since the client's last command, accurate to about 1 s."""
         activity = self._activity[connection.id]
-        if connection.commands_run != activity.commands_run:
+        if connection.flow.commands_run != activity.commands_run:
             return 0  # it has run a command since the last sweep
         return now_ms() - activity.idle_since_ms
 
@@ -439,7 +444,7 @@ class Clients:
         """Return whether a client that needs a leader should try another node. An operator never should."""
         if not isolation.should_reconnect(self._engine.node, now_ms() - connection.created_ms):
             return False
-        return not connection.last_command.startswith("raft.")
+        return not connection.session.last_command.startswith("raft.")
 
     def _sweep(self) -> None:
         """Check the next slice of connections, starting a new sweep if the last one is complete."""
@@ -460,15 +465,8 @@ class Clients:
             if reason:
                 self.close(connection, reason)
             else:
-                self._swept_bytes += connection.parser.buffered + activity.unsent_bytes
-                self._swept_bytes += transaction_bytes(
-                    connection.transaction, connection.watched_keys
-                )
-                self._swept_bytes += self.pubsub.of(
-                    connection
-                ).bytes + self.lock_events.watched_bytes(connection)
-                if connection.async_waits is not None:
-                    self._swept_bytes += connection.async_waits.memory_bytes
+                self._swept_bytes += connection.input.parser.buffered + activity.unsent_bytes
+                self._swept_bytes += self._session_bytes(connection)
         slices = _SWEEP_SLICES if len(self._connections) > _SLICE_SIZE_MIN else 1
         self._sweep_timer = self._loop.call_later(_SWEEP_INTERVAL_S / slices, self._sweep)
 
@@ -506,18 +504,18 @@ class Clients:
         if self._engine.node.is_partitioned:
             if connection.attachment.holds_on_close:
                 return "no leader, so ONCLOSE locks may have been released"
-            if connection.blocked and connection.attachment.waits_forever:
+            if connection.replies.is_blocked and connection.attachment.waits_forever:
                 return "no leader, so a blocking command without a timeout may never complete"
             if connection.async_waits:
                 return "no leader, so the client's waiters may lose their queue positions"
         if self.should_reconnect(connection) and isolation.needs_leader(self.pubsub.of(connection)):
             return "no leader, so a subscriber may be missing messages"
-        if connection.commands_run != activity.commands_run or not connection.idle:
-            activity.commands_run = connection.commands_run
+        if connection.flow.commands_run != activity.commands_run or not connection.idle:
+            activity.commands_run = connection.flow.commands_run
             activity.idle_since_ms = timestamp_ms
             activity.partial_since_ms = 0
             return ""
-        if not connection.parser.partial:
+        if not connection.input.parser.partial:
             activity.partial_since_ms = 0
         elif not activity.partial_since_ms:
             activity.partial_since_ms = timestamp_ms
@@ -529,7 +527,7 @@ class Clients:
         if (
             timeout_ms
             # Subscribers, monitors and watchers only listen, so they never count as idle.
-            and not connection.subscriptions
+            and not connection.session.subscriptions
             and connection not in self.monitors
             and not self.lock_events.watched_owners(connection)
             and timestamp_ms - activity.idle_since_ms > timeout_ms
@@ -541,10 +539,10 @@ class Clients:
         self, connection: Connection, activity: _Activity, timestamp_ms: int
     ) -> bool:
         """Return whether a client failed to authenticate in time. The timer starts with its first input."""
-        if connection.authenticated or connection.was_authenticated:
+        if connection.login.authenticated or connection.login.was_authenticated:
             return False
         if not activity.unauthenticated_since_ms:
-            if connection.commands_run or connection.parser.partial:
+            if connection.flow.commands_run or connection.input.parser.partial:
                 activity.unauthenticated_since_ms = timestamp_ms
             return False
         return timestamp_ms - activity.unauthenticated_since_ms > limits.UNAUTHENTICATED_MS_MAX
@@ -554,10 +552,10 @@ class Clients:
     ) -> bool:
         """Return whether a client's unsent replies have been over the limit, without shrinking, for too
         long."""
-        unsent, before = connection.unsent_bytes, activity.unsent_bytes
+        unsent, before = connection.endpoint.unsent_bytes, activity.unsent_bytes
         activity.unsent_bytes = unsent
         # A closing connection stays open until its replies are read, so any unread byte counts.
-        if unsent <= (0 if connection.is_closing else limits.OUTPUT_BUFFER_BYTES_MAX):
+        if unsent <= (0 if connection.endpoint.is_closing else limits.OUTPUT_BUFFER_BYTES_MAX):
             activity.unread_since_ms = 0
         elif not activity.unread_since_ms or unsent < before:
             activity.unread_since_ms = timestamp_ms
@@ -566,6 +564,19 @@ class Clients:
         return False
 
     # --- memory ----------------------------------------------------------------------------------
+
+    def memory_bytes(self, connection: Connection) -> int:
+        """Return the approximate memory used for a client."""
+        buffered = connection.input.memory_bytes + connection.endpoint.unsent_bytes
+        return buffered + self._session_bytes(connection)
+
+    def _session_bytes(self, connection: Connection) -> int:
+        """Return the approximate memory of a client's transaction, subscriptions and waits."""
+        total = connection.session.transaction_bytes + self.pubsub.of(connection).bytes
+        total += self.lock_events.watched_bytes(connection)
+        if connection.async_waits is not None:
+            total += connection.async_waits.memory_bytes
+        return total
 
     def charge_memory(self, size: int) -> None:
         """Account for `size` newly buffered bytes, and check the memory limit once enough have
@@ -578,7 +589,8 @@ class Clients:
         """If client memory exceeds CLIENTS_BYTES_MAX, disconnect the largest consumers down to half of it."""
         self._charged_bytes = 0
         sizes = [
-            (connection.memory_bytes, connection.id) for connection in self._connections.values()
+            (self.memory_bytes(connection), connection.id)
+            for connection in self._connections.values()
         ]
         total = sum(size for size, _ in sizes)
         if total <= limits.CLIENTS_BYTES_MAX:

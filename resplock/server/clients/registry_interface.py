@@ -10,14 +10,11 @@ import asyncio
 from collections.abc import Callable
 from typing import Protocol, TypeVar
 
-from resplock.config import Settings
 from resplock.resp.replies import Encoders
 from resplock.resp.values import ErrorValue
 from resplock.server.clients.access_control.auth import Authenticator
 from resplock.server.clients.access_control.quota_waits import QuotaWaits
 from resplock.server.clients.access_control.startup_gate import StartupGate
-from resplock.server.clients.messaging.liveness import LivenessWatches
-from resplock.server.clients.messaging.lock_events import LockEvents
 from resplock.server.clients.messaging.monitors import Monitors
 from resplock.server.clients.messaging.pubsub import PubSub
 from resplock.server.clients.pause import Pause
@@ -32,14 +29,11 @@ C = TypeVar("C", contravariant=True)
 class Registry(Protocol[C]):
     """The registry members that a connection of class `C` uses. `Clients` documents them."""
 
-    settings: Settings
     errors: ErrorCounts
     tls_encoders: dict[int, Encoders]
     auth: Authenticator
-    lock_events: LockEvents
     monitors: Monitors
     pause: Pause
-    liveness: LivenessWatches
     startup_gate: StartupGate
     pubsub: PubSub
     quota_waits: QuotaWaits
@@ -51,11 +45,9 @@ class Registry(Protocol[C]):
 
     def idle_ms(self, connection: C) -> int: ...
     def should_reconnect(self, connection: C) -> bool: ...
-    def new_serial(self) -> int: ...
     def admit(self, connection: C, transport: asyncio.Transport) -> ErrorValue | None: ...
     def remove(self, connection: C) -> None: ...
     def user_changed(self, connection: C) -> None: ...
-    def authenticate_anonymously(self, connection: C) -> None: ...
     def log_connection_loss(self, connection: C, error: Exception | None) -> None: ...
     def charge_memory(self, size: int) -> None: ...
     def warn(self, kind: str, connection: C) -> None: ...

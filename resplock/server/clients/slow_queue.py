@@ -15,6 +15,7 @@ from resplock import limits
 from resplock.node.requests.backlog import RULES_CHANGED
 from resplock.operations import KeepAlive, Query, Result, keys_read_by
 from resplock.server.clients.connection import Connection
+from resplock.server.clients.parts.session import Session
 from resplock.server.engine import Engine
 from resplock.state.redis.transactions import step_cost
 from resplock.state.table import LockTable
@@ -119,9 +120,5 @@ class _SlowCommand:
         return self.connection.address
 
     @property
-    def name(self) -> bytes:
-        return self.connection.name
-
-    @property
-    def last_command(self) -> str:
-        return self.connection.last_command
+    def session(self) -> Session:
+        return self.connection.session

@@ -23,7 +23,7 @@ from resplock.operations import Exec, ExecResult, InDoubt, Result, ScriptReply, 
 from resplock.resp.commands import Command, LocalCall
 from resplock.resp.values import SimpleString
 from resplock.server.clients.connection import Connection
-from resplock.server.clients.transaction import Transaction
+from resplock.server.clients.parts.transaction import Transaction
 from resplock.server.engine import Engine
 
 _NOT_QUEUED = frozenset({"MULTI", "EXEC", "DISCARD", "WATCH", "QUIT", "RESET"})
@@ -37,19 +37,22 @@ _WATCH_ATTEMPTS_MAX = 4
 
 def start(connection: Connection, node: Node) -> None:
     """Start a transaction, for MULTI."""
-    if connection.transaction is not None:
+    if connection.session.transaction is not None:
         raise CommandError("MULTI calls can not be nested")
-    connection.set_transaction(Transaction(connection.db, connection.access, node))
+    connection.session.transaction = Transaction(
+        connection.session.db, connection.login.access, node
+    )
+    connection.update_mode()
 
 
 def queue(connection: Connection, command: Command, argv: list[bytes]) -> bool:
     """Queue a command between MULTI and EXEC. Return False if it must run immediately instead."""
-    assert connection.transaction is not None
+    assert connection.session.transaction is not None
     if command.name in _NOT_QUEUED and command.matches_arity(argv):
         return False
-    connection.last = command
+    connection.session.last = command
     try:
-        connection.transaction.queue(command, argv)
+        connection.session.transaction.queue(command, argv)
     except CommandError:
         # As in Redis, even an EXEC with the wrong arity ends the transaction.
         if command.name == "EXEC":
@@ -64,8 +67,8 @@ def reject(connection: Connection, command: Command, error: CommandError) -> Non
 
     If that command is EXEC itself, end the transaction and raise EXECABORT.
     """
-    assert connection.transaction is not None
-    connection.transaction.fail()
+    assert connection.session.transaction is not None
+    connection.session.transaction.fail()
     if command.name == "EXEC":
         reset(connection)
         text = f"Transaction discarded because of: {error.code} {error.text}"
@@ -74,30 +77,25 @@ def reject(connection: Connection, command: Command, error: CommandError) -> Non
 
 def discard(connection: Connection) -> None:
     """End a transaction without running it, for DISCARD."""
-    if connection.transaction is None:
+    if connection.session.transaction is None:
         raise CommandError("DISCARD without MULTI")
     reset(connection)
 
 
 def reset(connection: Connection) -> None:
     """Discard the queued commands and the watched keys."""
-    connection.set_transaction(None)
-    unwatch(connection)
-
-
-def unwatch(connection: Connection) -> None:
-    """Clear the watched keys, for UNWATCH."""
-    connection.watched_keys = {}
-    connection.watch_failed = False
+    connection.session.transaction = None
+    connection.session.unwatch()
+    connection.update_mode()
 
 
 def watch(connection: Connection, engine: Engine, operation: Watch) -> None:
     """Watch keys, for WATCH. The reply is sent once their modification numbers are known."""
-    if connection.transaction is not None:
+    if connection.session.transaction is not None:
         raise CommandError("WATCH inside MULTI is not allowed")
-    watched = connection.watched_keys
+    watched = connection.session.watched_keys
     if len(watched) + len(set(operation.names).difference(watched)) > limits.WATCHED_PER_CONNECTION:
-        connection.watch_failed = True
+        connection.session.watch_failed = True
         raise CommandError(f"a connection can watch at most {limits.WATCHED_PER_CONNECTION} keys")
     connection.mark_outstanding()
     _WatchRequest(connection, engine, operation).submit()
@@ -107,8 +105,8 @@ def execute(
     connection: Connection, engine: Engine, handle_local: Callable[[LocalCall], Any]
 ) -> None:
     """Submit a transaction, for EXEC. The reply is sent when the result arrives."""
-    transaction, watched = connection.transaction, connection.watched_keys
-    watch_failed = connection.watch_failed
+    transaction, watched = connection.session.transaction, connection.session.watched_keys
+    watch_failed = connection.session.watch_failed
     if transaction is None:
         raise CommandError("EXEC without MULTI")
     reset(connection)
@@ -118,7 +116,7 @@ def execute(
         raise CommandError(_WATCH_FAILED, "EXECABORT")
     steps = tuple([connection.attachment.attach_step(step) for step in transaction.steps()])
     connection.mark_outstanding()
-    connection.outstanding_commands = transaction.commands
+    connection.replies.outstanding_commands = transaction.commands
     execution = _ExecRequest(connection, transaction, handle_local)
     engine.submit(execution, [Exec(steps, tuple(watched.items()))])
 
@@ -144,7 +142,7 @@ class _WatchRequest:
         if isinstance(result, Watched):
             for name, number in zip(self._operation.names, result.change_numbers, strict=True):
                 # Watching a key again must not hide a change since the first WATCH.
-                self.connection.watched_keys.setdefault(name, number)
+                self.connection.session.watched_keys.setdefault(name, number)
         elif (
             isinstance(result, InDoubt)
             and self._attempts < _WATCH_ATTEMPTS_MAX
@@ -153,7 +151,7 @@ class _WatchRequest:
             self.submit()
             return
         else:
-            self.connection.watch_failed = True
+            self.connection.session.watch_failed = True
         self.connection.deliver(results)
 
     def abort(self) -> None:

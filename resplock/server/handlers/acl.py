@@ -43,7 +43,7 @@ _ATTEMPTS_MAX = 20
 
 
 def acl_whoami(_: ServerContext, connection: Connection, __: LocalCall) -> Any:
-    return connection.access.user.name
+    return connection.login.access.user.name
 
 
 def acl_users(context: ServerContext, _: Connection, __: LocalCall) -> Any:
@@ -175,7 +175,7 @@ def acl_deluser(context: ServerContext, connection: Connection, call: LocalCall)
 def _check_is_allowed(connection: Connection, call: LocalCall) -> None:
     """Raise NOPERM if the client has lost permission to modify users. Checked on every attempt."""
     if denial := connection.current_access.denial(call.command, call.argv):
-        raise denial.error(connection.access.user)
+        raise denial.error(connection.login.access.user)
 
 
 def _submit(

@@ -67,7 +67,7 @@ def client_kill(
     user = call.values["user"]
     if user is not None and context.clients.auth.get(user) is None:
         raise CommandError(f"No such user '{verbatim(user)}'")
-    permissions = caller.access.permissions
+    permissions = caller.login.access.permissions
     victims = list(_matching(context, caller, call.values))
     if not permissions.may_write_all():
         victims = [each for each in victims if _may_close(context, permissions, each)]
@@ -94,7 +94,7 @@ def _may_close(context: ServerContext, permissions: Permissions, victim: Connect
         return True  # it has never waited, or requested an ONCLOSE hold
     names = awaited_keys(table, client)
     # This node may not have applied the connection's latest waits yet.
-    if victim.blocked:
+    if victim.replies.is_blocked:
         names += victim.attachment.blocked_keys
     names += [name for wait in victim.async_waits or () for name in names_of(wait)]
     names += [name for name, _ in table.on_close_holds.unordered_members(client)]
@@ -116,7 +116,7 @@ def _matching(
             continue
         if filters["laddr"] is not None and other.local_address.encode() != filters["laddr"]:
             continue
-        if filters["user"] not in (None, other.access.user.name):
+        if filters["user"] not in (None, other.login.access.user.name):
             continue
         if _is_type(other, filters["type"]):
             yield other
@@ -124,7 +124,7 @@ def _matching(
 
 def _is_type(connection: Connection, client_type: str | None) -> bool:
     """Return whether a connection matches a TYPE filter. No client has the type MASTER or REPLICA."""
-    return client_type in (None, "PUBSUB" if connection.subscriptions else "NORMAL")
+    return client_type in (None, "PUBSUB" if connection.session.subscriptions else "NORMAL")
 
 
 # --- CLIENT UNBLOCK ------------------------------------------------------------------------------
@@ -135,7 +135,7 @@ def find_blocked(context: ServerContext, call: LocalCall) -> tuple[str, int, int
     connection = context.clients.get(call.values["client_id"])
     if connection is None or connection.attachment.client_id is None:
         return None
-    if not connection.blocked and not connection.async_waits:
+    if not connection.replies.is_blocked and not connection.async_waits:
         return None
     id = connection.attachment.client_id
     return id.node, id.incarnation, id.serial
@@ -155,7 +155,7 @@ def client_unblock(
     is_error = call.values["unblock_type"] == "ERROR"
     operation = Unblock(ClientId(NodeId(node), incarnation, serial), is_error)
     caller.mark_outstanding()
-    context.engine.submit(_UnblockRequest(caller), [caller.access.with_user(operation)])
+    context.engine.submit(_UnblockRequest(caller), [caller.login.access.with_user(operation)])
     return REPLIES_LATER
 
 

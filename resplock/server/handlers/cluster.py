@@ -139,7 +139,7 @@ def cluster_getkeysinslot(context: ServerContext, _: Connection, call: LocalCall
 
 def read_only(_: ServerContext, connection: Connection, call: LocalCall) -> Any:
     """Handle READONLY and READWRITE."""
-    connection.read_only = call.command.name == "READONLY"
+    connection.session.read_only = call.command.name == "READONLY"
     return OK
 
 

@@ -12,6 +12,7 @@ from resplock.server.clients.access_control.access import DEFAULT_USER
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import NO_REPLY
 from resplock.server.clients.feature_gate import check_level
+from resplock.server.clients.parts.async_waits import AsyncWaits
 from resplock.server.clients.pause import PauseMode
 from resplock.server.handlers.context import OK, Handler, ServerContext
 
@@ -42,8 +43,18 @@ def quit_(_: ServerContext, connection: Connection, __: LocalCall) -> Any:
     return NO_REPLY
 
 
-def reset(_: ServerContext, connection: Connection, __: LocalCall) -> Any:
-    connection.reset()
+def reset(context: ServerContext, connection: Connection, _: LocalCall) -> Any:
+    clients = context.clients
+    connection.session.reset()
+    connection.output.reset()
+    if connection.async_waits is not None:
+        connection.async_waits.abandon()
+        connection.async_waits = None
+    connection.attachment.reset(clients.new_serial())
+    clients.unsubscribe(connection)
+    connection.update_mode()
+    connection.set_access(clients.auth.default)
+    clients.authenticate_anonymously(connection)
     return SimpleString("RESET")
 
 
@@ -52,20 +63,25 @@ def hello(context: ServerContext, connection: Connection, call: LocalCall) -> An
     if values["password"] is not None:
         _reject_while_waiting(connection, "change the user")
         context.clients.authenticate(connection, values["username"], values["password"])
-    if not connection.authenticated:
-        raise connection.unauthenticated_error(_HELLO_NOAUTH)
+    if not connection.login.authenticated:
+        raise connection.login.unauthenticated_error(_HELLO_NOAUTH)
     if values["async_wait"]:
         if values["protover"] != 3:
             raise CommandError("ASYNCWAIT needs push messages: use HELLO 3")
         # The connection outlives an abandoned wait, so only LOCK.CANCEL with REQUEST can withdraw it.
         check_level(context.engine, "ASYNCWAIT", levels.RELEASE_0_6)
-        connection.enable_async_waits()
+        if connection.async_waits is None:
+            connection.async_waits = AsyncWaits(connection, context.engine)
     elif values["protover"] == 2:
         _reject_while_waiting(connection, "switch to RESP2")
+        # ASYNCWAIT and LOCK.WATCH need push messages.
+        connection.async_waits = None
+        context.clients.lock_events.remove(connection)
     if values["name"] is not None:
         connection.set_name(values["name"])
     if values["protover"] is not None:
-        connection.set_protocol(values["protover"])
+        connection.output.set_protocol(values["protover"])
+        connection.update_mode()
     return {
         "server": "redis",
         "version": REDIS_VERSION,
@@ -101,7 +117,7 @@ def auth(context: ServerContext, connection: Connection, call: LocalCall) -> Any
 
 
 def select(_: ServerContext, connection: Connection, call: LocalCall) -> Any:
-    connection.db = call.values["index"]
+    connection.session.db = call.values["index"]
     return OK
 
 
@@ -113,7 +129,7 @@ def client_id(_: ServerContext, connection: Connection, __: LocalCall) -> Any:
 
 
 def client_getname(_: ServerContext, connection: Connection, __: LocalCall) -> Any:
-    return connection.name or None
+    return connection.session.name or None
 
 
 def client_setname(_: ServerContext, connection: Connection, call: LocalCall) -> Any:
@@ -123,9 +139,9 @@ def client_setname(_: ServerContext, connection: Connection, call: LocalCall) ->
 
 def client_setinfo(_: ServerContext, connection: Connection, call: LocalCall) -> Any:
     if call.values["lib_name"] is not None:
-        connection.library_name = call.values["lib_name"]
+        connection.session.library_name = call.values["lib_name"]
     else:
-        connection.library_version = call.values["lib_ver"]
+        connection.session.library_version = call.values["lib_ver"]
     return OK
 
 
@@ -171,14 +187,15 @@ def client_flag(_: ServerContext, connection: Connection, call: LocalCall) -> An
     """Handle CLIENT NO-EVICT and CLIENT NO-TOUCH, whose only effect is a flag in CLIENT LIST."""
     enabled = call.values["enabled"] == "ON"
     if call.command.name.endswith("NO-EVICT"):
-        connection.no_evict = enabled
+        connection.session.no_evict = enabled
     else:
-        connection.no_touch = enabled
+        connection.session.no_touch = enabled
     return OK
 
 
 def client_reply(_: ServerContext, connection: Connection, call: LocalCall) -> Any:
-    connection.set_replies(call.values["mode"])
+    connection.output.set_replies(call.values["mode"])
+    connection.update_mode()
     return OK if call.values["mode"] == "ON" else NO_REPLY
 
 

@@ -76,7 +76,7 @@ class Fanout:
     def run(self, connection: Connection, call: LocalCall) -> Any:
         """Run a command on all nodes. Return the reply value, NO_REPLY or REPLIES_LATER."""
         context, command, argv = self._context, self._commands[call.command.name], call.argv
-        merge, access = command.merge, connection.access
+        merge, access = command.merge, connection.login.access
         if command.run_as is not None and not access.permissions.may_write_all():
             argv = [_AS_USER, access.user.name, *argv]
         recipients = self._send(argv)

@@ -48,7 +48,7 @@ class HistoryQueries:
                 f"this node is already running {self._running} history queries; retry later", "BUSY"
             )
         self._running += 1
-        send_reply, acl_index = connection.reply_later(), connection.access.acl_index
+        send_reply, acl_index = connection.reply_later(), connection.login.access.acl_index
 
         async def reply() -> None:
             value: object
@@ -63,7 +63,7 @@ class HistoryQueries:
                 value = ErrorValue("ERR", "the query failed: internal error")
             finally:
                 self._running -= 1
-            if connection.access.acl_index != acl_index:
+            if connection.login.access.acl_index != acl_index:
                 value = ErrorValue("BUSY", "the user's permissions changed during the query; retry")
             send_reply(value)
 
@@ -123,7 +123,7 @@ def _query(connection: Connection, call: LocalCall) -> Query:
         raise CommandError(f"{name}: CLIENT is allowed only with LIST")
     return Query(
         kind,
-        connection.db,
+        connection.session.db,
         values["key"],
         values["match"],
         values["owner"],
@@ -131,10 +131,10 @@ def _query(connection: Connection, call: LocalCall) -> Query:
         to_ms,
         values["cursor"] or FOREVER,
         values["count"] or _COUNT_DEFAULT,
-        connection.access.permissions.readable_patterns,
+        connection.login.access.permissions.readable_patterns,
         values["client"],
         is_late,
-        connection.access.hides_addresses,
+        connection.login.access.hides_addresses,
     )
 
 

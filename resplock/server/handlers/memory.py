@@ -33,7 +33,7 @@ def peak_bytes() -> int:
 
 def clients_bytes(context: ServerContext) -> int:
     """Return the memory used for all clients, such as partial commands and unsent replies."""
-    return sum(connection.memory_bytes for connection in context.clients)
+    return sum(context.clients.memory_bytes(connection) for connection in context.clients)
 
 
 def memory_stats(context: ServerContext, _: Connection, __: LocalCall) -> Any:

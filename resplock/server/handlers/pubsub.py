@@ -28,9 +28,7 @@ def unsubscribe(context: ServerContext, connection: Connection, call: LocalCall)
     pubsub = context.clients.pubsub
     channels = call.values["channels"] or tuple(pubsub.of(connection).channels)
     if not channels:
-        return _confirm_empty(
-            context, connection, b"unsubscribe", pubsub.of(connection).non_shard_count
-        )
+        return _confirm_empty(connection, b"unsubscribe", pubsub.of(connection).non_shard_count)
     return _confirm_each(context, connection, b"unsubscribe", channels, pubsub.unsubscribe)
 
 
@@ -44,9 +42,7 @@ def punsubscribe(context: ServerContext, connection: Connection, call: LocalCall
     pubsub = context.clients.pubsub
     patterns = call.values["patterns"] or tuple(pubsub.of(connection).patterns)
     if not patterns:
-        return _confirm_empty(
-            context, connection, b"punsubscribe", pubsub.of(connection).non_shard_count
-        )
+        return _confirm_empty(connection, b"punsubscribe", pubsub.of(connection).non_shard_count)
     return _confirm_each(context, connection, b"punsubscribe", patterns, pubsub.unsubscribe_pattern)
 
 
@@ -60,7 +56,7 @@ def sunsubscribe(context: ServerContext, connection: Connection, call: LocalCall
     pubsub = context.clients.pubsub
     channels = call.values["channels"] or tuple(pubsub.of(connection).shard_channels)
     if not channels:
-        return _confirm_empty(context, connection, b"sunsubscribe", 0)
+        return _confirm_empty(connection, b"sunsubscribe", 0)
     return _confirm_each(context, connection, b"sunsubscribe", channels, pubsub.unsubscribe_shard)
 
 
@@ -153,17 +149,16 @@ def _confirm_each(
     change: does that for one name, and returns the count to report. It covers either shard subscriptions or
     the others, whereas the connection needs the total.
     """
-    pubsub = context.clients.pubsub
     for name in names:
-        count = change(connection, name)
-        connection.confirm_subscription(Push((kind, name, count)), len(pubsub.of(connection)))
+        connection.output.reply_unmuted(Push((kind, name, change(connection, name))))
+        connection.session.subscriptions = len(context.clients.pubsub.of(connection))
+        connection.update_mode()
     return NO_REPLY
 
 
-def _confirm_empty(context: ServerContext, connection: Connection, kind: bytes, count: int) -> Any:
+def _confirm_empty(connection: Connection, kind: bytes, count: int) -> Any:
     """Confirm an unsubscribe that had nothing to remove. `count` is the subscription count to report."""
-    total = len(context.clients.pubsub.of(connection))
-    connection.confirm_subscription(Push((kind, None, count)), total)
+    connection.output.reply_unmuted(Push((kind, None, count)))
     return NO_REPLY
 
 

@@ -65,7 +65,9 @@ async def _poll_replicas(
 ) -> None:
     """Poll the count with exponential backoff, while the client is connected and this node is the leader."""
     core, delay_ms = context.engine.node.core, _POLL_INTERVAL_MS_MIN
-    while (count := _count_replicas(context, index)) < required and connection.file_descriptor >= 0:
+    while (
+        count := _count_replicas(context, index)
+    ) < required and connection.endpoint.file_descriptor >= 0:
         if not core.is_leader:
             break
         remaining_ms = delay_ms if deadline_ms is None else deadline_ms - now_ms()

@@ -21,7 +21,7 @@ def discard(_: ServerContext, connection: Connection, __: LocalCall) -> Any:
 
 
 def unwatch(_: ServerContext, connection: Connection, __: LocalCall) -> Any:
-    transaction_commands.unwatch(connection)
+    connection.session.unwatch()
     return OK
 
 

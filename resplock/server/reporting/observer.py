@@ -25,14 +25,22 @@ COMMAND, COMMIT, TURN = "command", "commit", "event-loop"
 _NEVER_NS = 2**63
 
 
-class SlowLogClient(Protocol):
-    """The connection attributes that SLOWLOG shows."""
+class SlowLogSession(Protocol):
+    """The session attributes that SLOWLOG shows."""
 
-    address: str
     name: bytes
 
     @property
     def last_command(self) -> str: ...
+
+
+class SlowLogClient(Protocol):
+    """The connection attributes that SLOWLOG shows."""
+
+    address: str
+
+    @property
+    def session(self) -> SlowLogSession: ...
 
 
 class Observer:
@@ -126,10 +134,10 @@ class Observer:
             self._record_latency(COMMIT, commit_ns)
         self._record_latency(TURN, turn_ns)
         # Use hasattr(): isinstance() takes 20 us for a Protocol, and a slow disk makes every turn slow.
-        caller = next((client for client, _ in deliveries if hasattr(client, "last_command")), None)
+        caller = next((client for client, _ in deliveries if hasattr(client, "session")), None)
         if caller is not None:
             others = sum(len(results) for _, results in deliveries) - 1
-            words = [caller.last_command.replace("|", " ").upper().encode()]
+            words = [caller.session.last_command.replace("|", " ").upper().encode()]
             if others:
                 words.append(b"... (%d more commands in this turn)" % others)
             self._record_slow(max(turn_ns, commit_ns), words, caller)
@@ -142,4 +150,6 @@ class Observer:
     def _record_slow(self, duration_ns: int, words: Sequence[bytes], caller: SlowLogClient) -> None:
         duration_us = duration_ns // 1000
         if 0 <= self._slower_than_us < duration_us:
-            self.slow_log.record(int(time.time()), duration_us, words, caller.address, caller.name)
+            self.slow_log.record(
+                int(time.time()), duration_us, words, caller.address, caller.session.name
+            )

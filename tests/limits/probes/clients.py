@@ -141,7 +141,7 @@ def start_together(*inputs: bytes) -> bool:
     return started == sum(counts)
 
 
-probe("server.clients.output.READ_BATCH_MAX")(lambda n: start_together(b"GET k\n" * n))
+probe("server.clients.parts.output.READ_BATCH_MAX")(lambda n: start_together(b"GET k\n" * n))
 probe("SLOW_STEPS_INFLIGHT_MAX", 20)(lambda n: start_together(*[b"HGETALL k\n"] * n))
 
 
@@ -270,7 +270,7 @@ def overfills_window(n: int) -> bool:
 def parsed_commands(n: int) -> bool:
     session = Session()
     session.client.send(b"GET k\n" * n)
-    is_parsed = not session.client.connection.parser.buffered
+    is_parsed = not session.client.connection.input.parser.buffered
     session.server.settle()
     assert session.client.take() == [None] * n
     return is_parsed

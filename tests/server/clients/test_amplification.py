@@ -41,7 +41,7 @@ def test_queued_payload_counts_as_decompressed(
 ) -> None:
     call(server, client, "MULTI")
     assert ask(server, client, *argv) == [b"QUEUED"]
-    assert client.connection.memory_bytes > 60_000
+    assert client.memory_bytes > 60_000
 
 
 @pytest.mark.parametrize("excess", [-1, 0, 1])
@@ -54,7 +54,7 @@ def test_transaction_whose_payloads_fit_no_entry_fails_early(
     for at in range(0, len(sizes), 16):
         [reply] = ask(server, client, b"RESTORE", b"k", b"0", list_payload(sizes[at : at + 16]))
     assert ("decompressed" if excess > 0 else "QUEUED") in str(reply)
-    assert (client.connection.memory_bytes == 0) == (excess > 0)
+    assert (client.memory_bytes == 0) == (excess > 0)
 
 
 @pytest.mark.parametrize("bytes_left", [1, 0, -1])

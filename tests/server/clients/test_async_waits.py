@@ -10,8 +10,8 @@ from structlog.testing import capture_logs
 
 from resplock import levels
 from resplock.operations import Blocked, Granted, InDoubt, Result
-from resplock.server.clients import async_waits
 from resplock.server.clients import registry as clients_module
+from resplock.server.clients.parts import async_waits
 from tests.server.clients.test_blocked_clients import ACQUIRE, GRANTED, PING, WAIT, Clock
 from tests.server.fakes import FakeClient, FakeServer, call
 
@@ -86,9 +86,9 @@ def test_waits_per_connection_are_limited_and_count_as_memory(
     client: FakeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(async_waits, "ASYNC_WAITS_PER_CLIENT", 1)
-    before = client.connection.memory_bytes
+    before = client.memory_bytes
     start_wait(client)
-    assert client.connection.memory_bytes > before
+    assert client.memory_bytes > before
     client.send(WAIT)
     assert str(client.take()[0]).startswith("BUSY ")
 

@@ -57,7 +57,7 @@ def test_reading_pauses_at_query_buffer_limit_and_loses_nothing(
         client.send(chunk)
     assert not client.transport.reading
     assert client.transport.unread_bytes > 0
-    assert client.connection.parser.buffered <= limits.QUERY_BUFFER_BYTES_MAX + len(chunk)
+    assert client.connection.input.parser.buffered <= limits.QUERY_BUFFER_BYTES_MAX + len(chunk)
     server.settle()
     assert client.transport.reading
     assert client.transport.unread_bytes == 0
@@ -98,7 +98,7 @@ def test_large_command_after_full_pipeline_waits_within_buffer_limit(
     client.send(RENEW * DEPTH)
     for begin in range(0, len(data), 50_000):
         client.send(data[begin : begin + 50_000])
-    assert client.connection.parser.buffered < 2 * limits.QUERY_BUFFER_BYTES_MAX
+    assert client.connection.input.parser.buffered < 2 * limits.QUERY_BUFFER_BYTES_MAX
     server.settle()
     assert len(client.take()) == DEPTH + 1
     assert client.transport.reading
@@ -128,15 +128,17 @@ def test_execution_pauses_while_replies_are_unread(server: FakeServer, client: F
         sent += 5
         server.settle()
     assert (
-        limits.OUTPUT_PAUSE_BYTES < client.connection.unsent_bytes < limits.OUTPUT_PAUSE_BYTES * 2
+        limits.OUTPUT_PAUSE_BYTES
+        < client.connection.endpoint.unsent_bytes
+        < limits.OUTPUT_PAUSE_BYTES * 2
     )
     client.send(echo * 100)
     sent += 100
     assert client.transport.unread_bytes == 100 * len(echo)
-    before = client.connection.commands_run
+    before = client.connection.flow.commands_run
     server.settle()
-    assert client.connection.commands_run == before
-    while client.connection.unsent_bytes:
+    assert client.connection.flow.commands_run == before
+    while client.connection.endpoint.unsent_bytes:
         client.transport.drain()
         server.settle()
     assert client.take() == [b"x" * 10_000] * sent
@@ -147,7 +149,7 @@ def test_large_unread_reply_delays_rest_of_pipeline(server: FakeServer, client: 
     client.transport.stalled = True
     client.send(array(b"ECHO", b"x" * 65_536) + array(b"PING") * 3)
     server.settle()
-    assert client.connection.commands_run == 1
+    assert client.connection.flow.commands_run == 1
     client.transport.drain()
     assert client.take() == [b"x" * 65_536]
     server.settle()
@@ -199,7 +201,7 @@ def test_burst_of_large_replies_does_not_close_client(
     client.send(array(b"LOCK.ACQUIRE", b"a", b"me") * DEPTH)
     for _ in range(8):
         server.engine.answer(DEPTH // 8)
-    assert client.connection.unsent_bytes > 4 * limits.OUTPUT_BUFFER_BYTES_MAX
+    assert client.connection.endpoint.unsent_bytes > 4 * limits.OUTPUT_BUFFER_BYTES_MAX
     assert client.open
     client.send(array(b"LOCK.LIST"))
     for _ in range(3):
@@ -218,7 +220,7 @@ def test_stalled_client_buffers_at_most_one_lock_list_page(
     client.transport.stalled = True
     client.send(array(b"LOCK.LIST", b"COUNT", b"1000") * 200)
     server.settle()
-    assert client.connection.unsent_bytes < 2 * limits.LIST_BYTES_MAX
+    assert client.connection.endpoint.unsent_bytes < 2 * limits.LIST_BYTES_MAX
     assert len(server.engine.waiting) == 0
 
 
@@ -233,7 +235,7 @@ def test_unread_replies_to_local_commands_are_bounded(
     size = limits.QUERY_BUFFER_BYTES_MAX
     client.send(*(data[begin : begin + size] for begin in range(0, len(data), size)))
     server.settle()
-    assert client.connection.unsent_bytes < limits.OUTPUT_PAUSE_BYTES + 2 * size
+    assert client.connection.endpoint.unsent_bytes < limits.OUTPUT_PAUSE_BYTES + 2 * size
     assert not client.transport.reading
 
 
@@ -253,12 +255,12 @@ def test_flood_of_local_commands_is_spread_over_loop_turns(
     server: FakeServer, client: FakeClient
 ) -> None:
     client.send(array(b"PING") * 10_000)
-    assert client.connection.commands_run <= 2 * DEPTH
+    assert client.connection.flow.commands_run <= 2 * DEPTH
     turns = 0
     while server.loop.soon:
-        before = client.connection.commands_run
+        before = client.connection.flow.commands_run
         server.loop.turn()
-        assert client.connection.commands_run - before <= 2 * DEPTH
+        assert client.connection.flow.commands_run - before <= 2 * DEPTH
         turns += 1
     assert turns >= 9
     assert client.take() == [b"PONG"] * 10_000
@@ -270,7 +272,7 @@ def test_flood_in_many_chunks_is_spread_over_loop_turns(
     """uvloop reads a socket many times in one event-loop iteration."""
     for _ in range(100):
         client.send(array(b"PING") * 500)
-    assert client.connection.commands_run <= 2 * DEPTH
+    assert client.connection.flow.commands_run <= 2 * DEPTH
     server.loop.run()
     assert len(client.take()) == 50_000
 
@@ -278,10 +280,10 @@ def test_flood_in_many_chunks_is_spread_over_loop_turns(
 def test_many_arguments_use_more_of_turn_budget(server: FakeServer, client: FakeClient) -> None:
     for _ in range(100):
         client.send(array(b"SET", b"k", b"v", *[b"XX"] * 1000, b"no") * 5)
-    assert client.connection.commands_run <= 50
+    assert client.connection.flow.commands_run <= 50
     server.loop.run()
     assert {str(reply) for reply in client.take()} == {"ERR syntax error"}
-    assert client.connection.commands_run == 500
+    assert client.connection.flow.commands_run == 500
 
 
 @pytest.mark.parametrize(
@@ -291,7 +293,7 @@ def test_slow_commands_take_one_loop_turn_each(
     server: FakeServer, client: FakeClient, argv: tuple[bytes, ...]
 ) -> None:
     client.send(array(*argv) * 20)
-    assert client.connection.commands_run == 1
+    assert client.connection.flow.commands_run == 1
     assert server.loop.run() >= 19
     assert len(client.take()) == 20
 
@@ -314,7 +316,7 @@ def test_unauthenticated_flood_is_spread_over_loop_turns() -> None:
     server = FakeServer(requirepass="secret")
     client = server.connect()
     client.send(b"PING\r\n" * 20_000)
-    assert client.connection.commands_run <= 2 * DEPTH
+    assert client.connection.flow.commands_run <= 2 * DEPTH
     server.loop.run()
     replies = client.take()
     assert len(replies) == 20_000
@@ -337,4 +339,4 @@ def test_disconnect_during_flood_stops_execution(server: FakeServer, client: Fak
     client.transport.lose_connection()
     server.loop.run()
     assert len(server.clients) == 0
-    assert client.connection.commands_run <= 2 * DEPTH
+    assert client.connection.flow.commands_run <= 2 * DEPTH

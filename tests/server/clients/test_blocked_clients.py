@@ -119,9 +119,9 @@ def test_acquire_with_wait_blocks_later_commands(server: FakeServer, client: Fak
     assert wait.options is not None
     assert (wait.request, wait.options.wait_ms) == (b"r1", 5_000)
     assert wait.options.client == id_of(client)
-    assert client.connection.blocked
+    assert client.connection.replies.is_blocked
     server.engine.deliver([GRANTED])
-    assert not client.connection.blocked
+    assert not client.connection.replies.is_blocked
     assert client.take() == [granted(7)]
     [release] = pending(server)
     assert isinstance(release, Release)
@@ -138,9 +138,9 @@ def test_blocking_acquire_holds_back_only_later_pipelined_commands(
     assert len(pending(server)) == 3
     server.engine.answer(2)
     assert client.take() == [granted(1), granted(1)]
-    assert client.connection.blocked
+    assert client.connection.replies.is_blocked
     server.engine.deliver([TIMED_OUT])
-    assert not client.connection.blocked
+    assert not client.connection.replies.is_blocked
     [timeout] = client.take()
     assert timeout[:2] == [b"status", b"timeout"]
     server.settle()
@@ -165,7 +165,7 @@ def test_macquire_with_wait_blocks_connection(server: FakeServer, client: FakeCl
     assert isinstance(wait, AcquireAll)
     assert wait.options is not None
     assert wait.options.client == id_of(client)
-    assert client.connection.blocked
+    assert client.connection.replies.is_blocked
     client.transport.lose_connection()
     assert server.engine.gone == [id_of(client)]
 
@@ -189,7 +189,7 @@ def test_acquire_without_wait_or_onclose_is_not_bound_to_connection(
     client.call(b"LOCK.ACQUIRE", b"a", b"me", *options)
     [acquire] = pending(server)
     assert acquire.options is None or acquire.options.client is None
-    assert not client.connection.blocked
+    assert not client.connection.replies.is_blocked
     client.transport.lose_connection()
     assert server.engine.gone == []
 
@@ -197,7 +197,7 @@ def test_acquire_without_wait_or_onclose_is_not_bound_to_connection(
 def test_enqueue_does_not_block_connection(server: FakeServer, client: FakeClient) -> None:
     client.send(array(b"LOCK.ENQUEUE", b"a", b"me", b"WAIT", b"5000") + ACQUIRE)
     assert len(pending(server)) == 2
-    assert not client.connection.blocked
+    assert not client.connection.replies.is_blocked
 
 
 # --- blocked state --------------------------------------------------------------------------------
@@ -331,7 +331,7 @@ def test_input_buffer_of_blocked_client_is_bounded(server: FakeServer, client: F
     for _ in range(20):
         client.send(array(b"ECHO", b"x" * 30_000))
     assert not client.transport.reading
-    assert client.connection.parser.buffered <= limits.QUERY_BUFFER_BYTES_MAX + 2 * 30_100
+    assert client.connection.input.parser.buffered <= limits.QUERY_BUFFER_BYTES_MAX + 2 * 30_100
     server.engine.deliver([GRANTED])
     server.settle()
     assert client.transport.reading
@@ -405,7 +405,7 @@ def test_item_popped_for_closed_client_is_returned(server: FakeServer, client: F
     client.send(BLPOP + PING)
     [wait] = pending(server)
     assert wait == BlockingPop((lock_name(0, b"l"),), True, client=id_of(client))
-    assert client.connection.blocked
+    assert client.connection.replies.is_blocked
     client.connection.abort()
     server.engine.deliver([BlockingPopResult(lock_name(0, b"l"), b"item", 7)])
     assert server.engine.returned == [7]
@@ -444,7 +444,7 @@ def test_onclose_binds_hold_to_connection_without_blocking(
     client.send(ONCLOSE + RELEASE + ONCLOSE)
     first, _, last = pending(server)
     assert first.options.client == last.options.client == id_of(client)
-    assert not client.connection.blocked
+    assert not client.connection.replies.is_blocked
     client.transport.lose_connection()
     assert server.engine.gone == [id_of(client)]
 

@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 from resplock import levels, limits
 from resplock.operations import Busy, Done, InDoubt, NoLeader
 from resplock.resp.repeated_command import RepeatedCommand
-from resplock.server.clients import connection
+from resplock.server.clients import scheduler
 from resplock.server.disk.snapshot_job import SnapshotTaken
 from tests.server.fakes import FakeClient, FakeServer, array, ask
 
@@ -265,7 +265,7 @@ def test_commands_after_snapshot_are_dropped_on_disconnect(
 @pytest.fixture
 def template_match(server: FakeServer, client: FakeClient) -> Iterator[mock.Mock]:
     """Repeat ACQUIRE until it is cached as a template, and count later attempts to match it."""
-    for _ in range(connection.CACHE_INTERVAL):
+    for _ in range(scheduler.CACHE_INTERVAL):
         client.send(ACQUIRE)
         server.settle()
     client.take()
@@ -440,7 +440,7 @@ def test_input_after_protocol_error_is_discarded_until_client_closes(
     client.connection.push(b"a message")
     server.settle()
     assert client.transport.unread_bytes == 0
-    assert client.connection.memory_bytes == 0
+    assert client.memory_bytes == 0
     assert len(client.take()) == 2
     client.shutdown_write()
     server.settle()
@@ -492,7 +492,7 @@ def test_oversized_command_gets_error_and_pipeline_continues(
     assert (first, pong, last) == (granted(1), b"PONG", granted(1))
     assert [str(error) for error in (refused, *others)] == [TOO_MANY] * 3
     assert client.open
-    assert client.connection.parser.idle
+    assert client.connection.input.parser.idle
 
 
 def test_oversized_command_aborts_transaction(server: FakeServer, client: FakeClient) -> None:
@@ -654,8 +654,8 @@ def test_client_list_shows_last_known_command_name(
 def test_long_unknown_command_name_is_not_retained(server: FakeServer, client: FakeClient) -> None:
     client.call(b"x" * limits.ARGUMENT_BYTES_MAX)
     server.settle()
-    assert client.connection.last_command == "NULL"
-    assert client.connection.memory_bytes == 0
+    assert client.connection.session.last_command == "NULL"
+    assert client.memory_bytes == 0
 
 
 @pytest.mark.parametrize("nasty", [b"a\r\n+OK\r\n", b"\0\r\n", b"\n\n", b"\r", bytes(range(256))])

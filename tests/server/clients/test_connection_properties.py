@@ -12,7 +12,8 @@ from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
 from resplock import levels
-from resplock.server.clients import connection, fast_path
+from resplock.server.clients import scheduler
+from resplock.server.clients.parts import fast_path
 from tests.framework.replies import parse_replies
 from tests.framework.tiers import sampled
 from tests.server.fakes import FakeClient, FakeServer, array
@@ -27,7 +28,7 @@ def log() -> Iterator[None]:
 @pytest.fixture(autouse=True, params=[1, 17])
 def _learning(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> None:
     """Cache a template after every single command, or at the default interval."""
-    monkeypatch.setattr(connection, "CACHE_INTERVAL", request.param)
+    monkeypatch.setattr(scheduler, "CACHE_INTERVAL", request.param)
 
 
 KEYS = st.sampled_from([b"a", b"b"])
@@ -272,9 +273,9 @@ def test_closed_connection_runs_nothing_and_disconnects_once(first: str, end: st
         for action in islice(cycle([server.engine.answer, server.loop.turn]), moment):
             action()
         ENDS[end](client)
-        started = client.connection.commands_run
+        started = client.connection.flow.commands_run
         server.loop.run()
         server.settle()
-        assert client.connection.commands_run == started, (second, moment)
+        assert client.connection.flow.commands_run == started, (second, moment)
         assert len(server.engine.gone) == len(set(server.engine.gone)) > 0, (second, moment)
         assert len(server.clients) == 0

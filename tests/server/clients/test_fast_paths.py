@@ -10,7 +10,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from resplock import levels
-from resplock.server.clients.connection import CACHE_INTERVAL
+from resplock.server.clients.scheduler import CACHE_INTERVAL
 from tests.framework import calls
 from tests.server.fakes import FakeClient, FakeServer, array
 

@@ -442,10 +442,10 @@ class TestConnections:
         client = server.connect()
         ask(server, client, b"HELLO", b"3")
         ask(server, client, b"LOCK.WATCH", b"me" * 100)
-        before = client.connection.memory_bytes
+        before = client.memory_bytes
         ask(server, client, *end)
         assert not server.engine.node.keeps_events
-        assert client.connection.memory_bytes == before - 200
+        assert client.memory_bytes == before - 200
 
     def test_missed_events_close_subscriber(self, server: FakeServer, log: list[Any]) -> None:
         listener, other = server.connect(), server.connect()

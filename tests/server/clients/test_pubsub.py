@@ -313,6 +313,6 @@ class TestConnections:
 
     def test_channel_names_count_toward_client_memory(self, server: FakeServer) -> None:
         client = server.connect()
-        before = client.connection.memory_bytes
+        before = client.memory_bytes
         ask(server, client, b"SUBSCRIBE", b"c" * 1_000)
-        assert client.connection.memory_bytes == before + 1_000
+        assert client.memory_bytes == before + 1_000

@@ -279,9 +279,9 @@ def test_auth_and_reset_take_effect_in_pipeline_order() -> None:
 def test_hello_with_auth_authenticates_and_sets_protocol(greeting: list[bytes]) -> None:
     client = FakeServer(requirepass="secret").connect()
     client.call(*greeting)
-    assert client.connection.authenticated
+    assert client.connection.login.authenticated
     assert client.connection.protocol_version == int(greeting[1])
-    assert client.connection.name == (b"joe" if b"SETNAME" in greeting else b"")
+    assert client.connection.session.name == (b"joe" if b"SETNAME" in greeting else b"")
 
 
 @pytest.mark.parametrize(
@@ -299,8 +299,8 @@ def test_failed_hello_changes_no_connection_state(greeting: list[bytes], code: s
     client = FakeServer(requirepass="secret").connect()
     client.call(*greeting)
     assert text(client.take()) == [code]
-    assert not client.connection.authenticated
-    assert (client.connection.protocol_version, client.connection.name) == (2, b"")
+    assert not client.connection.login.authenticated
+    assert (client.connection.protocol_version, client.connection.session.name) == (2, b"")
 
 
 @pytest.mark.parametrize(
@@ -412,7 +412,7 @@ def test_client_kill_interrupts_flooding_client(
     one.call(b"CLIENT", b"KILL", b"ID", b"2")
     server.settle()
     assert two.transport.closed
-    assert two.connection.commands_run < 5_000
+    assert two.connection.flow.commands_run < 5_000
 
 
 # --- deadlines -----------------------------------------------------------------------------------
@@ -587,7 +587,7 @@ def stalled_client(server: FakeServer) -> FakeClient:
 def test_client_over_output_limit_for_too_long_is_closed(clock: Clock) -> None:
     server = started()
     client = stalled_client(server)
-    assert client.connection.unsent_bytes > limits.OUTPUT_BUFFER_BYTES_MAX
+    assert client.connection.endpoint.unsent_bytes > limits.OUTPUT_BUFFER_BYTES_MAX
     sweep_for(server, clock, limits.UNREAD_MS_MAX)
     assert client.open
     sweep_for(server, clock, 3 * SECOND_MS)
@@ -652,7 +652,7 @@ def test_client_memory_limit_evicts_largest_clients(
     sweep_for(server, clock, SECOND_MS)
     assert small.open
     assert sum(client.open for client in large) == 2
-    assert sum(client.connection.memory_bytes for client in large if client.open) < 3_000_000
+    assert sum(client.memory_bytes for client in large if client.open) < 3_000_000
     assert {entry["event"] for entry in log} == {
         "client closed: client memory limit exceeded, evicting the largest consumer"
     }
@@ -683,7 +683,7 @@ def test_memory_burst_evicts_clients_before_next_sweep(monkeypatch: pytest.Monke
         for begin in range(0, len(data), 200_000):
             if client.open:
                 client.send(data[begin : begin + 200_000])
-    held = sum(client.connection.memory_bytes for client in crowd if client.open)
+    held = sum(client.memory_bytes for client in crowd if client.open)
     assert held < (20 << 20) + (34 << 20)
 
 
@@ -691,9 +691,7 @@ def test_unread_replies_count_toward_client_memory_limit(monkeypatch: pytest.Mon
     monkeypatch.setattr(limits, "CLIENTS_BYTES_MAX", 20 << 20)
     server = started()
     crowd = [stalled_client(server) for _ in range(20)]
-    assert sum(client.connection.memory_bytes for client in crowd if client.open) < (20 << 20) + (
-        34 << 20
-    )
+    assert sum(client.memory_bytes for client in crowd if client.open) < (20 << 20) + (34 << 20)
     assert 0 < sum(client.open for client in crowd) < 20
 
 
@@ -702,7 +700,7 @@ def test_client_with_completed_pipeline_holds_no_memory() -> None:
     client = server.connect()
     client.send(ACQUIRE * 100)
     server.settle()
-    assert client.connection.memory_bytes == 0
+    assert client.memory_bytes == 0
 
 
 # --- logging --------------------------------------------------------------------------------------

@@ -12,7 +12,6 @@ from structlog.testing import capture_logs
 
 from resplock import levels, limits
 from resplock.operations import Busy, Exec, InDoubt, NoLeader, Watch
-from resplock.server.clients.transaction import transaction_bytes
 from resplock.types import lock_name
 from tests.framework.redis_process import RedisProcess
 from tests.server.fakes import FakeClient, FakeServer, array, call
@@ -98,7 +97,7 @@ def test_null_exec_reply_in_resp3_matches_real_redis(redis: RedisProcess) -> Non
 
 def queued_bytes(client: FakeClient) -> int:
     connection = client.connection
-    return transaction_bytes(connection.transaction, connection.watched_keys)
+    return connection.session.transaction_bytes
 
 
 def test_transaction_is_proposed_as_one_operation(server: FakeServer) -> None:
@@ -172,10 +171,10 @@ def test_failed_exec_applies_no_connection_state_changes(
     server.engine.deliver([result])
     [reply] = client.take()
     assert str(reply).startswith("INDOUBT" if isinstance(result, InDoubt) else "BUSY")
-    assert client.connection.db == 0
-    assert client.connection.name == b""
-    assert not client.connection.watched_keys
-    assert client.connection.transaction is None
+    assert client.connection.session.db == 0
+    assert client.connection.session.name == b""
+    assert not client.connection.session.watched_keys
+    assert client.connection.session.transaction is None
 
 
 def test_watch_is_retried_after_indoubt(server: FakeServer) -> None:
@@ -186,7 +185,7 @@ def test_watch_is_retried_after_indoubt(server: FakeServer) -> None:
     assert client.take() == []
     server.settle()
     assert client.take() == [b"OK"]
-    assert len(client.connection.watched_keys) == 1
+    assert len(client.connection.session.watched_keys) == 1
     assert call(server, client, "MULTI") == b"OK"
     assert call(server, client, "EXEC") == []
 
@@ -361,7 +360,7 @@ def test_feature_level_or_user_limit_rejection_aborts_transaction(reason: str, c
     assert str(call(server, client, "EXEC")).startswith("EXECABORT Transaction discarded because")
     assert not any(isinstance(each, Exec) for _, each, _ in server.engine.waiting)
     assert server.engine.table.locks.get(lock_name(0, b"a")) is None
-    assert client.connection.transaction is None, "EXEC ends it in any case"
+    assert client.connection.session.transaction is None, "EXEC ends it in any case"
 
 
 def test_too_new_command_gets_clusterdown_until_node_catches_up() -> None:

@@ -260,9 +260,9 @@ def test_commands_in_flight_are_rechecked_after_acl_change(
     call(server, admin, "ACL SETUSER u on nopass +@all ~* &*")
     call(server, client, "AUTH u x")
     client.send(b"".join(array(*line.split()) for line in asked))
-    before = client.connection.acl_index
+    before = client.connection.login.acl_index
     call(server, admin, f"ACL SETUSER u {rules}")
-    assert (client.connection.acl_index == before) == is_done
+    assert (client.connection.login.acl_index == before) == is_done
 
 
 @pytest.mark.parametrize(
@@ -278,9 +278,9 @@ def test_command_in_flight_is_rechecked_after_more_input_is_read(
     admin.send(array(b"ACL", b"SETUSER", b"u", rules.encode()))
     client.send(array(b"SET", b"k", b"v"))
     client.send(array(*second.split()))
-    before = client.connection.acl_index
+    before = client.connection.login.acl_index
     server.engine.answer(1)
-    assert (client.connection.acl_index == before) == is_done
+    assert (client.connection.login.acl_index == before) == is_done
 
 
 @pytest.mark.parametrize(
@@ -306,11 +306,11 @@ def test_open_transaction_is_rechecked_after_acl_change(
         return
     assert call(server, client, "GET k") == b"QUEUED"
     client.call(b"EXEC")
-    before = client.connection.acl_index
+    before = client.connection.login.acl_index
     call(server, admin, "ACL SETUSER u -hget")
-    assert client.connection.acl_index == before
+    assert client.connection.login.acl_index == before
     call(server, admin, "ACL SETUSER u -set")
-    assert client.connection.acl_index > before
+    assert client.connection.login.acl_index > before
 
 
 def test_script_is_tagged_with_user_once_permissions_are_restricted(server: FakeServer) -> None:
@@ -320,11 +320,11 @@ def test_script_is_tagged_with_user_once_permissions_are_restricted(server: Fake
     call(server, client, "AUTH u x")
     script = Eval(b"return redis.call('set', KEYS[1], 1)", (b"\0k",))
     asked = (script, KeepAlive(b"me"), Exec((script, Del((b"\0k",)))))
-    access = client.connection.access
+    access = client.connection.login.access
     assert [access.with_user(each) for each in asked] == list(asked)
     call(server, admin, "ACL SETUSER u -set")
     named = replace(script, user=b"u")
-    access = client.connection.access
+    access = client.connection.login.access
     assert [access.with_user(each) for each in asked] == [
         named,
         KeepAlive(b"me", user=b"u"),
@@ -337,10 +337,10 @@ def test_script_in_flight_stays_valid_when_user_gains_full_access(server: FakeSe
     call(server, admin, "ACL SETUSER u on nopass +@all -hset ~*")
     call(server, client, "AUTH u x")
     client.call(b"EVAL", b"return redis.call('set', KEYS[1], 1)", b"1", b"k")
-    before = client.connection.acl_index
+    before = client.connection.login.acl_index
     call(server, admin, "ACL SETUSER u +@all &*")
-    assert client.connection.access.has_full_access
-    assert client.connection.acl_index == before
+    assert client.connection.login.access.has_full_access
+    assert client.connection.login.acl_index == before
 
 
 def test_rejected_commands_stay_rejected_if_user_change_is_truncated(server: FakeServer) -> None:
@@ -348,11 +348,11 @@ def test_rejected_commands_stay_rejected_if_user_change_is_truncated(server: Fak
     client, admin = server.connect(), server.connect()
     call(server, admin, "ACL SETUSER u on nopass +@all ~*")
     call(server, client, "AUTH u x")
-    original = client.connection.access
+    original = client.connection.login.access
     changed = Access(replace(original.user, is_enabled=False, changed_at=original.acl_index + 10))
     for access in (changed, original):
         client.connection.set_access(access)
-        assert client.connection.acl_index == changed.acl_index
+        assert client.connection.login.acl_index == changed.acl_index
 
 
 def test_pipeline_at_max_locks_waits_once_for_lagging_state(
@@ -382,7 +382,7 @@ def test_transaction_at_max_locks_is_executed_and_ends(server: FakeServer) -> No
         assert call(server, client, line) == b"QUEUED"
     rejected, deleted = call(server, client, "EXEC")
     assert (str(rejected)[:4], deleted) == ("BUSY", 1)
-    assert client.connection.transaction is None
+    assert client.connection.session.transaction is None
 
 
 def test_renewal_of_lost_lock_at_max_locks_reports_the_loss(server: FakeServer) -> None:

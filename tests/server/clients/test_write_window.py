@@ -60,7 +60,9 @@ def test_repeated_commands_count(server: FakeServer) -> None:
     server.settle()
     for client in clients:
         client.send(pipeline)
-    assert isinstance(clients[0].connection.outstanding_commands, bytes)  # it was not parsed
+    assert isinstance(
+        clients[0].connection.replies.outstanding_commands, bytes
+    )  # it was not parsed
     assert drain(server) < 2 * WINDOW
     assert {len(client.take()) for client in clients} == {64}
 
@@ -130,6 +132,6 @@ def test_pipelined_reads_are_not_parsed_far_ahead(monkeypatch: pytest.MonkeyPatc
     server, pipeline = FakeServer(), array(b"GET", b"key") * 200
     client, *_ = [server.connect() for _ in range(10)]
     client.send(pipeline)
-    assert client.connection.memory_bytes < 2 * len(pipeline)
+    assert client.memory_bytes < 2 * len(pipeline)
     server.settle()
     assert client.take() == [None] * 200

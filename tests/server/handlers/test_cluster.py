@@ -231,7 +231,7 @@ class TestCluster:
             ([b"RESET"], False),
         ]:
             assert ask(follower, *words, client=client) in (b"OK", b"RESET")
-            assert client.connection.read_only is read_only
+            assert client.connection.session.read_only is read_only
 
 
 class TestReadonly:

@@ -36,7 +36,7 @@ class WaitCaller:
 
     def __init__(self, core: FakeCore) -> None:
         self.engine = SimpleNamespace(node=SimpleNamespace(core=core))
-        self.file_descriptor = 7
+        self.endpoint = SimpleNamespace(file_descriptor=7)
         self.answers: list[Any] = []
         self.work: list[Any] = []
 
@@ -112,7 +112,7 @@ def test_wait_returns_current_count_on_timeout() -> None:
 def test_wait_stops_when_client_disconnects() -> None:
     asking = WaitCaller(FakeCore(9, 10))
     assert asking.ask(2, 0) is REPLIES_LATER
-    asking.file_descriptor = -1
+    asking.endpoint.file_descriptor = -1
     asking.run()
     assert asking.answers == [1]
 

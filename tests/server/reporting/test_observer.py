@@ -69,7 +69,7 @@ class TestLatencyEvents:
 
 
 def fake_client(command: str) -> Any:
-    return SimpleNamespace(address="a:1", name=b"me", last_command=command)
+    return SimpleNamespace(address="a:1", session=SimpleNamespace(name=b"me", last_command=command))
 
 
 class TestObserver:

@@ -36,7 +36,7 @@ class Login:
         """The user, as the node knew it at the login."""
         self.has_ended = False
         self.acl_index = access.acl_index
-        """As `Connection.acl_index`, which never decreases."""
+        """As `Login.acl_index`, which never decreases."""
 
 
 class AccessControl:

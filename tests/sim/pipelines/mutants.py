@@ -11,7 +11,7 @@ from functools import partial
 from resplock.node.cluster.failure_detector import FailureDetector
 from resplock.node.forwarder import Forwarder
 from resplock.node.requests import backlog, forwarded_outcomes
-from resplock.server.clients import connection
+from resplock.server.clients import scheduler
 from resplock.server.peers.links import Link
 from tests.framework.mutation import Registry
 from tests.sim.mutants.mutation import Mutation, Patch, edit_source
@@ -50,7 +50,7 @@ def dial_outlives_its_acceptor(patch: Patch) -> None:
 @mutant("H12", seed=1)
 def command_overtakes_wait(patch: Patch) -> None:
     """A connection runs later commands while its waits are in flight."""
-    patch.setattr(connection, "may_follow_wait", lambda command, argv: True)
+    patch.setattr(scheduler, "may_follow_wait", lambda command, argv: True)
 
 
 @mutant("H12", seed=14)

@@ -24,8 +24,9 @@ from resplock.operations import Acquire, AcquireAll, Blocked, Granted, Result
 from resplock.resp.commands import Command, Flag, Route
 from resplock.resp.replies import encode
 from resplock.resp.values import Encoded, Push, SimpleString
-from resplock.server.clients.access_control.access import Access
-from resplock.server.clients.output import Output
+from resplock.server.clients.parts.endpoint import Endpoint
+from resplock.server.clients.parts.login import Login
+from resplock.server.clients.parts.output import Output
 from resplock.server.engine import Engine
 from resplock.state.locks.grants import names_of
 
@@ -54,17 +55,15 @@ class WaitingConnection(Protocol):
     def sender(self) -> bytes: ...
 
     @property
-    def access(self) -> Access: ...
+    def login(self) -> Login: ...
 
     @property
     def output(self) -> Output: ...
 
     @property
-    def is_closed(self) -> bool: ...
+    def endpoint(self) -> Endpoint: ...
 
     def count_waits_in_flight(self, change: int) -> None: ...
-
-    def detect_disconnect(self) -> None: ...
 
     def push(self, data: bytes) -> None: ...
 
@@ -104,8 +103,8 @@ class AsyncWaits:
     def finish(self, wait: Wait, result: Result) -> None:
         """Push a wait's result, or hand its grant back if the client cannot receive it."""
         operation, connection = wait.operation, self.connection
-        connection.detect_disconnect()
-        if connection.is_closed or wait not in self._pending:
+        connection.endpoint.detect_disconnect()
+        if connection.endpoint.is_closed or wait not in self._pending:
             if isinstance(result, Granted):
                 self._engine.release_undelivered(operation, result)
             return
@@ -127,7 +126,7 @@ class Wait:
     def __init__(self, waits: AsyncWaits, operation: Acquire | AcquireAll) -> None:
         self._waits = waits
         self.operation = operation
-        self.access = waits.connection.access
+        self.access = waits.connection.login.access
         """Lets `acl_changes` reject the command if its user changes before it is proposed."""
         self.sender = waits.connection.sender
         self.wait_group = waits.connection

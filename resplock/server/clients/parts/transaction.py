@@ -11,7 +11,7 @@ produce exactly one immediate reply.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from resplock import limits
@@ -33,8 +33,7 @@ from resplock.raft.messages import PAYLOAD_BYTES_MAX
 from resplock.resp.commands import BoundCommand, Command, LocalCall, Route
 from resplock.resp.replies import ENCODERS, encode, encode_error
 from resplock.server.clients.access_control.access import Access
-from resplock.server.clients.output import Output
-from resplock.types import LockName
+from resplock.server.clients.parts.output import Output
 
 _QUEUEABLE_LOCAL_COMMANDS = frozenset(
     {
@@ -55,12 +54,6 @@ _REPLIES_TOO_LONG = (
 _WAIT_NOT_ALLOWED = (
     "a transaction cannot wait: WAIT and LOCK.ENQUEUE are not allowed between MULTI and EXEC"
 )
-
-
-def transaction_bytes(transaction: Transaction | None, watched: Iterable[LockName]) -> int:
-    """Return the approximate number of bytes kept for EXEC: queued commands and watched keys."""
-    queued = 0 if transaction is None else transaction.bytes
-    return queued + sum(map(len, watched))
 
 
 class Transaction:

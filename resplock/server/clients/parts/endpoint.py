@@ -1,0 +1,156 @@
+"""The server's end of a client's socket, and the ways to close it. `lifecycle` has the state diagram.
+
+I/O layer. Invariant: a connection that enters a closed state ends its attached holds and queue entries.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, Final, final
+
+from resplock.errors import ProtocolError
+from resplock.limits import LINGER_MS_MAX, OUTPUT_PAUSE_BYTES
+from resplock.server.clients.parts.attachments import Attachment
+from resplock.server.clients.parts.lifecycle import ConnectionState
+from resplock.server.clients.parts.output import Output
+
+_OPEN: Final = ConnectionState.OPEN
+_LINGERING: Final = ConnectionState.LINGERING
+_CLOSED: Final = ConnectionState.CLOSED
+"""Module-level `Final` aliases, which the compiled build loads faster than enum attributes."""
+
+
+@final
+class Endpoint:
+    """One connection's transport and `ConnectionState`."""
+
+    def __init__(self, output: Output, attachment: Attachment) -> None:
+        self._output = output
+        self._attachment = attachment
+        self._transport: asyncio.Transport | None = None
+        self._state = _OPEN
+        self._is_reading = True
+        self._linger_timer: asyncio.TimerHandle | None = None
+        self.protocol_error: ProtocolError | None = None
+        """The error to send after all earlier replies."""
+
+    def open(self, transport: asyncio.Transport) -> None:
+        """Start using the transport of an accepted connection."""
+        self._transport = transport
+        self._output.open(transport.write)
+        transport.set_write_buffer_limits(OUTPUT_PAUSE_BYTES)
+
+    def write(self, data: bytes) -> None:
+        """Write encoded data, after the buffered replies."""
+        if self._transport is not None:
+            self._output.flush()
+            self._transport.write(data)
+
+    def set_reading(self, should_read: bool) -> None:
+        """Pause or resume reading from the socket."""
+        transport = self._transport
+        if should_read == self._is_reading or transport is None or transport.is_closing():
+            return
+        self._is_reading = should_read
+        if should_read:
+            transport.resume_reading()
+        else:
+            transport.pause_reading()
+
+    @property
+    def socket(self) -> Any:
+        """The socket, for querying kernel statistics; None once it is closed."""
+        return self._transport.get_extra_info("socket") if self._transport else None
+
+    @property
+    def file_descriptor(self) -> int:
+        """The socket's file descriptor; -1 once it is closed."""
+        socket = self.socket
+        return socket.fileno() if socket is not None else -1
+
+    @property
+    def unsent_bytes(self) -> int:
+        """The number of bytes in the transport's write buffer."""
+        return self._transport.get_write_buffer_size() if self._transport else 0
+
+    # --- state -----------------------------------------------------------------------------------
+
+    @property
+    def is_closing(self) -> bool:
+        """Whether the connection is closed, or closes once the client has its replies."""
+        return self._state is not _OPEN
+
+    @property
+    def is_shutting_down(self) -> bool:
+        """Whether the connection only awaits its outstanding commands, because the node is stopping."""
+        return self._state is ConnectionState.SHUTTING_DOWN
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether the connection has stopped running commands and delivering results."""
+        return self._state is _CLOSED or self._state is _LINGERING
+
+    def drain(self) -> None:
+        """Enter DRAINING. The connection must not be closed."""
+        self._state = ConnectionState.DRAINING
+
+    def reject(self, error: ProtocolError) -> None:
+        """Record a protocol error, and enter REJECTING unless the connection is already closing."""
+        self.protocol_error = error
+        if self._state is _OPEN:
+            self._state = ConnectionState.REJECTING
+
+    def shut_down(self) -> None:
+        """Enter SHUTTING_DOWN. The connection must not be closed."""
+        self._state = ConnectionState.SHUTTING_DOWN
+        self.set_reading(False)
+
+    def linger(
+        self, call_later: Callable[[float, Callable[[], None]], asyncio.TimerHandle]
+    ) -> None:
+        """Send the remaining replies and EOF, then wait up to LINGER_MS_MAX for the client to close."""
+        transport = self._transport
+        # DRAINING: no more input is expected, so there is no need to wait.
+        if transport is None or transport.is_closing() or self._state is ConnectionState.DRAINING:
+            self.close()
+            return
+        self._stop(_LINGERING)
+        self._output.flush()
+        self._output.close()
+        transport.write_eof()
+        self.set_reading(True)
+        self._linger_timer = call_later(LINGER_MS_MAX / 1000, self.close)
+
+    def close(self) -> None:
+        """Flush buffered replies and close."""
+        self._stop(_CLOSED)
+        if self._transport is not None:
+            self._output.flush()
+            self._transport.close()
+
+    def abort(self) -> None:
+        """Close immediately, discarding buffered replies."""
+        self._stop(_CLOSED)
+        if self._transport is not None:
+            self._transport.abort()
+
+    def detect_disconnect(self) -> None:
+        """Enter CLOSED if the transport is closing, so that a wait's grant is returned and not lost.
+
+        After EOF or a reset, the event loop may run a turn before it calls `connection_lost`.
+        """
+        if self._transport is not None and self._transport.is_closing():
+            self._stop(_CLOSED)
+
+    def on_lost(self) -> None:
+        """Enter CLOSED, and release the transport, which the event loop has closed."""
+        self._transport = None
+        self._output.close()
+        if self._linger_timer is not None:
+            self._linger_timer.cancel()
+        self._stop(_CLOSED)
+
+    def _stop(self, state: ConnectionState) -> None:
+        self._state = state
+        self._attachment.detach()

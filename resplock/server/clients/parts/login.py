@@ -1,0 +1,41 @@
+"""The user that a connection is logged in as. Pure data."""
+
+from __future__ import annotations
+
+from typing import final
+
+from resplock.errors import CommandError
+from resplock.server.clients.access_control.access import Access
+
+
+@final
+class Login:
+    """One connection's authentication state and permissions."""
+
+    def __init__(self, access: Access) -> None:
+        self.authenticated = False
+        """Whether the client may run commands, after AUTH or because `default` needs no password."""
+        self.was_authenticated = False
+        """Whether the client has ever presented credentials. RESET does not clear this."""
+        self.certificate_name = b""
+        """The user that the client's certificate names, with `--tls-auth-clients-user`; otherwise empty."""
+        self.limit_message = ""
+        """The error text if only `max-connections` kept the client from being authenticated as `default`."""
+        self.access = access
+        """The permissions of the client's user, which is `default` before AUTH."""
+        self.acl_index = access.acl_index
+        """The log index of the latest permission change that invalidates this client's in-flight commands.
+
+        It never decreases, or a command could run after a later one was rejected, and get that reply.
+        """
+
+    def set_access(self, access: Access) -> None:
+        """Switch to a user's permissions. `Connection.set_access` also updates what depends on them."""
+        # A stuck node enforces the user changes in its log, and a new leader can truncate them.
+        self.access, self.acl_index = access, max(self.acl_index, access.acl_index)
+
+    def unauthenticated_error(self, text: str) -> CommandError:
+        """Return the error for a command that needs authentication: NOAUTH with `text`, or BUSY."""
+        if self.limit_message:
+            return CommandError(self.limit_message, "BUSY")
+        return CommandError(text, "NOAUTH")

@@ -1,0 +1,66 @@
+"""The state that a client sets with commands such as SELECT, MULTI and CLIENT SETNAME. Pure data."""
+
+from __future__ import annotations
+
+from typing import final
+
+from resplock.resp.commands import Command, Group, Route
+from resplock.server.clients.parts.transaction import Transaction
+from resplock.types import LockName
+
+
+@final
+class Session:
+    """One connection's settings and open transaction.
+
+    After a change to `subscriptions` or `transaction`, call `Connection.update_mode`.
+    """
+
+    def __init__(self) -> None:
+        self.db = 0
+        self.name = b""
+        self.library_name = b""
+        self.library_version = b""
+        self.no_evict = False
+        self.no_touch = False
+        self.read_only = False
+        """Whether READONLY is in effect, which allows queries from this node's possibly stale state."""
+        self.subscriptions = 0
+        self.transaction: Transaction | None = None
+        """The commands queued since MULTI; None outside of a transaction."""
+        self.watched_keys: dict[LockName, int] = {}
+        """The keys of WATCH, each with its modification number at that time."""
+        self.watch_failed = False
+        """Whether a WATCH has failed, in which case the next EXEC must abort."""
+        self.last: Command | bytes | None = None
+        """The last command run, or its name if it took the fast path."""
+
+    def reset(self) -> None:
+        """Restore the initial state, for RESET. As in Redis, the library's name and version stay."""
+        self.db = self.subscriptions = 0
+        self.name = b""
+        self.no_evict = self.no_touch = self.read_only = False
+        self.transaction = None
+        self.unwatch()
+
+    def unwatch(self) -> None:
+        """Clear the watched keys."""
+        self.watched_keys = {}
+        self.watch_failed = False
+
+    def reads_locally(self, command: Command) -> bool:
+        """Return whether READONLY allows serving a query from this node's possibly stale state."""
+        return self.read_only and command.route is Route.READ and command.group is not Group.LOCK
+
+    @property
+    def transaction_bytes(self) -> int:
+        """The approximate number of bytes kept for EXEC: queued commands and watched keys."""
+        queued = 0 if self.transaction is None else self.transaction.bytes
+        return queued + sum(map(len, self.watched_keys))
+
+    @property
+    def last_command(self) -> str:
+        """The last command's name as shown by CLIENT LIST; `NULL` before the first command."""
+        if isinstance(self.last, bytes):  # the name of a fast path command, so safe to show
+            return self.last.decode().lower()
+        return self.last.full_name if self.last else "NULL"

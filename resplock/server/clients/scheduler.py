@@ -1,0 +1,231 @@
+"""Decides whether a connection's next commands may start, so that they take effect in program order.
+
+I/O layer, but does no I/O. A command starts in one of two ways. Consecutive writes are proposed together,
+without the dispatcher. `_run_alone` passes any other command to the dispatcher.
+
+An operation (a write) is proposed as soon as it is parsed, even while earlier operations are outstanding,
+because the log preserves their order. A query that follows operations in the same socket read enters the log
+with them. Other queries take the node's read path, where consecutive ones run together. At any other change
+of command type (a query after outstanding operations, an operation after a query, a local command after
+either), the remaining commands wait until all outstanding ones have replies.
+"""
+
+from __future__ import annotations
+
+from typing import Any, final
+
+from resplock.errors import CommandError
+from resplock.operations import LoggedQuery, Operation
+from resplock.operations.connection_bound import is_connection_bound
+from resplock.resp.commands import Command, Flag, Route, find
+from resplock.resp.oversized import Oversized
+from resplock.resp.values import ErrorValue
+from resplock.server.clients.connection import Connection
+from resplock.server.clients.dispatch import Dispatcher
+from resplock.server.clients.parts.async_waits import may_follow_wait
+from resplock.server.clients.registry_interface import Registry
+
+CACHE_INTERVAL = 17
+"""Every 17th unpipelined operation is cached as a `RepeatedCommand`. Caching every one would be too expensive
+for clients that never repeat a command. The interval is odd so that two alternating commands, such as
+LOCK.ACQUIRE and LOCK.RELEASE, are both cached.
+"""
+
+
+@final
+class Scheduler:
+    """Starts the commands of all connections of one server."""
+
+    def __init__(self, registry: Registry[Connection], dispatcher: Dispatcher) -> None:
+        self._registry = registry
+        self._dispatcher = dispatcher
+
+    def run(self, connection: Connection, commands: list[list[bytes]]) -> int:
+        """Start commands until one has to wait or the connection closes. Return how many have started."""
+        if not connection.is_monitored:
+            return self._run_unmonitored(connection, commands)
+        done = 0
+        for argv in commands:
+            # Run the commands one by one, so that monitors see only those that have started.
+            db, authenticated = connection.session.db, connection.login.authenticated
+            if not self._run_unmonitored(connection, [argv]):
+                break
+            done += 1
+            self._registry.monitors.feed(argv, db, connection.address, authenticated=authenticated)
+            if connection.is_closed:
+                break
+        return done
+
+    def _run_unmonitored(self, connection: Connection, commands: list[list[bytes]]) -> int:
+        """Implement `run`, without feeding the commands to MONITOR clients."""
+        replies = connection.replies
+        earlier = replies.outstanding
+        if not earlier:
+            replies.outstanding_commands = commands
+        can_propose = _may_propose(connection)
+        batch: list[Operation] = []
+        done = 0
+        for argv in commands:
+            try:
+                operation = _bind(connection, argv, batch) if can_propose else None
+                if operation is not None and not is_connection_bound(operation):
+                    batch.append(operation)
+                else:
+                    batch = _flush(connection, batch)
+                    if not self._run_alone(connection, argv, operation):
+                        break
+                    can_propose = _may_propose(connection)
+            except CommandError as error:
+                batch = _flush(connection, batch)
+                if replies.outstanding:
+                    break  # the error must follow their replies, so the command is retried then
+                connection.output.reply(ErrorValue(error.code, error.text))
+            done += 1
+            if connection.is_closed:
+                break
+        if connection.flow.count_commands(done):
+            connection.end_turn()
+        if batch:
+            connection.session.last = commands[done - 1][0]
+            if _is_worth_caching(connection, commands, done):
+                connection.fast_path.cache_command(commands[done - 1], batch[-1])
+            connection.propose(batch)
+        if 0 < earlier < replies.outstanding:
+            replies.outstanding_commands = None  # they now come from several reads
+        return done
+
+    def _run_alone(
+        self, connection: Connection, argv: list[bytes], operation: Operation | None
+    ) -> bool:
+        """Run a command that cannot join a batch. Return False if it has to wait. Raises CommandError.
+
+        operation: the bound command, if it is a write that blocks or has ONCLOSE. Any other command must not
+        overtake outstanding commands.
+        """
+        if operation is not None:
+            if connection.replies.outstanding and connection.async_waits is not None:
+                return False  # the immediate reply to a wait must follow the outstanding replies
+            connection.session.last = argv[0]
+            self._dispatcher.propose(connection, operation)
+            return True
+        command = _find(connection, argv)
+        if connection.replies.outstanding and not _may_join_queries(connection, command):
+            return False
+        if not connection.flow.may_run or self._is_delayed(connection, command, argv):
+            return False
+        if self._awaits_quota(connection, command, argv):
+            return False
+        if not command.is_batchable and connection.flow.turn_budget.is_spent():
+            connection.end_turn()
+            return False
+        _advance_skip(connection)
+        self._dispatcher.dispatch(connection, command, argv)
+        return True
+
+    def _awaits_quota(self, connection: Connection, command: Command, argv: list[bytes]) -> bool:
+        """Return whether a write must wait until this node can tell if it exceeds a quota of its user."""
+        quotas = connection.login.access.quotas
+        if quotas is None or command.route is not Route.LOG or not connection.login.authenticated:
+            return False
+        try:
+            operation: Any = command.bind(argv, connection.session.db)
+        except CommandError:
+            return False  # the dispatcher reports it
+        return self._registry.quota_waits.delays(
+            connection.id, quotas, operation, connection.resume
+        )
+
+    def _is_delayed(self, connection: Connection, command: Command, argv: list[bytes]) -> bool:
+        """Return whether a command must wait for earlier lock waits, CLIENT PAUSE or this node's startup."""
+        # A command with the wrong arity only gets an error, so it need not wait.
+        if connection.is_normal_mode or not command.matches_arity(argv):
+            return False
+        if connection.waits_in_flight and not may_follow_wait(command, argv):
+            return True
+        gate, login = self._registry.startup_gate, connection.login
+        # A certificate's login waits for the users, as AUTH does, and so does everything behind it.
+        if gate.is_waiting and (login.certificate_name or gate.delays(command, argv)):
+            return True
+        may_run = login.authenticated or Flag.NO_AUTH in command.flags
+        return may_run and self._registry.pause.delays(command)
+
+
+def _may_propose(connection: Connection) -> bool:
+    """Return whether an operation may be proposed now, behind the outstanding commands."""
+    return (
+        connection.replies.accepts_write
+        and connection.login.authenticated
+        and connection.is_normal_mode
+    )
+
+
+def _may_join_queries(connection: Connection, command: Command) -> bool:
+    """Return whether a command is a cheap query that may start behind the outstanding commands."""
+    return (
+        command.route is Route.READ
+        and command.is_batchable
+        and connection.replies.accepts_query
+        and not connection.output.is_skipping
+        and not connection.session.reads_locally(command)
+    )
+
+
+def _bind(connection: Connection, argv: list[bytes], batch: list[Operation]) -> Operation | None:
+    """Bind a write, or a query that follows the writes in `batch`. Return None for other commands.
+
+    Raises CommandError.
+    """
+    fast_path, session = connection.fast_path, connection.session
+    bind = fast_path.binder(argv)
+    if bind is not None:
+        return bind(argv, session.db)
+    if batch and not session.read_only and (bind_query := fast_path.query_binder(argv)):
+        return LoggedQuery(bind_query(argv, session.db))
+    # A restricted user's scripts run one at a time, so that a pipeline cannot use up an entry's budget.
+    if batch or connection.replies.outstanding:
+        return None
+    return fast_path.bind_script(argv, session.db)
+
+
+def _flush(connection: Connection, batch: list[Operation]) -> list[Operation]:
+    """Propose any operations in `batch`, and return an empty list for the next batch."""
+    if batch:
+        connection.propose(batch)
+    return []
+
+
+def _is_worth_caching(connection: Connection, commands: list[list[bytes]], done: int) -> bool:
+    """Return whether to cache the last of the `done` commands as a `RepeatedCommand`."""
+    last = commands[done - 1]
+    if len(last) < 2:
+        return False  # a template needs a key
+    if done == 1:
+        return connection.flow.commands_run % CACHE_INTERVAL == 0
+    # In a pipeline, cache a command that differs from its predecessor only in the key.
+    previous = commands[done - 2]
+    return last[0] == previous[0] and last[2:] == previous[2:]
+
+
+def _find(connection: Connection, argv: list[bytes]) -> Command:
+    """Look up a command. Raises CommandError if it is unknown or oversized.
+
+    Such a command still consumes a CLIENT REPLY SKIP and fails an open transaction.
+    """
+    try:
+        if isinstance(argv, Oversized):
+            raise CommandError(argv[0].decode())
+        return find(argv)
+    except CommandError:
+        # With outstanding commands, this one waits and is looked up again.
+        if not connection.replies.outstanding:
+            _advance_skip(connection)
+        if connection.session.transaction is not None:
+            connection.session.transaction.fail()
+        raise
+
+
+def _advance_skip(connection: Connection) -> None:
+    """Advance any CLIENT REPLY SKIP: mute the command that starts now, or unmute after the skipped one."""
+    if connection.output.is_skipping:
+        connection.output.apply_skip()
+        connection.update_mode()
