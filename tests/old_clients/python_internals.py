@@ -11,6 +11,12 @@ from typing import Any
 import pytest
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    """Declare the tier markers, in place of the release's top-level conftest.py."""
+    for tier in ("fast", "standard", "slow"):
+        config.addinivalue_line("markers", tier)
+
+
 class Internal:
     """An internal module, function or value. At import, it tolerates being used to build test parameters."""
 

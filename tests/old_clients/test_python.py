@@ -21,12 +21,14 @@ from tests.releases.checkout import check_out
 
 pytestmark = [pytest.mark.e2e, pytest.mark.old_clients, pytest.mark.timeout(900)]
 
-_BOTH = """abandoned cancellation clock cluster congestion contention decorators discovery errors fenced_write
-forks frameworks import keys like_redis_py lock_types naming options ownership pool_replacement run
-run_transparency shared_locks threads waiting connectors loss_listener"""
+_SINCE_0_6 = """abandoned cancellation clock cluster congestion contention decorators discovery errors
+fenced_write forks frameworks import keys like_redis_py lock_types naming options ownership
+pool_replacement run run_transparency shared_locks threads waiting loss_listener"""
+_SINCE_0_7 = f"{_SINCE_0_6} connections late_commands uwsgi wrappers"
 FILES = {
-    "0.6.0": _BOTH.split(),
-    "0.7.0": [*_BOTH.split(), "connections", "late_commands", "uwsgi", "wrappers"],
+    "0.6.0": [*_SINCE_0_6.split(), "connectors"],
+    "0.7.0": [*_SINCE_0_7.split(), "connectors"],
+    "0.8.0": [*_SINCE_0_7.split(), "applications", "borrowing", "custom_pools", "failover"],
 }
 """The test files to run, without `test_` and `.py`."""
 
@@ -57,9 +59,23 @@ EXCLUDED_IN = {
         "test_uwsgi.py": "its mock of uWSGI lacks `opt`, which the real module has",
     },
     "0.7.0": EXCLUDED,
+    "0.8.0": {
+        f"test_{name}.py": _RULES
+        for name in [
+            "acquisition",
+            "hold",
+            "limits",
+            "malformed_replies",
+            "nodes",
+            "pipeline",
+            "renewal",
+        ]
+    },
 }
 
 _HELPERS = {
+    "logs": "resplock.client.protocol",
+    "Hold": "resplock.client.protocol.hold",
     "naming": "resplock.client.runtime",
     "default_name": "resplock.client.runtime.naming",
     "new_id": "resplock.client.lock_base",
@@ -118,6 +134,7 @@ def test_released_tests_pass(version: str, name: str, tmp_path: Path) -> None:
     command = [
         *(sys.executable, "-m", "pytest", "-q", "--tb=short", f"tests/client/test_{name}.py"),
         "--confcutdir=tests/client",  # the top-level fixtures use internals
+        *("-p", "python_internals"),
         *(f"--deselect=tests/client/{test}" for test in EXCLUDED_IN[version]),
     ]
     variables = {
