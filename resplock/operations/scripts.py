@@ -10,10 +10,15 @@ from typing import Annotated, TypeAlias
 import msgspec
 from msgspec import Meta
 
-from resplock import limits
+from resplock import levels, limits
+from resplock.operations.feature_levels import Since
 from resplock.types import LockName, Natural
 
 _DatabaseIndex: TypeAlias = Annotated[int, Meta(ge=0, lt=limits.DATABASES)]
+KeyQuota: TypeAlias = Annotated[
+    Natural | None, Since(levels.RELEASE_0_9, "this command at max-locks")
+]
+"""How many of its keys a script or transaction may create; None for all. See `resplock.state.quota`."""
 
 
 class Eval(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=40):
@@ -32,6 +37,7 @@ class Eval(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=40):
     db: _DatabaseIndex = 0
     """The client's database if `names` is empty; otherwise the names contain it. Ignored below feature level
     RELEASE_0_5, because earlier releases skip this field when they decode the operation."""
+    new_keys_max: KeyQuota = None
 
 
 class ScriptReply(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=64):
@@ -66,6 +72,7 @@ class FCall(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=47):
     read_only: bool = False
     user: bytes = b""
     db: _DatabaseIndex = 0
+    new_keys_max: KeyQuota = None
 
 
 class FunctionLoad(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=43):

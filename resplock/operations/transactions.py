@@ -20,7 +20,7 @@ from resplock.operations.lists import ListAnswer, ListOperation, ListQuery
 from resplock.operations.locks import LockAnswer, LockOperation
 from resplock.operations.pubsub import Publish
 from resplock.operations.queue import QueueAnswer, QueueOperation
-from resplock.operations.scripts import ScriptAnswer, ScriptOperation, ScriptQuery
+from resplock.operations.scripts import KeyQuota, ScriptAnswer, ScriptOperation, ScriptQuery
 from resplock.operations.sets import SetOperation, SetQuery
 from resplock.operations.sorted_sets import SortedSetAnswer, SortedSetOperation, SortedSetQuery
 from resplock.operations.sorting import Sort, SortRo
@@ -56,6 +56,7 @@ class Exec(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=82):
 
     steps: tuple[Operation, ...] = ()
     watched: tuple[tuple[LockName, Natural], ...] = ()
+    new_keys_max: KeyQuota = None
 
     @property
     def name(self) -> LockName:

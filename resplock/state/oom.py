@@ -35,10 +35,10 @@ from resplock import limits
 from resplock import operations as ops
 from resplock.script import script_sha1
 from resplock.script.shebang import ALLOW_OOM
-from resplock.state import undo
-from resplock.state.components.collections import Collection, CollectionUndoLog
+from resplock.state import removals, undo
+from resplock.state.components.collections import CollectionUndoLog
 from resplock.state.components.memory import COLLECTION_OVERHEAD, LIST_ITEM_OVERHEAD, OUT_OF_MEMORY
-from resplock.state.components.records import Element, Lock, Mode
+from resplock.state.components.records import Lock, Mode
 from resplock.state.locks.grants import names_of
 from resplock.state.store import Store, lock_bytes
 from resplock.types import LockName
@@ -149,9 +149,9 @@ def _allowed_for_program(
     )
     # Iterate in reverse, so that each key's oldest saved record wins.
     locks = dict(reversed(changes.locks.before))
-    lost_holds = _modes_that_lost_holds(store, locks)
-    elements = _elements_before(changes.collections)
-    reduced = _reduced_collections(elements)
+    lost_holds = removals.modes_that_lost_holds(store, locks)
+    elements = removals.elements_before(changes.collections)
+    reduced = removals.reduced_collections(elements)
     may_release = growth_bytes <= _COUNTER_BYTES_MAX or bool(lost_holds or reduced)
     if not (may_release or _removes_item(store, changes.collections)):
         updates_element = any(before is not None for before in elements.values())
@@ -164,46 +164,14 @@ def _allowed_for_program(
     # The tiers of the module docstring, from the highest allowance to the lowest.
     if growth_bytes <= _added_digits(store, locks):
         return ceiling_bytes
-    if frees_key or _reduces_expiring_key(store, operation, reduced):
+    declared = [] if type(operation) is ops.Exec else list(operation.names)
+    if frees_key or removals.reduces_expiring_key(store, declared, reduced):
         if growth_bytes <= _signal_bytes(store, locks):
             return ceiling_bytes
     growth_bytes_max = limits.RELEASE_GROWTH_BYTES_MAX if frees_key or reduced else 0
     if growth_bytes <= growth_bytes_max:
         return ceiling_bytes - reserve_bytes // 2
     return ceiling_bytes - reserve_bytes
-
-
-def _modes_that_lost_holds(store: Store, locks: dict[LockName, Lock | None]) -> list[Mode]:
-    """Return the mode of each key that has lost a hold, other than by expiry."""
-    modes: list[Mode] = []
-    for name, before in locks.items():
-        if before is not None and not 0 < before.next_deadline_ms <= store.clock_ms:
-            after = store.locks.get(name)
-            if (0 if after is None else len(after.holds)) < len(before.holds):
-                modes.append(before.mode)
-    return modes
-
-
-def _reduced_collections(
-    elements: dict[tuple[Collection, bytes], Element | None],
-) -> set[Collection]:
-    """Return the collections in which an element was removed, or a counter has decreased."""
-    reduced: set[Collection] = set()
-    for (collection, name), before in elements.items():
-        if before is not None:
-            after = collection.elements.get(name)
-            if after is None or _is_decrement(before.value, after.value):
-                reduced.add(collection)
-    return reduced
-
-
-def _reduces_expiring_key(store: Store, operation: Any, reduced: set[Collection]) -> bool:
-    """Return whether a script has reduced one of its keys that has a TTL, as a lock has and a queue lacks."""
-    for name in () if type(operation) is ops.Exec else operation.names:
-        lock = store.locks.get(name)
-        if lock is not None and lock.next_deadline_ms and store.collections.get(name) in reduced:
-            return True
-    return False
 
 
 def _added_digits(store: Store, locks: dict[LockName, Lock | None]) -> int:
@@ -256,19 +224,6 @@ def _removes_item(store: Store, changes: CollectionUndoLog) -> bool:
         if len(removed) > inserted and collection not in created:
             return True
     return False
-
-
-def _elements_before(changes: CollectionUndoLog) -> dict[tuple[Collection, bytes], Element | None]:
-    """Return each changed element as it was before its first change; None if it did not exist."""
-    return {(collection, name): before for collection, name, before in reversed(changes.elements)}
-
-
-def _is_decrement(before: bytes | float, after: bytes | float) -> bool:
-    """Return whether a hash field is a counter, such as a reentrancy count, that has decreased."""
-    if not isinstance(before, bytes) or not isinstance(after, bytes):
-        return False
-    # Comparing lengths first orders the numbers without parsing a value of arbitrary size.
-    return before.isdigit() and after.isdigit() and (len(after), after) < (len(before), before)
 
 
 def _allows_oom(store: Store, operation: Any) -> bool:

@@ -118,7 +118,7 @@ FIELDS_WITHOUT_ARGUMENT = {
     "KEYS": {"user"},
     "SCAN": {"user"},
     "EVAL": {"user"},
-    "EXEC": {"steps", "watched"},  # queued by the connection
+    "EXEC": {"steps", "watched", "new_keys_max"},  # queued by the connection
     "LOCK.MACQUIRE": {
         *("client", "blocking"),
         *("metadata", "shared", "limit", "permits", "reentrant", "delay_ms"),

@@ -15,7 +15,7 @@ from __future__ import annotations
 from typing import Any, final
 
 from resplock.errors import CommandError
-from resplock.operations import LoggedQuery, Operation
+from resplock.operations import Exec, LoggedQuery, Operation
 from resplock.operations.connection_bound import is_connection_bound
 from resplock.resp.commands import Command, Flag, Route, find
 from resplock.resp.oversized import Oversized
@@ -131,6 +131,10 @@ class Scheduler:
             operation: Any = command.bind(argv, connection.session.db)
         except CommandError:
             return False  # the dispatcher reports it
+        if (transaction := connection.session.transaction) is not None:
+            if not isinstance(operation, Exec):
+                return False  # a transaction counts as a whole
+            operation = Exec(tuple(transaction.steps()))
         return self._registry.quota_waits.delays(
             connection.id, quotas, operation, connection.resume
         )

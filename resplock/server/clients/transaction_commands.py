@@ -18,7 +18,6 @@ from typing import Any, Final
 
 from resplock import limits
 from resplock.errors import CommandError
-from resplock.node import Node
 from resplock.operations import Exec, ExecResult, InDoubt, Result, ScriptReply, Watch, Watched
 from resplock.resp.commands import Command, LocalCall
 from resplock.resp.values import SimpleString
@@ -35,13 +34,11 @@ _WATCH_ATTEMPTS_MAX = 4
 """The maximum number of attempts for a WATCH whose outcome is unknown because the leader was lost."""
 
 
-def start(connection: Connection, node: Node) -> None:
+def start(connection: Connection) -> None:
     """Start a transaction, for MULTI."""
     if connection.session.transaction is not None:
         raise CommandError("MULTI calls can not be nested")
-    connection.session.transaction = Transaction(
-        connection.session.db, connection.login.access, node
-    )
+    connection.session.transaction = Transaction(connection.session.db, connection.login.access)
     connection.update_mode()
 
 
@@ -115,10 +112,13 @@ def execute(
     if watch_failed:
         raise CommandError(_WATCH_FAILED, "EXECABORT")
     steps = tuple([connection.attachment.attach_step(step) for step in transaction.steps()])
+    operation = connection.login.access.reserve_quota(
+        Exec(steps, tuple(watched.items())), engine.node
+    )
     connection.mark_outstanding()
     connection.replies.outstanding_commands = transaction.commands
     execution = _ExecRequest(connection, transaction, handle_local)
-    engine.submit(execution, [Exec(steps, tuple(watched.items()))])
+    engine.submit(execution, [operation])
 
 
 class _WatchRequest:

@@ -11,7 +11,7 @@ from resplock.server.handlers.context import OK, Handler, ServerContext
 
 
 def multi(context: ServerContext, connection: Connection, __: LocalCall) -> Any:
-    transaction_commands.start(connection, context.engine.node)
+    transaction_commands.start(connection)
     return OK
 
 

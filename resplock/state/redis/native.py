@@ -50,6 +50,8 @@ _KEYS_MAX: Final = 3
 
 def is_permitted(store: Store, native: NativeScript, operation: Eval) -> bool:
     """Return whether the operation's user may do everything that `native` can do."""
+    if operation.new_keys_max is not None and ACTIONS[native] != "release":
+        return False  # only the interpreter can roll back an acquire; see `quota`
     if not operation.user:
         return True
     commands = _COMMANDS.get(native)

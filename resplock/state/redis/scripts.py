@@ -29,7 +29,7 @@ from resplock.script import (
     script_sha1,
 )
 from resplock.script.shebang import NO_WRITES
-from resplock.state import undo
+from resplock.state import quota, undo
 from resplock.state.components.libraries import Libraries
 from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.state.components.records import Mode
@@ -161,11 +161,14 @@ def _run(
     if savepoint is not None:
         # In a nested savepoint, the enclosing transaction or `oom` checks the memory instead.
         has_overshot = savepoint.is_outermost and store.memory.has_overshot(savepoint.used_bytes, 0)
-        if has_overshot or context.was_aborted(reply):
+        exceeds_quota = quota.is_exceeded(store, operation)
+        if has_overshot or exceeds_quota or context.was_aborted(reply):
             undo.roll_back(store, savepoint)
         undo.release_savepoint(store, savepoint)
         if has_overshot:
             return OUT_OF_MEMORY
+        if exceeds_quota:
+            return quota.EXCEEDED
     return encode_reply(reply)
 
 

@@ -33,7 +33,7 @@ from msgspec.structs import replace
 from resplock import limits
 from resplock import operations as ops
 from resplock.errors import CommandError
-from resplock.state import queries, undo
+from resplock.state import queries, quota, undo
 from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.state.legacy import old_transactions
 from resplock.state.locks import releases
@@ -120,6 +120,8 @@ def execute(
     outcome = _run_steps(store, operation.steps, index, apply_step)
     if store.memory.has_overshot(savepoint.used_bytes, changes.reply_cache.buffered_bytes):
         outcome = OUT_OF_MEMORY
+    elif quota.is_exceeded(store, operation):
+        outcome = quota.EXCEEDED
     if isinstance(outcome, ops.Rejected):
         undo.roll_back(store, savepoint)
     undo.release_savepoint(store, savepoint)

@@ -45,3 +45,12 @@ def test_released_locks_never_count(cluster: Cluster, keys: int) -> None:
         names = ("LOCK.ACQUIRE", "LOCK.RELEASE")
         cycles = [(name, f"{key}/{n % keys}", n) for n in range(10) for name in names]
         assert error_codes(wire.pipeline(*cycles)) == [""] * 20
+
+
+def test_released_locks_never_count_against_transaction(cluster: Cluster) -> None:
+    for key, wire in logins(cluster, "transactions", "max-locks=2"):
+        for n in range(5):
+            keys = f"{key}/{n}/a", f"{key}/{n}/b"
+            steps = [("SET", each, "me") for each in keys]
+            replies = wire.pipeline(("MULTI",), *steps, ("EXEC",), ("DEL", *keys))
+            assert replies[-2:] == [["OK", "OK"], 2]

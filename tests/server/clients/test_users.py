@@ -380,8 +380,7 @@ def test_transaction_at_max_locks_is_executed_and_ends(server: FakeServer) -> No
         assert call(server, client, line) == b"OK"
     for line in ("SET b 1", "DEL a"):
         assert call(server, client, line) == b"QUEUED"
-    rejected, deleted = call(server, client, "EXEC")
-    assert (str(rejected)[:4], deleted) == ("BUSY", 1)
+    assert call(server, client, "EXEC") == [b"OK", 1]
     assert client.connection.session.transaction is None
 
 

@@ -9,7 +9,7 @@ from resplock import levels, limits
 from resplock import operations as ops
 from resplock.node import memory_limits
 from resplock.node.memory_limits import MemoryLimitTracker
-from resplock.state import oom, undo
+from resplock.state import oom, removals, undo
 from resplock.state.components.collections import Collections
 from resplock.state.components.memory import MemoryMeter, waiter_bytes
 from resplock.state.components.memory_limits import NO_LIMITS
@@ -107,8 +107,8 @@ def large_script_overshoots_memory_limit(patch: Patch) -> None:
 @mutant_with(**MEMORY)
 def releases_cannot_use_memory_reserve(patch: Patch) -> None:
     """I42: the release of a reentrant Redisson lock, which adds a latch, gets -OOM."""
-    patch.setattr(oom, "_is_decrement", lambda *_: False)
-    patch.setattr(oom, "_elements_before", lambda _: {})
+    patch.setattr(removals, "_is_decrement", lambda *_: False)
+    patch.setattr(removals, "elements_before", lambda _: {})
 
 
 @mutant_with(**MEMORY)

@@ -235,6 +235,16 @@ LIBRARIES = {
 }
 
 
+def to_words(command: Command, key: str, number: int) -> list[bytes]:
+    """Return a command's arguments, with `KEY` and `#` replaced outside of Lua code."""
+    words = [each if isinstance(each, bytes) else str(each).encode() for each in command]
+    start = {"EVAL": 2, "FUNCTION": 3}.get(command[0], 1)
+    words[start:] = [
+        w.replace(b"KEY", key.encode()).replace(b"#", b"%d" % number) for w in words[start:]
+    ]
+    return words
+
+
 class Server(Replica):
     """A state machine that takes commands as words."""
 
@@ -248,11 +258,7 @@ class Server(Replica):
         return self.apply(self._bind(command, key))[0]
 
     def _bind(self, command: Command, key: str) -> Any:
-        words = [each if isinstance(each, bytes) else str(each).encode() for each in command]
-        start, number = 2 if command[0] == "EVAL" else 1, b"%d" % next(self._numbers)
-        words[start:] = [
-            w.replace(b"KEY", key.encode()).replace(b"#", number) for w in words[start:]
-        ]
+        words = to_words(command, key, next(self._numbers))
         return find(words).bind(words, 0)
 
     def succeed(self, command: Command | list[Command]) -> None:

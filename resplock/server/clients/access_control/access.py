@@ -122,7 +122,7 @@ class Access:
             self.query_binders, self.write_binders = {}, {}
         elif not self.has_full_access:
             # The fast path checks the key of a write, but not of a query, and it cannot adapt a query to the
-            # user as `_apply_permissions` does. So all queries go to the dispatcher, but simple writes need
+            # user as `apply_permissions` does. So all queries go to the dispatcher, but simple writes need
             # not.
             self.query_binders = {}
             # There is no predicate if access depends on the command. The dispatcher then decides.
@@ -147,7 +147,7 @@ class Access:
     def _allowed_script_binders(self) -> Binders:
         """Return the permitted ones of EVAL and EVALSHA."""
         if not self.user.name:
-            return {}  # `_apply_permissions` rejects this user's scripts
+            return {}  # `apply_permissions` rejects this user's scripts
         return {
             name: bind
             for name, bind in WRITE_BINDERS[self.level].items()
@@ -211,14 +211,22 @@ class Access:
         """Enforce the user's lock and waiter quotas, and return the command adapted to the user's
         permissions.
 
-        Raises BUSY if a quota would be exceeded, or CommandError as `_apply_permissions` does.
+        Raises BUSY if a quota would be exceeded, or CommandError as `apply_permissions` does.
         """
         if self.quotas is not None and not isinstance(bound, LocalCall | Query):
-            if exceeded := self.quotas.reserve(node, bound):
-                raise _limit_error(self.user, exceeded)
-        return self._apply_permissions(bound)
+            bound = self.reserve_quota(bound, node)
+        return self.apply_permissions(bound)
 
-    def _apply_permissions(self, bound: BoundCommand) -> BoundCommand:
+    def reserve_quota(self, operation: Operation, node: Node) -> Operation:
+        """Count a write against the user's quotas, and return the operation to log. Raises BUSY."""
+        if self.quotas is None:
+            return operation
+        admitted = self.quotas.reserve(node, operation)
+        if admitted is None:
+            raise _limit_error(self.user, self.quotas.exceeded_by(node, operation))
+        return admitted
+
+    def apply_permissions(self, bound: BoundCommand) -> BoundCommand:
         """Return the command with the user's name if its keys are not known in advance.
 
         Also hides client addresses from users who may not see them. Raises CommandError for a SORT that
@@ -258,7 +266,7 @@ class Access:
         except CommandError:
             return True  # already rejected by the binder
         try:
-            before, after = previous._apply_permissions(bound), self._apply_permissions(bound)
+            before, after = previous.apply_permissions(bound), self.apply_permissions(bound)
         except CommandError:
             return False
         # These operations are checked against the permissions at their own log index; see `with_user`.

@@ -6,32 +6,28 @@ do not count.
 
 A request is *in flight*, and keeps its reservation, until the local state shows its outcome. On a follower,
 that is later than its reply; see `quota_waits`.
+
+A script or transaction that might exceed `max-locks` may be an unlock, so the state machine decides about it;
+see `resplock.state.quota`.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict
-from typing import Final, NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias
 
+from msgspec.structs import replace
+
+from resplock import levels
 from resplock import operations as ops
 from resplock.node import Node
+from resplock.state.oom import MAY_GROW
 from resplock.state.table import LockTable
 from resplock.types import LockName
 
-_EXEMPT_OPERATIONS: Final = (
-    ops.Renew,
-    ops.Release,
-    ops.Cancel,
-    ops.Del,
-    ops.DelMany,
-    ops.DelEx,
-    ops.GetDel,
-    ops.Watch,
-    ops.Exec,
-)
-"""Operations that never increase a user's quota usage. The steps of an `Exec` count when they are queued."""
-
 _QueueKey: TypeAlias = tuple[LockName, bytes]
+_NewKeys: TypeAlias = dict[LockName, bytes]
+"""The keys that a request may create, each with its `_Reservation.owner`."""
 
 
 class _Reservation(NamedTuple):
@@ -69,6 +65,9 @@ class UserQuotas:
         self._waiters_max = waiters_max
         self._locks: dict[LockName, _Reservation] = {}
         """Reservations for keys that did not exist at the time of the request."""
+        self._tentative: dict[LockName, _Reservation] = {}
+        """The missing keys of requests that were admitted without room. They count only once they exist.
+        Otherwise, clients that keep retrying would fill the quota with their attempts."""
         self._queue_entries: dict[_QueueKey, _Reservation] = {}
         """Reservations for queue entries, by lock and owner. An owner has at most one entry in a queue."""
         self._in_flight: OrderedDict[LockName, int] = OrderedDict()
@@ -82,46 +81,49 @@ class UserQuotas:
         """Return a description of the quota that an operation would exceed, or an empty string."""
         return self._exceeded(node, *self._demand(node, operation))
 
-    def reserve(self, node: Node, operation: ops.Operation) -> str:
-        """Like `exceeded_by`, and reserve quota for the operation if it is within both limits."""
+    def reserve(self, node: Node, operation: ops.Operation) -> ops.Operation | None:
+        """Reserve quota for an operation, and return the operation to log; None if it exceeds a limit."""
         new, entry = self._demand(node, operation)
-        if exceeded := self._exceeded(node, new, entry):
-            return exceeded
-        owner, sequence = _owner_of(operation), node.next_sequence
+        reservations = self._locks
+        if self._exceeded(node, new, entry):
+            if node.table.feature_level < levels.RELEASE_0_9:
+                return None
+            if not isinstance(operation, (ops.Eval, ops.FCall, ops.Exec)):
+                return None
+            room = max(self._locks_max - len(self._locks), 0)
+            operation = replace(operation, new_keys_max=room)
+            if not room:
+                reservations = self._tentative
+        sequence = node.next_sequence
         if entry is not None:
-            self._queue_entries[entry] = _Reservation(owner, sequence)
+            self._queue_entries[entry] = _Reservation(_owner_of(operation), sequence)
             self.reserved_through = sequence + 1
-        for name in new:
+        for name, owner in new.items():
             if self._locks_max:
-                rival = self._locks.get(name)
+                rival = reservations.get(name)
                 # Either of two concurrent requests may get the lock.
                 is_raced = (
                     rival is not None and rival.sequence >= node.visible and rival.owner != owner
                 )
-                self._locks[name] = _Reservation(b"" if is_raced else owner, sequence)
+                reservations[name] = _Reservation(b"" if is_raced else owner, sequence)
                 self.reserved_through = sequence + 1
             if self._waiters_max:
                 self._in_flight[name] = sequence
                 self._in_flight.move_to_end(name)
-        return ""
+        return operation
 
-    def _demand(
-        self, node: Node, operation: ops.Operation
-    ) -> tuple[list[LockName], _QueueKey | None]:
+    def _demand(self, node: Node, operation: ops.Operation) -> tuple[_NewKeys, _QueueKey | None]:
         """Return the keys that an operation may create, and the queue entry that it may add."""
-        if isinstance(operation, _EXEMPT_OPERATIONS):
-            return [], None
-        names = ops.keys_read_by(operation)
-        new = [name for name in names if node.table.locks.get(name) is None]
+        new, names = _new_keys(node.table, operation), ops.keys_read_by(operation)
         # A request can only have to wait if one of its keys exists, or an earlier request creates one.
         may_be_held = self._is_in_flight(new, node.visible) or len(new) < len(names)
         if self._waiters_max and may_be_held and _may_enqueue(operation):
             return new, (names[0], _owner_of(operation))
         return new, None
 
-    def _exceeded(self, node: Node, new: list[LockName], entry: _QueueKey | None) -> str:
+    def _exceeded(self, node: Node, new: _NewKeys, entry: _QueueKey | None) -> str:
         locks, entries = self._locks, self._queue_entries
-        if self._locks_max and len(locks) + len(new) > self._locks_max:
+        if new and 0 < self._locks_max < len(locks) + len(self._tentative) + len(new):
             self._prune_locks(node.table, _Progress.of(node))
             if len(locks) + sum(name not in locks for name in new) > self._locks_max:
                 return f"{self._locks_max} locks per node"
@@ -131,7 +133,7 @@ class UserQuotas:
                 return f"{self._waiters_max} queue entries per node"
         return ""
 
-    def _is_in_flight(self, names: list[LockName], visible: int) -> bool:
+    def _is_in_flight(self, names: _NewKeys, visible: int) -> bool:
         """Return whether a request in flight may create one of these keys."""
         in_flight = self._in_flight
         while in_flight and next(iter(in_flight.values())) < visible:
@@ -142,6 +144,9 @@ class UserQuotas:
         if progress == self._locks_pruned_at:
             return
         self._locks_pruned_at = progress
+        for name, reservation in list(self._tentative.items()):
+            if reservation.sequence < progress.visible:
+                self._locks.setdefault(name, self._tentative.pop(name))
         for name, (owner, sequence) in list(self._locks.items()):
             lock = table.locks.get(name)
             is_gone = lock is None or (owner and lock.hold_of(owner) is None)
@@ -156,6 +161,19 @@ class UserQuotas:
         for (name, owner), (_, sequence) in list(self._queue_entries.items()):
             if table.queues.find_waiter((name,), owner) is None and sequence < progress.visible:
                 del self._queue_entries[name, owner]
+
+
+def _new_keys(table: LockTable, operation: ops.Operation) -> _NewKeys:
+    """Return the missing keys of an operation, or of a transaction's steps, that can add data."""
+    steps = operation.steps if isinstance(operation, ops.Exec) else (operation,)
+    new: _NewKeys = {}
+    for step in steps:
+        if type(step) in MAY_GROW:
+            for name in ops.keys_read_by(step):
+                if table.locks.get(name) is None:
+                    # Of several steps, any may determine the owner.
+                    new[name] = b"" if name in new else _owner_of(step)
+    return new
 
 
 def _owner_of(operation: ops.Operation) -> bytes:

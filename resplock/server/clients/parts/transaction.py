@@ -16,7 +16,6 @@ from typing import Any
 
 from resplock import limits
 from resplock.errors import CommandError
-from resplock.node import Node
 from resplock.operations import (
     Acquire,
     AcquireAll,
@@ -63,7 +62,6 @@ class Transaction:
         "_argument_bytes",
         "_db",
         "_items",
-        "_node",
         "_restored_bytes",
         "_slow_count",
         "access",
@@ -72,12 +70,11 @@ class Transaction:
         "has_failed",
     )
 
-    def __init__(self, db: int, access: Access, node: Node) -> None:
+    def __init__(self, db: int, access: Access) -> None:
         """db: the database that is selected at MULTI."""
         self._db = db
         self.access = access
         """The permissions of the client's user."""
-        self._node = node
         self._items: list[BoundCommand | CommandError] = []
         self.commands: list[list[bytes]] = []
         """The arguments of the queued commands, for checking them again when permissions change."""
@@ -129,7 +126,7 @@ class Transaction:
     def _bind(self, command: Command, argv: list[bytes]) -> BoundCommand | CommandError:
         """Bind a command. An error is returned, not raised, because it becomes an element of EXEC's reply."""
         try:
-            return self.access.admit(command.bind(argv, self._db), self._node)
+            return self.access.apply_permissions(command.bind(argv, self._db))
         except CommandError as error:
             return error
 
