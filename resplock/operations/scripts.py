@@ -19,6 +19,8 @@ KeyQuota: TypeAlias = Annotated[
     Natural | None, Since(levels.RELEASE_0_9, "this command at max-locks")
 ]
 """How many of its keys a script or transaction may create; None for all. See `resplock.state.quota`."""
+_HasEmptyKey: TypeAlias = Annotated[bool, Since(levels.RELEASE_0_9, "a script with an empty key")]
+"""Whether a declared key is empty. No command accepts that key, but django-cacheops uses it as a prefix."""
 
 
 class Eval(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=40):
@@ -38,6 +40,7 @@ class Eval(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=40):
     """The client's database if `names` is empty; otherwise the names contain it. Ignored below feature level
     RELEASE_0_5, because earlier releases skip this field when they decode the operation."""
     new_keys_max: KeyQuota = None
+    has_empty_key: _HasEmptyKey = False
 
 
 class ScriptReply(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=64):
@@ -73,6 +76,7 @@ class FCall(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=47):
     user: bytes = b""
     db: _DatabaseIndex = 0
     new_keys_max: KeyQuota = None
+    has_empty_key: _HasEmptyKey = False
 
 
 class FunctionLoad(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=43):

@@ -18,7 +18,7 @@ from resplock.resp.commands.keyspace_commands import FLUSH_MODE_DOCS
 from resplock.resp.flags import Flag
 from resplock.resp.page_parser import Glossary
 from resplock.resp.quoting import verbatim
-from resplock.types import LockName, lock_name
+from resplock.types import DB_PREFIXES, LockName, lock_name
 
 _SHA_BYTES = 40
 """The length of a SHA1 in hex. Redis checks this length before it validates the keys."""
@@ -36,6 +36,8 @@ def _eval_parser(*, by_sha: bool = False, read_only: bool = False) -> Parse:
         # Key names include their database, so `db` is needed only without keys.
         if not names:
             return ops.Eval(argv[1], names, arguments, by_sha, read_only, db=db)
+        if DB_PREFIXES[db] in names:  # the name of the empty key
+            return ops.Eval(argv[1], names, arguments, by_sha, read_only, has_empty_key=True)
         return ops.Eval(argv[1], names, arguments, by_sha, read_only)
 
     return parse
@@ -55,7 +57,7 @@ def _parse_keys_and_arguments(
         raise CommandError("Number of keys can't be negative")
     keys = argv[3 : 3 + count]
     for key in keys:
-        if not 1 <= len(key) <= limits.KEY_BYTES_MAX:
+        if len(key) > limits.KEY_BYTES_MAX:
             raise CommandError(f"key must be 1 to {limits.KEY_BYTES_MAX} bytes, got {len(key)}")
     return tuple([lock_name(db, key) for key in keys]), tuple(argv[3 + count :])
 
@@ -78,7 +80,14 @@ def _fcall_parser(*, read_only: bool) -> Parse:
             raise CommandError("Bad number of keys provided") from None
         names, arguments = _parse_keys_and_arguments(argv, db)
         # Key names include their database, so `db` is needed only without keys.
-        return ops.FCall(argv[1], names, arguments, read_only, db=0 if names else db)
+        return ops.FCall(
+            argv[1],
+            names,
+            arguments,
+            read_only,
+            db=0 if names else db,
+            has_empty_key=DB_PREFIXES[db] in names,
+        )
 
     return parse
 

@@ -77,7 +77,7 @@ def eval_script(store: Store, operation: ops.Eval, index: int) -> _Outcome:
         return _NO_SCRIPT
     _charge_sender(store, sha)
     flags = program.flags
-    is_ordinary_call = flags is None and not operation.read_only
+    is_ordinary_call = flags is None and not operation.read_only and not operation.has_empty_key
     native = NATIVE_BY_SHAPE.get(program.fingerprint) if is_ordinary_call else None
     if native is not None and is_permitted(store, native, operation):
         store.script_arguments = operation.arguments
