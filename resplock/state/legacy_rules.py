@@ -140,3 +140,7 @@ class LegacyRules:
         """A full reply cache searches for its heaviest user again for each reply that it evicts."""
         self.writes_records_of_0_7 = before_0_8
         """Snapshots omit `Reacquisition.sequence`."""
+
+        before_0_9 = level < levels.RELEASE_0_9
+        self.outdated_sequence_removes_expiry = before_0_9
+        """A renewal with TTL 0 takes effect, even if its SEQUENCE is outdated."""

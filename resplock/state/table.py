@@ -960,6 +960,10 @@ class LockTable(Store):
         sequence: the renewal's SEQUENCE, or 0. A superseded renewal shortens neither the hold nor its stored
         TTL, which renewals without TTL and the lock-delay of a semaphore slot use.
         """
+        if not ttl_ms and sequence and is_superseded(hold, sequence):
+            # Only a higher SEQUENCE could restore the expiry, and the owner does not know that it is gone.
+            if not self.legacy.outdated_sequence_removes_expiry:
+                ttl_ms = KEEP_TTL
         if ttl_ms == KEEP_TTL:
             ttl_ms = hold.ttl_ms
         left_ms = ttl_ms

@@ -390,6 +390,15 @@ def evicts_single_replies(log: LogBuilder) -> None:
     log.send(*(f"LOCK.ACQUIRE x{number} a REQUEST {number}" for number in range(5)))
 
 
+# --- changed in 0.9.0 -----------------------------------------------------------------------------
+
+
+@scenario
+def outdated_sequence_removes_expiry(log: LogBuilder) -> None:
+    log.send("LOCK.ACQUIRE x a", "LOCK.RENEW x a VERSION 1 TTL 1000 SEQUENCE 2")
+    log.send("LOCK.RENEW x a VERSION 1 TTL 0 SEQUENCE 1")
+
+
 # --- snapshot formats -----------------------------------------------------------------------------
 
 

@@ -1057,6 +1057,8 @@ class Model:
         if not is_ordered or sequence > hold.sequence:
             hold.sequence = sequence or hold.sequence
             return self.set_ttl(hold, ttl)
+        if sequence and self.level >= levels.RELEASE_0_9:
+            ttl = ttl or hold.ttl
         kept, left = longer(hold.ttl, ttl), self.set_ttl(hold, longer(self.left(hold), ttl))
         hold.ttl = kept if is_current else left  # I68
         return left

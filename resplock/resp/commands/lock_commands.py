@@ -238,7 +238,8 @@ COMMANDS = (
         * TTL (default the lock's current TTL)
         * SEQUENCE: Orders the renewals of a client that changes the TTL. After a renewal with SEQUENCE, only
           one with a higher number can shorten the lock, so a late copy of an earlier renewal is harmless.
-          Needs feature level 17.
+          From feature level 19, a renewal with TTL 0 and an outdated number reuses the lock's TTL. SEQUENCE
+          needs feature level 17.
         O(sqrt(N)) where N is the number of holders
     """),
     _command(

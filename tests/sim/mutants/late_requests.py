@@ -83,6 +83,12 @@ def superseded_renewal_lowers_stored_ttl(patch: Patch) -> None:
 
 
 @mutant_with(**TRANSACTIONS)
+def outdated_sequence_removes_expiry(patch: Patch) -> None:
+    """I68: after a late renewal with TTL 0, the hold never expires."""
+    force_legacy_rule(patch, "outdated_sequence_removes_expiry", is_set=True)
+
+
+@mutant_with(**TRANSACTIONS)
 def abandoned_request_lowers_stored_ttl(patch: Patch) -> None:
     """I68: after a late acquire, the renewals without TTL are too short."""
     force_legacy_rule(patch, "request_shortens_stored_ttl", is_set=True)

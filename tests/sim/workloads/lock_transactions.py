@@ -54,7 +54,10 @@ def choose_steps(
             canceled = rng.choice(requests)
             steps.append(Cancel(names_of(canceled)[0], owner, canceled.request))
         elif roll < 0.8:  # sequence numbers in random order stand for late renewals
-            steps.append(Renew(name, owner, 0, rng.choice((KEEP_TTL, ttl_ms)), rng.randrange(4)))
+            renewal = Renew(name, owner, 0, rng.choice((KEEP_TTL, ttl_ms)), rng.randrange(4))
+            steps.append(renewal)
+            if renewal.sequence and roll > 0.75:
+                steps.append(Renew(name, owner, ttl_ms=0, sequence=1))
         elif roll < 0.85:
             steps.append(KeepAlive(owner, rng.choice((KEEP_TTL, ttl_ms))))
         else:

@@ -49,6 +49,14 @@ def test_earlier_renewal_still_extends(state, ttl_ms):
     assert ttl_after(state, renew(SHORT_MS, 5), renew(ttl_ms)) == ttl_ms
 
 
+@pytest.mark.parametrize("sequence", [1, 2])
+def test_outdated_sequence_does_not_remove_expiry(state, sequence):
+    assert ttl_after(state, renew(0, 1)) == 0
+    assert ttl_after(state, renew(LONG_MS, 2), renew(0, sequence)) == LONG_MS
+    assert ttl_after(state, renew(ops.KEEP_TTL)) == LONG_MS
+    assert ttl_after(state, renew(0, 3)) == 0
+
+
 def test_late_keepalive_does_not_undo_extension(state):
     state.run(renew(LONG_MS, 5), ops.KeepAlive(b"me", SHORT_MS))
     assert state.table.locks.get(A).holds[0].deadline_ms == state.now + LONG_MS
