@@ -10,6 +10,7 @@ import pytest
 
 from resplock.client.protocol import logs
 from resplock.client.protocol.hold import Hold
+from resplock.client.runtime.borrowing import notices
 from tests.client.programs import Program
 from tests.framework.fixtures import (
     cluster,
@@ -45,6 +46,17 @@ async def program(request: pytest.FixtureRequest) -> AsyncIterator[Program]:
     await made.close()
 
 
+@pytest.fixture(params=["own", "borrowed"])
+def both_paths(
+    request: pytest.FixtureRequest, program: Program, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Run the test on the locks' own connections, and again with an override that makes them borrow."""
+    if request.param == "borrowed":
+        pool = program.module.ConnectionPool
+        get = pool.get_connection
+        monkeypatch.setattr(pool, "get_connection", lambda *args, **options: get(*args, **options))
+
+
 @pytest.fixture
 def r(program: Program, server: ServerProcess) -> Any:
     """The program's client of the shared server."""
@@ -59,6 +71,7 @@ def name(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture(autouse=True)
 def _reset_log_limits() -> None:
+    notices.logged.clear()
     logs.failover.reset()
     logs.failed_renewal.reset()
 

@@ -12,13 +12,15 @@ import redis
 import redis.asyncio
 
 import resplock
-from resplock.client.runtime import naming, pooled
-from tests.client.programs import Program, maybe_await
+from resplock.client.runtime import naming
+from resplock.client.runtime.borrowing import routing
+from resplock.client.runtime.borrowing.pools import connections_of
+from tests.client.programs import Program, maybe_await, suspend
 from tests.client.test_connections import connections_named
 from tests.client.test_waiting import background, until_waiting
 from tests.framework.fixtures import MakeServer
 from tests.framework.process import ServerProcess
-from tests.framework.proxy import Proxy, proxy
+from tests.framework.proxy import Fault, Proxy, proxy
 from tests.framework.waiting import DEADLINE_S, eventually
 
 pytestmark = pytest.mark.e2e
@@ -51,6 +53,12 @@ async def holders(program: Program, client: Any, name: str, observer: Any) -> li
         await lock.release()
         assert describe() is None
     return [(each["user"], each["client_name"]) for each in found]
+
+
+async def fill(pool: Any, count: int) -> None:
+    """Make the pool open `count` connections, and leave them idle."""
+    for each in [await maybe_await(pool.get_connection()) for _ in range(count)]:
+        await maybe_await(pool.release(each))
 
 
 def as_user(user: str) -> list[tuple[str, str]]:
@@ -390,7 +398,7 @@ async def test_concurrent_releases_borrow_few_connections(server: ServerProcess,
         for each in locks:
             assert await each.acquire()
         await asyncio.gather(*(each.release() for each in locks))
-        assert len(pooled.connections_of(client.connection_pool)) <= 16
+        assert len(connections_of(client.connection_pool)) <= 16
 
 
 async def test_cluster_client_without_client_info_does_not_borrow(
@@ -478,3 +486,93 @@ async def test_exhausted_pool_is_not_a_node_failure(
         assert all(await asyncio.gather(*(each.acquire(blocking=False) for each in locks)))
         await asyncio.gather(*(each.release() for each in locks))
     assert "failing over from the server" not in caplog.text
+
+
+async def test_pool_that_was_full_is_not_used(
+    server: ServerProcess, program: Program, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    client = program.client(server.port, max_connections=2)
+    await fill(client.connection_pool, 2)
+    pooled_id = await maybe_await(client.client_id())
+    async with program.lock(client, name):
+        assert b"cmd=client|info" in server.call("CLIENT", "LIST", "ID", pooled_id)
+    assert "locks borrow" not in caplog.text
+
+
+async def test_full_pool_lends_only_while_server_is_at_its_limit(
+    server: ServerProcess,
+    program: Program,
+    name: str,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    user = f"at-limit-{program.is_async}"
+    server.call("ACL", "SETUSER", user, "on", ">secret", "~*", "+@all", "max-connections=2")
+    client = program.client(server.port, max_connections=2, username=user, password="secret")
+
+    async def is_borrowing() -> bool:
+        pooled_id = await maybe_await(client.client_id())
+        await program.lock(client, name, retry_timeout=0).locked()
+        return b"cmd=lock.get" in server.call("CLIENT", "LIST", "ID", pooled_id)
+
+    assert not await is_borrowing()
+    for _ in range(
+        2
+    ):  # the locks' connection gives way when the pool grows, and when it reconnects
+        await fill(client.connection_pool, 2)
+        assert await is_borrowing()
+        await maybe_await(connections_of(client.connection_pool)[0].disconnect())
+        suspend(monkeypatch, routing.AT_LIMIT_S)
+        assert not await is_borrowing()
+    assert caplog.text.count("raise maxclients") == 1
+    assert "failing over" not in caplog.text
+
+
+@pytest.mark.parametrize("remedy", ["use db=", "use username=", "+client|info", "a plain pool"])
+async def test_borrowing_is_logged_once_with_its_remedy(
+    server: ServerProcess,
+    program: Program,
+    name: str,
+    caplog: pytest.LogCaptureFixture,
+    remedy: str,
+) -> None:
+    login = without_client_info(server)
+    for _ in range(2):  # as with a pool per request
+        client = program.client(server.port, **(login if remedy == "+client|info" else {}))
+        if remedy == "a plain pool":
+            client.connection_pool = selecting_pool(program, port=server.port)
+        command = {"use db=": ("SELECT", 3), "use username=": ("AUTH", *login.values())}
+        await maybe_await(client.execute_command(*command.get(remedy, ("PING",))))
+        async with program.lock(client, name):
+            pass
+    (message,) = [each for each in caplog.messages if "locks borrow" in each]
+    assert remedy in message
+    assert "secret" not in message
+
+
+async def test_repeated_wait_stays_in_selected_database(
+    server: ServerProcess, program: Program, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(routing, "UNCERTAIN_WAIT_S", 0.1)
+    with Proxy([server.port]) as link, connect(server, 3) as observer:
+        client = program.client(link.port, **without_client_info(server))
+        await maybe_await(client.select(3))
+        async with program.lock(client, name, at_least=1.5):
+            pass
+        async with program.lock(client, name) as lock:
+            assert observer.execute_command("LOCK.CHECK", name, lock.version)
+        assert sum(b"WAIT" in each for each in link.commands("LOCK.ACQUIRE")) > 1
+
+
+async def test_own_connection_cannot_end_hold_in_uncertain_database(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    """After a failure, the own connection is tried, but does not find the lock in database 0."""
+    DATABASE.set(3)
+    with Proxy([server.port]) as link, connect(server, 3) as observer:
+        pool = selecting_pool(program, port=link.port, **without_client_info(server))
+        for command in ("LOCK.RENEW", "LOCK.RELEASE"):
+            link.inject(command, Fault.CLOSE_BEFORE_COMMAND, once=True)
+        async with program.lock(program.keep(program.module.Redis.from_pool(pool)), name) as lock:
+            assert await lock.reacquire()
+        assert not observer.exists(name)

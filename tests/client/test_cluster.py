@@ -15,6 +15,7 @@ import redis.sentinel
 
 import resplock
 from tests.client.programs import Program, maybe_await
+from tests.client.test_borrowing import selecting_pool
 from tests.client.test_connections import connections_named
 from tests.client.test_waiting import until_waiting
 from tests.framework.cluster import Cluster, ClusterNode, paused
@@ -43,6 +44,13 @@ def every_node(program: Program, cluster: Cluster) -> Any:
     return [program.client(node.port) for node in nodes]
 
 
+def every_node_borrowing(program: Program, cluster: Cluster) -> Any:
+    """Like `every_node`, with pools that locks must borrow from."""
+    nodes = [cluster.leader(), *cluster.followers()]
+    pools = [selecting_pool(program, host=node.host, port=node.port) for node in nodes]
+    return [program.keep(program.module.Redis.from_pool(pool)) for pool in pools]
+
+
 def cluster_client(program: Program, cluster: Cluster) -> Any:
     module = redis.asyncio.cluster if program.is_async else redis.cluster
     nodes = [module.ClusterNode(node.host, node.port) for node in cluster]
@@ -58,7 +66,7 @@ def sentinel_client(program: Program, cluster: Cluster) -> Any:
     return program.keep(sentinel.master_for("resplock"))
 
 
-CONNECT = [follower, every_node, cluster_client, sentinel_client]
+CONNECT = [follower, every_node, cluster_client, sentinel_client, every_node_borrowing]
 
 
 async def in_background(program: Program, lock: Any) -> bool:
@@ -105,7 +113,9 @@ async def test_holder_and_waiter_survive_leader_exit(
     await waiter.release()
 
 
-@pytest.mark.parametrize("connect", [every_node, cluster_client, sentinel_client])
+@pytest.mark.parametrize(
+    "connect", [every_node, cluster_client, sentinel_client, every_node_borrowing]
+)
 async def test_renewal_and_acquire_fail_over_from_hung_leader(
     cluster: Cluster, program: Program, name: str, connect: Connect
 ) -> None:
@@ -122,7 +132,9 @@ async def test_renewal_and_acquire_fail_over_from_hung_leader(
 
 @pytest.mark.slow
 @pytest.mark.timeout(120)
-@pytest.mark.parametrize("connect", [every_node, cluster_client, sentinel_client])
+@pytest.mark.parametrize(
+    "connect", [every_node, cluster_client, sentinel_client, every_node_borrowing]
+)
 async def test_holder_and_waiter_survive_two_failovers(
     cluster: Cluster, program: Program, name: str, connect: Connect
 ) -> None:

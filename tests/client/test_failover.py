@@ -7,14 +7,16 @@ import socket
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
 from typing import Any
 
 import pytest
 import redis
 
 import resplock
+from resplock.client.runtime.borrowing import routing
+from tests.client.host_names import HOST, host_name
 from tests.client.programs import Program, maybe_await
+from tests.client.test_borrowing import fill, without_client_info
 from tests.client.test_waiting import background, until_waiting
 from tests.framework.process import ServerProcess
 from tests.framework.proxy import Fault, Proxy
@@ -36,6 +38,7 @@ async def until_renewed(lock: Any) -> None:
     assert not lock.lost
 
 
+@pytest.mark.usefixtures("both_paths")
 async def test_silent_connections_are_replaced_after_first_timeout(
     server: ServerProcess, program: Program, name: str
 ) -> None:
@@ -56,6 +59,7 @@ async def test_silent_connections_are_replaced_after_first_timeout(
             await until_renewed(lock)
 
 
+@pytest.mark.usefixtures("both_paths")
 async def test_holder_keeps_lock_while_other_calls_hang(
     server: ServerProcess, program: Program, name: str
 ) -> None:
@@ -77,6 +81,7 @@ async def test_holder_keeps_lock_while_other_calls_hang(
 
 
 @pytest.mark.parametrize("is_queued", [False, True])
+@pytest.mark.usefixtures("both_paths")
 async def test_short_wait_fails_over_from_hung_node(
     server: ServerProcess, program: Program, name: str, is_queued: bool
 ) -> None:
@@ -96,16 +101,16 @@ async def test_short_wait_fails_over_from_hung_node(
 
 
 @pytest.mark.parametrize("has_tls", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.usefixtures("both_paths")
 async def test_each_address_of_host_name_is_a_node(
     server: ServerProcess,
     program: Program,
     name: str,
-    monkeypatch: pytest.MonkeyPatch,
     has_tls: bool,
     tmp_path: Any,
 ) -> None:
     """The first address refuses connections, and the next two freeze in turn."""
-    look_up, context, settings = socket.getaddrinfo, None, {}
+    context, settings = None, {}
     if has_tls:
         certificates = pytest.importorskip(
             "tests.framework.certificates"
@@ -113,20 +118,9 @@ async def test_each_address_of_host_name_is_a_node(
         files = certificates.make(tmp_path, "locks.test")
         context, settings = files.server_context(), {**files.redis_py, "ssl_check_hostname": True}
 
-    def getaddrinfo(host: str, *rest: Any, **options: Any) -> Any:
-        hosts = [f"127.0.0.{n}" for n in (2, 3, 4, 5)] if host.endswith(".test") else [host]
-        return [found for each in hosts for found in look_up(each, *rest, **options)]
-
-    class Node(Proxy):
-        def server_bind(self) -> None:
-            self.server_address = (f"127.0.0.{3 + len(nodes)}", nodes[0].port if nodes else 0)
-            super().server_bind()
-
-    monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
-    with ExitStack() as stack:
-        nodes: list[Proxy] = []
-        while len(nodes) < 3:
-            nodes.append(stack.enter_context(Node([server.port], context)))
+    with host_name(server.port, 3, context) as host:
+        nodes = host.nodes
+        host.ips.insert(0, "127.0.0.2")
         client = program.keep(
             program.module.Redis(host="locks.test", port=nodes[0].port, **settings)
         )
@@ -143,9 +137,44 @@ async def test_each_address_of_host_name_is_a_node(
                 await program.lock(client, name, retry_timeout=0).locked()
 
 
+@pytest.mark.parametrize("setup", ["no_client_info", "once_full"])
+async def test_used_pool_does_not_keep_locks_on_hung_address(
+    server: ServerProcess, program: Program, name: str, setup: str
+) -> None:
+    settings = {"max_connections": 2} if setup == "once_full" else without_client_info(server)
+    with host_name(server.port, 2) as host:
+        client = program.keep(program.module.Redis(host=HOST, port=host.port, **settings))
+        await fill(client.connection_pool, 2)
+        async with program.lock(client, name, TTL_S) as lock:
+            host.nodes[0].freeze()
+            assert await lock.reacquire()
+        if setup == "once_full":
+            assert await lock.acquire(blocking_timeout=1)
+            await lock.release()
+    assert server.call("LOCK.GET", name) is None
+
+
+async def test_borrowed_wait_fails_over_from_hung_node(
+    server: ServerProcess, program: Program, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A lock in its minimum hold time has no holder, by which the waiter could identify the database."""
+    monkeypatch.setattr(routing, "UNCERTAIN_WAIT_S", 0.5)
+    with Proxy([server.port]) as first:
+        ports = (first.port, server.port, server.port)
+        clients = [program.client(port, **without_client_info(server)) for port in ports]
+        for each in clients:
+            await maybe_await(each.ping())
+        async with program.lock(clients, name, at_least=2):
+            pass
+        rule = first.inject("LOCK.ACQUIRE TTL WAIT REQUEST ...", Fault.DELAY_REPLY, freezes=True)
+        async with program.lock(clients, name, blocking_timeout=DEADLINE_S):
+            assert rule.fired.is_set()
+
+
 @pytest.mark.parametrize(
     "error", [KeyError("secret"), asyncio.CancelledError()], ids=["error", "canceled"]
 )
+@pytest.mark.usefixtures("both_paths")
 async def test_renewal_outlasts_failing_credential_provider(
     server: ServerProcess,
     program: Program,
@@ -176,6 +205,7 @@ async def test_renewal_outlasts_failing_credential_provider(
     assert "secret" not in caplog.text
 
 
+@pytest.mark.usefixtures("both_paths")
 async def test_failover_is_logged_once(
     server: ServerProcess, program: Program, name: str, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -187,6 +217,7 @@ async def test_failover_is_logged_once(
     assert caplog.text.count("failing over from 127.0.0.1:") == 1
 
 
+@pytest.mark.usefixtures("both_paths")
 async def test_holder_and_waiter_continue_after_client_is_closed(
     server: ServerProcess, program: Program, r: Any, name: str
 ) -> None:

@@ -23,7 +23,7 @@ VERSIONS = ("3.9", "3.10", "3.14")
 PACKAGES = (
     *("redis", "hiredis", "click", "async-timeout"),
     *("pytest", "pytest-asyncio", "pytest-timeout", "pytest-xdist"),
-    *("fastapi", "httpx", "django", "flask", "celery", "valkey"),
+    *("fastapi", "httpx", "django", "flask", "celery", "valkey", "wrapt"),
 )
 NEED_SERVER_PACKAGE = (
     "tests/client/test_nodes.py::TestErrorKinds::test_every_server_error_code_is_classified",

@@ -30,6 +30,7 @@ TESTS = (
     "test_cluster.py::test_renewal_and_acquire_fail_over_from_hung_leader",
     "test_cluster.py::test_holder_and_waiter_survive_two_failovers",
     "test_borrowing.py",
+    "test_observation.py",
     "test_discovery.py",
 )
 

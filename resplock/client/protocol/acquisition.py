@@ -272,6 +272,8 @@ class Acquisition:
     def _new_request(self) -> None:
         self._request = self._dependencies.new_id()
         self._first_sent_at = math.inf
+        self._cut_short_at = math.inf
+        """When the first send whose WAIT the runtime has limited times out. A resend gets the same reply."""
         self._attempts = Attempts()
         self._in_doubt = False
         """Whether the server may have a queue entry or a hold that this attempt must clean up."""
@@ -406,12 +408,17 @@ class Acquisition:
             (self._token, "TTL", self._ttl_ms, *waiting, "REQUEST", self._request)
         )
 
-    def _shared_command(self, now: float) -> Send:
-        return self._wait_command(now, REPEAT_INTERVAL_S)
+    def _shared_command(self, now: float, wait_max_s: float = _WAIT_MAX_S) -> Send:
+        if wait_max_s < min(self._deadline - now, _WAIT_MAX_S):
+            # With a margin, because the server's clock may be faster.
+            self._cut_short_at = min(self._cut_short_at, now + wait_max_s - margin_s(wait_max_s))
+        return self._wait_command(now, REPEAT_INTERVAL_S, wait_max_s)
 
-    def _wait_command(self, now: float, timeout_max_s: float) -> Send:
+    def _wait_command(
+        self, now: float, timeout_max_s: float, wait_max_s: float = _WAIT_MAX_S
+    ) -> Send:
         # WAIT covers all remaining time, not just one slice: the queue entry outlives the slice.
-        wait_s = min(max(self._deadline - now, _WAIT_MIN_S), _WAIT_MAX_S)
+        wait_s = min(max(self._deadline - now, _WAIT_MIN_S), wait_max_s)
         self._wait_ends_at = now + wait_s
         args = self._args(("WAIT", math.ceil(wait_s * 1000)))
         timeout_s = min(wait_s + _REPLY_SLACK_S, timeout_max_s)
@@ -517,8 +524,8 @@ class Acquisition:
 
     @property
     def _may_wait_longer(self) -> bool:
-        """Whether the wait timed out only because of the server's limit on WAIT, and not because the deadline
+        """Whether the wait timed out only because of a limit on WAIT, and not because the deadline
         passed or an operator sent CLIENT UNBLOCK.
         """
         now = self._clock()
-        return now < self._deadline and now >= self._wait_ends_at
+        return now < self._deadline and now >= min(self._wait_ends_at, self._cut_short_at)

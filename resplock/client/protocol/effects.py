@@ -105,6 +105,11 @@ class Send(NamedTuple):
         return min(self.timeout_s, socket_timeout_s)
 
 
+class WaitCommand(Protocol):
+    def __call__(self, now: float, wait_max_s: float = ..., /) -> Send:
+        """Return the acquire to write at `now`. If `wait_max_s` cuts its WAIT short, the rule waits again."""
+
+
 class SharedWait(NamedTuple):
     """Effect: wait in a lock's queue, on the connection that all waiters of the client share.
 
@@ -118,7 +123,7 @@ class SharedWait(NamedTuple):
     names: tuple[str | bytes, ...]
     owner: bytes
     request: str
-    command: Callable[[float], Send]
+    command: WaitCommand
     deadline: float
     patience_s: float = PATIENCE_S
 

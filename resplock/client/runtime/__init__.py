@@ -6,12 +6,12 @@ loss notifications. redis-py opens each connection, and a driver then reads and 
     sync_runtime.py    running rules in threads
     async_runtime.py   running rules in tasks
     clients.py         finding a client's session, and closing it with the client
+    borrowing/         the compatibility path: using the pool's connections, as after SELECT or AUTH
 
 Shared by both runtimes, without I/O:
 
     session.py         sending a command or a wait, with timeouts and late replies
     calls.py           a command's replies, and queues of callers
-    borrowing.py       when to use the pool's connections instead, as after SELECT or AUTH
     pushes.py          receiving push messages
     connections.py     which connections to open, use and close
     nodes.py           which node to connect to
@@ -25,8 +25,8 @@ I/O:
     async_driver.py    transports, for asyncio
     threads.py         the timer and worker threads
     dialing.py         opening a connection with redis-py
-    node_pools.py      finding a node's pool in a RedisCluster
-    pooled.py          sending a command on a connection of the pool
+    cluster_pools.py   finding a node's pool in a RedisCluster
+    hooks.py           detecting overrides of redis-py's methods, and wrapping them
     tls.py             reusing TLS contexts and sessions
     naming.py          the default client name, PROGRAM@HOST
 """

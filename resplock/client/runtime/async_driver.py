@@ -16,8 +16,8 @@ from redis.exceptions import ResponseError
 
 from resplock.client.process import PerProcess, process_key, raise_if_forked
 from resplock.client.protocol.effects import clock
-from resplock.client.runtime.driver import Work, has_custom_io
-from resplock.client.runtime.pipeline import Pipeline, Request
+from resplock.client.runtime.hooks import has_custom_io
+from resplock.client.runtime.pipeline import Pipeline, Request, Work
 from resplock.client.runtime.session import Session
 
 Result = TypeVar("Result")

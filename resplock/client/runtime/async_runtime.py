@@ -29,9 +29,9 @@ from resplock.client.protocol.hold import Hold, LostBase
 from resplock.client.protocol.loss_listener import LossListener
 from resplock.client.protocol.options import Duration, to_seconds_or_none
 from resplock.client.runtime.async_driver import AsyncDriver, current_driver
+from resplock.client.runtime.borrowing import detach_inherited_streams
 from resplock.client.runtime.clients import PoolState, RuntimeBase
 from resplock.client.runtime.driver import Driver, resolved
-from resplock.client.runtime.node_pools import all_pools
 from resplock.client.runtime.session import Session
 
 Result = TypeVar("Result")
@@ -90,7 +90,7 @@ class AsyncRuntime(RuntimeBase):
         for state in states:
             if state.process != driver.process:
                 state.process = driver.process
-                _detach_inherited_streams(state)
+                detach_inherited_streams(state)
         return super().new_session(driver, states)
 
     async def run(self, steps: Steps[Result]) -> Result:
@@ -205,20 +205,6 @@ class AsyncRuntime(RuntimeBase):
         """Run each callback in its own task."""
         for callback in callbacks:
             current_driver().start_task(_run_callback(callback, argument))
-
-
-def _detach_inherited_streams(state: PoolState) -> None:
-    """Make the idle connections of a pool reconnect after a fork, which redis.asyncio does not detect.
-
-    The streams are never closed, because that would unregister them from the parent's selector.
-    """
-    for pool in all_pools(state):
-        for connection in getattr(pool, "_available_connections", ()):
-            _inherited_streams.append(connection._writer)
-            connection._reader = connection._writer = None
-
-
-_inherited_streams: list[Any] = []
 
 
 # --- tasks ---------------------------------------------------------------------------------------

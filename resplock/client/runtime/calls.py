@@ -11,8 +11,7 @@ from redis.exceptions import TimeoutError
 from resplock.client.protocol.effects import clock
 from resplock.client.protocol.retries import Unsent, is_node_error
 from resplock.client.runtime.connections import Channel
-from resplock.client.runtime.driver import Signal
-from resplock.client.runtime.pipeline import Pipeline, Request
+from resplock.client.runtime.pipeline import Pipeline, Request, Signal
 
 _WAKE_INTERVAL_S = 120.0
 """How often a queued caller wakes to notice a fork."""
@@ -25,7 +24,6 @@ class Call:
     """The connections of a wait on a server without ASYNCWAIT."""
     pipeline: Pipeline
     """The connection of the latest copy."""
-    was_borrowed = False
 
     def __init__(self, signal: Signal) -> None:
         self.signal = signal

@@ -8,11 +8,10 @@ of a pool that is only dropped close when they are idle, or when ORPHANS_MAX new
 from __future__ import annotations
 
 import copy
-import inspect
 import os
 import sys
 import weakref
-from collections.abc import Callable, Coroutine, Iterable, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from functools import partial
 from typing import Any, ClassVar, TypeVar
 
@@ -20,12 +19,12 @@ import redis
 import redis.asyncio
 
 from resplock.client.process import process_key
-from resplock.client.protocol.commands import text
 from resplock.client.protocol.effects import Args, Send, SharedWait, clock
 from resplock.client.protocol.named_owners import NamedOwners
-from resplock.client.runtime.driver import Driver, overrides
-from resplock.client.runtime.nodes import Endpoint, pool_of
-from resplock.client.runtime.pooled import connections_of, room_in
+from resplock.client.runtime.borrowing import BorrowingSession, Lender, observe_client, observe_pool
+from resplock.client.runtime.driver import Driver
+from resplock.client.runtime.hooks import overrides, weak_method
+from resplock.client.runtime.nodes import pool_of
 from resplock.client.runtime.pushes import PushConnection
 from resplock.client.runtime.session import Session
 
@@ -33,19 +32,16 @@ Value = TypeVar("Value")
 RuntimeT = TypeVar("RuntimeT", bound="RuntimeBase")
 
 ORPHANS_MAX = 8
-_CHANGES = ("SELECT", "AUTH", "HELLO")
 _POOL_STATE, _LAST_POOL_STATE = "_resplock_pool", "_resplock_last_pool"
 
 
-class PoolState(Endpoint):
+class PoolState(Lender):
     """The locks' attribute of a pool."""
 
     def __init__(self, pool: Any) -> None:
         super().__init__(pool)
-        if hasattr(pool, "make_connection"):
-            self.make_pooled = _weak_method(pool, "make_connection")
-            self.make_connection = self.make_pooled if overrides(pool, "make_connection") else None
-        self.overrides_get_connection = not self.is_cluster and overrides(pool, "get_connection")
+        if hasattr(pool, "make_connection") and overrides(pool, "make_connection"):
+            self.make_connection = weak_method(pool, "make_connection")
         self.process = process_key()
         self.sessions: dict[tuple[Any, ...], Session] = {}
         """The sessions that use the pool, by driver and list of pools."""
@@ -61,10 +57,14 @@ class PoolState(Endpoint):
 
     def reconnect(self) -> None:
         """Make later calls use new connections, with the pool's current settings and name."""
-        self.client_name, self.is_compared = "", False
+        self.client_name = ""
         for session in self.own_sessions():
             for pipeline in session.connections.pipelines.copy():
                 pipeline.retire()
+
+    def close_command_connections(self) -> None:
+        for session in self.own_sessions():
+            session.connections.commands.close_when_unused()
 
 
 class RuntimeBase:
@@ -114,7 +114,7 @@ class RuntimeBase:
         orphans = [it for it in others if it.connections.pipelines and it.connections.is_orphaned]
         for each in orphans[:-ORPHANS_MAX]:
             each.close()
-        session = Session(driver, states)
+        session: Session = BorrowingSession(driver, states)
         # A release that is in doubt still matters after a pool was replaced.
         for each in (*states[0].own_sessions(), *states[0].predecessors):
             if each.driver is driver:
@@ -143,14 +143,11 @@ class RuntimeBase:
         if state is new:
             name = "disconnect" if not state.is_cluster else "aclose" if self.is_async else "close"
             for each in filter(partial(hasattr, pool), (name, "disconnect_connection_pools")):
-                close = _weak_method(pool, each)
+                close = weak_method(pool, each)
                 setattr(pool, each, partial(_on_close, self.close_pool, state, close))
             if hasattr(pool, "reset"):
-                pool.reset = partial(_on_reset, state, _weak_method(pool, "reset"))
-            if hasattr(pool, "make_connection"):
-                pool.make_connection = partial(_on_growth, state, new.make_pooled)
-                for connection in connections_of(pool):
-                    _observe(state, connection)
+                pool.reset = partial(_on_reset, state, weak_method(pool, "reset"))
+            observe_pool(state, make_room=state.close_command_connections)
         return state
 
     def for_background(self: RuntimeT) -> RuntimeT:
@@ -190,69 +187,7 @@ def _add_client(state: PoolState, client: Any) -> None:
         previous.predecessors = []
         if previous.members is not None:
             state.enable_discovery()
-    # A sync RedisCluster applies these after the callbacks of its nodes.
-    callbacks = getattr(client, "cluster_response_callbacks", None)
-    if (callbacks := callbacks or getattr(client, "response_callbacks", None)) is not None:
-        if not state.differences:  # until now, this client's changes may have gone unnoticed
-            state.is_compared = False
-        for command in ("CLIENT SETNAME", *_CHANGES):
-            parse = callbacks.get(command)
-            if isinstance(parse, partial) and parse.func is _on_change:
-                parse = parse.args[2]
-            client.set_response_callback(command, partial(_on_change, state, command, parse))
-
-
-def _on_change(state: PoolState, command: str, parse: Any, reply: Any, **options: Any) -> Any:
-    """Notice a command with which the application may have changed a pooled connection."""
-    state.is_compared = False
-    if command == "CLIENT SETNAME":  # later holders must have the new name
-        state.reconnect()
-    return reply if parse is None else parse(reply, **options)
-
-
-def _observe(state: PoolState, connection: Any) -> Any:
-    """Notice SELECT and AUTH on a pooled connection, also from a client that locks have never seen."""
-    if not state.overrides_get_connection:  # an override may send them for every command
-        for name, hook in (("send_command", _on_command), ("pack_commands", _on_pipeline)):
-            setattr(connection, name, partial(hook, state, _weak_method(connection, name)))
-    return connection
-
-
-def _on_command(state: PoolState, send: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
-    # Only handshakes and locks pass `check_health`.
-    if "check_health" not in options and text(args[0]).upper().startswith(_CHANGES):
-        state.is_compared = False
-    return send(*args, **options)
-
-
-def _on_pipeline(state: PoolState, pack: Callable[[Any], Any], commands: Iterable[Any]) -> Any:
-    commands = list(commands)
-    if any(text(args[0]).upper().startswith(_CHANGES) for args in commands):
-        state.is_compared = False
-    return pack(commands)
-
-
-def _on_growth(state: PoolState, make_connection: Callable[[], Any]) -> Any:
-    """Give up the command connection when the pool creates its last one, to stay within its limit."""
-    if room_in(state.pool()) <= 1:
-        for session in state.own_sessions():
-            session.connections.commands.close_when_unused()
-    return _observe(state, make_connection())
-
-
-def _weak_method(target: Any, name: str) -> Callable[..., Any]:
-    """Return an object's method in a form that can be stored on it without a reference cycle."""
-    method: Callable[..., Any] = getattr(target, name)
-    if name in vars(target) or not inspect.ismethod(method):
-        return method
-    function, reference = method.__func__, weakref.ref(method.__self__)
-
-    def call(*args: Any, **options: Any) -> Any:
-        # None during garbage collection, when redis-py's connections close themselves.
-        owner = reference()
-        return None if owner is None else function(owner, *args, **options)
-
-    return call
+    observe_client(state, client, on_rename=state.reconnect)
 
 
 def _on_reset(state: PoolState, reset: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
@@ -261,7 +196,7 @@ def _on_reset(state: PoolState, reset: Callable[..., Any], /, *args: Any, **opti
     is_inherited = getattr(state.pool(), "pid", os.getpid()) != os.getpid()
     result = reset(*args, **options)
     if not is_inherited:
-        state.copies = {}
+        state.reset()
         state.reconnect()
     return result
 

@@ -12,7 +12,6 @@ import weakref
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any
 
 from redis.exceptions import MovedError, TimeoutError
 
@@ -27,9 +26,9 @@ from resplock.client.protocol.retries import (
     reply_timeout_error,
 )
 from resplock.client.runtime.dialing import dial
-from resplock.client.runtime.driver import Driver, Signal, resolved
+from resplock.client.runtime.driver import Driver
 from resplock.client.runtime.nodes import Endpoint, Node, pool_of
-from resplock.client.runtime.pipeline import Closed, Pipeline
+from resplock.client.runtime.pipeline import Closed, Pipeline, Signal
 
 PIPELINES_MAX = 4
 """The limit for one channel, including the connections that only await late replies."""
@@ -117,8 +116,9 @@ class Connections:
                     timeout = reply_timeout_error("HELLO", round(patience_s, 2), dialing.node.name)
                     error = copy_of(dialing.error or timeout)
                     if is_connection_limit(error):
-                        await self._make_room(channel, dialing.node, command)
-                    self.failed(channel, dialing, error)
+                        await self.make_room(channel, dialing, command, error)
+                    else:
+                        self.failed(channel, dialing, error)
                     raise Unsent(error)
                 await signal.wait((until if dialing else min(channel.dial_at, until)) - now)
             return None
@@ -191,7 +191,9 @@ class Connections:
         if not isinstance(error, MovedError):
             logs.failover.warn(clock(), node.name, error)
 
-    async def _make_room(self, channel: Channel, node: Node, command: Send) -> None:
+    async def make_room(
+        self, channel: Channel, rejected: Pipeline, command: Send, error: Exception
+    ) -> None:
         """Use fewer connections, because the server has rejected one. Holders go before waiters."""
         spare = [each for each in self.pipelines.copy() if each.is_suspect and each.is_unused]
         if command.priority is not Priority.OTHER and not spare:
@@ -199,12 +201,7 @@ class Connections:
             self.waits.dial_at = clock() + PATIENCE_S
         for each in spare:
             each.close("to make room for another one")
-        # A pooled connection that the application has changed would lose that change.
-        is_replaceable = node.endpoint.is_compared and not node.endpoint.differences
-        if is_replaceable and (channel is self.commands or command.waits):
-            pool: Any = node.endpoint.pool()
-            with suppress(Exception):  # not every kind of pool can close only its idle connections
-                await resolved(pool.disconnect(inuse_connections=False))
+        self.failed(channel, rejected, error)
 
     # --- closing ---------------------------------------------------------------------------------
 

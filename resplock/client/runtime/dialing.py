@@ -21,8 +21,9 @@ from redis.exceptions import ResponseError
 from resplock.client.protocol.effects import Arg, Args, clock
 from resplock.client.protocol.retries import is_node_error
 from resplock.client.runtime import naming, tls
-from resplock.client.runtime.driver import Driver, overrides, resolved
-from resplock.client.runtime.node_pools import find_pool
+from resplock.client.runtime.cluster_pools import find_pool
+from resplock.client.runtime.driver import Driver, resolved
+from resplock.client.runtime.hooks import overrides
 from resplock.client.runtime.nodes import Node, name_of
 from resplock.client.runtime.pipeline import Pipeline
 

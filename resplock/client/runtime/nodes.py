@@ -11,27 +11,16 @@ from __future__ import annotations
 import itertools
 import weakref
 from collections.abc import Callable, Sequence
-from enum import Enum, auto
 from operator import attrgetter
-from typing import Any
+from typing import Any, TypeVar
 
 from redis.exceptions import MovedError, RedisClusterException
 
 from resplock.client.protocol.discovery import Address, MemberList
 
+EndpointT = TypeVar("EndpointT", bound="Endpoint")
+
 _failure_sequence = itertools.count(1)
-
-
-class Difference(Enum):
-    """What the application may have changed on a pooled connection. See `borrowing`."""
-
-    DATABASE = auto()
-    POSSIBLE_DATABASE = auto()
-    """The server did not report the database."""
-    LOGIN = auto()
-    """The user differs, or the locks' own connection is rejected."""
-    UNKNOWN = auto()
-    """The two connections could not be compared, or it is unclear why their users differ."""
 
 
 class Endpoint:
@@ -51,12 +40,6 @@ class Endpoint:
         self.is_slot_map_stale = False
         self.client_name: str | bytes = ""
         """The name that the application has set with CLIENT SETNAME, if any."""
-        self.is_compared = False
-        """Whether a pooled connection was compared with the locks' own since the application changed one."""
-        self.differences: set[Difference] = set()
-        self.overrides_get_connection = False
-        self.copies: dict[Address, Any] = {}
-        """Copies of the pool for other nodes, if it overrides `get_connection`. See `node_pools`."""
         self.make_connection: Callable[[], Any] | None = None
         """The application's override of that method of the pool, if any."""
         self._failures: dict[Address | None, int] = {}
@@ -135,7 +118,7 @@ class Node:
         return (self.endpoint, self.name, self.ip) == (other.endpoint, other.name, other.ip)
 
 
-def next_endpoint(endpoints: Sequence[Endpoint]) -> Endpoint:
+def next_endpoint(endpoints: Sequence[EndpointT]) -> EndpointT:
     """Return the endpoint that failed least recently."""
     return min(endpoints, key=attrgetter("last_failure"))
 

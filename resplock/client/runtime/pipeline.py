@@ -14,15 +14,14 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Coroutine
+from typing import Any, Protocol
 
 from redis.exceptions import ConnectionError
 
 from resplock.client.protocol.acquisition import OVERRUN_S
 from resplock.client.protocol.effects import PATIENCE_S, Args, Priority, SharedWait
 from resplock.client.protocol.retries import is_about_one_request, is_throttled, reply_timeout_error
-from resplock.client.runtime.driver import Signal, Transport
 from resplock.client.runtime.nodes import Node
 from resplock.client.runtime.resp import INCOMPLETE, Push, encode_command, new_reader
 
@@ -35,6 +34,34 @@ _HEARTBEAT = ("HELLO", 3)  # unlike PING, it needs no permission
 _LAST_CHANCE_S = 0.05
 """The time for a last read before giving up on a connection, in case it was this process that had stalled."""
 _THROTTLED_DELAY_S = 15.0
+
+
+Work = Callable[[], Coroutine[Any, Any, None]]
+
+
+class Signal(Protocol):
+    """Wakes one caller. A `set` before the `wait` is not lost."""
+
+    def set(self) -> None: ...
+
+    async def wait(self, timeout_s: float) -> None:
+        """Return after a `set` or the timeout. Raises ForkedError in a forked child."""
+
+
+class Transport(Protocol):
+    """Moves bytes between one pipeline and its socket."""
+
+    def start(self, dial: Work) -> None:
+        """Run `dial` in the background. It opens the redis-py connection, or else fails the pipeline."""
+
+    def flush(self) -> None:
+        """Serve the pipeline in the background."""
+
+    def exchange(self, request: Request, until: float) -> None:
+        """Like `flush`, but the caller may do the I/O itself, until it has a reply or the time is `until`."""
+
+    def close_if_due(self) -> None:
+        """Close the socket if the pipeline asks for that. Safe in a finalizer: it starts no thread."""
 
 
 class Closed(ConnectionError):

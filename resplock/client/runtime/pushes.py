@@ -12,7 +12,6 @@ from resplock.client.protocol.effects import PATIENCE_S, Args, Send
 from resplock.client.protocol.retries import is_throttled
 from resplock.client.runtime.calls import Call
 from resplock.client.runtime.connections import Channel, copy_of
-from resplock.client.runtime.nodes import Difference
 from resplock.client.runtime.pipeline import PUSHES_MAX, Closed, Pipeline
 from resplock.client.runtime.session import Session
 
@@ -45,10 +44,7 @@ class PushConnection:
             reply = await session.exchange(
                 channel, pipeline, Call(self._signal), Send(args, timeout_s)
             )
-            may_differ = session.borrower.has_found(
-                Difference.DATABASE, Difference.POSSIBLE_DATABASE
-            )
-            if may_differ and args[0] == "LOCK.CHECK" and not reply:
+            if args[0] == "LOCK.CHECK" and not (reply or session.sees_all_holds):
                 raise RedisError("this connection may have looked for the hold in another database")
             return reply
         if not (self._inbox or pipeline.error):

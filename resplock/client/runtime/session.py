@@ -9,9 +9,8 @@ from __future__ import annotations
 import math
 import threading
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
 from typing import Any, TypeVar
 
 from redis.exceptions import (
@@ -21,7 +20,6 @@ from redis.exceptions import (
     TimeoutError,
 )
 
-from resplock import limits
 from resplock.client.process import process_key
 from resplock.client.protocol.acquisition import OVERRUN_S
 from resplock.client.protocol.commands import Name
@@ -34,13 +32,10 @@ from resplock.client.protocol.retries import (
     is_node_error,
     reply_timeout_error,
 )
-from resplock.client.runtime.borrowing import Borrower
 from resplock.client.runtime.calls import Call, Turns
 from resplock.client.runtime.connections import Channel, Connections, copy_of
 from resplock.client.runtime.driver import Driver
-from resplock.client.runtime.nodes import Endpoint, next_endpoint
 from resplock.client.runtime.pipeline import Pipeline, Request
-from resplock.client.runtime.pooled import room_in
 from resplock.client.runtime.resp import decode_strings
 
 Value = TypeVar("Value")
@@ -61,10 +56,9 @@ CONNECTIONS_PER_SEND = 3
 class Session:
     """What the locks of one pool, or list of pools, share in one process and event loop. Thread-safe."""
 
-    def __init__(self, driver: Driver, endpoints: Sequence[Endpoint]) -> None:
+    def __init__(self, driver: Driver, connections: Connections) -> None:
         self.driver = driver
-        self.connections = Connections(driver, endpoints)
-        self.borrower = Borrower(driver, endpoints)
+        self.connections = connections
         self.instances: dict[Any, Any] = {}
         self._waiter_counts: Counter[Name] = Counter()
         self._slice_dials = Turns(_SLICE_DIALS_MAX)
@@ -75,6 +69,11 @@ class Session:
         found: Value | None = self.instances.get(kind)
         return self.instances.setdefault(kind, kind()) if found is None else found
 
+    @property
+    def sees_all_holds(self) -> bool:
+        """Whether all holds are known to be in the database of these connections."""
+        return True
+
     def close(self) -> None:
         """Close the connections once they are unused. A held lock reconnects. Safe in a finalizer."""
         if self.driver.process == process_key() and not self.driver.is_closed:
@@ -82,39 +81,21 @@ class Session:
 
     async def send(self, command: Send) -> Any:
         """Execute a `Send`."""
+        self._skip_if_contended(command)
+        call = self._call_of(command.attempts)
+        if command.waits:
+            return await self._send_slice(call, command)
+        return await self._send(self.connections.commands, call, command)
+
+    def _skip_if_contended(self, command: Send) -> None:
+        """Raise Skipped instead of trying a lock that this session already waits for."""
         if self._waiter_counts and any(map(self._waiter_counts.__contains__, command.try_for)):
             raise Skipped
-        call, channel = self._call_of(command.attempts), self.connections.commands
-        if command.waits:
-            if self.borrower.is_required or self.borrower.has_opaque_override:
-                return await self.borrower.send(call, command)
-            return await self._send_slice(call, command)
-        endpoint = next_endpoint(self.connections.endpoints)
-        is_full = not endpoint.is_cluster and room_in(endpoint.pool()) <= 0
-        try:
-            if command.priority is Priority.OTHER and self.borrower.must_compare(endpoint):
-                await self.borrower.compare(endpoint, command, partial(self._send, channel))
-            if self.borrower.is_preferred(endpoint, call, command, is_full):
-                return await self.borrower.send(call, command)
-            return await self._send(channel, call, command)
-        finally:
-            if is_full:
-                channel.close_when_unused()
 
     async def wait(self, wait: SharedWait) -> Any:
         """Execute a `SharedWait`."""
         command = wait.command(clock())._replace(timeout_s=wait.patience_s)
-        endpoint, channel = next_endpoint(self.connections.endpoints), self.connections.waits
-        send_own = partial(self._send, channel)
-        if self.borrower.must_compare_for_waiter(endpoint):
-            await self.borrower.compare(endpoint, command, send_own)
-        if not await self.borrower.may_share(endpoint, wait, send_own):
-            if endpoint.overrides_get_connection:
-                raise Skipped
-            # Not in slices, because the end of a slice closes the connection that the application changed.
-            timeout_s = limits.WAIT_MS_MAX / 1000 + OVERRUN_S
-            command = wait.command(clock())._replace(timeout_s=timeout_s)
-            return await self.borrower.send(self._call_of(command.attempts), command)
+        channel = self.connections.waits
         self._count_waiter(wait, 1)
         try:
             return await self._send(channel, self._call_of(command.attempts), command, wait)

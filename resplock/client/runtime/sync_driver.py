@@ -31,8 +31,8 @@ from resplock.client.process import ForkedError, process_key, raise_if_forked
 from resplock.client.protocol.effects import clock
 from resplock.client.protocol.loss_listener import LossListener
 from resplock.client.protocol.retries import COMMAND_ERRORS
-from resplock.client.runtime.driver import Work, has_custom_io
-from resplock.client.runtime.pipeline import Pipeline, Request
+from resplock.client.runtime.hooks import has_custom_io
+from resplock.client.runtime.pipeline import Pipeline, Request, Work
 from resplock.client.runtime.session import Session
 from resplock.client.runtime.threads import Threads, current_threads, start_daemon
 
