@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import logging
 import os
 import random
 import select
@@ -183,6 +184,29 @@ def interrupts_do_not_crash_or_mix_up_replies() -> None:
         finally:
             done.set()
         background.result()
+
+
+def timeout_error_of_signal_handler_propagates() -> None:
+    """The waiter uses its own connection in database 0, and borrows one in database 3."""
+
+    def time_out(*_: Any) -> None:
+        raise TimeoutError("from the handler")
+
+    def signal_waiter() -> None:
+        eventually(lambda: holder.info()["waiter_count"])
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGALRM)
+
+    signal.signal(signal.SIGALRM, time_out)
+    logging.getLogger("resplock.client").setLevel(logging.ERROR)
+    for db in (0, 3):
+        with redis.Redis(db=db, **settings) as other, redis.Redis(**settings) as client:
+            client.select(db)
+            with resplock.Lock(other, name) as holder, ThreadPoolExecutor(1) as threads:
+                threads.submit(signal_waiter)
+                with suppress(TimeoutError):
+                    resplock.Lock(client, name).acquire(blocking_timeout=10)
+                    raise AssertionError(f"the error was swallowed in database {db}")
+                assert db or not holder.info()["waiter_count"]
 
 
 if __name__ == "__main__":

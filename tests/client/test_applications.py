@@ -24,6 +24,7 @@ pytestmark = pytest.mark.e2e
         "closed_client_per_event_loop",
         "dropped_asyncio_client_per_request",
         "without_unix_functions",
+        "timeout_error_of_signal_handler_propagates",
         "interrupts_do_not_crash_or_mix_up_replies",
     ],
 )
@@ -36,3 +37,30 @@ def test_scenario(server: ServerProcess, scenario: str) -> None:
     )
     result = run(*program, scenario, str(server.port), cwd=Path(__file__).parents[2])
     assert (result.status, result.errors) == (0, ""), result.errors
+
+
+RELEASE_AT_EXIT = """
+import sys, redis, resplock
+
+class Job:
+    def __del__(self):
+        self.lock.release()
+
+client = redis.Redis(port=int(sys.argv[1]))
+if sys.argv[3] == "borrowed":
+    client.acl_setuser("exiting", True, nopass=True, keys="*", categories=["+@all"])
+    client.auth("any", "exiting")
+job = Job()
+job.lock = resplock.Lock(client, sys.argv[2], 600)
+assert job.lock.acquire()
+client.close()
+"""
+
+
+@pytest.mark.parametrize("path", ["own", "borrowed"])
+def test_release_in_finalizer_does_not_block_exit(
+    server: ServerProcess, name: str, path: str
+) -> None:
+    result = run(sys.executable, "-c", RELEASE_AT_EXIT, str(server.port), name, path)
+    assert result.status == 0, result.errors
+    assert server.call("LOCK.GET", name) is None, result.errors

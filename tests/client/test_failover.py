@@ -7,6 +7,7 @@ import socket
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextvars import ContextVar
 from typing import Any
 
 import pytest
@@ -203,6 +204,27 @@ async def test_renewal_outlasts_failing_credential_provider(
     assert not errors
     assert caplog.text.count("failed to renew") == 1
     assert "secret" not in caplog.text
+
+
+@pytest.mark.usefixtures("both_paths")
+async def test_credential_provider_runs_in_context_of_acquire(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    password: ContextVar[str] = ContextVar("password")
+
+    class Provider(redis.CredentialProvider):
+        def get_credentials(self) -> tuple[str, str]:
+            return "in-context", password.get()
+
+        async def get_credentials_async(self) -> tuple[str, str]:
+            return self.get_credentials()
+
+    server.call("ACL", "SETUSER", "in-context", "on", ">secret", "~*", "+@all")
+    password.set("secret")
+    client = program.client(server.port, credential_provider=Provider())
+    async with program.lock(client, name, TTL_S, thread_local=False) as lock:
+        server.call("CLIENT", "KILL", "USER", "in-context")
+        await until_renewed(lock)
 
 
 @pytest.mark.usefixtures("both_paths")

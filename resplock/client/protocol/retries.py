@@ -51,8 +51,8 @@ class CannotWait(Exception):
     """The runtime has no connection that a wait may block, and sent nothing."""
 
 
-COMMAND_ERRORS = (Unsent, exceptions.RedisError, OSError)
-"""The exceptions that sending a command can raise."""
+COMMAND_ERRORS = (Unsent, exceptions.RedisError)
+"""The exceptions that sending a command can raise. Any other is an interrupt, as from a signal handler."""
 
 
 class ErrorKind(Enum):
@@ -127,6 +127,11 @@ def unwrap(error: Exception) -> Exception:
 def is_node_error(error: Exception) -> bool:
     """Return whether the error reply is specific to the node, so that another node might succeed."""
     return classify(error) in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT)
+
+
+def is_interrupt(error: Exception) -> bool:
+    """Return whether an error during I/O is a signal handler's TimeoutError. The kernel's has an errno."""
+    return type(error) is TimeoutError and error.errno is None
 
 
 def is_connection_limit(error: Exception) -> bool:

@@ -85,6 +85,9 @@ class AsyncDriver:
     def start_borrowing(self, work: Work, socket: Any) -> Callable[[], None]:
         return partial(self.cancel, self.start_task(work()))
 
+    def block_until_readable(self, socket: Any, until: float) -> None:
+        raise AssertionError("an asyncio pool has a sync connection")
+
     def getaddrinfo(self, host: str, port: int, family: int) -> Any:
         return self.loop.getaddrinfo(host, port, family=family, type=socket.SOCK_STREAM)
 

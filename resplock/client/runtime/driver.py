@@ -40,6 +40,9 @@ class Driver(Protocol):
         `socket` is that of the pooled connection which `work` will get, or None if it may have to wait.
         """
 
+    def block_until_readable(self, socket: Any, until: float) -> None:
+        """Wait for data on the socket of a sync connection, but not beyond the time `until`."""
+
     def getaddrinfo(self, host: str, port: int, family: int) -> Any:
         """Return the result of `socket.getaddrinfo`, or an awaitable of it."""
 

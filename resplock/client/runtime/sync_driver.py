@@ -16,6 +16,7 @@ import importlib
 import select
 import socket
 import ssl
+import sys
 import threading
 import weakref
 from collections.abc import Callable, Coroutine
@@ -24,17 +25,17 @@ from contextvars import copy_context
 from functools import partial
 from typing import Any, TypeVar
 
-from redis.exceptions import ResponseError
+from redis.exceptions import RedisError, ResponseError
 
 from resplock.client import uwsgi
 from resplock.client.process import ForkedError, process_key, raise_if_forked
 from resplock.client.protocol.effects import clock
 from resplock.client.protocol.loss_listener import LossListener
-from resplock.client.protocol.retries import COMMAND_ERRORS
+from resplock.client.protocol.retries import is_interrupt
 from resplock.client.runtime.hooks import has_custom_io
 from resplock.client.runtime.pipeline import Pipeline, Request, Work
 from resplock.client.runtime.session import Session
-from resplock.client.runtime.threads import Threads, current_threads, start_daemon
+from resplock.client.runtime.threads import Threads, current_threads, raise_if_exiting, start_daemon
 
 Result = TypeVar("Result")
 
@@ -106,7 +107,8 @@ class SyncDriver:
         return SyncTransport(self, pipeline)
 
     def call_later(self, delay_s: float, action: Callable[[], None]) -> None:
-        if not uwsgi.is_master():  # which must not wake up for housekeeping
+        # A uWSGI master must not wake up for housekeeping.
+        if not (uwsgi.is_master() or sys.is_finalizing()):
             self._threads.timers.add(clock() + delay_s, action)
 
     @property
@@ -116,11 +118,16 @@ class SyncDriver:
     def start_borrowing(self, work: Work, socket: Any) -> Callable[[], None]:
         # redis-py replaces a readable connection, and that could block for longer than the caller may wait.
         descriptor = -1 if socket is None else socket.fileno()
-        if uwsgi.is_master() or (descriptor >= 0 and not self.readable([descriptor], 0)):
+        avoids_threads = uwsgi.is_master() or sys.is_finalizing()
+        if avoids_threads or (descriptor >= 0 and not self.readable([descriptor], 0)):
             run_blocking(work)
         else:
             start_daemon("resplock-io", partial(copy_context().run, run_blocking, work))
         return lambda: None
+
+    def block_until_readable(self, socket: Any, until: float) -> None:
+        while not self.readable([socket.fileno()], until - clock()) and clock() < until:
+            pass
 
     def getaddrinfo(self, host: str, port: int, family: int) -> Any:
         return socket.getaddrinfo(host, port, family, socket.SOCK_STREAM)
@@ -148,6 +155,7 @@ class SyncDriver:
                     self.io_threads.pop(thread, None)
             self._threads.block_if_outdated()
 
+        raise_if_exiting()
         if self._new_lock is threading.Lock:
             thread = threading.Thread(target=run, name="resplock-io", daemon=True)
             self.io_threads[thread] = pipeline
@@ -213,7 +221,12 @@ class SyncTransport:
         """Wakes the I/O thread while it does."""
 
     def start(self, dial: Work) -> None:
-        self._driver.start_thread(partial(self._connect, dial), self._pipeline)
+        if sys.is_finalizing():  # a `__del__` method may release a lock, but no thread can start
+            self._connect(dial)
+        else:  # a credential provider may read the caller's context variables
+            self._driver.start_thread(
+                partial(copy_context().run, self._connect, dial), self._pipeline
+            )
 
     def flush(self) -> None:
         self._wake()
@@ -286,7 +299,9 @@ class SyncTransport:
                 self._unwritten = self._unwritten[self._socket.send(self._unwritten) :]
         except _WOULD_BLOCK:
             pass
-        except COMMAND_ERRORS as error:
+        except (RedisError, OSError) as error:
+            if is_interrupt(error):
+                raise
             self._pipeline.mark_broken(error)
 
     def _read(self) -> None:
@@ -299,7 +314,9 @@ class SyncTransport:
                 self._pipeline.mark_broken("closed by the server")
         except _WOULD_BLOCK:
             pass
-        except COMMAND_ERRORS as error:
+        except (RedisError, OSError) as error:
+            if is_interrupt(error):
+                raise
             self._pipeline.mark_broken(error)
 
     def _read_with_redis_py(self) -> None:

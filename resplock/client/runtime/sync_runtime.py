@@ -3,6 +3,8 @@
 All threads are daemons: one timer thread per process, a pool of workers (see `threads`), one I/O thread per
 busy connection (see `sync_driver`), and one thread per callback. A lock that is released within 500 ms needs
 no worker.
+
+As with asyncio, timers and background work inherit the context variables of the call that started them.
 """
 
 from __future__ import annotations
@@ -11,6 +13,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from contextvars import copy_context
 from functools import partial
 from inspect import GEN_CLOSED, getgeneratorstate
 from typing import Any, TypeVar
@@ -135,7 +138,7 @@ class SyncRuntime(RuntimeBase):
 
     def call_at(self, when: float, action: Callable[[], None]) -> Timer:
         """Call `action`, which must not block, at the clock time `when`."""
-        return current_threads().timers.add(when, action)
+        return current_threads().timers.add(when, partial(copy_context().run, action))
 
     def from_any_thread(self, action: Callable[[], None]) -> Callable[[], None]:
         """Return `action` unchanged, because it may run in any thread."""
@@ -182,7 +185,7 @@ class BackgroundJob:
                 if not self._is_cancelled:
                     then()
 
-        current_threads().workers.start(work)
+        current_threads().workers.start(partial(copy_context().run, work))
 
     def cancel(self) -> None:
         """Skip the call to `then`. The rule stops by itself when it sees that its hold has ended."""

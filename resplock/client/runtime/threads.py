@@ -16,6 +16,7 @@ import heapq
 import itertools
 import logging
 import queue
+import sys
 import threading
 import time
 from collections.abc import Callable
@@ -120,6 +121,12 @@ def _unpatched_threads() -> Threads | None:
     return owner
 
 
+def raise_if_exiting() -> None:
+    """Raise RuntimeError if a new thread would never run. Before Python 3.12, `Thread.start` would hang."""
+    if sys.is_finalizing():
+        raise RuntimeError("cannot start a thread at interpreter shutdown")
+
+
 def start_daemon(
     name: str, work: Callable[[], object], owner: Threads | None = None
 ) -> threading.Thread:
@@ -132,6 +139,7 @@ def start_daemon(
         if owner is not None:
             owner.block_if_outdated()
 
+    raise_if_exiting()
     thread = threading.Thread(target=run, name=name, daemon=True)
     thread.start()
     if owner is not None:

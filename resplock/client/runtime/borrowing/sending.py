@@ -22,6 +22,7 @@ from resplock.client.protocol.effects import Args, Priority, Send, clock
 from resplock.client.protocol.retries import (
     Unsent,
     explain,
+    is_interrupt,
     is_node_error,
     is_throttled,
     reply_timeout_error,
@@ -31,6 +32,7 @@ from resplock.client.runtime.borrowing import pools
 from resplock.client.runtime.borrowing.copies import find_pool, known_pool
 from resplock.client.runtime.borrowing.lender import Lender
 from resplock.client.runtime.driver import Driver, resolved
+from resplock.client.runtime.hooks import has_custom_io
 from resplock.client.runtime.nodes import Endpoint, Node, name_of
 from resplock.client.runtime.resp import decode_strings, for_packer
 
@@ -72,6 +74,10 @@ class Borrower:
                 if command.args[0] == "LOCK.GET"
                 else reply
             )
+        if isinstance(reply, OSError) and not is_unsent:
+            if is_interrupt(reply):
+                raise reply
+            reply = ConnectionError(f"the connection to {node.name} failed: {reply}")
         explain(reply, command, node.name)
         # Neither the end of a slice nor an exhausted pool says anything about the node.
         if is_unsent:  # other callers may have returned their connections since the error
@@ -173,7 +179,10 @@ class _Loan:
             await resolved(connection.send_command(*words, check_health=False))
             if hasattr(connection, "_writer"):  # the caller cancels this task before the timeout
                 return await connection.read_response(disable_decoding=True, timeout=timeout_s + 60)
-            if not connection.can_read(timeout=timeout_s):
+            # In redis-py, a signal handler's TimeoutError would pass for that of the socket.
+            if not has_custom_io(connection):
+                self._driver.block_until_readable(pools.socket_of(connection), self.until)
+            if not connection.can_read(timeout=max(self.until - clock(), 0.0)):
                 raise reply_timeout_error(args[0], round(timeout_s, 1), name_of(connection))
             return connection.read_response(disable_decoding=True)
         except BaseException as error:
