@@ -38,6 +38,7 @@ IDLE_S = 10.0
 COMMANDS_IDLE_S = 300.0
 """The same for the command connection, while the application still has a client for the pool."""
 CHECK_INTERVAL_S = 5.0
+_HANDSHAKE_MAX_S = 60.0
 _CONNECT_PATIENCE_MIN_S = 0.2
 _REDIAL_DELAY_S = 0.03
 """Each caller has its own backoff, but a thousand of them would still connect without a pause."""
@@ -64,6 +65,17 @@ class Channel:
             elif found is not None and not each.is_retired:
                 each.retire()
         return found
+
+    def awaits_handshake(self, pipeline: Pipeline) -> bool:
+        """Return whether a slow handshake is still needed, although its callers may be between retries."""
+        is_retrying = any(
+            clock() - each.created_at < CHECK_INTERVAL_S for each in self.pipelines[-1:]
+        )
+        return (
+            is_retrying
+            and not pipeline.is_open
+            and clock() - pipeline.created_at < _HANDSHAKE_MAX_S
+        )
 
     def close(self, reason: str) -> None:
         for each in self.pipelines[:]:
@@ -237,6 +249,8 @@ class Connections:
                     endpoint.clients.pop(id(client), None)
                     self.waits.close("because the client's connection pool was replaced")
         for pipeline, channel in self.pipelines.copy().items():
+            if channel.awaits_handshake(pipeline):
+                continue
             is_kept = pipeline is self.commands.current() and not self.is_orphaned
             idle_s = CHECK_INTERVAL_S if self.is_closed else COMMANDS_IDLE_S if is_kept else IDLE_S
             is_idle = clock() - pipeline.used_at >= idle_s

@@ -58,8 +58,12 @@ async def _connect(driver: Driver, pipeline: Pipeline) -> None:
         node.name = name_of(connection)
         ips = node.endpoint.sort_ips(node, await _look_up(driver, connection))
     tls.reuse(connection, node.endpoint)
-    if len(ips) > 1:
+    # A second lookup would double the delay, and with asyncio, it would count toward the connect timeout.
+    if ips and ips != [connection.host]:
         _connect_to_each(connection, node, ips)
+        if pipeline.is_suspect:
+            # Its caller has timed out during the lookup, so no timeout will report this address if it hangs.
+            node.endpoint.try_last(node, ips[0])
     await resolved(connection.connect())
     node.name = name_of(connection)
     tls.remember(connection, node.endpoint)
@@ -134,13 +138,22 @@ async def _look_up(driver: Driver, connection: Any) -> list[str]:
     """Return the IP addresses of the connection's host name, or [] to leave the lookup to redis-py."""
     if getattr(connection, "path", None) or overrides(connection, "_connect"):
         return []
+    if hasattr(connection, "_connection_arguments") and overrides(
+        connection, "_connection_arguments"
+    ):
+        return []
     with suppress(ValueError):
         return [str(ipaddress.ip_address(connection.host))]
     try:
         found = driver.getaddrinfo(connection.host, connection.port, connection.socket_type)
-        return [each[4][0] for each in await resolved(found)]
+        return [_ip_of(*each[4]) for each in await resolved(found)]
     except OSError:
         return []
+
+
+def _ip_of(ip: str, _port: int, _flow: int = 0, scope: int = 0) -> str:
+    """Return the host of a socket address. A link-local IPv6 address needs its interface."""
+    return f"{ip}%{scope}" if scope and "%" not in ip else ip
 
 
 def _connect_to_each(connection: Any, node: Node, ips: list[str]) -> None:

@@ -65,6 +65,10 @@ class Endpoint:
         failures = self._ip_failures[node.address] = {ip: known.get(ip, 0) for ip in ips}
         return sorted(failures, key=failures.__getitem__)
 
+    def try_last(self, node: Node, ip: str) -> None:
+        """Make later connections prefer the other IP addresses of a node's host name."""
+        self._ip_failures[node.address][ip] = next(_failure_sequence)
+
     def failed(self, node: Node, error: Exception) -> None:
         """Follow a -MOVED redirect, or else switch to the node that failed least recently."""
         self.is_slot_map_stale = self.is_cluster
@@ -73,7 +77,7 @@ class Endpoint:
             return
         self.last_failure = next(_failure_sequence)
         if node.ip is not None:
-            self._ip_failures[node.address][node.ip] = self.last_failure
+            self.try_last(node, node.ip)
         self._failures[node.address] = self.last_failure
         if node.address != self.address:  # another connection has already reported this node
             return
@@ -110,7 +114,7 @@ class Node:
         self.endpoint = next_endpoint(endpoints)
         self.address = self.endpoint.address
         self.ip: str | None = None
-        """The IP address in use, if the host name has several."""
+        """The IP address in use, once the host name has been resolved."""
         self.name = "the server"
         """The address for messages, once redis-py has chosen it."""
 

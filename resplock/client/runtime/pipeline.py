@@ -122,6 +122,8 @@ class Pipeline:
         self.inboxes: dict[Signal, deque[Any]] = {}
         """The listeners for push messages."""
         self.created_at = self.used_at = self.heard_at = self._silent_since = now
+        self.received_at = now
+        """When bytes last arrived. Unlike `heard_at`, it advances during a large reply on a slow link."""
         self.round_trip_s = 0.0
         """The shortest one so far, so that a stall does not slow down a later failover."""
         self.silence_max_s = silence_max_s
@@ -236,6 +238,8 @@ class Pipeline:
 
     def feed(self, data: bytes, now: float) -> None:
         """Handle received bytes. After an exception, the transport must call `mark_broken`."""
+        self.received_at = self._silent_since = now
+        self._fails_at = None
         self._reader.feed(data)
         while (message := self._reader.gets()) is not INCOMPLETE:
             self.deliver(message, type(message) is Push, now)

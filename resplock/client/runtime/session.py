@@ -243,6 +243,8 @@ class Session:
 def _timeout_at(pipeline: Pipeline, request: Request, command: Send, timeout_s: float) -> float:
     """Return when to try the next node. While other replies arrive, the node is only busy."""
     silent_since = max(request.sent_at, pipeline.heard_at)
+    if command.priority is Priority.OTHER:  # a holder cannot wait for the end of a large reply
+        silent_since = max(silent_since, pipeline.received_at)
     if request.wait is None:
         return silent_since + timeout_s
     if not request.is_answered and command.deadline - request.sent_at < _SHORT_WAIT_S:
