@@ -5,6 +5,9 @@ Requires the repository's .venv. `make bench-client` runs this benchmark.
 Each class acquires and releases locks sequentially over one connection, in pairs of runs whose
 order alternates. The benchmark measures the user and system CPU time of this process, excluding the
 server, and reports the median of the per-pair ratios.
+
+It then repeats that with a new client object for each lock, on one pool that the application also uses, as
+in FastAPI or Django. After the first, such a client must cost no extra round trip.
 """
 
 from __future__ import annotations
@@ -15,6 +18,7 @@ import statistics
 import sys
 import time
 from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -30,6 +34,8 @@ from bench.systems.servers import Resplock, data_parent, report_header
 TTL_S = 30.0
 RATIO_MAX = 1.4
 """The bound for `--check`. On a busy machine, the ratios are between 1.1 and 1.32."""
+COMMANDS_MAX = 2
+"""The acquire and the release."""
 WARMUP_LOCKS = 100
 """The number of warm-up locks, which open the connections and let Python specialize its bytecode."""
 
@@ -40,22 +46,22 @@ class LockPair(NamedTuple):
     ours: type
     theirs: type
     client: Callable[..., Any]
-    take: Callable[[Any, type, int, float], Awaitable[None]]
+    take: Callable[[Callable[[], Any], type, int, float], Awaitable[None]]
 
 
-async def cycle_sync(client: Any, lock: type, count: int, pause_s: float) -> None:
+async def cycle_sync(client: Callable[[], Any], lock: type, count: int, pause_s: float) -> None:
     """Acquire and release `count` locks, creating a new lock object for each."""
     for number in range(count):
-        with lock(client, f"lock:{number}", TTL_S):
+        with lock(client(), f"lock:{number}", TTL_S):
             pass
         if pause_s:
             time.sleep(pause_s)  # noqa: ASYNC251 - the loop has no other task
 
 
-async def cycle_async(client: Any, lock: type, count: int, pause_s: float) -> None:
+async def cycle_async(client: Callable[[], Any], lock: type, count: int, pause_s: float) -> None:
     """Acquire and release `count` asyncio locks, creating a new lock object for each."""
     for number in range(count):
-        async with lock(client, f"lock:{number}", TTL_S):
+        async with lock(client(), f"lock:{number}", TTL_S):
             pass
         if pause_s:
             await asyncio.sleep(pause_s)
@@ -67,20 +73,37 @@ LOCK_PAIRS = (
 )
 
 
-async def measure_pair(kind: LockPair, port: int, options: argparse.Namespace) -> list[Measurement]:
+def count_commands(observer: Any) -> int:
+    return int(observer.info("stats")["total_commands_processed"])
+
+
+async def measure_pair(
+    kind: LockPair, port: int, options: argparse.Namespace, *, per_request: bool = False
+) -> list[Measurement]:
     """Measure the CPU time per lock of both classes in alternating runs."""
     client = kind.client(port=port)
-    name = f"resplock.{kind.ours.__name__}"
+    get_client = (
+        partial(kind.client, connection_pool=client.connection_pool)
+        if per_request
+        else lambda: client
+    )
+    setup = ", client per request" if per_request else ""
+    name = f"resplock.{kind.ours.__name__}{setup}"
     costs_ms: dict[type, list[float]] = {kind.ours: [], kind.theirs: []}
     for lock in costs_ms:
-        await kind.take(client, lock, WARMUP_LOCKS, 0.0)
+        await kind.take(get_client, lock, WARMUP_LOCKS, 0.0)
     for pair in range(options.pairs):
         progress(f"{name}, pair {pair + 1} of {options.pairs}")
         for lock in costs_ms if pair % 2 == 0 else reversed(costs_ms):
             before_s = time.process_time()
-            await kind.take(client, lock, options.locks, options.pause)
+            await kind.take(get_client, lock, options.locks, options.pause)
             costs_ms[lock].append((time.process_time() - before_s) * 1000 / options.locks)
     progress("")
+    await kind.take(get_client, kind.ours, 1, 0.0)  # the first lock on a used pool inspects it
+    with redis.Redis(port=port) as observer:
+        before = count_commands(observer)
+        await kind.take(get_client, kind.ours, options.locks, 0.0)
+        commands = count_commands(observer) - before - 1  # without the observer's own
     if isinstance(client, redis.Redis):
         client.close()
     else:
@@ -89,8 +112,11 @@ async def measure_pair(kind: LockPair, port: int, options: argparse.Namespace) -
     ratios = [one / other for one, other in zip(ours, theirs, strict=True)]
     return [
         Measurement(f"{name}: CPU time per lock", statistics.median(ours), "ms"),
-        Measurement("redis-py's Lock: CPU time per lock", statistics.median(theirs), "ms"),
+        Measurement(f"redis-py's Lock{setup}: CPU time per lock", statistics.median(theirs), "ms"),
         Measurement(f"{name}: ratio", statistics.median(ratios), "", at_most=RATIO_MAX),
+        Measurement(
+            f"{name}: commands per lock", commands / options.locks, "", at_most=COMMANDS_MAX
+        ),
     ]
 
 
@@ -102,7 +128,10 @@ def measure(options: argparse.Namespace) -> Iterator[Measurement]:
             f"{options.pairs} pairs of {options.locks} locks in alternating order"
         )
         for kind in LOCK_PAIRS:
-            yield from asyncio.run(measure_pair(kind, server.port, options))
+            for per_request in (False, True):
+                yield from asyncio.run(
+                    measure_pair(kind, server.port, options, per_request=per_request)
+                )
 
 
 def parse_options() -> argparse.Namespace:
@@ -115,7 +144,9 @@ def parse_options() -> argparse.Namespace:
     )
     parser.add_argument("--json", type=Path, metavar="FILE", help="also write the results to FILE")
     parser.add_argument(
-        "--check", action="store_true", help=f"fail if a ratio is above {RATIO_MAX}"
+        "--check",
+        action="store_true",
+        help=f"fail if a ratio is above {RATIO_MAX}, or a lock needs extra commands",
     )
     options = parser.parse_args()
     if options.locks < 1 or options.pairs < 1:

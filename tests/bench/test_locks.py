@@ -16,9 +16,15 @@ __all__ = ["make_server", "server"]
 
 @pytest.mark.e2e
 @pytest.mark.parametrize("kind", LOCK_PAIRS, ids=["sync", "asyncio"])
-def test_benchmark_measures_both_locks_and_ratio(kind: LockPair, server: ServerProcess) -> None:
+@pytest.mark.parametrize("per_request", [False, True], ids=["one_client", "client_per_request"])
+def test_benchmark_measures_both_locks_and_ratio(
+    kind: LockPair, server: ServerProcess, per_request: bool
+) -> None:
     options = argparse.Namespace(pairs=2, locks=5, pause=0)
-    ours, theirs, ratio = asyncio.run(measure_pair(kind, server.port, options))
+    ours, theirs, ratio, commands = asyncio.run(
+        measure_pair(kind, server.port, options, per_request=per_request)
+    )
+    assert commands.value == 2
     assert ours.value > 0
     assert theirs.value > 0
     assert ratio.value > 0
