@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import AsyncIterator, Iterator
+from functools import partialmethod
 from typing import Any
 
 import pytest
@@ -53,8 +54,7 @@ def both_paths(
     """Run the test on the locks' own connections, and again with an override that makes them borrow."""
     if request.param == "borrowed":
         pool = program.module.ConnectionPool
-        get = pool.get_connection
-        monkeypatch.setattr(pool, "get_connection", lambda *args, **options: get(*args, **options))
+        monkeypatch.setattr(pool, "get_connection", partialmethod(pool.get_connection))
 
 
 @pytest.fixture

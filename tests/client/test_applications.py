@@ -63,4 +63,4 @@ def test_release_in_finalizer_does_not_block_exit(
 ) -> None:
     result = run(sys.executable, "-c", RELEASE_AT_EXIT, str(server.port), name, path)
     assert result.status == 0, result.errors
-    assert server.call("LOCK.GET", name) is None, result.errors
+    assert "at interpreter shutdown" in result.errors

@@ -16,7 +16,6 @@ import importlib
 import select
 import socket
 import ssl
-import sys
 import threading
 import weakref
 from collections.abc import Callable, Coroutine
@@ -57,6 +56,11 @@ def run_blocking(function: Callable[..., Coroutine[Any, Any, Result]], *args: An
         result: Result = end.value
         return result
     raise AssertionError("a blocking coroutine was suspended")
+
+
+def _run_in_background(work: Work) -> None:
+    with suppress(BaseException):  # `work` has reported it to its caller
+        run_blocking(work)
 
 
 class SyncSignal:
@@ -107,8 +111,7 @@ class SyncDriver:
         return SyncTransport(self, pipeline)
 
     def call_later(self, delay_s: float, action: Callable[[], None]) -> None:
-        # A uWSGI master must not wake up for housekeeping.
-        if not (uwsgi.is_master() or sys.is_finalizing()):
+        if not uwsgi.is_master():  # which must not wake up for housekeeping
             self._threads.timers.add(clock() + delay_s, action)
 
     @property
@@ -118,11 +121,10 @@ class SyncDriver:
     def start_borrowing(self, work: Work, socket: Any) -> Callable[[], None]:
         # redis-py replaces a readable connection, and that could block for longer than the caller may wait.
         descriptor = -1 if socket is None else socket.fileno()
-        avoids_threads = uwsgi.is_master() or sys.is_finalizing()
-        if avoids_threads or (descriptor >= 0 and not self.readable([descriptor], 0)):
+        if uwsgi.is_master() or (descriptor >= 0 and not self.readable([descriptor], 0)):
             run_blocking(work)
         else:
-            start_daemon("resplock-io", partial(copy_context().run, run_blocking, work))
+            start_daemon("resplock-io", partial(copy_context().run, _run_in_background, work))
         return lambda: None
 
     def block_until_readable(self, socket: Any, until: float) -> None:
@@ -221,12 +223,8 @@ class SyncTransport:
         """Wakes the I/O thread while it does."""
 
     def start(self, dial: Work) -> None:
-        if sys.is_finalizing():  # a `__del__` method may release a lock, but no thread can start
-            self._connect(dial)
-        else:  # a credential provider may read the caller's context variables
-            self._driver.start_thread(
-                partial(copy_context().run, self._connect, dial), self._pipeline
-            )
+        # A credential provider may read the caller's context variables.
+        self._driver.start_thread(partial(copy_context().run, self._connect, dial), self._pipeline)
 
     def flush(self) -> None:
         self._wake()
@@ -346,8 +344,7 @@ class SyncTransport:
 
     def _connect(self, dial: Work) -> None:
         pipeline = self._pipeline
-        with suppress(BaseException):  # `dial` has reported it
-            run_blocking(dial)
+        _run_in_background(dial)
         if pipeline.error is None and self._driver.process == process_key():
             own = pipeline.connection._sock
             self._is_custom = has_custom_io(pipeline.connection)

@@ -6,6 +6,7 @@ from contextlib import suppress
 
 from resplock.client.protocol.logs import logger
 from resplock.client.runtime.borrowing.lender import Difference, Lender
+from resplock.client.runtime.borrowing.pools import address_of
 
 _OVERRIDE = "it overrides get_connection; give locks a plain pool, with db= and username= if needed"
 _AT_LIMIT = (
@@ -40,7 +41,5 @@ def log_once(lender: Lender, *, is_at_limit: bool) -> None:
 
 
 def _describe(lender: Lender) -> str:
-    settings = getattr(lender.pool(), "connection_kwargs", {})
-    if "host" in settings:
-        return f"the pool for {settings['host']}:{settings.get('port', 6379)}"
-    return f"a {type(lender.pool()).__name__}"
+    address = address_of(pool := lender.pool())
+    return f"the pool for {address}" if address else f"a {type(pool).__name__}"

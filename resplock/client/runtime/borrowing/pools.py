@@ -30,6 +30,16 @@ def next_socket(pool: Any) -> Any:
     return socket_of(next_connection(pool))
 
 
+def address_of(pool: Any) -> str | None:
+    """Return the pool's configured address for messages, if it has one."""
+    settings = getattr(pool, "connection_kwargs", {})
+    return (
+        f"{settings['host']}:{settings.get('port', 6379)}"
+        if "host" in settings
+        else settings.get("path")
+    )
+
+
 def limit_of(pool: Any) -> int:
     limit: int = getattr(pool, "max_connections", 2**31)
     return limit

@@ -56,6 +56,7 @@ class Borrower:
     async def send(self, lender: Lender, command: Send, *, is_slice: bool = False) -> Any:
         """Execute a `Send` on the pool's next connection. A slice of a wait is expected to time out."""
         node, pool = Node([lender]), known_pool(lender)
+        node.name = pools.address_of(pool) or node.name
         timeout_s = command.reply_timeout_s(pool.connection_kwargs.get("socket_timeout"))
         loan = _Loan(
             self._driver, lender, node, command, min(clock() + timeout_s, command.deadline)
@@ -141,6 +142,16 @@ class _Loan:
             self.replies.append(await self._borrow_when_available())
         except Exception as error:  # noqa: BLE001 - the caller gets it
             self.replies.append(error)
+        except GeneratorExit:  # the event loop has been closed
+            raise
+        except BaseException as error:  # a cancellation, or SystemExit from a callback
+            self.replies.append(
+                ConnectionError(
+                    f"the connection to {self._node.name} failed: {type(error).__name__}"
+                )
+            )
+            self.signal.set()
+            raise
         self.signal.set()
 
     async def _borrow_when_available(self) -> Any:
