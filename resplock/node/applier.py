@@ -216,8 +216,8 @@ class Applier:
         """Pass the outcomes of an applied entry to the batches that await them."""
         batch, operations, outcomes = applied
         if self.core.is_degraded:  # the outcomes may be wrong
-            if batch is not None:
-                batch.results = batch.fill_results(InDoubt())
+            if batch is not None and batch.is_pending:
+                batch.mark_failed(InDoubt())
                 self._pipeline.flush_resolved()
         elif batch is not None:
             self._leader.record_commit_latency(self.table.clock_ms)

@@ -5,6 +5,7 @@ Pure.
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Final, Protocol, TypeAlias, final
@@ -61,6 +62,35 @@ Replies: TypeAlias = list[tuple[Client | None, Sequence[Result]]]
 """The results to deliver, in order. A client of None is the node itself, and gets no delivery."""
 
 
+class BatchState(enum.Enum):
+    """The stage of a batch. It waits in the `Backlog` while QUEUED, and then in the `Pipeline`.
+
+        QUEUED -> PROPOSED, FORWARDED or CONFIRMING -> RESOLVED or RETURNED
+        QUEUED -> RESOLVED, if this node rejects the batch
+
+    The last two states are final only once the batch leaves the pipeline. To keep each client's order, a
+    rejection is returned along with an earlier batch, and a returned batch is rejected with a later one.
+    """
+
+    QUEUED = enum.auto()
+    PROPOSED = enum.auto()
+    """This leader has appended the batch to its log, at `Batch.first`."""
+    FORWARDED = enum.auto()
+    """The batch was sent to the leader, in the message `Batch.serial`."""
+    CONFIRMING = enum.auto()
+    """This leader has rejected all commands without an entry, and awaits the round `Batch.read_id`."""
+    RESOLVED = enum.auto()
+    """`Batch.results` are delivered once all earlier batches have left the pipeline."""
+    RETURNED = enum.auto()
+    """The batch certainly had no effect, so its commands are resubmitted."""
+
+
+_QUEUED: Final = BatchState.QUEUED
+_RESOLVED: Final = BatchState.RESOLVED
+_RETURNED: Final = BatchState.RETURNED
+"""Module-level `Final` aliases, which the compiled build loads faster than enum attributes."""
+
+
 @final
 class Batch:
     """The commands of one log entry, with the clients that await their results.
@@ -77,7 +107,6 @@ class Batch:
         "has_leader_reply",
         "is_applied",
         "is_origin_logged",
-        "is_returned",
         "leader_id",
         "may_block",
         "operations",
@@ -87,6 +116,7 @@ class Batch:
         "results",
         "senders",
         "serial",
+        "state",
         "term",
     )
 
@@ -99,23 +129,26 @@ class Batch:
         """The results of the operations that were rejected without a log entry, by position: tries on
         held locks (`contended_fast_path`), or commands that an older member could not apply (`admission`).
         """
-        self.read_id = 0
-        """The ID of the ReadIndex round that confirms the rejections, if the whole batch was rejected."""
-        self.term = Term(0)
-        """The term in which the batch was proposed, or forwarded to `leader_id`."""
-        self.first = Index(0)
-        """The first index of the batch's entry, if this node proposed it; otherwise 0."""
-        self.leader_id: NodeId | None = None
-        self.serial = 0
-        """The serial number of the batch's `ForwardCommands` message; 0 if it was not forwarded."""
         self.senders: Senders | None = None
         """The identities of the clients of the logged commands, if this node proposed the batch."""
         self.acl_index = 0
         """The log index of the last user change that was applied when permissions were checked."""
-        self.results: Sequence[Result] | None = None
-        """The results, once known. They wait here until all earlier batches are resolved."""
-        self.is_returned = False
-        """Whether the batch certainly had no effect, so that it can be resubmitted."""
+
+        # Set by the `mark_` methods. The numbers stay when the batch is resolved or returned.
+        self.state = _QUEUED
+        self.leader_id: NodeId | None = None
+        self.term = Term(0)
+        """The term in which the batch was proposed, or forwarded to `leader_id`."""
+        self.first = Index(0)
+        """The first index of the batch's entry, if this node proposed it; otherwise 0."""
+        self.serial = 0
+        """The serial number of the batch's `ForwardCommands` message; 0 if it was not forwarded."""
+        self.read_id = 0
+        """The ID of the ReadIndex round that confirms the rejections, if the whole batch was rejected."""
+        self.results: Sequence[Result] = ()
+        """The results, while the batch is RESOLVED."""
+
+        # The evidence about a forwarded batch. The reply and the entry arrive in either order, or never.
         self.is_origin_logged = False
         """Whether this node will recognize the forwarded batch in its own log (`forwarded_outcomes`)."""
         self.is_applied = False
@@ -126,6 +159,58 @@ class Batch:
         """The partial outcomes from the log, if the leader left some commands out of the entry. Those
         commands have no result yet.
         """
+
+    # --- lifecycle -------------------------------------------------------------------------------
+
+    def mark_proposed(self, leader_id: NodeId, term: Term, first: Index) -> None:
+        """Enter PROPOSED."""
+        self._dispatch(BatchState.PROPOSED, leader_id, term)
+        self.first = first
+
+    def mark_forwarded(self, leader_id: NodeId, term: Term, serial: int) -> None:
+        """Enter FORWARDED."""
+        self._dispatch(BatchState.FORWARDED, leader_id, term)
+        self.serial = serial
+
+    def mark_confirming(self, leader_id: NodeId, term: Term, read_id: int) -> None:
+        """Enter CONFIRMING."""
+        self._dispatch(BatchState.CONFIRMING, leader_id, term)
+        self.read_id = read_id
+
+    def _dispatch(self, state: BatchState, leader_id: NodeId, term: Term) -> None:
+        assert self.state is _QUEUED, "resubmitted commands need a new batch"
+        self.state, self.leader_id, self.term = state, leader_id, term
+
+    def mark_resolved(self, results: Sequence[Result]) -> None:
+        """Enter RESOLVED, with one result for each operation."""
+        assert not self.is_resolved, "a batch is resolved only once"
+        assert len(results) == len(self.operations), "each command must get exactly one result"
+        self.state, self.results = _RESOLVED, results
+
+    def mark_failed(self, error: Result) -> None:
+        """Enter RESOLVED, with the same result for every operation."""
+        self.mark_resolved(self.fill_results(error))
+
+    def mark_returned(self) -> None:
+        """Enter RETURNED."""
+        self.state, self.results = _RETURNED, ()
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether the batch's outcome is still unknown."""
+        return self.state is not _RESOLVED and self.state is not _RETURNED
+
+    @property
+    def is_resolved(self) -> bool:
+        """Whether the state is RESOLVED."""
+        return self.state is _RESOLVED
+
+    @property
+    def is_returned(self) -> bool:
+        """Whether the state is RETURNED."""
+        return self.state is _RETURNED
+
+    # --- commands --------------------------------------------------------------------------------
 
     def add(self, client: Client | None, operations: Sequence[Operation]) -> None:
         """Append the operations of one client."""

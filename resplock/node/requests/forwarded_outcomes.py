@@ -77,9 +77,9 @@ def resolve(batches: Sequence[Batch], later: Iterable[Batch]) -> list[Batch]:
             resolved.append(batch)
             continue
         # The log would not identify this batch, so its absence proves nothing.
-        if batch.results is None and not batch.is_origin_logged:
-            batch.results = batch.fill_results(InDoubt())
-        if batch.results is None:
+        if batch.is_pending and not batch.is_origin_logged:
+            batch.mark_failed(InDoubt())
+        if batch.is_pending:
             resolved += reversed(_resolve_batch(batch, ahead))
         else:
             resolved.append(batch)
@@ -112,10 +112,10 @@ def _resolve_batch(batch: Batch, ahead: set[Client | None]) -> list[Batch]:
         elif _ordered_as(client) not in ahead:
             to_resubmit.add(share)
     if len(to_resubmit) == len(batch.clients):
-        batch.is_returned = True
+        batch.mark_returned()
         return [batch]
     if not to_resubmit:
-        batch.results = results
+        batch.mark_resolved(results)
         return [batch]
     return _split_batch(batch, results, to_resubmit)
 
@@ -133,5 +133,6 @@ def _split_batch(batch: Batch, results: Sequence[Result], to_resubmit: set[int])
             finished.add(client, operations)
             kept += results[start:end]
         start = end
-    finished.results, returned.is_returned = kept, True
+    finished.mark_resolved(kept)
+    returned.mark_returned()
     return [finished, returned]

@@ -25,7 +25,7 @@ from collections.abc import Iterable, Sequence
 from itertools import islice, takewhile
 from typing import Final, final
 
-from resplock.node.batches import Batch, Client, Replies
+from resplock.node.batches import Batch, BatchState, Client, Replies
 from resplock.node.blocking.waiters import Waiters
 from resplock.node.requests.forwarded_outcomes import outcomes_of, resolve
 from resplock.node.requests.proposal_counters import ProposalCounters
@@ -96,7 +96,7 @@ class Pipeline:
 
     def add_proposed(self, batch: Batch, leader_id: NodeId, entry: Entry) -> None:
         """Add a batch that this node has appended to the log as `entry`."""
-        batch.leader_id, batch.term, batch.first = leader_id, Term(entry.term), Index(entry.first)
+        batch.mark_proposed(leader_id, Term(entry.term), Index(entry.first))
         self._add(batch)
 
     def add_forwarded(
@@ -112,13 +112,13 @@ class Pipeline:
 
         is_origin_logged: whether this node will be able to find the batch and its outcomes in its own log.
         """
-        batch.leader_id, batch.term, batch.serial = leader_id, term, serial
+        batch.mark_forwarded(leader_id, term, serial)
         batch.is_origin_logged = is_origin_logged
         self._add(batch)
 
     def add_fast_rejected(self, batch: Batch, leader_id: NodeId, term: Term, read_id: int) -> None:
         """Add a batch that this leader rejected entirely, pending the ReadIndex round `read_id`."""
-        batch.leader_id, batch.term, batch.read_id = leader_id, term, read_id
+        batch.mark_confirming(leader_id, term, read_id)
         self._add(batch)
 
     def reject(self, batch: Batch, result: Result) -> None:
@@ -126,14 +126,13 @@ class Pipeline:
         # Resubmitted, they would take effect after a later command of the same client got its error.
         for earlier in self.batches:
             if earlier.is_returned:
-                earlier.is_returned = False
-                earlier.results = earlier.fill_results(result)
+                earlier.mark_failed(result)
         self.is_returning = False
         self.reply_in_order(batch, batch.fill_results(result))
 
     def reply_in_order(self, batch: Batch, results: Sequence[Result]) -> None:
         """Add a batch that is not proposed, so that its results follow those of all earlier batches."""
-        batch.results = results
+        batch.mark_resolved(results)
         if self.batches:
             # All batches must have the same view, because `view` reads it from whichever is the oldest.
             batch.leader_id, batch.term = self.view
@@ -157,14 +156,14 @@ class Pipeline:
         An entry of a later term resolves the forwarded batches. The pipeline must not be empty.
         """
         batch = self.batches[0]
-        # Forwarded. A leader proposes a batch only in the term that it was sent for, so after an entry of a
+        # A leader proposes a batch only in the term that it was sent for, so after an entry of a
         # later term, a batch that has not appeared in the log never will.
-        if batch.serial:
+        if batch.state is BatchState.FORWARDED:
             if entry.term > batch.term and batch.is_origin_logged:
                 self._resolve(len(self.batches))
             return None
         # Rejected entirely, so it has no entry. Look at the oldest batch that has one.
-        if batch.read_id:
+        if batch.state is BatchState.CONFIRMING:
             batch = next((each for each in self.batches if each.first), batch)
         # No batch has an entry, or the oldest one's entry comes later.
         if not 0 < batch.first <= entry.last:
@@ -184,8 +183,10 @@ class Pipeline:
         """
         if self.batches[0] is not batch:
             return
+        assert not batch.is_returned, "a command that is resubmitted must get no result yet"
+        batch.mark_resolved(results)
         self.pop()
-        self._deliver(batch, results, is_applied=True)
+        self._deliver(batch, is_applied=True)
         self.counters.successful += len(results)
         if self.batches:
             self.flush_resolved()
@@ -219,10 +220,10 @@ class Pipeline:
             return
         batch = self.batches[position]
         batch.has_leader_reply = True
-        if batch.results is None and not batch.is_returned:
+        if batch.is_pending:
             # A reply with the wrong number of results cannot be matched to the commands.
             fits = len(results) == len(batch.logged)
-            batch.results = (
+            batch.mark_resolved(
                 batch.merge_rejections(results) if fits else batch.fill_results(InDoubt())
             )
         if position:
@@ -239,7 +240,7 @@ class Pipeline:
             return
         batch = self.batches[position]
         batch.is_applied = True
-        if batch.results is None and not batch.is_returned:
+        if batch.is_pending:
             results = outcomes_of(batch, origin, outcomes)
             # Only the leader's reply has the results of the commands that it left out of the entry.
             if origin.rejected_positions:
@@ -248,7 +249,7 @@ class Pipeline:
                 self.on_applied(batch, results)
                 return
             else:
-                batch.results = results
+                batch.mark_resolved(results)
         # Replies come in order, so the batches ahead of this one have lost theirs.
         if batch.has_leader_reply and position:
             self._on_replies_lost(position)
@@ -264,8 +265,8 @@ class Pipeline:
             self._resolve(position)
             return
         for earlier in islice(self.batches, position):
-            if earlier.results is None and not earlier.is_origin_logged and not earlier.is_returned:
-                earlier.results = earlier.fill_results(InDoubt())
+            if earlier.is_pending and not earlier.is_origin_logged:
+                earlier.mark_failed(InDoubt())
 
     def _resolve(self, count: int) -> None:
         """Resolve the oldest `count` batches, whose outcomes are final; see `forwarded_outcomes`."""
@@ -297,9 +298,9 @@ class Pipeline:
         except_origin_logged: keep waiting for the batches whose outcome the local log will show.
         """
         for batch in self.batches:
-            if batch.results is None and not batch.is_returned:
+            if batch.is_pending:
                 if not (except_origin_logged and batch.is_origin_logged):
-                    batch.results = batch.partial_outcomes or batch.fill_results(InDoubt())
+                    batch.mark_resolved(batch.partial_outcomes or batch.fill_results(InDoubt()))
         self.flush_resolved()
 
     def on_state_diverged(self) -> None:
@@ -311,8 +312,8 @@ class Pipeline:
         """
         for batch in self.batches:
             batch.is_origin_logged = False
-            if batch.read_id and batch.results is None and not batch.is_returned:
-                batch.results = batch.fill_results(InDoubt())
+            if batch.state is BatchState.CONFIRMING:
+                batch.mark_failed(InDoubt())
         self.flush_resolved()
 
     def mark_in_doubt_through(self, index: Index) -> None:
@@ -322,15 +323,15 @@ class Pipeline:
         for batch in self.batches:
             batch.is_origin_logged = False
         for batch in self.batches:
-            if 0 < batch.first <= index and batch.results is None:
-                batch.results = batch.fill_results(InDoubt())
+            if batch.state is BatchState.PROPOSED and batch.first <= index:
+                batch.mark_failed(InDoubt())
         self.flush_resolved()
 
     def _confirm_rejections(self, batches: Iterable[Batch]) -> None:
         """Resolve batches that were rejected entirely, now that this node's leadership is confirmed."""
         for batch in batches:
-            if batch.results is None and not batch.is_returned:
-                batch.results = batch.merge_rejections(())
+            if batch.is_pending:
+                batch.mark_resolved(batch.merge_rejections(()))
         self.flush_resolved()
 
     def find(self, serial: int) -> Batch | None:
@@ -338,15 +339,14 @@ class Pipeline:
         position = self.position_of(serial)
         if position != _NOT_FOUND:
             batch = self.batches[position]
-            if batch.results is None and not batch.is_returned:
+            if batch.is_pending:
                 return batch
         return None
 
     def return_from(self, position: int) -> None:
         """Resubmit all batches from `position` on, including rejected ones. None of them takes effect."""
         for batch in islice(self.batches, position, None):
-            batch.is_returned = True
-            batch.results = None
+            batch.mark_returned()
         self.is_returning = True
         self.flush_resolved()
 
@@ -356,20 +356,19 @@ class Pipeline:
             batch = self.batches[0]
             if batch.is_returned:
                 self._return_to_backlog(batch)
-            elif batch.results is not None:
-                self._deliver(batch, batch.results, is_applied=False)
+            elif batch.is_resolved:
+                self._deliver(batch, is_applied=False)
                 self.counters.record(batch.results)
             else:
                 return
             self.pop()
 
-    def _deliver(self, batch: Batch, results: Sequence[Result], *, is_applied: bool) -> None:
+    def _deliver(self, batch: Batch, *, is_applied: bool) -> None:
         """Queue a batch's results for its clients, and register a waiter for each command that blocks.
 
         is_applied: whether the results come from the entry that this node is applying right now.
         """
-        assert len(results) == len(batch.operations), "each command must get exactly one result"
-        assert not batch.is_returned, "a command that is resubmitted must get no result yet"
+        results = batch.results
         if batch.may_block:
             self._replies.extend(self._waiters.route_results(batch, results, is_applied=is_applied))
         else:

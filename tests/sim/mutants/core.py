@@ -605,8 +605,8 @@ def in_doubt_command_is_reported_as_rejected(patch: Patch) -> None:
 
     def mark_in_doubt(self: Pipeline, **_: bool) -> None:
         for run in self.batches:
-            if run.results is None and not run.is_returned:
-                run.results = run.fill_results(NoLeader())
+            if run.is_pending:
+                run.mark_failed(NoLeader())
         real(self)
 
     patch.setattr(Pipeline, "mark_in_doubt", mark_in_doubt)
@@ -619,11 +619,13 @@ def in_doubt_acquire_is_reported_as_granted(patch: Patch) -> None:
 
     def mark_in_doubt(self: Pipeline, **_: bool) -> None:
         for run in self.batches:
-            if run.results is None and not run.is_returned:
-                run.results = [
-                    Granted(1_000_000, 0) if isinstance(operation, Acquire) else InDoubt()
-                    for operation in run.operations
-                ]
+            if run.is_pending:
+                run.mark_resolved(
+                    [
+                        Granted(1_000_000, 0) if isinstance(operation, Acquire) else InDoubt()
+                        for operation in run.operations
+                    ]
+                )
         real(self)
 
     patch.setattr(Pipeline, "mark_in_doubt", mark_in_doubt)
@@ -635,8 +637,8 @@ def in_doubt_command_is_forwarded_again(patch: Patch) -> None:
 
     def mark_in_doubt(self: Pipeline, **_: bool) -> None:
         for run in self.batches:
-            if run.results is None:
-                run.is_returned = True
+            if run.is_pending:
+                run.mark_returned()
         self.flush_resolved()
 
     patch.setattr(Pipeline, "mark_in_doubt", mark_in_doubt)
@@ -680,7 +682,8 @@ def deposed_leader_resubmits_proposals(patch: Patch) -> None:
     def step_down(self: Leader) -> None:
         for run in self.pipeline.batches:
             if run.first:
-                run.is_returned, run.first = True, Index(0)
+                run.mark_returned()
+                run.first = Index(0)
         self.pipeline.flush_resolved()
         real(self)
 

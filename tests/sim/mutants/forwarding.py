@@ -8,7 +8,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from resplock.node import leader
-from resplock.node.batches import Batch
+from resplock.node.batches import Batch, BatchState
 from resplock.node.requests import pipeline
 from resplock.node.requests.backlog import Backlog
 from resplock.node.requests.forwarded_outcomes import origins_of, resolve
@@ -82,6 +82,7 @@ def timed_out_batch_gets_second_reply(patch: Patch) -> None:
 
     def applied(self: Pipeline, batch: Batch, results: Sequence[Any]) -> None:
         self.batches[0] = batch
+        batch.state = BatchState.PROPOSED
         real(self, batch, results)
 
     patch.setattr(Pipeline, "on_applied", applied)
