@@ -63,6 +63,7 @@ Their parts. A package imports only the packages below it in this list:
 
 Shared by all:
 
+    submissions.py           a connection's numbered commands, for checking the order of replies
     batches.py               the commands of one log entry, with their clients
     replay.py                applying entries without clients; leaving out skipped commands
     messages.py              peer messages other than Raft's

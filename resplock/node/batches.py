@@ -17,7 +17,7 @@ from resplock.types import Index, NodeId, Term
 
 
 class Client(Protocol):
-    """A recipient of results: a connection, a peer, or a component of this node.
+    """A recipient of results: a connection's `Submission`, a peer, or a component of this node.
 
     The node never delivers results itself. The runtime gets them from `Node.take_replies`.
     """
@@ -33,15 +33,14 @@ class Client(Protocol):
         """Close the client, because its results cannot be delivered."""
 
 
-def wait_group_of(client: Client | None) -> Client | None:
+def wait_group_of(client: Client | None) -> object:
     """Return the connection of a client that stands for one of its pipelined waits, or None.
 
     Such a client names the connection in its `wait_group` attribute. The waits of a group take effect in
     order. One that has to queue gets `Blocked` before its result, so that the connection can run later
     commands.
     """
-    group: Client | None = getattr(client, "wait_group", None)
-    return group
+    return getattr(client, "wait_group", None)
 
 
 FastPathRanges: TypeAlias = tuple[tuple[int, int], ...]
@@ -66,7 +65,7 @@ class BatchState(enum.Enum):
     """The stage of a batch. It waits in the `Backlog` while QUEUED, and then in the `Pipeline`.
 
         QUEUED -> PROPOSED, FORWARDED or CONFIRMING -> RESOLVED or RETURNED
-        QUEUED -> RESOLVED, if this node rejects the batch
+        QUEUED -> RESOLVED or RETURNED, if this node rejects the batch
 
     The last two states are final only once the batch leaves the pipeline. To keep each client's order, a
     rejection is returned along with an earlier batch, and a returned batch is rejected with a later one.

@@ -30,6 +30,7 @@ from resplock.node.requests.query_window import QueryWindow
 from resplock.node.requests.reads import PendingQuery
 from resplock.node.requests.senders import senders_of
 from resplock.node.settings import NodeSettings
+from resplock.node.submissions import source_of
 from resplock.operations import (
     Busy,
     Done,
@@ -253,7 +254,7 @@ class Forwarder:
                     internal.add(client, operations)
                     continue
                 moved = [Moved(_slot_of(operation), address) for operation in operations]
-                if client in awaiting_replies:
+                if source_of(client) in awaiting_replies:
                     delayed = batch.empty_copy()
                     delayed.add(client, operations)
                     self.pipeline.reply_in_order(delayed, moved)

@@ -16,8 +16,12 @@ import pytest
 from resplock.node.blocking.disconnects import Disconnects
 from resplock.node.requests.backlog import Backlog, unchanged
 from resplock.node.requests.pipeline import Pipeline
-from resplock.operations import BatchOrigin, Bulk, Busy, InDoubt, NoLeader
+from resplock.node.requests.reads import Reads
+from resplock.node.submissions import Submission
+from resplock.operations import BatchOrigin, Bulk, Busy, Exists, InDoubt, NoLeader
 from resplock.raft.entries import noop
+from resplock.raft.ready import ReadState
+from resplock.state.table import LockTable
 from tests.node.servers import Caller, acquire
 from tests.sim.mutants.acl import rejected_batch_forgets_its_acl_index
 from tests.sim.mutants.mutation import edit_source
@@ -52,8 +56,8 @@ class Follower:
 
     def _submit(self, client):
         command = acquire(str(next(self.numbers)))
+        self.backlog.batch.add(Submission(client, b"", len(self.sent[client]), 1), [command])
         self.sent[client].append(command.name)
-        self.backlog.batch.add(client, [command])
 
     def forward(self):
         self.backlog.requeue_returned()
@@ -88,7 +92,9 @@ class Follower:
 
     def change_ann(self):
         index = next(self.numbers)
-        self.backlog.on_acl_change(lambda each: index if each is self.ann else 0, unchanged, index)
+        self.backlog.on_acl_change(
+            lambda each: index if each.source is self.ann else 0, unchanged, index
+        )
 
     def time_out(self):
         self.pipeline.mark_in_doubt()
@@ -115,7 +121,11 @@ def check_walk(steps):
     for client, keys in follower.sent.items():
         logged = [key for key in follower.log if key in keys]
         assert logged == [key for key in keys if key in logged], steps
-        replies = [each for to, results in follower.replies if to is client for each in results]
+        numbers = [to.number for to, _ in follower.replies if to.source is client]
+        assert numbers == list(range(len(keys))), steps
+        replies = [
+            each for to, results in follower.replies if to.source is client for each in results
+        ]
         for key, reply in zip(keys, replies, strict=True):
             if key in logged:
                 assert reply in (Bulk(key), InDoubt()), steps
@@ -127,6 +137,16 @@ def test_rejected_command_does_not_overtake_returned_one():
     check_walk(("change_ann", "ann_sends", "forward", "ann_sends", "reject_queued", "send_back"))
 
 
+def test_acl_rejection_does_not_overtake_command_that_is_being_returned():
+    check_walk(
+        (
+            *("bob_sends", "forward", "accept"),
+            *("ann_sends", "forward", "send_back"),
+            *("ann_sends", "change_ann"),
+        )
+    )
+
+
 def test_new_command_waits_for_returned_batch_after_lost_one_is_resubmitted():
     check_walk(
         (
@@ -136,6 +156,20 @@ def test_new_command_waits_for_returned_batch_after_lost_one_is_resubmitted():
             *("reply", "ann_sends", "forward", "accept"),
         )
     )
+
+
+def test_deferred_started_and_queued_queries_are_withdrawn_in_order():
+    reads, table, client, replies = Reads(), LockTable(), Caller(), []
+    core = SimpleNamespace(is_degraded=False, read_index=lambda _: True)
+    table.apply(1, 0, [acquire("overdue")])
+    for number, key in enumerate(("overdue", "behind", "started", "queued")):
+        reads.queued.append((Submission(client, b"", number, 1), Exists((acquire(key).name,))))
+        if key != "queued":
+            reads.start(core, table)
+    for read_id in (1, 2):
+        reads.finish(ReadState(read_id=read_id, index=1), table, 10**9, replies)
+    assert replies == []
+    assert [each.number for each in reads.withdraw(lambda _: True)] == [0, 1, 2, 3]
 
 
 def check_random_walks():

@@ -38,6 +38,7 @@ from resplock.node.cluster.peers import PeerLinks
 from resplock.node.cluster.upgrade import Upgrade
 from resplock.node.memory_limits import MemoryLimitTracker
 from resplock.node.requests.proposal_counters import ProposalCounters
+from resplock.node.submissions import Submission
 from resplock.operations import (
     Acquire,
     AcquireAll,
@@ -315,6 +316,7 @@ class FakeEngine:
         self.log: Any = SimpleNamespace(missing=None)
         self.snapshot_waiters: list[Callable[[Any], None]] = []
         self._index = 0
+        self._held: list[Result] = []
         self._ends: list[WaitEnded] = []
         self.blocked: dict[int, Client] = {}
         """The blocked clients, by ticket."""
@@ -377,10 +379,17 @@ class FakeEngine:
                 else:
                     results.append(result)
             if results:
-                client.deliver(results)
+                self._deliver(client, results)
             self._deliver_ended_waits()
         self.on_turn()
         return answered
+
+    def _deliver(self, client: Client, results: list[Result]) -> None:
+        """Deliver results. Like a node, hold them back until their submission is complete."""
+        self._held += results
+        if not isinstance(client, Submission) or len(self._held) >= client.count:
+            results, self._held = self._held, []
+            client.deliver(results)
 
     def _resolve_next(self) -> tuple[Client, Operation | Query, bool]:
         client, command, is_operation = self.waiting.popleft()
@@ -398,10 +407,8 @@ class FakeEngine:
 
     def deliver(self, results: Sequence[Result]) -> None:
         """Complete the oldest pending commands with these results, without executing them."""
-        client = self.waiting[0][0]
-        for _ in results:
-            assert self._resolve_next()[0] is client
-        client.deliver(results)
+        for result in results:
+            self._deliver(self._resolve_next()[0], [result])
         self.on_turn()
 
     def _execute(self, command: Any, is_operation: bool) -> Result:

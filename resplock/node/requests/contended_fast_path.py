@@ -30,6 +30,7 @@ from resplock.node.batches import Batch, FastPathRanges
 from resplock.node.cluster.peers import RemoteBatch
 from resplock.node.requests.pipeline import Pipeline
 from resplock.node.requests.reads import Reads
+from resplock.node.submissions import source_of
 from resplock.operations import Answer
 from resplock.raft.core import RaftCore
 from resplock.state.dry_run import DRY_RUN_OPERATIONS, DryRun, is_likely_rejected
@@ -162,12 +163,13 @@ def without_earlier_writes(
     number of operations.
     """
     writing = pipeline.writing_clients
+    sources = [source_of(client) for client, _ in batch.clients]
     # Each client's first share in this batch. In reverse order, the earliest one is written last.
-    firsts = {client: share for share, (client, _) in reversed(list(enumerate(batch.clients)))}
+    firsts = {source: share for share, source in reversed(list(enumerate(sources)))}
     return tuple(
         (start, count)
         for share, start, count in shares
-        if firsts[client := batch.clients[share][0]] == share and client not in writing
+        if firsts[sources[share]] == share and sources[share] not in writing
     )
 
 

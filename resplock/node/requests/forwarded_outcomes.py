@@ -22,6 +22,7 @@ from typing import Final
 
 from resplock.node.batches import Batch, Client, wait_group_of
 from resplock.node.cluster.peers import RemoteBatch
+from resplock.node.submissions import source_of
 from resplock.operations import BatchOrigin, Busy, InDoubt, RecordOrigins, Result
 
 OVERTAKEN: Final = Busy(
@@ -88,13 +89,13 @@ def resolve(batches: Sequence[Batch], later: Iterable[Batch]) -> list[Batch]:
     return resolved
 
 
-def _ordered_as(client: Client | None) -> Client | None:
+def _ordered_as(client: Client | None) -> object:
     """Return the client whose order of commands applies to those of `client`."""
     group = wait_group_of(client)
-    return client if group is None else group
+    return source_of(client) if group is None else group
 
 
-def _resolve_batch(batch: Batch, ahead: set[Client | None]) -> list[Batch]:
+def _resolve_batch(batch: Batch, ahead: set[object]) -> list[Batch]:
     """Resolve one batch into the commands that get their results now and those to resubmit.
 
     ahead: the clients with later commands that may have taken effect. This function adds the clients whose

@@ -25,10 +25,11 @@ from collections.abc import Iterable, Sequence
 from itertools import islice, takewhile
 from typing import Final, final
 
-from resplock.node.batches import Batch, BatchState, Client, Replies
+from resplock.node.batches import Batch, BatchState, Replies
 from resplock.node.blocking.waiters import Waiters
 from resplock.node.requests.forwarded_outcomes import outcomes_of, resolve
 from resplock.node.requests.proposal_counters import ProposalCounters
+from resplock.node.submissions import source_of
 from resplock.operations import BatchOrigin, InDoubt, Result
 from resplock.raft.entries import Entry
 from resplock.types import Index, NodeId, Term
@@ -79,13 +80,16 @@ class Pipeline:
         return self.batches[0].serial if self.batches else 0
 
     @property
-    def writing_clients(self) -> set[Client | None]:
+    def writing_clients(self) -> set[object]:
         """The clients with unresolved commands that may modify the state. Their next commands must not be
-        evaluated before those.
+        evaluated before those. Look a client up by its `source_of`.
         """
         # A batch with a read ID was rejected entirely, so it modifies nothing.
         return {
-            client for batch in self.batches if not batch.read_id for client, _ in batch.clients
+            source_of(client)
+            for batch in self.batches
+            if not batch.read_id
+            for client, _ in batch.clients
         }
 
     def has_operation(self, kind: type) -> bool:
@@ -132,7 +136,10 @@ class Pipeline:
 
     def reply_in_order(self, batch: Batch, results: Sequence[Result]) -> None:
         """Add a batch that is not proposed, so that its results follow those of all earlier batches."""
-        batch.mark_resolved(results)
+        if self.is_returning:
+            batch.mark_returned()  # the results would overtake those of the returned commands
+        else:
+            batch.mark_resolved(results)
         if self.batches:
             # All batches must have the same view, because `view` reads it from whichever is the oldest.
             batch.leader_id, batch.term = self.view

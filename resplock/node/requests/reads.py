@@ -18,6 +18,7 @@ from resplock import limits
 from resplock.errors import CommandError
 from resplock.node.batches import Client, Replies
 from resplock.node.requests.query_window import QueryWindow
+from resplock.node.submissions import source_of
 from resplock.operations import HGet, Query, Result, Values, keys_read_by
 from resplock.raft.core import RaftCore
 from resplock.raft.ready import ReadState
@@ -44,9 +45,9 @@ class Reads:
         """Whether the last `start` filled the window."""
         self._serial = 0
         """The last read ID. IDs start at 1, so that 0 can mean none."""
-        self._deferred: dict[Client, deque[tuple[Query, TimestampMs]]] = {}
+        self._deferred: dict[object, deque[tuple[Client, Query, TimestampMs]]] = {}
         """The confirmed queries that wait for an overdue hold to end, or behind such a query of the same
-        client. Each has the replicated time at which it was confirmed.
+        client, by `source_of`. Each has the replicated time at which it was confirmed.
         """
         self.errors: list[Exception] = []
         """Internal errors that the runtime has not logged yet."""
@@ -67,13 +68,17 @@ class Reads:
         return self._is_throttled and self._window.has_room and bool(self.queued)
 
     def withdraw(self, is_withdrawn: Callable[[Client], bool]) -> list[Client]:
-        """Drop the queries of the clients that match `is_withdrawn`. Return one client per dropped query."""
+        """Drop the queries of the clients that match `is_withdrawn`, which must depend only on their source.
+
+        Return one client per dropped query, oldest first.
+        """
         withdrawn: list[Client] = []
-        for pending in (self.queued, *self._rounds.values()):
+        for source, waiting in list(self._deferred.items()):
+            if is_withdrawn(waiting[0][0]):
+                withdrawn += [client for client, _, _ in self._deferred.pop(source)]
+        for pending in (*self._rounds.values(), self.queued):
             withdrawn += [client for client, _ in pending if is_withdrawn(client)]
             pending[:] = [each for each in pending if not is_withdrawn(each[0])]
-        for client in list(filter(is_withdrawn, self._deferred)):
-            withdrawn += [client] * len(self._deferred.pop(client))
         return withdrawn
 
     def start(self, core: RaftCore, table: LockTable) -> None:
@@ -116,21 +121,24 @@ class Reads:
             if is_overdue:
                 any_overdue = True
                 _add_overdue(names, table, query, stamp_ms)
-            if is_overdue or client in self._deferred:
-                self._deferred.setdefault(client, deque()).append((query, stamp_ms))
+            source = source_of(client)
+            if is_overdue or source in self._deferred:
+                self._deferred.setdefault(source, deque()).append((client, query, stamp_ms))
             else:
                 replies.append((client, [self.evaluate(table, query, stamp_ms)]))
         return list(names) if any_overdue else None
 
     def finish_deferred(self, table: LockTable, stamp_ms: TimestampMs, replies: Replies) -> None:
         """Evaluate the deferred queries whose overdue holds have ended."""
-        for client in list(self._deferred):
-            waiting = self._deferred[client]
-            while waiting and not _is_overdue(table, *waiting[0]):
-                query = waiting.popleft()[0]
+        for source, waiting in list(self._deferred.items()):
+            while waiting:
+                client, query, confirmed_ms = waiting[0]
+                if _is_overdue(table, query, confirmed_ms):
+                    break
+                waiting.popleft()
                 replies.append((client, [self.evaluate(table, query, stamp_ms)]))
             if not waiting:
-                del self._deferred[client]
+                del self._deferred[source]
 
     def evaluate(self, table: LockTable, query: Query, stamp_ms: TimestampMs) -> Result:
         """Evaluate a query. An internal error fails only this query, because a query modifies nothing.
@@ -153,7 +161,7 @@ class Reads:
     def requeue_all(self) -> None:
         """Requeue all started queries in their original order, because this node cannot complete them."""
         deferred = [
-            (client, query) for client, waiting in self._deferred.items() for query, _ in waiting
+            (client, query) for waiting in self._deferred.values() for client, query, _ in waiting
         ]
         self._deferred.clear()
         self.requeue(list(self._rounds))

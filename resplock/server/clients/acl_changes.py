@@ -16,6 +16,7 @@ from resplock.acl.permissions import ChannelAccess, KeyAccess
 from resplock.errors import CommandError
 from resplock.limits import PIPELINE_DEPTH_MAX
 from resplock.node import Client, Node
+from resplock.node.submissions import source_behind
 from resplock.operations import Acquire, AcquireAll, Operation
 from resplock.resp.access import COMMAND_CATALOG
 from resplock.resp.commands import find
@@ -104,8 +105,7 @@ def _with_current_user(client: Client, operation: Operation) -> Operation:
 
 def _connection_of(client: Client) -> Connection | None:
     """Return the connection behind an engine client, or None if there is none, as for a peer node."""
-    # A client that acts for a connection, such as a `FlushJob`, has it in this attribute.
-    connection = getattr(client, "connection", client)
+    connection = source_behind(client)
     return connection if isinstance(connection, Connection) else None
 
 

@@ -9,9 +9,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from resplock.errors import CommandError
+from resplock.node.submissions import Submission
 from resplock.operations import Exists, Number, Restore, Result
 from resplock.redis.payloads import STRING, encode_payload
-from resplock.resp.commands import Command, Route
+from resplock.resp.commands import Command
 from resplock.server.clients.connection import Connection
 from resplock.server.engine import Engine
 
@@ -34,8 +35,7 @@ def check_busy_key(
         return False  # invalid option
     if not isinstance(restore, Restore) or restore.replaces:
         return False
-    connection.mark_outstanding(Route.LOCAL)
-    engine.submit_query(_KeyCheck(connection, error), Exists((restore.name,)))
+    engine.submit_query(_KeyCheck(connection.start_submission(), error), Exists((restore.name,)))
     return True
 
 
@@ -44,8 +44,8 @@ class _KeyCheck:
 
     sender: Final = b""
 
-    def __init__(self, connection: Connection, error: CommandError) -> None:
-        self._connection = connection
+    def __init__(self, submission: Submission, error: CommandError) -> None:
+        self.submission = submission
         self._error = error
 
     def deliver(self, results: Sequence[Result]) -> None:
@@ -53,7 +53,7 @@ class _KeyCheck:
         if isinstance(result, Number):
             busy = CommandError("Target key name already exists.", "BUSYKEY")
             result = busy if result.value else self._error
-        self._connection.deliver([result])
+        self.submission.deliver([result])
 
     def abort(self) -> None:
-        self._connection.abort()
+        self.submission.abort()

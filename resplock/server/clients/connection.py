@@ -26,6 +26,7 @@ import structlog
 
 from resplock.errors import ProtocolError
 from resplock.limits import PUBSUB_BUFFER_BYTES_MAX
+from resplock.node.submissions import Submission
 from resplock.operations import NoLeader, Operation, Result, pack_sender
 from resplock.resp.commands import Route
 from resplock.resp.values import ErrorValue
@@ -276,34 +277,45 @@ class Connection(asyncio.Protocol):
 
     def propose(self, operations: list[Operation]) -> None:
         """Propose operations together. None of them may block."""
-        self.replies.start(_LOG, len(operations))
-        self._engine.submit(self, operations)
+        self._engine.submit(self.start_submission(_LOG, len(operations)), operations)
 
-    def mark_outstanding(self, route: Route | None = Route.LOCAL) -> None:
-        """Mark a command as outstanding until `deliver`. Later commands wait, unless both are queries."""
-        self.replies.start(route, 1)
+    def start_submission(self, route: Route | None = Route.LOCAL, count: int = 1) -> Submission:
+        """Mark commands as outstanding until `deliver` or `finish`. See `ReplyOrder.start`."""
+        return Submission(self, self.sender, self.replies.start(route, count), count)
 
-    def deliver(self, results: Sequence[Result]) -> None:
-        """Send the results of the oldest outstanding commands, and resume the commands behind them."""
-        if self.replies.is_blocked:
+    def deliver(self, submission: Submission, results: Sequence[Result]) -> None:
+        """Send a submission's results, and resume the commands behind it."""
+        is_blocking = self.replies.is_blocking(submission)
+        if is_blocking:
             self.endpoint.detect_disconnect()
-        if self.is_closed:
-            self._drop(results)
+        if not self._complete(submission, len(results)) or self.is_closed:
+            if is_blocking and results:
+                self.attachment.return_undelivered(results[0])
             return
         self.output.deliver(results)
-        self.replies.finish(len(results))
-        if results and type(results[-1]) is NoLeader:
+        if type(results[-1]) is NoLeader:
             self.drain_if_node_isolated()
         if self.input.has_more and self.flow.turn_budget.is_spent():
             self.end_turn()
         elif self.input.has_more or self.is_closing:
             self.resume()
 
-    def _drop(self, results: Sequence[Result]) -> None:
-        """Discard results for a closed connection, giving back any lock or element that it was blocked on."""
-        if self.replies.is_blocked:
-            self.attachment.return_undelivered(results[-1])
-        self.replies.finish(len(results))
+    def _complete(self, submission: Submission, result_count: int) -> bool:
+        """Finish a submission if its reply is the next one. Otherwise, close and return False."""
+        if self.replies.is_next(submission, result_count):
+            self.replies.finish(submission)
+            return True
+        if not self.is_closed:
+            logger.error(
+                "client closed: a reply was out of order (this is a bug, please report it)",
+                submission=submission.number,
+                commands=submission.count,
+                results=result_count,
+                outstanding=self.replies.outstanding,
+                **self.log_fields(),
+            )
+            self.close()
+        return False
 
     def drain_if_node_isolated(self) -> None:
         """Close after a CLUSTERDOWN reply if the client should try another node; see `isolation`."""
@@ -313,19 +325,19 @@ class Connection(asyncio.Protocol):
     def reply_later(self) -> Callable[[Any], None]:
         """Return a callback that sends a local command's deferred reply. Later commands wait for that
         reply."""
-        self.mark_outstanding()
+        submission = self.start_submission()
 
         def send_reply(value: Any) -> None:
-            self.finish(lambda: self.output.reply(value))
+            self.finish(submission, lambda: self.output.reply(value))
 
         return send_reply
 
-    def finish(self, reply: Callable[[], None]) -> None:
-        """Complete a command after `mark_outstanding`: call `reply` to write its output, then resume."""
-        self.replies.finish(1)
-        reply()
-        self.output.flush()
-        self.resume()
+    def finish(self, submission: Submission, reply: Callable[[], None]) -> None:
+        """Like `deliver`, for a local command: call `reply` to write its output."""
+        if self._complete(submission, 1):
+            reply()
+            self.output.flush()
+            self.resume()
 
     def push(self, data: bytes) -> None:
         """Send an out-of-band message. Disconnect the client if too much output is unsent.

@@ -50,7 +50,7 @@ RecordDenial: TypeAlias = Callable[[Connection, str, bytes, bytes], None]
 NO_REPLY: Final = object()
 """Returned by a handler whose command has no reply, or that has already sent the reply."""
 REPLIES_LATER: Final = object()
-"""Returned by a handler that will reply through `Connection.reply_later` or `Connection.deliver`."""
+"""Returned by a handler that will reply through `Connection.reply_later` or a `Submission`."""
 
 _SUBSCRIBER_COMMANDS = frozenset(
     {
@@ -165,24 +165,21 @@ class Dispatcher:
             connection.output.reply_result(self._engine.node.query_stale(cast(Query, bound)))
         elif command.route is Route.READ:
             if command.is_batchable:
-                connection.mark_outstanding(Route.READ)
-                self._engine.submit_query(connection, cast(Query, bound))
+                submission = connection.start_submission(Route.READ)
+                self._engine.submit_query(submission, cast(Query, bound))
             else:
                 # The reply may be a 1 MB page, so no other query of this client runs concurrently.
-                connection.mark_outstanding()
                 is_allowed = partial(_is_allowed, connection, command, argv)
                 self._slow_queue.add(connection, cast(Query, bound), is_allowed)
         elif isinstance(bound, KeepAlive):
-            connection.mark_outstanding()
             is_allowed = partial(_is_allowed, connection, command, argv)
             self._keep_alive_queue.add(connection, bound, is_allowed)
         elif isinstance(bound, FlushDb):
-            connection.mark_outstanding()
             is_allowed = partial(_is_allowed, connection, command, argv)
-            FlushJob(self._engine, connection, bound, is_allowed).start()
+            FlushJob(self._engine, connection.start_submission(), bound, is_allowed).start()
         elif isinstance(bound, Publish):
-            connection.mark_outstanding()
-            self._engine.submit(PublishRequest(connection, bound, self._pubsub), [bound])
+            request = PublishRequest(connection.start_submission(), bound, self._pubsub)
+            self._engine.submit(request, [bound])
         elif isinstance(bound, Watch):
             transaction_commands.watch(connection, self._engine, bound)
         elif isinstance(bound, Exec):
@@ -214,9 +211,8 @@ class Dispatcher:
     def _propose_blocking(
         self, connection: Connection, operation: Acquire | AcquireAll | BlockingPop
     ) -> None:
-        connection.mark_outstanding(None)
         connection.attachment.set_blocking_operation(operation)
-        self._engine.submit_waiting(connection, operation)
+        self._engine.submit_waiting(connection.start_submission(route=None), operation)
 
     def _run_locally(self, connection: Connection, call: LocalCall) -> None:
         """Run a local command, and record its duration unless it is flagged FAST."""

@@ -11,8 +11,8 @@ from typing import Final
 
 from resplock import operations as ops
 from resplock.limits import SCAN_COUNT_MAX
-from resplock.node.batches import Client
 from resplock.node.requests.backlog import RULES_CHANGED
+from resplock.node.submissions import Submission
 from resplock.server.engine import Engine
 from resplock.types import LockName
 
@@ -27,13 +27,13 @@ class FlushJob:
     def __init__(
         self,
         engine: Engine,
-        connection: Client,
+        submission: Submission,
         operation: ops.FlushDb,
         is_allowed: Callable[[], bool],
     ) -> None:
         """is_allowed: returns whether the client still has permission to flush; checked before each step."""
         self._engine = engine
-        self.connection = connection
+        self.submission = submission
         self._is_allowed = is_allowed
         self._db = operation.db
         self._step: ops.Operation = operation
@@ -63,13 +63,13 @@ class FlushJob:
                 self._has_deleted = True
                 self._next()
             case ops.NoLeader() | ops.Loading() | ops.Moved() if self._has_deleted:
-                self.connection.deliver([ops.InDoubt()])  # some keys are deleted already
+                self.submission.deliver([ops.InDoubt()])  # some keys are deleted already
             case _:
-                self.connection.deliver([result])
+                self.submission.deliver([result])
 
     def abort(self) -> None:
         """Close the client's connection, because no reply can be given."""
-        self.connection.abort()
+        self.submission.abort()
 
     def _submit(self) -> None:
         if self._check_permission():
@@ -79,7 +79,7 @@ class FlushJob:
         """Return whether the client still has permission to flush. If not, reply with an error."""
         if self._is_allowed():
             return True
-        self.connection.deliver([ops.InDoubt() if self._has_deleted else RULES_CHANGED])
+        self.submission.deliver([ops.InDoubt() if self._has_deleted else RULES_CHANGED])
         return False
 
     def _delete(self, names: tuple[LockName, ...]) -> None:
@@ -90,7 +90,7 @@ class FlushJob:
         if self._cursor:
             self._scan()
         else:
-            self.connection.deliver([_DONE])
+            self.submission.deliver([_DONE])
 
     def _scan(self) -> None:
         if self._check_permission():

@@ -15,7 +15,6 @@ from resplock import limits
 from resplock.node.requests.backlog import RULES_CHANGED
 from resplock.operations import KeepAlive, Query, Result, keys_read_by
 from resplock.server.clients.connection import Connection
-from resplock.server.clients.parts.session import Session
 from resplock.server.engine import Engine
 from resplock.state.redis.transactions import step_cost
 from resplock.state.table import LockTable
@@ -43,10 +42,7 @@ class SlowQueue:
         command: KeepAlive | Query,
         is_allowed: Callable[[], bool],
     ) -> None:
-        """Queue a command. It runs only if `is_allowed` still returns True when it is dequeued.
-
-        The caller must already have called `Connection.mark_outstanding`.
-        """
+        """Queue a command. It runs only if `is_allowed` still returns True when it is dequeued."""
         self._waiting.append(_SlowCommand(self, connection, command, is_allowed))
         self.run_next()
 
@@ -57,7 +53,7 @@ class SlowQueue:
             if slow.connection.is_closed:
                 continue
             if not slow.is_allowed():
-                slow.connection.deliver([RULES_CHANGED])
+                slow.submission.deliver([RULES_CHANGED])
                 continue
             slow.steps = _estimate_steps(self._engine.node.table, slow.command)
             self._inflight_steps += slow.steps
@@ -85,7 +81,7 @@ def _estimate_steps(table: LockTable, command: KeepAlive | Query) -> int:
 
 
 class _SlowCommand:
-    """An expensive command. Acts as its connection's proxy for the engine and for SLOWLOG."""
+    """An expensive command. It is the engine client, so that the queue learns of its result."""
 
     def __init__(
         self,
@@ -95,6 +91,7 @@ class _SlowCommand:
         is_allowed: Callable[[], bool],
     ) -> None:
         self.connection = connection
+        self.submission = connection.start_submission()
         self.is_allowed = is_allowed
         self.command = command
         self.steps = 0
@@ -107,18 +104,10 @@ class _SlowCommand:
 
     def deliver(self, results: Sequence[Result]) -> None:
         self._queue.finish(self)
-        self.connection.deliver(results)
+        self.submission.deliver(results)
         self._queue.run_next()
 
     def abort(self) -> None:
         self._queue.finish(self)
         self.connection.abort()
         self._queue.run_next()
-
-    @property
-    def address(self) -> str:
-        return self.connection.address
-
-    @property
-    def session(self) -> Session:
-        return self.connection.session

@@ -94,7 +94,6 @@ def watch(connection: Connection, engine: Engine, operation: Watch) -> None:
     if len(watched) + len(set(operation.names).difference(watched)) > limits.WATCHED_PER_CONNECTION:
         connection.session.watch_failed = True
         raise CommandError(f"a connection can watch at most {limits.WATCHED_PER_CONNECTION} keys")
-    connection.mark_outstanding()
     _WatchRequest(connection, engine, operation).submit()
 
 
@@ -115,7 +114,6 @@ def execute(
     operation = connection.login.access.reserve_quota(
         Exec(steps, tuple(watched.items())), engine.node
     )
-    connection.mark_outstanding()
     connection.replies.outstanding_commands = transaction.commands
     execution = _ExecRequest(connection, transaction, handle_local)
     engine.submit(execution, [operation])
@@ -128,6 +126,7 @@ class _WatchRequest:
 
     def __init__(self, connection: Connection, engine: Engine, operation: Watch) -> None:
         self.connection = connection
+        self.submission = connection.start_submission()
         self._engine = engine
         self._operation = operation
         self._attempts = 0
@@ -152,7 +151,7 @@ class _WatchRequest:
             return
         else:
             self.connection.session.watch_failed = True
-        self.connection.deliver(results)
+        self.submission.deliver(results)
 
     def abort(self) -> None:
         self.connection.abort()
@@ -168,6 +167,7 @@ class _ExecRequest:
         handle_local: Callable[[LocalCall], Any],
     ) -> None:
         self.connection = connection
+        self.submission = connection.start_submission()
         self._transaction = transaction
         self._handle_local = handle_local
 
@@ -185,7 +185,7 @@ class _ExecRequest:
                 result.results, self.connection.output, self._handle_local
             )
             results = [ScriptReply(reply)]  # the result type for RESP that is already encoded
-        self.connection.deliver(results)
+        self.submission.deliver(results)
 
     def abort(self) -> None:
         self.connection.abort()

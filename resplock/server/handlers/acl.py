@@ -185,8 +185,7 @@ def _submit(
     reply: Callable[[int], Any],
 ) -> Any:
     """Propose a change to the users, and return REPLIES_LATER. `_UserChange` explains the callbacks."""
-    operation = build_operation()  # may raise CommandError, so call it before `mark_outstanding`
-    connection.mark_outstanding()
+    operation = build_operation()  # may raise CommandError, so call it before the submission
     _UserChange(context, connection, build_operation, reply).submit(operation)
     return REPLIES_LATER
 
@@ -208,6 +207,7 @@ class _UserChange:
         """
         self._context = context
         self.connection = connection
+        self.submission = connection.start_submission()
         self._build_operation = build_operation
         self._reply = reply
         self._attempts = 0
@@ -220,7 +220,7 @@ class _UserChange:
     def deliver(self, results: Sequence[Result]) -> None:
         result = results[0]
         if not isinstance(result, Numbers):
-            self.connection.deliver(results)
+            self.submission.deliver(results)
             return
         # `count` is -1 after a conflict. `index` is the log index of this change, or of the conflicting one.
         count, index = result.values
@@ -244,14 +244,14 @@ class _UserChange:
         """Reply, or recompute and retry the change after a conflict (a negative `count`)."""
         connection = self.connection
         if count >= 0:
-            connection.finish(lambda: connection.output.reply(self._reply(count)))
+            connection.finish(self.submission, lambda: connection.output.reply(self._reply(count)))
             return
         try:
             if self._attempts >= _ATTEMPTS_MAX:
                 raise CommandError("too many concurrent changes to this user: try again", "BUSY")
             self.submit(self._build_operation())
         except CommandError as error:
-            connection.deliver([error])
+            self.submission.deliver([error])
 
 
 HANDLERS: dict[str, Handler] = {

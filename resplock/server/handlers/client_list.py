@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from resplock.acl.permissions import Permissions
 from resplock.errors import CommandError
+from resplock.node.submissions import Submission
 from resplock.operations import Cancelled, ClientId, Result, Unblock, User
 from resplock.resp.binder import LocalCall
 from resplock.resp.quoting import verbatim
@@ -154,8 +155,8 @@ def client_unblock(
     node, incarnation, serial = found
     is_error = call.values["unblock_type"] == "ERROR"
     operation = Unblock(ClientId(NodeId(node), incarnation, serial), is_error)
-    caller.mark_outstanding()
-    context.engine.submit(_UnblockRequest(caller), [caller.login.access.with_user(operation)])
+    request = _UnblockRequest(caller.start_submission())
+    context.engine.submit(request, [caller.login.access.with_user(operation)])
     return REPLIES_LATER
 
 
@@ -164,15 +165,15 @@ class _UnblockRequest:
 
     sender: Final = b""
 
-    def __init__(self, connection: Connection) -> None:
-        self.connection = connection
+    def __init__(self, submission: Submission) -> None:
+        self.submission = submission
 
     def deliver(self, results: Sequence[Result]) -> None:
         result = results[0]
-        self.connection.deliver([result.count if isinstance(result, Cancelled) else result])
+        self.submission.deliver([result.count if isinstance(result, Cancelled) else result])
 
     def abort(self) -> None:
-        self.connection.abort()
+        self.submission.abort()
 
 
 HANDLERS: dict[str, Handler] = {"CLIENT INFO": client_info}

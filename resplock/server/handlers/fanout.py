@@ -82,6 +82,7 @@ class Fanout:
         recipients = self._send(argv)
         if not recipients:
             return merge(context, connection, call, ())
+        submission = connection.start_submission()
 
         def finish(encoded: _Responses) -> None:
             if missing := recipients - encoded.keys():
@@ -93,10 +94,10 @@ class Fanout:
             # None: the node could not parse the command, or has nothing to report.
             responses = [response for response in decoded if response is not None]
             connection.finish(
-                partial(_reply, connection, lambda: merge(context, connection, call, responses))
+                submission,
+                partial(_reply, connection, lambda: merge(context, connection, call, responses)),
             )
 
-        connection.mark_outstanding()
         self._await_responses(recipients, finish, limits.FANOUT_TIMEOUT_MS)
         return REPLIES_LATER
 

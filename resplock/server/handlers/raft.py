@@ -17,6 +17,7 @@ from resplock.node.admin_requests import (
     TransferLeadership,
 )
 from resplock.node.cluster.admission import LEVEL_UNKNOWN
+from resplock.node.submissions import Submission
 from resplock.raft.configurations import blocked_ids
 from resplock.raft.entries import Member
 from resplock.raft.status import PeerStatus
@@ -160,22 +161,21 @@ def raft_add(context: ServerContext, connection: Connection, call: LocalCall) ->
         address = parse_address(call.values["address"].decode(errors="replace"))
     except ConfigError as error:
         raise CommandError(str(error)) from error
-    connection.mark_outstanding()
-    context.run_in_background(_add(context, connection, NodeId(id), address))
+    context.run_in_background(_add(context, connection.start_submission(), NodeId(id), address))
     return REPLIES_LATER
 
 
 async def _add(
-    context: ServerContext, connection: Connection, id: NodeId, address: Address
+    context: ServerContext, submission: Submission, id: NodeId, address: Address
 ) -> None:
     """Finish RAFT.ADD: fetch the UUID that identifies the new node's data directory, then add the node."""
     try:
         uuid = await _probe(context, id, address)
     except CommandError as error:
-        connection.deliver([error])
+        submission.deliver([error])
         return
     member = Member(id, uuid, address.client_address, address.peer_address)
-    context.engine.submit_admin(connection, AddServer(member))
+    context.engine.submit_admin(submission, AddServer(member))
 
 
 async def _probe(context: ServerContext, id: NodeId, address: Address) -> str:
@@ -249,8 +249,7 @@ def raft_skip(context: ServerContext, connection: Connection, call: LocalCall) -
 
 def _administer(context: ServerContext, connection: Connection, request: AdminRequest) -> Any:
     """Submit an operator's request. The engine delivers the reply to the connection."""
-    connection.mark_outstanding()
-    context.engine.submit_admin(connection, request)
+    context.engine.submit_admin(connection.start_submission(), request)
     return REPLIES_LATER
 
 

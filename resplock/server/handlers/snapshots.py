@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -32,13 +33,13 @@ def _take_snapshot(
     context: ServerContext, connection: Connection, reply: Callable[[SnapshotTaken], Any]
 ) -> Any:
     """Take a snapshot, and reply once it is durable. `reply` builds the reply value."""
-    send_reply = connection.reply_later()
+    submission = connection.start_submission()
 
     def on_done(outcome: SnapshotTaken | StorageError) -> None:
         if isinstance(outcome, StorageError):
-            connection.deliver([CommandError(f"failed to take a snapshot: {outcome}")])
+            submission.deliver([CommandError(f"failed to take a snapshot: {outcome}")])
         else:
-            send_reply(reply(outcome))
+            connection.finish(submission, partial(connection.output.reply, reply(outcome)))
 
     context.engine.snapshots.start(on_done)
     return REPLIES_LATER

@@ -16,6 +16,7 @@ from collections.abc import Sequence
 from typing import Any, Protocol
 
 from resplock import limits
+from resplock.node.submissions import source_behind
 from resplock.server.reporting.histogram import DurationHistogram
 from resplock.server.reporting.latency_events import LatencyEvents
 from resplock.server.reporting.slowlog import SlowLog
@@ -134,7 +135,8 @@ class Observer:
             self._record_latency(COMMIT, commit_ns)
         self._record_latency(TURN, turn_ns)
         # Use hasattr(): isinstance() takes 20 us for a Protocol, and a slow disk makes every turn slow.
-        caller = next((client for client, _ in deliveries if hasattr(client, "session")), None)
+        sources = (source_behind(client) for client, _ in deliveries)
+        caller: Any = next((source for source in sources if hasattr(source, "session")), None)
         if caller is not None:
             others = sum(len(results) for _, results in deliveries) - 1
             words = [caller.session.last_command.replace("|", " ").upper().encode()]

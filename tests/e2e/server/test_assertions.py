@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from resplock.node import Node
+from resplock.node.submissions import Submission
 from resplock.operations import Append
 from resplock.server.clients.connection import Connection
 from resplock.server.handlers.context import ServerContext
@@ -34,7 +35,7 @@ def after_submit(action: Callable[[], object]) -> None:
 
     def submit(node: Node, client: Any, operations: Any) -> None:
         real(node, client, operations)
-        if isinstance(client, Connection):
+        if isinstance(client, Submission):
             action()
 
     Node.submit = submit

@@ -419,20 +419,18 @@ class Process(TurnIO):
         if not connection.is_open or connection.has_left:
             return
         if isinstance(command, Query):
-            self.pending_replies.expect(connection, [command])
-            self.node.submit_query(connection, command)
+            self.node.submit_query(self.pending_replies.expect(connection, [command]), command)
             return
-        self.pending_replies.expect(connection, command)
+        submission = self.pending_replies.expect(connection, command)
         connection.arrived(command)
         if waits(command[0]):
-            self.node.submit_waiting(connection, command[0])
+            self.node.submit_waiting(submission, command[0])
         else:
-            self.node.submit(connection, command)
+            self.node.submit(submission, command)
 
     def submit_admin(self, client: Client, request: AdminRequest) -> None:
         """Submit an operator's request."""
-        self.pending_replies.expect(client, [request])
-        self.node.submit_admin(client, request)
+        self.node.submit_admin(self.pending_replies.expect_alone(client, request), request)
 
     def call_closed(self, connection: Connection) -> None:
         """Deliver the event that a client closed its connection."""
@@ -664,7 +662,6 @@ class Process(TurnIO):
         for client, results in replies:
             sizes.check_results(results)
             if client is not None:
-                self.pending_replies.check_reply(client, results)
                 client.deliver(results)
 
     def publish(self, events: list[LockEvent | PublishedMessage]) -> None:

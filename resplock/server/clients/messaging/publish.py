@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from resplock.node import Client
+from resplock.node.submissions import Submission
 from resplock.operations import Number, Publish, Result
 from resplock.server.clients.messaging.pubsub import PubSub
 
@@ -18,8 +18,8 @@ class PublishRequest:
 
     sender: Final = b""
 
-    def __init__(self, connection: Client, operation: Publish, pubsub: PubSub) -> None:
-        self.connection = connection
+    def __init__(self, submission: Submission, operation: Publish, pubsub: PubSub) -> None:
+        self.submission = submission
         self._operation = operation
         self._pubsub = pubsub
 
@@ -29,8 +29,8 @@ class PublishRequest:
         if isinstance(result, Number):
             operation = self._operation
             result = Number(self._pubsub.count_receivers(operation.channel, operation.is_sharded))
-        self.connection.deliver([result])
+        self.submission.deliver([result])
 
     def abort(self) -> None:
         """Close the client's connection, because no reply can be given."""
-        self.connection.abort()
+        self.submission.abort()

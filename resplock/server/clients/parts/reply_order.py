@@ -2,6 +2,8 @@
 
 Pure. RESP matches replies to commands by position. The log keeps writes in order, and the read path keeps
 queries in order, but neither knows of the other. So only commands of one route are outstanding at a time.
+
+Invariant: a client gets only the results of its oldest outstanding `Submission`, with one for each command.
 """
 
 from __future__ import annotations
@@ -9,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, final
 
+from resplock.node.submissions import Submission
 from resplock.resp.commands import Route
 from resplock.server.clients.parts.output import READ_BATCH_MAX
 
@@ -28,15 +31,32 @@ class ReplyOrder:
         They are checked again when the user's permissions change.
         """
         self._route: Route | None = _LOG
+        self._started = 0
+        self._finished = 0
+        """The outstanding submissions have the numbers from `_finished` up to `_started`."""
 
-    def start(self, route: Route | None, count: int) -> None:
-        """Add outstanding commands. A `route` of None stands for a write that may block."""
+    def start(self, route: Route | None, count: int) -> int:
+        """Add a submission of `count` commands, and return its number.
+
+        route: None for a write that may block.
+        """
         self._route = route
         self.outstanding += count
+        self._started += 1
+        return self._started - 1
 
-    def finish(self, count: int) -> None:
-        """Remove the oldest outstanding commands."""
-        self.outstanding -= count
+    def is_next(self, submission: Submission, result_count: int) -> bool:
+        """Return whether the client would match these results to the submission's commands."""
+        return submission.number == self._finished and result_count == submission.count
+
+    def is_blocking(self, submission: Submission) -> bool:
+        """Return whether a submission is a command that may block, which is always the newest one."""
+        return self._route is None and submission.number == self._started - 1 >= self._finished
+
+    def finish(self, submission: Submission) -> None:
+        """Remove the oldest outstanding submission."""
+        self.outstanding -= submission.count
+        self._finished += 1
 
     @property
     def accepts_write(self) -> bool:
