@@ -182,6 +182,8 @@ QUORUM_ONLY_CLIENTS_MAX = 256
 with three nodes on two cores: 35% more throughput with 1 connection, 17% with 16, and 2% to 12% with 64 to
 256. The deferred follower also does less work.
 """
+EAGER_REPLICATION_MS = 10_000
+"""After a WAIT has blocked, the leader sends entries immediately to all followers for this long."""
 BATCH_COMMANDS_TARGET = 96
 """The leader proposes a batch of this size without waiting for earlier entries to commit. With more
 connections than this, it processes one batch while its followers sync another (2% to 7% more throughput with

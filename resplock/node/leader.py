@@ -50,6 +50,7 @@ class Leader:
         "_admission",
         "_clock_is_proposed",
         "_disks",
+        "_eager_until_ms",
         "_fast_path",
         "_peers",
         "_priorities",
@@ -105,6 +106,8 @@ class Leader:
         """Whether a CLOCK entry is in flight. One at a time is enough."""
         self._proposed_ms = 0
         """When the last batch was proposed, on the replicated clock."""
+        self._eager_until_ms = 0
+        """Until when all followers get new entries immediately, on the replicated clock."""
         self._slow_commits = 0
         """The number of consecutive recent batches that took at least `limits.SLOW_COMMIT_MS` to commit."""
         self.announced_index = 0
@@ -118,6 +121,15 @@ class Leader:
         self._fast_path.set_table(table)
 
     # --- the write path --------------------------------------------------------------------------
+
+    def replicate_eagerly(self) -> None:
+        """Send the deferred entries now, and defer no others for a while.
+
+        A client that sends WAIT after one write does so after each. All followers should then sync in
+        parallel, instead of the deferred ones starting only once the write is committed.
+        """
+        self.core.send_to_all_followers()
+        self._eager_until_ms = self._proposed_ms + limits.EAGER_REPLICATION_MS
 
     def propose_backlog(self, stamp_ms: TimestampMs, unix_ms: int) -> None:
         """Propose the commands submitted since the last turn as one entry, and start the queued reads."""
@@ -187,7 +199,8 @@ class Leader:
         # With few clients, it is faster to send the entry immediately to only enough followers for a quorum.
         # Slow disks should all sync at the same time; see `should_delay_batch`.
         has_few_clients = len(batch.clients) <= limits.QUORUM_ONLY_CLIENTS_MAX
-        core.quorum_first = has_few_clients and not self._disks.is_slow
+        needs_all = self._disks.is_slow or stamp_ms < self._eager_until_ms
+        core.quorum_first = has_few_clients and not needs_all
         # A waiter's node must sync the entry before it replies. Starting now cuts a handoff's latency by 14%.
         if self.table.queues and any(self._may_wake_peer(each) for each in logged):
             core.send_to_all_followers()

@@ -247,6 +247,10 @@ class Node:
             self.priorities.on_transfer_requested(request.id)
         self.backlog.requests.append(PendingRequest(client, request))
 
+    def replicate_eagerly(self) -> None:
+        """Report that a client waits for more than a quorum; see `Leader.replicate_eagerly`."""
+        self._leader.replicate_eagerly()
+
     def suggest_configuration(self, base: Configuration, target: Configuration | None) -> None:
         """Suggest a membership change to this leader; see `MembershipManager.suggest`."""
         self._leader.membership_manager.suggest(base, target)

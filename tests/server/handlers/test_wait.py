@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -35,7 +36,7 @@ class WaitCaller:
     """Serves as both the context and the connection of a WAIT call."""
 
     def __init__(self, core: FakeCore) -> None:
-        self.engine = SimpleNamespace(node=SimpleNamespace(core=core))
+        self.engine = Mock(node=Mock(core=core))
         self.endpoint = SimpleNamespace(file_descriptor=7)
         self.answers: list[Any] = []
         self.work: list[Any] = []
@@ -73,6 +74,16 @@ def test_wait_on_follower_never_blocks() -> None:
     asking = WaitCaller(FakeCore(0, 0, is_leader=False))
     assert asking.ask(2, 0) == 1
     assert not asking.work
+
+
+def test_only_blocked_wait_starts_eager_replication() -> None:
+    asking = WaitCaller(FakeCore(9, 10))
+    asking.ask(1, 1)
+    assert not asking.engine.node.replicate_eagerly.called
+    asking.ask(2, 1)
+    assert asking.engine.node.replicate_eagerly.called
+    assert asking.engine.schedule.called
+    asking.run()
 
 
 def test_wait_returns_when_leader_steps_down() -> None:
