@@ -74,6 +74,9 @@ COMMANDS = (
     _command()("""
         CLUSTER NODES
         Returns the nodes of the cluster, with the leader as the master of all slots.
+
+        A node that this node cannot reach has the flag `fail`, or `fail?` if this node has no leader or no
+        quorum, and so may be the one that is cut off.
         -> verbatim string: One line for each node, as in Redis.
         O(N) where N is the number of nodes
         Tips: nondeterministic_output
@@ -90,7 +93,7 @@ COMMANDS = (
         Returns the nodes that serve the hash slots.
 
         The leader owns all slots. While there is no leader, the last known leader is reported. The other
-        voters are its replicas.
+        voters are its replicas, except for those that CLUSTER NODES flags as `fail`.
         -> array: One range of slots, as in Redis. Empty until this node has heard from a leader.
         O(N) where N is the number of nodes
         Tips: nondeterministic_output

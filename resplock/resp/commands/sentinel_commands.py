@@ -65,7 +65,8 @@ COMMANDS = (
     _command()("""
         SENTINEL SENTINELS master-name
         Returns the other Sentinels, which are the other nodes.
-        -> array: A map for each node, as in Sentinel.
+        -> array: A map for each node, as in Sentinel. Its `flags` contain `s_down` if CLUSTER NODES flags
+           it as `fail`.
         O(N) where N is the number of nodes
     """),
     _command()("""

@@ -13,7 +13,7 @@ from resplock.resp.binder import LocalCall
 from resplock.resp.values import VerbatimString
 from resplock.server.clients.connection import Connection
 from resplock.server.clocks import now_ms, unix_ms
-from resplock.server.handlers.context import OK, Handler, ServerContext
+from resplock.server.handlers.context import OK, Handler, NodeReport, ServerContext
 from resplock.server.topology import SHARD_NAME, ClusterView, NodeView
 from resplock.types import hash_slot, key_of, lock_name
 
@@ -24,7 +24,9 @@ def cluster_slots(context: ServerContext, connection: Connection, _: LocalCall) 
     view = context.view(connection)
     if view.owner is None:
         return []
-    return [[0, _LAST_SLOT, *map(_endpoint, (view.owner, *view.replicas))]]
+    reports = context.reports(view)
+    replicas = [node for node in view.replicas if not reports[node.id].has_failed]
+    return [[0, _LAST_SLOT, *map(_endpoint, (view.owner, *replicas))]]
 
 
 def _endpoint(node: NodeView) -> list[object]:
@@ -45,7 +47,7 @@ def cluster_shards(context: ServerContext, connection: Connection, _: LocalCall)
             "endpoint": node.host,
             "role": "master" if node is view.owner else "replica",
             "replication-offset": reports[node.id].offset,
-            "health": health if reports[node.id].is_up else "fail",
+            "health": "fail" if reports[node.id].has_failed else health,
         }
 
     owned = [0, _LAST_SLOT] if view.owner else []
@@ -55,18 +57,16 @@ def cluster_shards(context: ServerContext, connection: Connection, _: LocalCall)
 def cluster_nodes(context: ServerContext, connection: Connection, _: LocalCall) -> Any:
     view = context.view(connection)
     reports = context.reports(view)
-    return VerbatimString(
-        "".join(_node_line(view, node, reports[node.id].is_up) for node in view.nodes)
-    )
+    return VerbatimString("".join(_node_line(view, node, reports[node.id]) for node in view.nodes))
 
 
-def _node_line(view: ClusterView, node: NodeView, is_up: bool) -> str:
+def _node_line(view: ClusterView, node: NodeView, report: NodeReport) -> str:
     """Return a node's line in CLUSTER NODES."""
     owns = node is view.owner
     flags = ["myself"] if node is view.me else []
     flags.append("master" if owns else "slave")
-    if not is_up:
-        flags.append("fail")
+    if not report.is_up:
+        flags.append("fail" if report.has_failed else "fail?")
     words = [
         node.name,
         f"{node.host}:{node.port}@{node.peer_port}",
@@ -75,7 +75,7 @@ def _node_line(view: ClusterView, node: NodeView, is_up: bool) -> str:
         "0",  # ping-sent and pong-recv, which peer links do not track
         "0",
         str(view.term),
-        "connected" if is_up else "disconnected",
+        "connected" if report.is_up else "disconnected",
         *([f"0-{_LAST_SLOT}"] if owns else []),
     ]
     return " ".join(words) + "\n"

@@ -64,6 +64,12 @@ class NodeReport(msgspec.Struct, frozen=True):
 
     is_up: bool
     """Whether the node is up; also True if unknown."""
+    has_failed: bool
+    """Whether the node is down, although this node has a leader and reaches a quorum: Redis Cluster's FAIL.
+
+    Clients forget a failed node. Without a quorum, the node that is cut off may be this one, and its clients
+    need the other addresses.
+    """
     offset: int
     """The last log index that the node is known to have; 0 if unknown."""
 
@@ -200,16 +206,24 @@ class ServerContext:
         links."""
         core = self.engine.node.core
         peers = {peer.id: peer for peer in core.status().peers}
-        found = {}
-        for node in view.nodes:
-            if node is view.me:
-                found[node.id] = NodeReport(True, core.applied_index)
-            elif (peer := peers.get(node.id)) is not None:
-                found[node.id] = NodeReport(peer.is_active, peer.match_index)
-            else:
-                link = self.link(node.id)
-                found[node.id] = NodeReport(link is None or link.connected, 0)
-        return found
+        offsets = {id: peer.match_index for id, peer in peers.items()}
+        offsets[view.me.id] = core.applied_index
+        up = {view.me.id}
+        for node in view.others:
+            # A crash closes the link immediately, whereas a peer stays active for an election timeout.
+            link, peer = self.link(node.id), peers.get(node.id)
+            if (link is None or link.connected) and (peer is None or peer.is_active):
+                up.add(node.id)
+        voters_up = sum(node.is_voter and node.id in up for node in view.nodes)
+        has_quorum = view.leader is not None and voters_up >= view.quorum
+        return {
+            node.id: NodeReport(
+                is_up=node.id in up,
+                has_failed=has_quorum and node.id not in up,
+                offset=offsets.get(node.id, 0),
+            )
+            for node in view.nodes
+        }
 
     @property
     def uptime_ms(self) -> int:

@@ -48,15 +48,7 @@ def sentinel_sentinels(context: ServerContext, connection: Connection, call: Loc
     _check_name(call)
     view = context.view(connection)
     reports = context.reports(view)
-    return [
-        {
-            **_instance(context, node.name, node, "sentinel", reports[node.id].is_up),
-            "last-hello-message": "0",
-            "voted-leader": view.leader.name if view.leader else "?",
-            "voted-leader-epoch": str(view.term),
-        }
-        for node in view.others
-    ]
+    return [_sentinel(context, view, node, reports[node.id]) for node in view.others]
 
 
 def sentinel_ckquorum(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
@@ -116,6 +108,18 @@ def _replica(
         "slave-priority": "100",
         "slave-repl-offset": str(report.offset),
         "replica-announced": "1",
+    }
+
+
+def _sentinel(
+    context: ServerContext, view: ClusterView, node: NodeView, report: NodeReport
+) -> dict[str, str]:
+    flags = "s_down,sentinel,disconnected" if report.has_failed else "sentinel"
+    return {
+        **_instance(context, node.name, node, flags, report.is_up),
+        "last-hello-message": "0",
+        "voted-leader": view.leader.name if view.leader else "?",
+        "voted-leader-epoch": str(view.term),
     }
 
 

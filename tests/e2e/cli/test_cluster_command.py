@@ -214,6 +214,8 @@ class TestCluster:
     def test_cluster_and_sentinel_clients_follow_failover(self, make_cluster: MakeCluster) -> None:
         cluster = make_cluster("--log-level=warning").start()
         old, entry = cluster.leader, next(id for id in cluster.pids if id != cluster.leader)
+        with cluster.wire(entry) as wire:
+            eventually(lambda: b"fail" not in wire.call("CLUSTER", "NODES"), "links to both peers")
         nodes = RedisCluster("127.0.0.1", cluster.port_of(entry))
         assert nodes.get_primaries()[0].port == cluster.port_of(old)
         assert len(nodes.get_replicas()) == 2

@@ -198,8 +198,8 @@ def moved_to(reply: Any) -> tuple[int, str]:
 
 def owner_in_slots(node: ClusterNode) -> str:
     """The node to which CLUSTER SLOTS gives all slots."""
-    [[first, last, owner, *replicas]] = node.call("CLUSTER", "SLOTS")
-    assert (first, last, len(replicas)) == (0, 16383, 2)
+    [[first, last, owner, *_]] = node.call("CLUSTER", "SLOTS")
+    assert (first, last) == (0, 16383)
     return f"{owner[0].decode()}:{owner[1]}"
 
 
@@ -271,6 +271,12 @@ class TestRedisCluster:
     ) -> None:
         cluster = request.getfixturevalue("redirecting" if mode == "redirect" else "cluster")
         cluster.restore()
+        eventually(lambda: all(b"fail" not in node.call("CLUSTER", "NODES") for node in cluster))
+        for node in cluster:
+            node.call(
+                "COMMAND"
+            )  # on a busy machine, building the first reply can cause an election
+        cluster.wait_until_healthy()
         places = [Place(node.host, node.port) for node in cluster.followers()]
         retry = Retry(ConstantBackoff(0.05), 3)
         with redis.RedisCluster(startup_nodes=places, protocol=protocol, retry=retry) as program:

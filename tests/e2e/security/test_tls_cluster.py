@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pytest
 import redis
@@ -53,6 +54,14 @@ def client() -> Iterator[Connect]:
         )
 
 
+def complete_slots(client: redis.Redis) -> list[Any]:
+    """Return the range in CLUSTER SLOTS, once the node has links to both of its peers."""
+    [slots] = eventually(
+        lambda: [each for each in client.execute_command("CLUSTER SLOTS") if len(each[2:]) == 3]
+    )
+    return slots
+
+
 def test_tls_clients_discover_tls_ports(
     make_cluster: MakeCluster, tls_ports: dict[str, int], client: Connect
 ) -> None:
@@ -63,7 +72,7 @@ def test_tls_clients_discover_tls_ports(
     encrypted = client(tls_ports[follower.id])
     everybody = set(tls_ports.values())
 
-    [slots] = encrypted.execute_command("CLUSTER SLOTS")
+    slots = complete_slots(encrypted)
     assert slots[2][1] == tls_ports[leader.id]
     assert {endpoint[1] for endpoint in slots[2:]} == everybody
     lines = str(encrypted.execute_command("CLUSTER NODES"))
@@ -132,7 +141,7 @@ def test_running_cluster_switches_to_tls_node_by_node(
     assert client(tls_ports["n3"]).get("lock") == "me"
     everybody = {("127.0.0.1", port) for port in tls_ports.values()}
     for port in tls_ports.values():
-        [slots] = eventually(lambda port=port: client(port).execute_command("CLUSTER SLOTS"))
+        slots = complete_slots(client(port))
         assert {tuple(endpoint[:2]) for endpoint in slots[2:]} == everybody
 
     with socket.create_connection(("127.0.0.1", cluster["n1"].peer_port), 10) as stranger:

@@ -115,12 +115,12 @@ class TestCluster:
         assert client.received[before:].endswith(b"\r\n%0\r\n")
 
     def test_learner_is_listed_in_shards_but_not_in_slots(self) -> None:
-        server = server_of("n1", "n1", match={"n2": 1}, learners=(member(4),))
+        server = server_of("n1", "n1", match={"n2": 1, "n3": 1}, learners=(member(4),))
         [[_, _, *nodes]] = ask(server, b"CLUSTER", b"SLOTS")
         assert len(nodes) == 3
         [shard] = ask(server, b"CLUSTER", b"SHARDS")
         shown = [mapped(node) for node in mapped(shard)["nodes"]]
-        assert [node["health"] for node in shown] == [b"online", b"online", b"fail", b"fail"]
+        assert [node["health"] for node in shown] == [b"online", b"online", b"online", b"fail"]
 
     def test_cluster_shards_shows_one_shard_with_all_nodes(
         self, leader: FakeServer, lost: FakeServer, newborn: FakeServer
@@ -232,6 +232,36 @@ class TestCluster:
         ]:
             assert ask(follower, *words, client=client) in (b"OK", b"RESET")
             assert client.connection.session.read_only is read_only
+
+
+class TestUnreachableNodes:
+    """tests/e2e/clients/test_dead_nodes.py compares these replies with Redis's."""
+
+    def shown(self, server: FakeServer) -> tuple[int, list[bytes], list[bytes]]:
+        """Return the number of nodes in CLUSTER SLOTS, and the flags of the nodes and of the Sentinels."""
+        [[_, _, *nodes]] = ask(server, b"CLUSTER", b"SLOTS")
+        flags = [line.split()[2] for line in ask(server, b"CLUSTER", b"NODES").splitlines()]
+        sentinels = ask(server, b"SENTINEL", b"SENTINELS", b"resplock")
+        return len(nodes), flags, [mapped(each)["flags"] for each in sentinels]
+
+    def test_crashed_follower_fails_before_it_becomes_inactive(self, leader: FakeServer) -> None:
+        leader.context.peers = FakePeers(n2=LinkStatus(True))
+        assert self.shown(leader) == (
+            2,
+            [b"myself,master", b"slave", b"slave,fail"],
+            [b"sentinel", b"s_down,sentinel,disconnected"],
+        )
+        assert fields(ask(leader, b"INFO", b"replication"))["connected_slaves"] == "1"
+
+    def test_node_without_quorum_only_suspects_its_peers(self, leader: FakeServer) -> None:
+        leader.context.peers = FakePeers()
+        flags = [b"myself,master", b"slave,fail?", b"slave,fail?"]
+        assert self.shown(leader) == (3, flags, [b"sentinel"] * 2)
+
+    def test_node_without_leader_only_suspects_its_peer(self, lost: FakeServer) -> None:
+        lost.context.peers = FakePeers(n3=LinkStatus(True))
+        flags = [b"master,fail?", b"myself,slave", b"slave"]
+        assert self.shown(lost) == (3, flags, [b"sentinel"] * 2)
 
 
 class TestReadonly:
