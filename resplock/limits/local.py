@@ -253,8 +253,8 @@ AUTO_JOIN_INTERVAL_MS: Final = 500
 """Pause between two rounds of --auto-join, each of which rereads --cluster-file and may probe other nodes."""
 NODE_GONE_MS = 3_000
 """After this long without a connection or reply from a node, the leader disconnects that node's clients in
-the state machine. A node that has no leader or is stalled for this long closes its connections that have
-ONCLOSE holds. This exceeds the time to detect a broken connection (`PEER_UNACKED_MS_MAX`) and reconnect.
+the state machine. It exceeds the time to detect a broken connection (`PEER_UNACKED_MS_MAX`) and reconnect.
+`NodeSettings.outage_ms` extends it for long election timeouts.
 """
 CONSISTENCY_CHECK_INTERVAL_MS: Final = 600_000
 """Interval between replica consistency checks. A check costs each node 2 s of CPU time per million keys."""

@@ -77,6 +77,7 @@ class Applier:
         self._incarnation = requests.incarnation
         self._pipeline = requests.pipeline
         self._waiters = requests.waiters
+        self._connection_lease = requests.connection_lease
         self._recovery = recovery
         self._leader = leader
         self._forwarder = forwarder
@@ -127,6 +128,8 @@ class Applier:
             self._after_internal_entry(entry)
         elif self._pipeline:
             self._route_outcomes(applied)
+        if self._connection_lease.holders:
+            self._connection_lease.on_applied(applied[1])
         if ends := self.table.take_ended_waits():
             if self._waiters.on_waits_ended(ends, self._forwarder.last_pending_serial):
                 # Another node's client was woken. That node replies to it as soon as it learns of the commit.

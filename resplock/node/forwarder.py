@@ -20,6 +20,7 @@ from resplock.node.admin_requests import (
     with_leader,
 )
 from resplock.node.batches import TOO_LARGE, Batch
+from resplock.node.blocking.connection_lease import LeaseRenewal
 from resplock.node.cluster.admission import LEVEL_UNKNOWN, Admission
 from resplock.node.cluster.membership import PendingRequest
 from resplock.node.cluster.peers import PeerLink, PeerLinks, ReplyTimeout
@@ -167,6 +168,11 @@ class Forwarder:
         """Forward the queued queries and commands, unless this node must first apply a user change."""
         if not self._has_current_acl:
             return
+        self._forward_queries(leader)
+        if self.backlog.batch.clients and self.backlog.can_dispatch():
+            self._forward_batch(self.backlog.take_batch(), leader)
+
+    def _forward_queries(self, leader: PeerLink) -> None:
         queued = self.reads.queued
         sent = 0
         while sent < len(queued) and self.query_window.has_room:
@@ -178,8 +184,6 @@ class Forwarder:
             sent += len(part)
         if sent:
             self.reads.queued = queued[sent:]
-        if self.backlog.batch.clients and self.backlog.can_dispatch():
-            self._forward_batch(self.backlog.take_batch(), leader)
 
     def _reveal_losses(self, leader: PeerLink) -> None:
         """Forward a no-op, because only a later command reveals a lost batch (see `forwarded_outcomes`).
@@ -242,7 +246,7 @@ class Forwarder:
     def redirect(self, leader: PeerLink) -> None:
         """Reply MOVED to all queries and commands, after the replies to earlier commands.
 
-        Only the node's internal commands, such as disconnects, are still forwarded.
+        Only the node's own requests, such as disconnects and lease renewals, are still forwarded.
         """
         address = self._client_address(leader.peer)
         if self.backlog.can_dispatch():
@@ -263,9 +267,14 @@ class Forwarder:
             self.backlog.batch = internal
             if internal.clients and self._has_current_acl:
                 self._forward_batch(self.backlog.take_batch(), leader)
-        for client, query in self.reads.queued:
-            self.replies.append((client, [Moved(_slot_of(query), address)]))
-        self.reads.queued = []
+        queued, self.reads.queued = self.reads.queued, []
+        for client, query in queued:
+            if isinstance(client, LeaseRenewal):
+                self.reads.submit(client, query)
+            else:
+                self.replies.append((client, [Moved(_slot_of(query), address)]))
+        if self._has_current_acl:
+            self._forward_queries(leader)
 
     def _client_address(self, id: NodeId) -> str:
         """Return the address at which a member serves clients; empty if the local log does not list it."""

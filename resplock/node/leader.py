@@ -83,6 +83,7 @@ class Leader:
         priorities: PriorityPolicy,
         readiness: Readiness,
         disks: DiskLatencies,
+        failure_detector: FailureDetector,
     ) -> None:
         self.core = core
         self.table = table
@@ -100,7 +101,7 @@ class Leader:
         self.membership_manager = MembershipManager(
             core, upgrade, priorities, readiness, self._removal_guard, requests.replies
         )
-        self.failure_detector = FailureDetector(core.id, requests.incarnation)
+        self.failure_detector = failure_detector
         self._fast_path = ContendedFastPath(core, requests.pipeline, requests.reads, table)
         self._clock_is_proposed = False
         """Whether a CLOCK entry is in flight. One at a time is enough."""
@@ -322,6 +323,7 @@ class Leader:
         if not self.core.is_leader or message.term != self.core.term:
             link.send(NotProposed(message.serial))
             return
+        self.failure_detector.on_request(link.peer, link.incarnation)
         match message:
             case ForwardCommands(
                 _, serial, operations, fast_path_ranges, acl_index, round, senders

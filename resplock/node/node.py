@@ -17,6 +17,7 @@ from resplock.node.applier import Applier
 from resplock.node.batches import Client, Replies
 from resplock.node.cluster.admission import Admission
 from resplock.node.cluster.disk_latency import DiskLatencies
+from resplock.node.cluster.failure_detector import FailureDetector
 from resplock.node.cluster.leader_priority import PriorityPolicy
 from resplock.node.cluster.membership import PendingRequest
 from resplock.node.cluster.peers import PeerLinks
@@ -142,6 +143,7 @@ class Node:
         self.pipeline = requests.pipeline
         self.waiters = requests.waiters
         self.replies = requests.replies
+        self.connection_lease = requests.connection_lease
         self._reads = requests.reads
         self._disconnects = requests.disconnects
         self._peers = peers = PeerLinks(core)
@@ -164,6 +166,7 @@ class Node:
             self.priorities,
             self.readiness,
             self.disks,
+            FailureDetector(core.id, incarnation, settings.outage_ms),
         )
         self._forwarder = Forwarder(core, table, settings, peers, requests, admission)
         self._reply_lag = ReplyLag()
@@ -211,6 +214,7 @@ class Node:
         Must be called once for each client whose ID was used in an operation.
         """
         self._disconnects.add(id)
+        self.connection_lease.remove(id)
         self.waiters.on_disconnect(id)
         self._submit_disconnects()
 
@@ -229,7 +233,7 @@ class Node:
 
     def submit_query(self, client: Client, query: Query) -> None:
         """Submit a query. `take_replies` returns its result."""
-        self._reads.queued.append((client, query))
+        self._reads.submit(client, query)
 
     def query_stale(self, query: Query) -> Result:
         """Evaluate a query on the local state, which may be stale (READONLY)."""
@@ -440,6 +444,7 @@ class Node:
         self._forwarder.time_out_requests(now_ms)
         self.reject_if_unavailable(now_ms)
         self._disconnects.tick(now_ms)
+        self.connection_lease.tick(now_ms, self.table)
         self.waiters.tick(now_ms, self.pipeline.serial)
         core = self.core
         clock_ms = core.clock_ms if core.is_leader else core.leader_clock_ms
@@ -459,6 +464,7 @@ class Node:
         self._now_ms = self.waiters.now_ms = now_ms
         self._turn_start_index = self.core.applied_index
         self._is_late = self._is_proposal_postponed = False
+        self.connection_lease.start_turn(now_ms)
         self._watch_leadership(now_ms)
         self.backlog.requeue_returned()
         self._submit_disconnects()
@@ -771,14 +777,6 @@ class Node:
         """Whether no leader has been able to serve this node's clients for two election timeouts."""
         since_ms, timeout_ms = self._unavailable_since_ms, 2 * self.settings.election_timeout_ms
         return since_ms is not None and self._now_ms - since_ms >= timeout_ms
-
-    @property
-    def is_partitioned(self) -> bool:
-        """Whether this node has been without a leader for so long that it may have been declared gone."""
-        since_ms = self._unavailable_since_ms
-        if since_ms is None or self.core.is_leader:
-            return False
-        return self._now_ms - since_ms >= limits.NODE_GONE_MS
 
     @property
     def isolated_ms(self) -> int | None:

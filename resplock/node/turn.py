@@ -237,6 +237,7 @@ class TurnDriver:
         if node.table.users.changed_at != self._enforced_acl_index:
             self._enforced_acl_index = node.table.users.changed_at
             io.enforce_acl()  # may reject queued commands, so it precedes `take_replies`
+        node.connection_lease.close_ended()
         replies = node.take_replies()
         events = node.take_events() if node.keeps_events else None
         if events and any(type(event) is PublishedMessage for event in events):

@@ -31,6 +31,7 @@ Faults:
 
     network           network namespaces, for partitions
     proxy             a TCP proxy that records, drops, delays or intercepts a client's commands
+    peer_proxy        a TCP proxy that stalls the links between nodes
     mutation          registers mutants, and runs servers that have one
     corruption        corrupts a node's log or state
     write_ahead_log   inspects and corrupts RocksDB's write-ahead log

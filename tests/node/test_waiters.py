@@ -352,7 +352,7 @@ def failed_nodes(
 
 
 def test_node_without_link_is_declared_gone_after_timeout() -> None:
-    failure_detector = FailureDetector(N1, INCARNATION)
+    failure_detector = FailureDetector(N1, INCARNATION, limits.NODE_GONE_MS)
     assert failed_nodes(failure_detector, 0, ("n1", INCARNATION), ("n2", 5), ("n3", 6), n3=6) == []
     assert failed_nodes(failure_detector, limits.NODE_GONE_MS - 1, ("n2", 5), ("n3", 6), n3=6) == []
     assert failed_nodes(failure_detector, limits.NODE_GONE_MS, ("n2", 5), ("n3", 6), n3=6) == [
@@ -366,7 +366,7 @@ def test_node_without_link_is_declared_gone_after_timeout() -> None:
 
 
 def test_reconnect_resets_node_gone_timeout() -> None:
-    failure_detector = FailureDetector(N1, INCARNATION)
+    failure_detector = FailureDetector(N1, INCARNATION, limits.NODE_GONE_MS)
     assert failed_nodes(failure_detector, 0, ("n2", 5)) == []
     assert failed_nodes(failure_detector, 2_000, ("n2", 5), n2=5) == []
     assert failed_nodes(failure_detector, 2_010, ("n2", 5)) == []
@@ -374,7 +374,7 @@ def test_reconnect_resets_node_gone_timeout() -> None:
 
 
 def test_known_restart_ends_old_incarnation_immediately() -> None:
-    failure_detector = FailureDetector(N1, INCARNATION)
+    failure_detector = FailureDetector(N1, INCARNATION, limits.NODE_GONE_MS)
     assert failed_nodes(failure_detector, 0, ("n2", 5)) == []
     failure_detector.on_restart(N2, 5)
     assert failed_nodes(failure_detector, 5, ("n2", 5), n2=6) == [], "the handshake may be late"
@@ -384,7 +384,7 @@ def test_known_restart_ends_old_incarnation_immediately() -> None:
 
 def test_link_with_other_incarnation_does_not_prove_restart() -> None:
     """The link may be a broken old one, while the new incarnation attached clients under another leader."""
-    failure_detector = FailureDetector(N1, INCARNATION)
+    failure_detector = FailureDetector(N1, INCARNATION, limits.NODE_GONE_MS)
     assert failed_nodes(failure_detector, 0, ("n2", 6), n2=5) == []
     assert failed_nodes(failure_detector, 100, ("n2", 6), n2=6) == []
     assert failed_nodes(failure_detector, 200, ("n2", 6), n2=5) == []
@@ -393,15 +393,22 @@ def test_link_with_other_incarnation_does_not_prove_restart() -> None:
 
 
 def test_own_earlier_incarnation_is_gone_immediately() -> None:
-    failure_detector = FailureDetector(N1, INCARNATION)
+    failure_detector = FailureDetector(N1, INCARNATION, limits.NODE_GONE_MS)
     assert failed_nodes(failure_detector, 0, ("n1", INCARNATION - 1), ("n1", INCARNATION)) == [
         NodeGone(N1, INCARNATION)
     ]
 
 
 def test_reset_restarts_node_gone_timeout() -> None:
-    failure_detector = FailureDetector(N1, INCARNATION)
+    failure_detector = FailureDetector(N1, INCARNATION, limits.NODE_GONE_MS)
     assert failed_nodes(failure_detector, 0, ("n2", 5)) == []
     failure_detector.reset()
     assert failed_nodes(failure_detector, limits.NODE_GONE_MS, ("n2", 5)) == []
     assert failed_nodes(failure_detector, 2 * limits.NODE_GONE_MS, ("n2", 5)) == [NodeGone(N2, 0)]
+
+
+def test_request_between_two_searches_restarts_node_gone_timeout() -> None:
+    failure_detector = FailureDetector(N1, INCARNATION, limits.NODE_GONE_MS)
+    assert failed_nodes(failure_detector, 0, ("n2", 5)) == []
+    failure_detector.on_request(N2, 5)
+    assert failed_nodes(failure_detector, limits.NODE_GONE_MS, ("n2", 5)) == []

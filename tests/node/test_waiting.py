@@ -507,10 +507,10 @@ def test_disconnected_node_loses_its_onclose_holds(trio: Trio) -> None:
     trio.isolated = {"n3"}
     trio.pass_time(limits.NODE_GONE_MS - 500)
     assert waiter.answer is None
-    assert not trio["n3"].node.is_partitioned
+    assert trio["n3"].node.isolated_ms is None
     trio.pass_time(1_000)
     assert isinstance(waiter.answer, Granted)
-    assert trio["n3"].node.is_partitioned
+    assert trio["n3"].node.isolated_ms is not None
     assert trio["n1"].commands().count(NodeGone(NodeId("n3"), 0)) == 1
 
 

@@ -25,13 +25,14 @@ from unittest import mock
 
 from msgspec.structs import replace
 
-from resplock import levels
+from resplock import levels, limits
 from resplock.config import Settings
 from resplock.errors import CommandError
 from resplock.limits import OUTPUT_PAUSE_BYTES
 from resplock.node import Client, NodeSettings
 from resplock.node.admin_requests import AdminRequest
 from resplock.node.batches import wait_group_of
+from resplock.node.blocking.connection_lease import ConnectionLease
 from resplock.node.cluster.disk_latency import DiskLatencies
 from resplock.node.cluster.leader_priority import PriorityPolicy
 from resplock.node.cluster.peers import PeerLinks
@@ -288,7 +289,7 @@ class FakeEngine:
                 health=SimpleNamespace(failure=None),
             ),
             not_ready_reason=None,
-            is_partitioned=False,
+            connection_lease=ConnectionLease(core, 1, limits.NODE_GONE_MS, mock.Mock()),
             isolated_ms=None,
             is_loading=False,
             is_caught_up=True,

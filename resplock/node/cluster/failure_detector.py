@@ -1,8 +1,11 @@
 """Detects nodes that have exited or hang, so that the leader can end their clients' holds and waits.
 
 Pure. Such a node cannot propose the cleanup itself. The leader proposes `NodeGone` once the node's process
-has had no working link for `limits.NODE_GONE_MS`, or immediately if the node is known to have restarted. An
-incarnation is a number that identifies one process of a node.
+has had no working link for `NodeSettings.outage_ms`, or immediately if the node is known to have restarted.
+An incarnation is a number that identifies one process of a node.
+
+Invariant: a running process is not declared gone within that time of its last forwarded request, or of this
+leader's election. `connection_lease` relies on both.
 """
 
 from __future__ import annotations
@@ -10,7 +13,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import final
 
-from resplock import limits
 from resplock.operations import NodeGone
 from resplock.types import NodeId
 
@@ -27,13 +29,15 @@ class FailureDetector:
         "_incarnation",
         "_missing_since_ms",
         "_next_search_ms",
+        "_outage_ms",
         "replaced",
     )
 
-    def __init__(self, id: NodeId, incarnation: int) -> None:
+    def __init__(self, id: NodeId, incarnation: int, outage_ms: int) -> None:
         """id, incarnation: identify this node and its process."""
         self._id = id
         self._incarnation = incarnation
+        self._outage_ms = outage_ms
         self.replaced: dict[NodeId, int] = {}
         """The previous incarnation of each node whose current one has connected, but not yet replied."""
         self._exited: dict[NodeId, int] = {}
@@ -59,6 +63,11 @@ class FailureDetector:
             self._exited[node] = previous
             self._missing_since_ms.pop((node, previous), None)
 
+    def on_request(self, node: NodeId, incarnation: int) -> None:
+        """Restart a process's timer. Its link may have come and gone between two calls of `find_failed`."""
+        if self._missing_since_ms:
+            self._missing_since_ms.pop((node, incarnation), None)
+
     def reset(self) -> None:
         """Forget how long nodes have been missing, because this node is no longer the leader."""
         self._missing_since_ms.clear()
@@ -76,7 +85,7 @@ class FailureDetector:
         linked: the incarnation of each connected and responsive peer.
 
         A link to a different incarnation may be a stale link whose failure this node has not noticed. So the
-        attached incarnation counts as gone only after `NODE_GONE_MS`, unless it is known to be the older one.
+        attached incarnation counts as gone only after `outage_ms`, unless it is known to be the older one.
         """
         self._next_search_ms = now_ms + _SEARCH_EVERY_MS
         missing: dict[tuple[NodeId, int], int] = {}
@@ -94,7 +103,7 @@ class FailureDetector:
                 is_due = has_exited
             else:
                 missing[process] = since_ms
-                is_due = now_ms - since_ms >= limits.NODE_GONE_MS
+                is_due = now_ms - since_ms >= self._outage_ms
             if is_due:
                 failed.append(NodeGone(node, current))
                 # Restart the timer, so that the command is repeated only if it was lost.

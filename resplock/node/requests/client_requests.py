@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import final
 
 from resplock.node.batches import Replies
+from resplock.node.blocking.connection_lease import ConnectionLease
 from resplock.node.blocking.disconnects import Disconnects
 from resplock.node.blocking.waiters import Waiters
 from resplock.node.requests.backlog import Backlog
@@ -27,7 +28,16 @@ from resplock.state.table import LockTable
 class ClientRequests:
     """The queues that hold a node's requests, from submission to reply."""
 
-    __slots__ = ("backlog", "disconnects", "incarnation", "pipeline", "reads", "replies", "waiters")
+    __slots__ = (
+        "backlog",
+        "connection_lease",
+        "disconnects",
+        "incarnation",
+        "pipeline",
+        "reads",
+        "replies",
+        "waiters",
+    )
 
     def __init__(
         self, core: RaftCore, table: LockTable, settings: NodeSettings, incarnation: int
@@ -44,6 +54,9 @@ class ClientRequests:
         self.pipeline = Pipeline(self.replies, self.waiters)
         self.backlog = Backlog(core, self.pipeline, settings.retry_safe_prefix, self.disconnects)
         self.reads = Reads()
+        self.connection_lease = ConnectionLease(
+            core, incarnation, settings.outage_ms, self.reads.submit
+        )
 
     @property
     def has_outstanding(self) -> bool:

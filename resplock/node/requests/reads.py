@@ -67,6 +67,10 @@ class Reads:
         """Whether queries have waited for the window, which has room again."""
         return self._is_throttled and self._window.has_room and bool(self.queued)
 
+    def submit(self, client: Client, query: Query) -> None:
+        """Queue a query for the next turn."""
+        self.queued.append((client, query))
+
     def withdraw(self, is_withdrawn: Callable[[Client], bool]) -> list[Client]:
         """Drop the queries of the clients that match `is_withdrawn`, which must depend only on their source.
 

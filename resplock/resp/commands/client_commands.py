@@ -71,7 +71,8 @@ COMMANDS = (
         while the client is blocked in a queue. RESET cancels both conditions.
         * silence: The idle timeout, or 0 for none. The connection is closed within two seconds after it
           expires.
-        * owner: Also close the connection if this owner loses a lock without releasing it.
+        * owner: Also close the connection if this owner loses a lock without releasing it, or if the node
+          loses contact with a quorum.
         -> simple string: OK.
     """),
     _command()("""

@@ -199,7 +199,7 @@ class Dispatcher:
 
     def _propose_attached(self, connection: Connection, acquire: Any) -> None:
         options = acquire.options
-        attached = connection.attachment.attach(acquire, options)
+        attached = connection.attachment.attach(acquire, options, connection.disconnect)
         # ONCLOSE without a blocking wait, or LOCK.ENQUEUE: the reply is immediate.
         if not (options.wait_ms > 0 and options.blocking):
             connection.propose([attached])

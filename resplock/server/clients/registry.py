@@ -144,7 +144,6 @@ class Clients:
         self._sweep_timer: asyncio.TimerHandle | None = None
         self._to_sweep: list[Connection] = []
         """The connections that the current sweep has yet to check."""
-        self._last_sweep_ms = 0
         self._slice_size = 1
         self._swept_bytes = 0
         """The memory of the connections that the current sweep has checked."""
@@ -166,7 +165,7 @@ class Clients:
         self.monitors = Monitors(self._node_mode_changed, self._loop.call_soon)
         self.pause = Pause(self._loop, self._node_mode_changed)
         self.lock_events = LockEvents(self.pubsub, self._set_event_collection, self.call_soon)
-        self.liveness = LivenessWatches(self.lock_events)
+        self.liveness = LivenessWatches(self.lock_events, engine.node.connection_lease)
 
     def __len__(self) -> int:
         return len(self._connections)
@@ -411,7 +410,6 @@ class Clients:
                 wanted=self.settings.maxclients,
                 maxclients=self.maxclients,
             )
-        self._last_sweep_ms = now_ms()
         self._sweep_timer = self._loop.call_later(_SWEEP_INTERVAL_S / _SWEEP_SLICES, self._sweep)
 
     def cap_maxclients(self, requested: int) -> int:
@@ -449,10 +447,6 @@ class Clients:
     def _sweep(self) -> None:
         """Check the next slice of connections, starting a new sweep if the last one is complete."""
         timestamp_ms = now_ms()
-        # The leader ends the ONCLOSE holds of a node that has been silent for this long.
-        if timestamp_ms - self._last_sweep_ms >= limits.NODE_GONE_MS:
-            self._close_after_stall()
-        self._last_sweep_ms = timestamp_ms
         if not self._to_sweep:
             self._start_sweep(timestamp_ms)
         batch = self._to_sweep[-self._slice_size :]
@@ -470,17 +464,6 @@ class Clients:
         slices = _SWEEP_SLICES if len(self._connections) > _SLICE_SIZE_MIN else 1
         self._sweep_timer = self._loop.call_later(_SWEEP_INTERVAL_S / slices, self._sweep)
 
-    def _close_after_stall(self) -> None:
-        """Close clients with ONCLOSE holds, which the leader may have ended while this process was
-        stalled."""
-        if self._engine.node.core.is_sole_voter:
-            return  # no other node can have been the leader
-        for connection in self:
-            if connection.attachment.holds_on_close:
-                self.close(
-                    connection, "this node was stalled, so ONCLOSE locks may have been released"
-                )
-
     def _start_sweep(self, timestamp_ms: int) -> None:
         """Enforce the memory limit with the last sweep's total, and list the connections to sweep next."""
         if self._swept_bytes > limits.CLIENTS_BYTES_MAX:
@@ -497,13 +480,8 @@ class Clients:
             return "authentication timeout"
         if self._reads_too_slowly(connection, activity, timestamp_ms):
             return "too many unread replies"
-        client_id = connection.attachment.client_id
-        if client_id is not None and self._engine.node.table.must_disconnect(client_id):
-            return "its ONCLOSE lock was acquired again on a connection that has closed"
         # This node has had no leader for so long that the cluster may have disconnected its clients.
-        if self._engine.node.is_partitioned:
-            if connection.attachment.holds_on_close:
-                return "no leader, so ONCLOSE locks may have been released"
+        if self._engine.node.isolated_ms is not None:
             if connection.replies.is_blocked and connection.attachment.waits_forever:
                 return "no leader, so a blocking command without a timeout may never complete"
             if connection.async_waits:

@@ -110,7 +110,8 @@ def execute(
         raise CommandError("Transaction discarded because of previous errors.", "EXECABORT")
     if watch_failed:
         raise CommandError(_WATCH_FAILED, "EXECABORT")
-    steps = tuple([connection.attachment.attach_step(step) for step in transaction.steps()])
+    attach = connection.attachment.attach_step
+    steps = tuple([attach(step, connection.disconnect) for step in transaction.steps()])
     operation = connection.login.access.reserve_quota(
         Exec(steps, tuple(watched.items())), engine.node
     )

@@ -102,7 +102,7 @@ def test_waiting_connection_outlasts_idle_timeout_but_not_partition(
     start_wait(client)
     clock.sweep(40)
     assert client.open
-    server.engine.node.is_partitioned = True
+    server.engine.node.isolated_ms = 0
     clock.sweep(3)
     assert not client.open
 

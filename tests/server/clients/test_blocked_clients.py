@@ -449,22 +449,6 @@ def test_onclose_binds_hold_to_connection_without_blocking(
     assert server.engine.gone == [id_of(client)]
 
 
-def test_partitioned_node_closes_clients_with_onclose_holds(
-    server: FakeServer, client: FakeClient, clock: Clock
-) -> None:
-    """The leader may consider this node dead, and may have released those holds."""
-    other = server.connect()
-    client.send(ONCLOSE)
-    server.engine.deliver([GRANTED])
-    other.send(WAIT)
-    clock.sweep(3)
-    assert client.open
-    server.engine.node.is_partitioned = True
-    clock.sweep(3)
-    assert not client.open
-    assert other.open
-
-
 def test_partitioned_node_closes_clients_blocked_without_timeout(
     server: FakeServer, client: FakeClient, clock: Clock
 ) -> None:
@@ -473,27 +457,32 @@ def test_partitioned_node_closes_clients_blocked_without_timeout(
     client.send(BLPOP)
     clock.sweep(3)
     assert client.open
-    server.engine.node.is_partitioned = True
+    server.engine.node.isolated_ms = 0
     clock.sweep(3)
     assert not client.open
     assert other.open
 
 
-@pytest.mark.parametrize("is_alone", [True, False])
-def test_paused_node_closes_onclose_holders_unless_sole_voter(
-    server: FakeServer, client: FakeClient, clock: Clock, is_alone: bool
+@pytest.mark.parametrize(
+    ("commands", "stays_open"),
+    [
+        (ONCLOSE, False),
+        (array(b"MULTI") + ONCLOSE + array(b"EXEC"), False),
+        (array(b"CLIENT", b"ALIVE", b"0", b"me"), False),
+        (array(b"CLIENT", b"ALIVE", b"0", b"me") + array(b"RESET"), True),
+        (WAIT, True),
+    ],
+)
+def test_expired_lease_closes_connections_that_stand_for_a_lock(
+    server: FakeServer, client: FakeClient, commands: bytes, stays_open: bool
 ) -> None:
-    """During the pause, the leader may have released those holds."""
-    server.engine.node.core.is_sole_voter = is_alone
-    other = server.connect()
-    client.send(ONCLOSE)
-    server.engine.deliver([GRANTED])
-    clock.sweep(1)
-    clock.now_ms += limits.NODE_GONE_MS
-    server.loop.fire_timers()
+    client.send(commands)
     server.loop.run()
-    assert client.open is is_alone
-    assert other.open
+    lease = server.engine.node.connection_lease
+    lease.start_turn(0)
+    lease.start_turn(limits.NODE_GONE_MS)
+    lease.close_ended()
+    assert client.open is stays_open
 
 
 @pytest.mark.parametrize("command", [WAIT, ONCLOSE])

@@ -753,10 +753,13 @@ class SafetyChecker:
         calm_since = max(self.fault_free_since, self.degraded_until)
         if since < calm_since:
             return
+        outage_ms = max(
+            (it.node.settings.outage_ms for it in self._simulation.processes()), default=0
+        )
         for hold in self.locks.model.holds:
             if hold.clients():
                 gone = self._untied_at(hold)
-                if max(gone, calm_since) < since - knobs.node_gone_ms * MS:
+                if max(gone, calm_since) < since - outage_ms * MS:
                     raise Violation(f"H9: {hold} outlives its client")
             elif self._is_undelivered_grant(hold, since - knobs.waiter_grace_ms * MS):
                 raise Violation(

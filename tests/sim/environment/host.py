@@ -333,9 +333,6 @@ class Process(TurnIO):
         self.node.tick(self.mono_ms())
         self.simulation.priorities.check_handovers(self)
         self._store_staleness()
-        if self.node.is_partitioned:
-            self._close_onclose_connections()
-        self._close_former_connections()
         # A real node syncs on its event loop, so no tick falls between applying and enforcing a change.
         if not self.is_syncing:
             self.gate.poll()
@@ -441,19 +438,11 @@ class Process(TurnIO):
             connection.closed_at = self.world.now
             self.node.disconnect(connection.id)
 
-    def _close_former_connections(self) -> None:
-        """Close connections whose ONCLOSE hold has moved to a connection that has closed."""
-        for connection in list(self.connections):
-            if not connection.has_left and self.node.table.must_disconnect(connection.id):
-                self._closed(connection)
-                connection.abort()
-
-    def _close_onclose_connections(self) -> None:
-        """Close connections with ONCLOSE holds, which a node without a leader must assume have ended."""
-        for connection in list(self.connections):
-            if connection.has_onclose_holds and not connection.has_left:
-                self._closed(connection)
-                connection.abort()
+    def close(self, connection: Connection, reason: str) -> None:
+        """Close a connection from the server's side."""
+        self.world.note(self.id, f"closes connection {connection.id.serial}: {reason}")
+        self._closed(connection)
+        connection.abort()
 
     # --- the turn ---------------------------------------------------------------------------------
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 import random
 from collections import deque
 from collections.abc import Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 from msgspec.structs import replace
@@ -131,8 +132,6 @@ class Connection:
         # Server-side state.
         self.is_attached = False
         """Whether such a command has reached the node, which must then log the disconnect."""
-        self.has_onclose_holds = False
-        """Whether the connection may have ONCLOSE holds."""
         self.closed_at = NEVER
         """When the node learned that the connection is closed."""
         self.is_aborted = False
@@ -187,7 +186,10 @@ class Connection:
             options = options_of(operation)
             if options.client is not None:
                 self.is_attached = True
-                self.has_onclose_holds |= options.on_close
+                if options.on_close:
+                    self.process.node.connection_lease.add(
+                        self.id, partial(self.process.close, self)
+                    )
 
     def deliver(self, results: Sequence[Result]) -> None:
         """Send the replies to the oldest calls. Give back grants and items if the client has left."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from resplock.node.blocking.connection_lease import ConnectionLease
 from resplock.server.clients.messaging.lock_events import LockEvents
 from resplock.server.clients.messaging.pubsub import Subscriber
 
@@ -45,7 +46,8 @@ class LivenessWatch:
 class LivenessWatches:
     """The CLIENT ALIVE registrations of this node's clients."""
 
-    def __init__(self, lock_events: LockEvents) -> None:
+    def __init__(self, lock_events: LockEvents, lease: ConnectionLease) -> None:
+        self._lease = lease
         self._lock_events = lock_events
         self._watches: dict[Subscriber, LivenessWatch] = {}
 
@@ -57,6 +59,8 @@ class LivenessWatches:
         watch = LivenessWatch(client, timeout_ms)
         if owner is not None:
             self._lock_events.watch_owners(watch, [owner])
+            # A node that is cut off would not learn of the loss.
+            self._lease.add(watch, watch.disconnect)
         # Only now, so that BUSY leaves the earlier registration in place.
         self.unregister(client)
         self._watches[client] = watch
@@ -65,6 +69,7 @@ class LivenessWatches:
         """Cancel a client's registration."""
         if (watch := self._watches.pop(client, None)) is not None:
             self._lock_events.remove(watch)
+            self._lease.remove(watch)
 
     def has_timed_out(self, client: Subscriber, idle_ms: int) -> bool:
         """Return whether `idle_ms` of silence exceeds the client's limit."""

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from resplock.errors import CommandError
 from resplock.limits import DISCONNECTS_QUEUED_MAX
+from resplock.node.blocking.connection_lease import Close
 from resplock.operations import (
     Acquire,
     AcquireAll,
@@ -34,18 +35,20 @@ class Attachment:
         """The connection's ID in the log; None until an operation is attached."""
         self.serial = 0
         """The serial number in `client_id`, unique among this process's connections."""
-        self.holds_on_close = False
-        """Whether the connection has ever requested an ONCLOSE hold."""
         self._engine = engine
         self._blocking_operation: Acquire | AcquireAll | BlockingPop | None = None
         """The last operation that could block. It stays set after its reply."""
 
     def attach(
-        self, operation: Acquire | AcquireAll, options: AcquireOptions
+        self, operation: Acquire | AcquireAll, options: AcquireOptions, close: Close
     ) -> Acquire | AcquireAll:
-        """Return the operation with this connection's client ID in its options. Raises BUSY."""
+        """Return the operation with this connection's client ID in its options. Raises BUSY.
+
+        close: closes the connection, if the operation has ONCLOSE and its lock may be released.
+        """
         client = self._ensure_client_id()
-        self.holds_on_close = self.holds_on_close or options.on_close
+        if options.on_close:
+            self._engine.node.connection_lease.add(client, close)
         return replace(operation, options=replace(options, client=client))
 
     def attach_blocking_pop(self, operation: BlockingPop) -> BlockingPop:
@@ -65,11 +68,11 @@ class Attachment:
             self.client_id = node.client_id(self.serial)
         return self.client_id
 
-    def attach_step(self, step: Operation) -> Operation:
+    def attach_step(self, step: Operation, close: Close) -> Operation:
         """Return a transaction step, attached if it requests an ONCLOSE hold. Raises BUSY."""
         if not isinstance(step, Acquire | AcquireAll) or step.options is None:
             return step
-        return self.attach(step, step.options) if step.options.on_close else step
+        return self.attach(step, step.options, close) if step.options.on_close else step
 
     @property
     def waits_for_item(self) -> bool:
@@ -116,4 +119,3 @@ class Attachment:
         """End the attached holds and queue entries, and switch to a new client ID."""
         self.detach()
         self.serial = serial
-        self.holds_on_close = False

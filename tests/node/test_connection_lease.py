@@ -1,0 +1,81 @@
+"""When a node closes the connections that stand for a lock, and when it keeps them."""
+
+from __future__ import annotations
+
+import pytest
+
+from resplock import limits
+from resplock.node.admin_requests import TransferLeadership
+from resplock.operations import NodeGone
+from resplock.types import NodeId
+from tests.node.servers import Caller, Server, Trio, led_by_n1
+from tests.node.test_waiting import Waiter, do, holder_of
+
+LONG_MS = 3 * limits.NODE_GONE_MS
+
+
+def hold(server: Server) -> list[str]:
+    """Acquire with ONCLOSE RELEASE. Return a list that gets the reason when the node closes the client."""
+    reasons: list[str] = []
+    holder = Waiter(server, "holder").wait(on_close=True, ttl_ms=0)
+    server.node.connection_lease.add(holder.id, reasons.append)
+    return reasons
+
+
+@pytest.mark.parametrize("id", ["n1", "n3"])
+@pytest.mark.parametrize("breaks_links", [False, True])
+def test_connection_closes_before_its_lock_is_released(
+    trio: Trio, id: str, breaks_links: bool
+) -> None:
+    reasons = hold(trio[id])
+    trio["n3"].node.disks.record_sync(trio["n3"].now_ms, 8_000)  # delays the leader's step-down
+    trio.pass_time(1_000)
+    trio.isolated = {id}
+    if breaks_links:
+        trio.unlink(trio[id])
+    trio.pass_time(limits.NODE_GONE_MS - 200)
+    assert len(reasons) == 1
+    assert holder_of(trio["n2"]) == b"holder"
+    trio.pass_time(limits.NODE_GONE_MS)
+    assert holder_of(trio["n2"]) is None
+
+
+def test_connection_survives_failover(trio: Trio) -> None:
+    reasons = hold(trio["n3"])
+    trio.pass_time(LONG_MS)
+    trio.isolated = {"n1"}
+    trio.pass_time(LONG_MS)
+    assert (reasons, holder_of(trio["n2"])) == ([], b"holder")
+
+
+def test_former_leader_renews_lease_although_it_redirects_clients() -> None:
+    trio = led_by_n1(redirects=True)
+    reasons = hold(trio["n1"])
+    trio.settle()
+    trio["n1"].node.submit_admin(Caller(), TransferLeadership(NodeId("n2")))
+    trio.pass_time(LONG_MS)
+    assert trio["n2"].node.core.is_leader
+    assert (reasons, holder_of(trio["n2"])) == ([], b"holder")
+
+
+def test_pause_ends_lease_unless_node_is_sole_voter(trio: Trio) -> None:
+    for server, is_closed in ((trio["n1"], True), (Server().lead(), False)):
+        server.now_ms += LONG_MS
+        reasons = hold(server)
+        server.turn()
+        assert not reasons, "a pause before the acquire does not count"
+        server.now_ms += LONG_MS
+        server.turn()
+        assert bool(reasons) is is_closed
+
+
+def test_applying_own_node_gone_closes_connection_within_lease(trio: Trio) -> None:
+    """The leader may have a shorter election timeout, or a faster clock."""
+    reasons = hold(trio["n3"])
+    trio.settle()
+    do(trio, "n1", NodeGone(NodeId("n2")), NodeGone(NodeId("n3"), trio["n3"].incarnation))
+    trio.pass_time(200)
+    assert not reasons
+    do(trio, "n1", NodeGone(NodeId("n3")))
+    trio.pass_time(200)
+    assert len(reasons) == 1
