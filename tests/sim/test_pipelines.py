@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from tests.sim.pipelines.mutants import MUTANTS
-from tests.sim.pipelines.scenario import simulate
+from tests.sim.pipelines.scenario import scenario_of, simulate
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -29,7 +29,8 @@ def test_run_is_deterministic() -> None:
 def test_control_is_detected(name: str) -> None:
     """Other seeds are tried too, because any change to the code can shift the recorded one."""
     mutant = MUTANTS[name]
-    for seed in (mutant.seed, *range(1, 150)):
+    others = [it for it in range(1, 200) if scenario_of(it) is scenario_of(mutant.seed)]
+    for seed in (mutant.seed, *others):
         if simulate(seed, name).violation.startswith(f"{mutant.rule}:"):
             assert simulate(seed).violation == ""
             return

@@ -150,6 +150,8 @@ class TcpNetwork(Network):
         """The share of sessions that start with one direction stalled."""
         self.disturbed_messages = 0.0
         """The share of node messages that meet a fault. At random times, few would be in transit."""
+        self.times_out = True
+        """Whether a cut breaks connections. It does not behind a proxy that acknowledges their data."""
         self._paths: dict[tuple[NodeId, NodeId, NodeId, int], list[Endpoint]] = {}
         """The ends of a session's connections on one host, by that host, dialer, acceptor and dial time."""
 
@@ -159,7 +161,7 @@ class TcpNetwork(Network):
             if host.process is not None and host.incarnation not in self.transports:
                 self.transports[host.incarnation] = _Transport(self, host.process)
         for end in self._ends():
-            if self.cut_for_us(end.host, end.remote.host) >= _TIMEOUT:
+            if self.times_out and self.cut_for_us(end.host, end.remote.host) >= _TIMEOUT:
                 end.reset(loses_writes=True)
 
     async def dial(self, dialer: Process, id: NodeId, factory: Callable[[], Any]) -> Any:

@@ -1,4 +1,4 @@
-"""The controls: bugs of 0.7.0, each with the rule that it violates and a seed that detects it.
+"""The controls: bugs, most of them released, each with the rule that it violates and a seed that detects it.
 
 If a change outdates a seed, list others with `python -m tests.sim.pipelines --mutant NAME --start 1`.
 """
@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from resplock.node import Node
+from resplock.node.blocking.connection_lease import ConnectionLease
 from resplock.node.cluster.failure_detector import FailureDetector
 from resplock.node.forwarder import Forwarder
 from resplock.node.requests import backlog, forwarded_outcomes
@@ -23,7 +25,7 @@ def mutant(rule: str, seed: int) -> Callable[[Mutation], Mutation]:
     return partial(MUTANTS.add, rule=rule, seed=seed)
 
 
-@mutant("pitfall 35", seed=2)
+@mutant("pitfall 35", seed=18)
 def frames_of_second_session_are_delivered(patch: Patch) -> None:
     """A receiver takes an abandoned session for the peer's next one."""
     edit_source(patch, Link.start_receiving, "if self.receiving is not None:", "if False:")
@@ -35,7 +37,7 @@ def dial_outlives_its_link(patch: Patch) -> None:
     patch.setattr(Link, "_may_be_abandoned", lambda link, session: False)
 
 
-@mutant("pitfall 36", seed=3)
+@mutant("pitfall 36", seed=22)
 def handshake_proves_restart(patch: Patch) -> None:
     """The late handshake of a dead process makes its successor count as exited."""
     edit_source(patch, FailureDetector.on_restart, "self.replaced[node]", "self._exited[node]")
@@ -65,7 +67,39 @@ def lost_batch_waits_for_timeout(patch: Patch) -> None:
     patch.setattr(Forwarder, "_reveal_losses", lambda forwarder, leader: None)
 
 
-@mutant("H9", seed=7)
+@mutant("H9", seed=54)
 def transaction_is_resubmitted_after_disconnect(patch: Patch) -> None:
     """The check for disconnected clients ignores the steps of a transaction."""
     patch.setattr(backlog, "Exec", ())
+
+
+@mutant("H14", seed=28)
+def leader_keeps_holders_until_it_steps_down(patch: Patch) -> None:
+    """As in 0.8.0, a leader never counts as cut off, although it waits long for a slow follower."""
+    edit_source(patch, ConnectionLease.start_turn, "is_sole_voter", "is_leader")
+
+
+@mutant("H14", seed=4)
+def follower_keeps_holders_until_it_is_isolated(patch: Patch) -> None:
+    """As in 0.8.0, a follower's timer is independent of the leader's, and it ignores its own `NodeGone`."""
+    real = Node.start_turn
+
+    def start_turn(node: Node, now_ms: int, unix_ms: int) -> None:
+        if not node.core.is_leader:
+            node.connection_lease._renewed_ms = now_ms if node.isolated_ms is None else 0
+        real(node, now_ms, unix_ms)
+
+    patch.setattr(Node, "start_turn", start_turn)
+    patch.setattr(ConnectionLease, "on_applied", lambda lease, operations: None)
+
+
+@mutant("H14", seed=20)
+def rejected_read_renews_lease(patch: Patch) -> None:
+    """A node without a leader takes its own CLUSTERDOWN for contact with a quorum."""
+    edit_source(patch, ConnectionLease.on_renewal, "isinstance(result, Number)", "True")
+
+
+@mutant("H14", seed=4)
+def lease_is_never_renewed(patch: Patch) -> None:
+    """A healthy node disconnects its holders."""
+    patch.setattr(ConnectionLease, "_renew", lambda lease, now_ms: None)

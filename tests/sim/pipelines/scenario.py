@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
+from typing import Any
 
 import pytest
 from structlog.testing import capture_logs
@@ -27,6 +28,7 @@ from tests.sim.environment.world import MS, S, Violation, World, exponential_del
 from tests.sim.knobs import Knobs
 from tests.sim.mutants.mutation import ACL_USERS, STRINGS, WORKERS
 from tests.sim.pipelines.clients import PipelineClient
+from tests.sim.pipelines.holders import Holder
 from tests.sim.pipelines.links import TcpNetwork
 from tests.sim.pipelines.mutants import MUTANTS
 from tests.sim.pipelines.tcp import Endpoint
@@ -37,7 +39,7 @@ _FAULTS = ("kill", "power", "pause", "partition", "one-way", "sever", "transfer"
 _FAULTY = 4 * S
 _RECOVERY_MAX = 5 * S
 """Together, the two are less than `limits.FORWARD_TIMEOUT_MS`, which would hide a stall."""
-_MAIN_WORKLOADS_EVERY = 8
+_CALM = 4 * S
 
 
 class LinkSimulation(Simulation):
@@ -65,6 +67,9 @@ class LinkSimulation(Simulation):
     def _start(self) -> None:
         super()._start()
         self.safety.fault_free_since = NEVER
+        self._disturb_links()
+
+    def _disturb_links(self) -> None:
         self.network.slow_handshakes = self.rng.choice((0.0, 0.2, 0.5))
         self.network.disturbed_messages = self.rng.choice((0.02, 0.1, 0.2))
         self._repeat(self.network.disturb_connection, self.rng.choice((100, 1000)) * MS)
@@ -82,22 +87,16 @@ class _ReplicaChecker(SafetyChecker):
         self.applied_first = entry.first
 
 
-class PipelineSimulation(LinkSimulation):
-    """Pipelining clients on the server's own connection layer, while another user's rules change."""
+class _RespSimulation(LinkSimulation):
+    """Clients of one type on the server's own connection layer."""
+
+    client_type: Callable[[Any, str], Any]
 
     def __init__(self, seed: int, log: Callable[[str], None] | None, knobs: Knobs) -> None:
         super().__init__(seed, log, knobs)
         self.safety = _ReplicaChecker(self)
         self._frontends: dict[Process, Frontend] = {}
-        self._pipeline_clients: dict[PipelineClient, Process] = {}
-
-    def _start(self) -> None:
-        super()._start()
-        # With few clients, no other traffic reveals a loss.
-        for _ in range(self.rng.choice((2, 6))):
-            self.start_client()
-        if self.rng.random() < 0.5:
-            self._repeat(self._change_user, 60 * MS)
+        self._resp_clients: dict[Any, Process] = {}
 
     def start_client(self) -> None:
         """Connect a new client to a random node, unless the faults have stopped."""
@@ -109,33 +108,21 @@ class PipelineSimulation(LinkSimulation):
             return
         if process not in self._frontends:
             self._frontends[process] = Frontend(process)
-        client = PipelineClient(self, f"c{len(self._pipeline_clients)}@{process.id}")
-        self._pipeline_clients[client] = process
+        client = self.client_type(self, f"c{len(self._resp_clients)}@{process.id}")
+        self._resp_clients[client] = process
         soon = partial(self.world.after, 0)
         connection = self._frontends[process].connect()
         server_end = Endpoint(self.network, process.id, connection, partial(soon, process.call))
         Endpoint(self.network, client.name, client, soon).connect(server_end)
 
-    def _change_user(self) -> None:
-        for process in self.processes():
-            if process.core.is_leader:
-                user = process.node.table.users.get(b"other")
-                change = AclSetUser(User(b"other"), user.changed_at if user else 0)
-                process.call(process.node.submit, None, [change])
-
     def process_ended(self, process: Process, power: bool) -> None:
         super().process_ended(process, power)
-        for client, its_process in self._pipeline_clients.items():
+        for client, its_process in self._resp_clients.items():
             if its_process is process:
                 client.transport.close()
 
-    def _finish(self) -> None:
-        self._heal()
-        self._expect_none(self._unfinished, _RECOVERY_MAX, "H13: pipelines are stalled")
+    def _expect_no_attachments(self) -> None:
         self._expect_none(self._attached, 3 * _RECOVERY_MAX, "H9: closed connections keep locks")
-
-    def _unfinished(self) -> list[object]:
-        return [client.calls for client in self._pipeline_clients if client.calls]
 
     def _attached(self) -> list[object]:
         return [it for each in self.processes() for it in each.node.table.attached_incarnations()]
@@ -148,13 +135,99 @@ class PipelineSimulation(LinkSimulation):
         raise Violation(f"{problem} in a healed cluster: {find()}")
 
 
+class PipelineSimulation(_RespSimulation):
+    """Pipelining clients, while another user's rules change."""
+
+    client_type = PipelineClient
+
+    def _start(self) -> None:
+        super()._start()
+        # With few clients, no other traffic reveals a loss.
+        for _ in range(self.rng.choice((2, 6))):
+            self.start_client()
+        if self.rng.random() < 0.5:
+            self._repeat(self._change_user, 60 * MS)
+
+    def _next_user(self) -> User:
+        return User(b"other")
+
+    def _change_user(self) -> None:
+        for process in self.processes():
+            if process.core.is_leader:
+                user = self._next_user()
+                known = process.node.table.users.get(user.name)
+                change = AclSetUser(user, known.changed_at if known else 0)
+                process.call(process.node.submit, None, [change])
+
+    def _finish(self) -> None:
+        self._heal()
+        self._expect_none(self._unfinished, _RECOVERY_MAX, "H13: pipelines are stalled")
+        self._expect_no_attachments()
+
+    def _unfinished(self) -> list[object]:
+        return [client.calls for client in self._resp_clients if client.calls]
+
+
+class HolderSimulation(_RespSimulation):
+    """Holders of connection-scoped locks, while some nodes are cut off until the leader releases them."""
+
+    client_type = Holder
+
+    def _disturb_links(self) -> None:
+        """Start with a calm period that is longer than a lease."""
+        self.world.after(_CALM, self._cut_off)
+
+    def _start(self) -> None:
+        self.is_calm = True
+        self.tokens = Counter[str]()
+        """The highest fencing token that a client has received for each lock."""
+        super()._start()
+        for _ in range(9):
+            self.start_client()
+
+    def _cut_off(self) -> None:
+        rng, network, processes = self.rng, self.network, self.processes()
+        self.is_calm = False
+        network.times_out = rng.random() < 0.3
+        if rng.random() < 0.3:
+            super()._disturb_links()
+        if rng.random() < 0.7:  # the leader then waits much longer before it steps down
+            for process in processes:
+                if not process.core.is_leader:
+                    process.call(process.node.disks.record_sync, process.mono_ms(), 8_000)
+        rng.shuffle(processes)
+        processes.sort(key=lambda process: process.core.is_leader, reverse=rng.random() < 0.6)
+        minority = processes[: len(processes) // 2]
+        outbound = [(it.id, to.id) for it in minority for to in processes if to not in minority]
+        inbound = [(to, it) for it, to in outbound]
+        directions = rng.choice((outbound, inbound, outbound + inbound, outbound + inbound))
+        start = rng.randrange(100 * MS, 600 * MS)
+        self.world.note("net", f"will cut {directions}")
+        self.world.after(start, network.block, directions)
+        self.world.after(start + rng.randrange(3500 * MS, 7 * S), network.unblock, directions)
+        if rng.random() < 0.2:
+            self.world.after(start, network.close_sessions_of, minority[0])
+
+    def _finish(self) -> None:
+        self._heal()
+        for client in self._resp_clients:
+            client.leave()
+        self._expect_no_attachments()
+
+
+def scenario_of(seed: int) -> type[LinkSimulation]:
+    """Return the scenario that a seed runs."""
+    return {0: LinkSimulation, 4: HolderSimulation}.get(seed % 8, PipelineSimulation)
+
+
 def simulate(
     seed: int, mutant: str | None = None, log: Callable[[str], None] | None = None
 ) -> Report:
     """Run one seed."""
     world = World(seed)
     drawn, rng = knobs_module.draw(world.rng("knobs")), world.rng("pipelines")
-    has_main_workloads = seed % _MAIN_WORKLOADS_EVERY == 0
+    scenario = scenario_of(seed)
+    has_main_workloads = scenario is LinkSimulation
     workloads = rng.choice((ACL_USERS, STRINGS, WORKERS)) if has_main_workloads else {"clients": 0}
     knobs = replace(
         Knobs(**workloads),
@@ -167,12 +240,12 @@ def simulate(
         snapshot_entries=drawn.snapshot_entries,
         tail_bytes_max=drawn.tail_bytes_max,
     )
+    if scenario is HolderSimulation:
+        knobs = replace(knobs, servers=rng.choice((3, 3, 5)), faults={}, faulty=_CALM + 8 * S)
     with pytest.MonkeyPatch.context() as patch:
         if mutant is not None:
             MUTANTS[mutant].patch(patch)
-        return (LinkSimulation if has_main_workloads else PipelineSimulation)(
-            seed, log, knobs
-        ).run()
+        return scenario(seed, log, knobs).run()
 
 
 def main() -> None:
