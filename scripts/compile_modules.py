@@ -94,6 +94,7 @@ GROUPS = {
         "resp/parser.py",
         "resp/repeated_command.py",
         "resp/replies.py",
+        "server/clients/admission.py",
         "server/clients/binders.py",
         "server/clients/connection.py",
         "server/clients/dispatch.py",

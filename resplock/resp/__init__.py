@@ -25,6 +25,7 @@ Pure. The modules, in the order in which a command passes through them:
     introspection.py      COMMAND, COMMAND DOCS and HELP
     keys.py               extracts a command's keys
     access.py             the command table for ACL rules, and the keys and channels that a command accesses
+    connection_changes.py the commands that only change their own connection
     redaction.py          removes passwords from commands before they are logged
     reference.py          generates docs/reference.md from the command table
 

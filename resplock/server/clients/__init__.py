@@ -6,6 +6,7 @@ I/O layer. A module imports only the modules below it in this list:
     registry              all connections: admission, timeouts, memory limit
     scheduler             decides when a command may start, to keep program order
     dispatch              routes a command to the log, the read path or a local handler
+    admission             which commands are rejected, and what that means for their connection
     transaction_commands  MULTI, EXEC and WATCH
     feature_gate          rejects commands above the cluster's feature level
     busy_key              RESTORE with an invalid payload

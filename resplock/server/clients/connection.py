@@ -319,8 +319,8 @@ class Connection(asyncio.Protocol):
 
     def drain_if_node_isolated(self) -> None:
         """Close after a CLUSTERDOWN reply if the client should try another node; see `isolation`."""
-        if not self.is_closing and self._registry.should_reconnect(self):
-            self.endpoint.drain()
+        if self._registry.should_reconnect(self):
+            self.start_draining()
 
     def reply_later(self) -> Callable[[Any], None]:
         """Return a callback that sends a local command's deferred reply. Later commands wait for that
@@ -377,6 +377,11 @@ class Connection(asyncio.Protocol):
             self.endpoint.drain()
             self._close_if_drained()
 
+    def start_draining(self) -> None:
+        """Like `close_when_drained`, from within a command whose reply is still to be written."""
+        if not self.is_closing:
+            self.endpoint.drain()
+
     def shut_down(self) -> None:
         """Stop running commands for a node shutdown, and close once the outstanding commands have replies.
 
@@ -415,6 +420,7 @@ class Connection(asyncio.Protocol):
             not self.output.is_skipping
             and not self.in_subscriber_mode
             and self.session.transaction is None
+            and not self.session.missed_changes
             and not self.waits_in_flight
             and not registry.pause
             and not registry.startup_gate
@@ -426,6 +432,11 @@ class Connection(asyncio.Protocol):
         self.update_mode()
         if self.input.has_more:
             self._registry.call_soon(self.resume)
+
+    def miss_changes(self, names: frozenset[str]) -> None:
+        """Record that these connection changes were rejected; see `admission`."""
+        self.session.missed_changes |= names
+        self.update_mode()
 
     def count_waits_in_flight(self, change: int) -> None:
         """Add to the number of waits in flight. Once none is left, resume the commands behind them."""

@@ -28,24 +28,20 @@ from resplock.operations.connection_bound import is_connection_bound
 from resplock.resp.commands import BoundCommand, Command, Flag, LocalCall, Route
 from resplock.resp.redaction import redact
 from resplock.server.clients import transaction_commands
-from resplock.server.clients.access_control.startup_gate import StartupGate
+from resplock.server.clients.admission import CommandAdmission
 from resplock.server.clients.busy_key import check_busy_key
 from resplock.server.clients.connection import Connection
-from resplock.server.clients.feature_gate import check_command, check_query
+from resplock.server.clients.feature_gate import check_query
 from resplock.server.clients.flush import FlushJob
 from resplock.server.clients.messaging.publish import PublishRequest
 from resplock.server.clients.messaging.pubsub import PubSub
 from resplock.server.clients.slow_queue import SlowQueue
-from resplock.server.clocks import now_ms
 from resplock.server.engine import Engine
 from resplock.server.reporting import audit
 from resplock.server.reporting.audit import AUDITED
 
 LocalHandler: TypeAlias = Callable[[Connection, LocalCall], Any]
 """Runs a node-local command. Returns the reply value, NO_REPLY or REPLIES_LATER; raises CommandError."""
-
-RecordDenial: TypeAlias = Callable[[Connection, str, bytes, bytes], None]
-"""Records an ACL denial: (connection, reason, subject, user)."""
 
 NO_REPLY: Final = object()
 """Returned by a handler whose command has no reply, or that has already sent the reply."""
@@ -68,16 +64,13 @@ def _not_started(_: Connection, __: LocalCall) -> Any:
 class Dispatcher:
     """Dispatches the commands of all connections of one server."""
 
-    def __init__(
-        self, engine: Engine, pubsub: PubSub, startup_gate: StartupGate, record_denial: RecordDenial
-    ) -> None:
+    def __init__(self, engine: Engine, pubsub: PubSub, admission: CommandAdmission) -> None:
         self.handle_local: LocalHandler = _not_started
         self.handle_in_transaction: LocalHandler = _not_started
         """The server sets both callbacks once it is constructed, before the first client connects."""
         self._engine = engine
         self._pubsub = pubsub
-        self._startup_gate = startup_gate
-        self._record_denial = record_denial
+        self._admission = admission
         self._slow_queue = SlowQueue(engine)
         self._keep_alive_queue = SlowQueue(engine)  # so that holds never expire behind listings
 
@@ -97,11 +90,14 @@ class Dispatcher:
     ) -> BoundCommand | None:
         """Check and bind a command. Return None if it was queued or handled here. Raises CommandError."""
         try:
-            self._check(connection, command, argv)
+            self._admission.check(connection, command, argv)
         except CommandError as error:
+            self._admission.on_rejected(connection, command, argv, error)
             if connection.session.transaction is not None:
                 transaction_commands.reject(connection, command, error)
             raise
+        if command.name in AUDITED and command.matches_arity(argv):
+            audit.record(connection, command, argv)
         if connection.session.transaction is not None and transaction_commands.queue(
             connection, command, argv
         ):
@@ -109,20 +105,6 @@ class Dispatcher:
         if connection.in_subscriber_mode and command.name not in _SUBSCRIBER_COMMANDS:
             raise _subscriber_mode_error(command, argv)
         return self._bind(connection, command, argv)
-
-    def _check(self, connection: Connection, command: Command, argv: list[bytes]) -> None:
-        """Raise CommandError if the client may not run or queue a command now."""
-        if self._startup_gate:
-            self._startup_gate.check(command)
-        if not connection.login.authenticated and Flag.NO_AUTH not in command.flags:
-            raise connection.login.unauthenticated_error("Authentication required.")
-        if not command.is_batchable:
-            connection.end_turn()  # binding can be slow, even for a queued or rejected command
-        check_command(self._engine, command)
-        if not connection.login.access.is_unrestricted:
-            self._check_access(connection, command, argv)
-        if command.name in AUDITED and command.matches_arity(argv):
-            audit.record(connection, command, argv)
 
     def _bind(
         self, connection: Connection, command: Command, argv: list[bytes]
@@ -142,18 +124,6 @@ class Dispatcher:
             check_query(self._engine, command.name, bound)
         connection.session.last = command
         return connection.login.access.admit(bound, self._engine.node)
-
-    def _check_access(self, connection: Connection, command: Command, argv: list[bytes]) -> None:
-        """Raise NOPERM if the user may not run a command, or BUSY if the user's rate limit is exceeded."""
-        access = connection.login.access
-        table = self._engine.node.table
-        access.count_command(now_ms(), connection.id, command, argv, connection.session.db, table)
-        # With the wrong arity, the keys cannot be found, and binding rejects the command anyway.
-        if not command.matches_arity(argv) or (denial := access.denial(command, argv)) is None:
-            return
-        connection.session.last = command
-        self._record_denial(connection, denial.reason.value, denial.subject, access.user.name)
-        raise denial.error(access.user)
 
     def _route(
         self, connection: Connection, command: Command, argv: list[bytes], bound: BoundCommand
@@ -183,7 +153,7 @@ class Dispatcher:
         elif isinstance(bound, Watch):
             transaction_commands.watch(connection, self._engine, bound)
         elif isinstance(bound, Exec):
-            handle_local = partial(self.handle_in_transaction, connection)
+            handle_local = partial(self._handle, self.handle_in_transaction, connection)
             transaction_commands.execute(connection, self._engine, handle_local)
         else:
             self.propose(connection, cast(Operation, bound))
@@ -232,9 +202,19 @@ class Dispatcher:
 
     def _reply(self, connection: Connection, call: LocalCall) -> None:
         """Run a local command's handler, and send its reply, unless the handler takes care of that."""
-        value = self.handle_local(connection, call)
+        value = self._handle(self.handle_local, connection, call)
         if value is not NO_REPLY and value is not REPLIES_LATER:
             connection.output.reply(value)
+
+    def _handle(self, handler: LocalHandler, connection: Connection, call: LocalCall) -> Any:
+        """Call a handler, and report the outcome to the admission: AUTH can reach a limit only there."""
+        try:
+            value = handler(connection, call)
+        except CommandError as error:
+            self._admission.on_rejected(connection, call.command, call.argv, error)
+            raise
+        self._admission.on_succeeded(connection, call.command, call.argv)
+        return value
 
 
 def _is_timed(command: Command) -> bool:

@@ -33,6 +33,7 @@ from resplock.server.clients.access_control.auth import Authenticator
 from resplock.server.clients.access_control.quota_waits import QuotaWaits
 from resplock.server.clients.access_control.rate_limit import RateLimit
 from resplock.server.clients.access_control.startup_gate import StartupGate
+from resplock.server.clients.admission import CommandAdmission
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import Dispatcher
 from resplock.server.clients.feature_gate import explain_script_error
@@ -126,7 +127,8 @@ class Clients:
             has_users_file=settings.users_file is not None,
         )
         self.startup_gate = StartupGate(engine.node, self.auth, self._on_users_known)
-        self.dispatcher = Dispatcher(engine, self.pubsub, self.startup_gate, self.record_denial)
+        admission = CommandAdmission(engine, self.startup_gate, self.record_denial)
+        self.dispatcher = Dispatcher(engine, self.pubsub, admission)
         self._scheduler = Scheduler(self, self.dispatcher)
         self.maxclients = settings.maxclients
         """The effective limit: the setting, capped by the file descriptor limit. See `start`."""
@@ -176,6 +178,10 @@ class Clients:
     def _on_users_known(self) -> None:
         """Resume delayed commands, and repeat the anonymous and certificate logins."""
         for connection in self:
+            # A new node accepts subscribers until it meets the first users in its log.
+            if self.startup_gate and self._is_subscribed(connection):
+                self.close(connection, "this node's ACL users may be outdated")
+                continue
             if connection.login.was_authenticated:
                 continue
             peer, local = split_host(connection.address), split_host(connection.local_address)
@@ -188,6 +194,14 @@ class Clients:
                 connection.output.reply_unmuted(rejection)
                 connection.close()
         self._node_mode_changed()
+
+    def _is_subscribed(self, connection: Connection) -> bool:
+        """Return whether a client receives messages, lock events or MONITOR output."""
+        return bool(
+            connection.session.subscriptions
+            or connection in self.monitors
+            or self.lock_events.watched_owners(connection)
+        )
 
     def _is_protected_from(self, peer_host: str, local_host: str) -> bool:
         """Return whether protected mode rejects a client."""
@@ -505,9 +519,7 @@ class Clients:
         if (
             timeout_ms
             # Subscribers, monitors and watchers only listen, so they never count as idle.
-            and not connection.session.subscriptions
-            and connection not in self.monitors
-            and not self.lock_events.watched_owners(connection)
+            and not self._is_subscribed(connection)
             and timestamp_ms - activity.idle_since_ms > timeout_ms
         ):
             return "idle timeout"

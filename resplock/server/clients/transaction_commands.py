@@ -111,10 +111,14 @@ def execute(
     if watch_failed:
         raise CommandError(_WATCH_FAILED, "EXECABORT")
     attach = connection.attachment.attach_step
-    steps = tuple([attach(step, connection.disconnect) for step in transaction.steps()])
-    operation = connection.login.access.reserve_quota(
-        Exec(steps, tuple(watched.items())), engine.node
-    )
+    try:
+        steps = tuple([attach(step, connection.disconnect) for step in transaction.steps()])
+        operation = connection.login.access.reserve_quota(
+            Exec(steps, tuple(watched.items())), engine.node
+        )
+    except CommandError:
+        connection.miss_changes(transaction.connection_changes)
+        raise
     connection.replies.outstanding_commands = transaction.commands
     execution = _ExecRequest(connection, transaction, handle_local)
     engine.submit(execution, [operation])
@@ -186,6 +190,8 @@ class _ExecRequest:
                 result.results, self.connection.output, self._handle_local
             )
             results = [ScriptReply(reply)]  # the result type for RESP that is already encoded
+        elif not isinstance(result, ExecResult):
+            self.connection.miss_changes(self._transaction.connection_changes)
         self.submission.deliver(results)
 
     def abort(self) -> None:

@@ -8,9 +8,11 @@ from unittest.mock import Mock, patch
 from resplock import limits
 from resplock import operations as ops
 from resplock.operations import PublishedMessage
+from resplock.resp.commands import find
 from resplock.server.clients import registry, traffic
-from resplock.server.clients.access_control.rate_limit import RateLimit
+from resplock.server.clients.access_control.command_rate import CommandRate
 from resplock.server.handlers import info
+from resplock.state.table import LockTable
 from tests.limits.probes.harness import (
     Session,
     last_reply,
@@ -276,14 +278,25 @@ def parsed_commands(n: int) -> bool:
     return is_parsed
 
 
-@probe("server.clients.access_control.rate_limit._LOCK_ALLOWANCE")
+def is_admitted_at_rate_limit(lines: list[str]) -> bool:
+    rate, table = CommandRate(1), LockTable()
+    calls = [line.encode().split() for line in ("SET k v", *lines)]
+    return all(rate.admit(0, 1, find(argv), argv, 0, table) for argv in calls)
+
+
+@probe("server.clients.access_control.command_rate._LOCK_ALLOWANCE")
 def lock_allowance(n: int) -> bool:
-    return all(map(RateLimit(1).use_lock_allowance, [[b"\0k"]] * n))
+    return is_admitted_at_rate_limit(["PEXPIRE k 1000"] * n)
 
 
-@probe("server.clients.access_control.rate_limit._CONNECTION_ALLOWANCE")
+@probe("server.clients.access_control.command_rate._ACTIONS_MAX")
+def actions_with_allowance(n: int) -> bool:
+    return is_admitted_at_rate_limit([f"EVAL return({number}) 1 k" for number in range(n)])
+
+
+@probe("server.clients.access_control.command_rate._CONNECTION_ALLOWANCE")
 def connection_allowance(n: int) -> bool:
-    return all(map(RateLimit(1).use_connection_allowance, [1] * n))
+    return is_admitted_at_rate_limit(["PING"] * n)
 
 
 @probe("resp.parser.INLINE_BYTES_UNAUTHENTICATED_MAX")

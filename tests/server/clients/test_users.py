@@ -127,7 +127,7 @@ def test_user_over_command_or_connection_limit_gets_busy(
 def test_waiters_do_not_use_up_holders_rate_allowance(
     server: FakeServer, monkeypatch: pytest.MonkeyPatch, line: str
 ) -> None:
-    monkeypatch.setattr("resplock.server.clients.dispatch.now_ms", lambda: 0)
+    monkeypatch.setattr("resplock.server.clients.admission.now_ms", lambda: 0)
     client = server.connect()
     call(server, client, "ACL SETUSER u on nopass +@all ~* max-commands=1")
     call(server, client, "AUTH u x")

@@ -12,5 +12,6 @@ auth              ACL users and authentication
 access            per-user permission and limit checks
 quota_waits       delays commands at a quota until a follower's state has caught up
 user_quotas       per-user quotas on locks and waiters
+command_rate      the per-user limit on commands per second
 rate_limit        per-second rate limiter
 """

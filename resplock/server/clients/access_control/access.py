@@ -12,12 +12,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from hmac import compare_digest
-from itertools import islice
 from typing import Final
 
 from msgspec.structs import replace
 
-from resplock import levels, limits
+from resplock import levels
 from resplock.acl.permissions import Denial, DenialReason, Permissions
 from resplock.acl.rules import FULL_ACCESS, password_hash
 from resplock.errors import CommandError
@@ -42,14 +41,11 @@ from resplock.operations import (
 )
 from resplock.redis import sorting
 from resplock.resp.access import COMMAND_CATALOG, accessed_channels, accessed_keys
-from resplock.resp.commands import COMMANDS, BoundCommand, Command, Group, LocalCall, Route
-from resplock.resp.flags import Flag
+from resplock.resp.commands import COMMANDS, BoundCommand, Command, Group, LocalCall
 from resplock.resp.keys import KeySpec
-from resplock.server.clients.access_control.rate_limit import RateLimit
+from resplock.server.clients.access_control.command_rate import CommandRate
 from resplock.server.clients.access_control.user_quotas import UserQuotas
 from resplock.server.clients.binders import QUERY_BINDERS, WRITE_BINDERS, Binders
-from resplock.state.table import LockTable
-from resplock.types import LockName, key_of, lock_name
 
 DEFAULT_USER: Final = b"default"
 """The user of clients that have not authenticated as another user."""
@@ -60,7 +56,6 @@ _CARRY_USER_NAME: Final = (*_CHECKED_AT_APPLY, ListLocks, Keys, Scan, RandomKey)
 """Those operations, plus the queries that return only the keys that the user may read."""
 _CARRY_USER_NAME_SINCE_0_7: Final = (Cancel, Unblock, RandomKey)
 """The subset whose `user` field needs the feature level of 0.7.0."""
-_QUEUE_COMMANDS: Final = frozenset({"LOCK.ACQUIRE", "LOCK.MACQUIRE", "LOCK.ENQUEUE", "LOCK.CANCEL"})
 _DELETE_ALL_KEYS: Final = ("FLUSHALL", "FLUSHDB")
 """Unlike Redis, resplock requires permission for all keys, because they would free other users' locks."""
 _ONE_KEY: Final = (KeySpec(1),)
@@ -70,8 +65,8 @@ class Access:
     """One user's permissions and limits, shared by all of the user's connections."""
 
     __slots__ = (
-        "_rate_limit",
         "acl_index",
+        "command_rate",
         "has_full_access",
         "is_unrestricted",
         "level",
@@ -113,7 +108,7 @@ class Access:
         their keys, and if they carry the user's name."""
         self.may_use_key: Callable[[bytes], bool] | None = None
         """Tests whether the fast path may use a key; None if all keys are allowed."""
-        self._rate_limit = RateLimit(bounds.commands)
+        self.command_rate = CommandRate(bounds.commands) if bounds.commands else None
         self.quotas = (
             UserQuotas(bounds.locks, bounds.waiters) if bounds.locks or bounds.waiters else None
         )
@@ -155,40 +150,9 @@ class Access:
             if not self.permissions.denial(COMMAND_CATALOG[command.full_name], [name], (), ())
         }
 
-    def count_command(
-        self,
-        timestamp_ms: int,
-        connection_id: int,
-        command: Command,
-        argv: list[bytes],
-        db: int,
-        table: LockTable,
-    ) -> None:
-        """Count a command against the user's per-second rate limit. Raises BUSY if the limit is exceeded.
-
-        Writes to existing locks, and the commands that clients send to prepare for them, have an extra
-        allowance. Otherwise a flood of other commands could keep the user from renewing or releasing locks.
-        """
-        limit = self.user.quotas.commands
-        if not limit or self._rate_limit.try_acquire(timestamp_ms):
-            return
-        if _is_preparatory(command) and self._rate_limit.use_connection_allowance(connection_id):
-            return
-        if command.route is Route.LOG:
-            names = [lock_name(db, use.key) for use in accessed_keys(command, argv)]
-            if command.name == "LOCK.KEEPALIVE" and command.matches_arity(argv):
-                # Charge one of the owner's locks on behalf of all of them.
-                names = list(islice(table.owners.unordered_members(argv[1]), 1))
-            elif command.group is Group.SCRIPTING:
-                names = _in_any_database(table, names)
-            elif _is_from_waiter(command, argv, names, table):
-                names = []  # a lock's waiters must not use up the allowance of its holder
-            # Only if all keys exist. New keys would each bring a fresh allowance.
-            if None not in map(table.locks.get, names) and self._rate_limit.use_lock_allowance(
-                names
-            ):
-                return
-        raise _limit_error(self.user, f"{limit} commands per second per node")
+    def rate_error(self) -> CommandError:
+        """Return the error for a command that `command_rate` does not admit."""
+        return _limit_error(self.user, f"{self.user.quotas.commands} commands per second per node")
 
     def denial(self, command: Command, argv: list[bytes]) -> Denial | None:
         """Return the reason why the user may not run a command, or None if the command is allowed."""
@@ -299,23 +263,6 @@ class Access:
         return self.has_full_access or self.permissions.may_read(key)
 
 
-def _is_preparatory(command: Command) -> bool:
-    """Return whether lock libraries may need a command before they can renew or release a lock."""
-    if command.group is Group.CONNECTION:
-        return Flag.ADMIN not in command.flags
-    return command.full_name in ("lock.watch", "script|load")
-
-
-def _in_any_database(table: LockTable, names: list[LockName]) -> list[LockName]:
-    """Return a script's keys in a database that has all of them, if any, since scripts can call SELECT."""
-    if None not in map(table.locks.get, names):
-        return names
-    for db in range(limits.DATABASES):
-        if all(table.locks.get(lock_name(db, key_of(name))) is not None for name in names):
-            return [lock_name(db, key_of(name)) for name in names]
-    return names
-
-
 def _has_same_permissions(user: User, other: User) -> bool:
     return (user.selectors, user.quotas) == (other.selectors, other.quotas)
 
@@ -325,17 +272,6 @@ def check_connection_limit(user: User, count: int) -> None:
     limit = user.quotas.connections
     if limit and count >= limit:
         raise _limit_error(user, f"{limit} connections per node")
-
-
-def _is_from_waiter(
-    command: Command, argv: list[bytes], names: list[LockName], table: LockTable
-) -> bool:
-    """Return whether the command joins or leaves a queue, for an owner that does not hold the lock."""
-    if command.name not in _QUEUE_COMMANDS or not names:
-        return False
-    # The owner follows the key, or LOCK.MACQUIRE's key count and keys.
-    position = 2 + len(names) if command.name == "LOCK.MACQUIRE" else 2
-    return position >= len(argv) or not table.owners.has(argv[position], names[0])
 
 
 def _limit_error(user: User, limit: str) -> CommandError:

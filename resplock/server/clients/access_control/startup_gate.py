@@ -3,7 +3,8 @@
 I/O layer, but does no I/O. Users may have changed while the node was down, so commands wait until the node
 has applied all entries that were committed when it started. That normally takes milliseconds. Without a
 leader it can take indefinitely, and operators need to diagnose the cause. The last known users may then
-authenticate and query the node's status, but nothing else, because their passwords may have been revoked.
+authenticate, set up their connections and query the node's status, but nothing else, because their passwords
+may have been revoked.
 
 A node with a users file also waits until the cluster has committed that file's revision or a higher one.
 
@@ -23,6 +24,7 @@ from resplock.errors import CommandError
 from resplock.node import Node
 from resplock.operations import LoadUsersFile
 from resplock.resp.commands import Command
+from resplock.resp.connection_changes import SETTINGS
 from resplock.server.clients.access_control.auth import Authenticator
 from resplock.server.clients.access_control.latest_users import LatestUsers
 
@@ -30,8 +32,8 @@ _USER_INDEPENDENT_COMMANDS = frozenset(
     {"PING", "RAFT.HEALTH", "HELLO", "CLIENT SETINFO", "CLIENT SETNAME", "QUIT"}
 )
 """The commands that do not depend on the client's user."""
-_STATUS_COMMANDS = _USER_INDEPENDENT_COMMANDS | {"AUTH", "RAFT.STATUS", "INFO"}
-"""The status commands that the last known users may run."""
+_STATUS_COMMANDS = SETTINGS | {"PING", "RAFT.HEALTH", "RAFT.STATUS", "INFO"}
+"""The commands that the last known users may run."""
 _RECOVERY_COMMANDS = frozenset({"RAFT.SKIP", "RAFT.COMPARE", "RAFT.UPGRADE"})
 """Recovery commands, allowed on a node that cannot apply its log but has all of it, and so knows all
 users."""
@@ -191,7 +193,7 @@ class StartupGate:
             return False
         if self.users_file is not None and self._started_without_default:
             return True  # even PING depends on whether the file gives `default` a password
-        return command.name not in _USER_INDEPENDENT_COMMANDS or _has_auth(argv)
+        return command.name not in _USER_INDEPENDENT_COMMANDS or has_auth(argv)
 
     def check(self, command: Command) -> None:
         """Raise CLUSTERDOWN if a command may not run on the basis of the last known users."""
@@ -239,6 +241,6 @@ class StartupGate:
         return reason if self._had_default or self._auth.is_default_undefined else ""
 
 
-def _has_auth(argv: list[bytes]) -> bool:
+def has_auth(argv: list[bytes]) -> bool:
     """Return whether a command may be HELLO with its AUTH option, which does depend on the users."""
     return any(word.upper() == b"AUTH" for word in argv)

@@ -13,7 +13,7 @@ from resplock.types import LockName
 class Session:
     """One connection's settings and open transaction.
 
-    After a change to `subscriptions` or `transaction`, call `Connection.update_mode`.
+    After a change to `subscriptions`, `transaction` or `missed_changes`, call `Connection.update_mode`.
     """
 
     def __init__(self) -> None:
@@ -32,6 +32,8 @@ class Session:
         """The keys of WATCH, each with its modification number at that time."""
         self.watch_failed = False
         """Whether a WATCH has failed, in which case the next EXEC must abort."""
+        self.missed_changes: frozenset[str] = frozenset()
+        """The rejected commands whose effect the client may assume; see `admission`."""
         self.last: Command | bytes | None = None
         """The last command run, or its name if it took the fast path."""
 
@@ -41,6 +43,7 @@ class Session:
         self.name = b""
         self.no_evict = self.no_touch = self.read_only = False
         self.transaction = None
+        self.missed_changes = frozenset()
         self.unwatch()
 
     def unwatch(self) -> None:

@@ -30,6 +30,7 @@ from resplock.operations import (
 )
 from resplock.raft.messages import PAYLOAD_BYTES_MAX
 from resplock.resp.commands import BoundCommand, Command, LocalCall, Route
+from resplock.resp.connection_changes import SETTINGS
 from resplock.resp.replies import ENCODERS, encode, encode_error
 from resplock.server.clients.access_control.access import Access
 from resplock.server.clients.parts.output import Output
@@ -67,6 +68,7 @@ class Transaction:
         "access",
         "bytes",
         "commands",
+        "connection_changes",
         "has_failed",
     )
 
@@ -84,6 +86,8 @@ class Transaction:
         self._restored_bytes = 0
         self.bytes = 0
         """The approximate memory used by the queued commands, including their decompressed payloads."""
+        self.connection_changes: frozenset[str] = frozenset()
+        """The queued commands that change the connection, such as SELECT."""
         self.has_failed = False
         """Whether a command was rejected, in which case EXEC aborts."""
 
@@ -97,6 +101,8 @@ class Transaction:
         except CommandError:
             self.fail()
             raise
+        if command.name in SETTINGS:
+            self.connection_changes |= {command.name}
         if not self.has_failed:
             self._items.append(bound)
             self.commands.append(argv)
@@ -160,6 +166,11 @@ class Transaction:
             raise CommandError(
                 f"a transaction is limited to {PAYLOAD_BYTES_MAX} bytes of decompressed RESTORE payloads"
             )
+
+    @property
+    def has_steps(self) -> bool:
+        """Whether any queued command needs the log."""
+        return next(self.steps(), None) is not None
 
     def steps(self) -> Iterator[Operation]:
         """Yield the operations for the log, including each query wrapped in a `LoggedQuery`."""
