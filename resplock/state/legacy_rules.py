@@ -144,3 +144,5 @@ class LegacyRules:
         before_0_9 = level < levels.RELEASE_0_9
         self.outdated_sequence_removes_expiry = before_0_9
         """A renewal with TTL 0 takes effect, even if its SEQUENCE is outdated."""
+        self.scripts_publish_as_server = before_0_9
+        """A restricted user's script may publish on Sentinel's channels, and on those of any key."""

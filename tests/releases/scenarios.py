@@ -399,6 +399,17 @@ def outdated_sequence_removes_expiry(log: LogBuilder) -> None:
     log.send("LOCK.RENEW x a VERSION 1 TTL 0 SEQUENCE 1")
 
 
+@scenario
+def scripts_publish_as_server(log: LogBuilder) -> None:
+    selector = ops.Selector(("+@all", "-keys"), (ops.KeyRule(b"*"),), (b"*",), None)
+    log.send(ops.AclSetUser(ops.User(b"app", is_enabled=True, selectors=(selector,))))
+    log.send(ops.Eval(b"return redis.call('publish', '+sdown', 'x')", (X,), (), user=b"app"))
+    unlock = native_hashes.RELEASE_SCRIPT
+    names = (X, lock_name(0, b"+sdown"), lock_name(0, b"latch"))
+    arguments = (b"0", b"1000", b"me", b"PUBLISH", b"1000")
+    log.send("HSET x me 1", ops.Eval(unlock.encode(), names, arguments, user=b"app"))
+
+
 # --- snapshot formats -----------------------------------------------------------------------------
 
 

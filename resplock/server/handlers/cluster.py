@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from resplock.limits import SLOTS
+from resplock.limits import LIST_COUNT_MAX, SLOTS
 from resplock.resp.binder import LocalCall
 from resplock.resp.values import VerbatimString
 from resplock.server.clients.connection import Connection
@@ -132,9 +132,12 @@ def cluster_countkeysinslot(context: ServerContext, _: Connection, call: LocalCa
     return context.engine.node.table.locks.count(call.values["slot"])
 
 
-def cluster_getkeysinslot(context: ServerContext, _: Connection, call: LocalCall) -> Any:
-    names = context.engine.node.table.locks.sample(call.values["slot"], call.values["count"])
-    return [key_of(name) for name in names]
+def cluster_getkeysinslot(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
+    count = call.values["count"]
+    sees_all = connection.login.access.permissions.readable_patterns is None
+    locks = context.engine.node.table.locks
+    names = locks.sample(call.values["slot"], count if sees_all else LIST_COUNT_MAX)
+    return list(filter(connection.may_see, map(key_of, names)))[:count]
 
 
 def read_only(_: ServerContext, connection: Connection, call: LocalCall) -> Any:

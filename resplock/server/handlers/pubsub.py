@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import chain
 from typing import Any
 
+from resplock.acl.server_channels import may_list
 from resplock.errors import CommandError
 from resplock.resp.binder import LocalCall
 from resplock.resp.values import Push
@@ -88,9 +89,13 @@ def _merged_names(run_local: Callable[[ServerContext, LocalCall], list[bytes]]) 
     """Return a fan-out command that merges the channel names from all nodes."""
 
     def merge(
-        context: ServerContext, _: Connection, call: LocalCall, others: Sequence[list[bytes]] = ()
+        context: ServerContext,
+        caller: Connection,
+        call: LocalCall,
+        others: Sequence[list[bytes]] = (),
     ) -> Any:
-        return list(dict.fromkeys(chain(run_local(context, call), *others)))
+        names = dict.fromkeys(chain(run_local(context, call), *others))
+        return [name for name in names if may_list(caller.login.access.permissions, name)]
 
     return FanoutCommand(run_local, merge)
 

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from resplock.acl.server_channels import SERVER_CHANNEL
 from resplock.operations import Eval
 from resplock.script import dialects
 from resplock.script.fingerprint import fingerprint_of
@@ -60,4 +61,8 @@ def is_permitted(store: Store, native: NativeScript, operation: Eval) -> bool:
     if len(operation.names) > _KEYS_MAX:
         return False  # matching keys against patterns costs no steps here, so it needs a bound
     keys = [key_of(name) for name in operation.names]
+    # A native script takes its channel from its keys.
+    if b"PUBLISH" in commands and not store.legacy.scripts_publish_as_server:
+        if any(map(SERVER_CHANNEL.match, keys)):
+            return False
     return store.users.permissions(operation.user).covers_script(commands, keys)

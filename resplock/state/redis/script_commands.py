@@ -19,6 +19,7 @@ from resplock import levels, limits
 from resplock import operations as ops
 from resplock.acl.catalog import KEYLESS_IN_SCRIPTS
 from resplock.acl.permissions import ChannelAccess, Denial, KeyAccess
+from resplock.acl.server_channels import publish_denial
 from resplock.errors import CommandError, LimitExceeded
 from resplock.redis import sorting
 from resplock.redis.data_types import GRAMMARS as OF_DATA_TYPES
@@ -222,9 +223,7 @@ class ScriptContext:
         if self._read_only and type(command) in _WRITES:
             return _READ_ONLY
         if isinstance(command, ops.Publish):
-            return self._command_acl_error(
-                argv[0], channels=[ChannelAccess(argv[1])]
-            ) or self._publish(command)
+            return self._publish_acl_error(argv[0], command) or self._publish(command)
         names: tuple[LockName, ...] = (
             command.names if hasattr(command, "names") else (command.name,)
         )
@@ -279,13 +278,23 @@ class ScriptContext:
                 return ErrorReply(b"ERR " + error.encode())
         return None
 
+    def _publish_acl_error(self, name: bytes, command: ops.Publish) -> ErrorReply | None:
+        """Return an ACL error if the script's user may not publish this message, else None."""
+        permissions = self._permissions
+        if permissions is None:
+            return None
+        denial = permissions.denial_in_script(name.upper(), (), [ChannelAccess(command.channel)])
+        if denial is None and not self.ledger.legacy.scripts_publish_as_server:
+            denial = publish_denial(permissions, command.channel, command.message)
+        return None if denial is None else _acl_error(denial, permissions.user)
+
     def _command_acl_error(
-        self, command: bytes, keys: Sequence[KeyAccess] = (), channels: Sequence[ChannelAccess] = ()
+        self, command: bytes, keys: Sequence[KeyAccess] = ()
     ) -> ErrorReply | None:
         """Return an ACL error if the script's user may not run this command, else None."""
         if self._permissions is None:
             return None
-        denial = self._permissions.denial_in_script(command.upper(), keys, channels)
+        denial = self._permissions.denial_in_script(command.upper(), keys, ())
         return None if denial is None else _acl_error(denial, self._permissions.user)
 
     def _may_use_undeclared(self, names: Sequence[LockName]) -> bool:

@@ -369,3 +369,26 @@ def test_client_kill_checks_keys_of_connections_on_other_nodes(make_cluster: Mak
             counts.append(killer.call("CLIENT", "KILL", "ID", holder.call("CLIENT", "ID")))
         assert counts == [1, 0]
         assert other.call("EXISTS", "other") == 1
+
+
+def test_handshake_on_restarted_node_without_leader_selects_database(
+    make_cluster: MakeCluster,
+) -> None:
+    cluster = make_cluster().start()
+    cluster.wait_for_newest_level()
+    node, *others = cluster
+    assert node.call("ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all") == "OK"
+    handshake = ("AUTH", "app", "secret"), ("SELECT", 3)
+    with node.wire() as holder:
+        assert holder.pipeline(*handshake, ("SET", "job", "holder", "NX")) == ["OK"] * 3
+    for each in cluster:
+        each.kill9()
+    node.spawn()
+    eventually(node.status)
+    with node.wire() as rival, node.wire() as subscriber:
+        assert rival.pipeline(*handshake) == ["OK"] * 2
+        assert error_code(subscriber.call("SUBSCRIBE", "__lock__:job")) == "CLUSTERDOWN"
+        assert subscriber.receive_until_closed() == []
+        cluster.start_nodes(*others)
+        node.call_when_available("GET", "job")
+        assert rival.call("SET", "job", "rival", "NX") is None

@@ -26,6 +26,7 @@ from tests.sim.mutants.mutation import (
     USERS_FILES,
     Patch,
     edit_source,
+    force_legacy_rule,
     mutant_with,
     mutate_restored,
 )
@@ -215,3 +216,9 @@ def snapshot_loses_users_file_revision(patch: Patch) -> None:
 def only_leader_submits_users_file(patch: Patch) -> None:
     """I49: a password stays valid although a follower has the file that revokes it."""
     edit_source(patch, UsersFileProposer.poll, "not node.is_caught_up", "not node.core.is_leader")
+
+
+@mutant_with(**ACL_USERS | {"is_old": False, "has_native_calls": True})
+def script_publishes_event_of_forbidden_key(patch: Patch) -> None:
+    """I15: a script imitates the server on the channel of a key that its user may not write."""
+    force_legacy_rule(patch, "scripts_publish_as_server", is_set=True)

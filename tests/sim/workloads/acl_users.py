@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
+from resplock import levels
 from resplock.acl.rules import ALL_COMMANDS
 from resplock.errors import CommandError
 from resplock.operations import (
@@ -59,6 +60,8 @@ _SELECTING_SCRIPT = b"redis.pcall('select', 0) " + _SCRIPT
 """Below level 15, SELECT fails, but a script without keys starts in database 0."""
 _NATIVE_SCRIPT = NATIVE_SCRIPTS[0][0].encode() + b"-- as a user"
 """A release script. The comment sets it apart from the scripts of other workloads."""
+_PUBLISHING_SCRIPT = b"return redis.call('publish', '__lock__:' .. KEYS[1], 'forged') * 0"
+"""From level 19, this needs the same permission, and has the same reply, as `_NATIVE_SCRIPT`."""
 _EMPTY_DB = 7
 _NOT_RELEASED = b":0\r\n"
 _ADDED = b":1\r\n"
@@ -130,10 +133,10 @@ class PermissionChecker:
                         raise Violation(f"I15: at {index} {user!r} got {outcome}: {call}")
                     if outcome == ScriptReply(_ADDED):
                         _check_database(call, table)
-                case Eval(script, (name,), user=user) if script == _NATIVE_SCRIPT:
-                    self._check_native_call(user, name, outcome, index)
+                case Eval(script, (name,), user=user) if _needs_key(script, table):
+                    self._check_script(user, name, outcome, index)
 
-    def _check_native_call(self, user: bytes, name: LockName, outcome: Result, index: int) -> None:
+    def _check_script(self, user: bytes, name: LockName, outcome: Result, index: int) -> None:
         is_allowed = self._allows(user, lock_name(0, key_of(name)))
         if isinstance(outcome, ScriptReply) and (outcome.resp2 == _NOT_RELEASED) != is_allowed:
             raise Violation(f"I15: at {index} {user!r} got {outcome} for {name!r}")
@@ -196,6 +199,12 @@ class PermissionChecker:
                 raise Violation(f"H5: {call} has a reply that does not match the log")
 
 
+def _needs_key(script: bytes, table: LockTable) -> bool:
+    """Return whether this is an `UncheckedScript` that succeeds only if its user may write its key."""
+    is_publishing_checked = table.feature_level >= levels.RELEASE_0_9
+    return script == _NATIVE_SCRIPT or (script == _PUBLISHING_SCRIPT and is_publishing_checked)
+
+
 def _check_is_rejected(operation: Operation, outcome: Result) -> None:
     if not isinstance(outcome, Rejected):
         raise Violation(f"I48: {operation} names a user from the users file, but got {outcome}")
@@ -204,7 +213,7 @@ def _check_is_rejected(operation: Operation, outcome: Result) -> None:
 def user_with(name: bytes, allowed: Sequence[LockName]) -> User:
     """Return a user that may write only these sets."""
     keys = tuple([KeyRule(key_of(each)) for each in allowed])
-    return User(name, True, selectors=(Selector(ALL_COMMANDS, keys, (), None),))
+    return User(name, True, selectors=(Selector(ALL_COMMANDS, keys, (b"*",), None),))
 
 
 def _check_database(call: Call, table: LockTable) -> None:
@@ -271,14 +280,15 @@ class Connection:
         """Ignore the lost connection."""
 
 
-class NativeCall:
-    """A native script that skips its node's check, as if a revocation had overtaken it."""
+class UncheckedScript:
+    """A script that skips its node's check, as if a revocation had overtaken it."""
 
     sender = b""
 
     def arrive(self, process: Process, user: bytes, name: LockName) -> None:
         names = (lock_name(_EMPTY_DB, key_of(name)),)
-        process.node.submit(self, [Eval(_NATIVE_SCRIPT, names, (b"owner",), user=user)])
+        script = _PUBLISHING_SCRIPT if name == SETS[0] else _NATIVE_SCRIPT
+        process.node.submit(self, [Eval(script, names, (b"owner",), user=user)])
 
     def deliver(self, results: Sequence[Result]) -> None:
         """Ignore the reply: `PermissionChecker` checks the outcome in the log."""
@@ -373,7 +383,7 @@ class UserClient:
             self._connection = connection
         if self._simulation.knobs.has_native_calls:
             process = connection.process
-            process.call(NativeCall().arrive, process, self._user, rng.choice(SETS))
+            process.call(UncheckedScript().arrive, process, self._user, rng.choice(SETS))
         delay = 0
         for _ in range(rng.choice((1, 1, 2, 4))):
             delay += rng.randrange(1 * MS) + 1

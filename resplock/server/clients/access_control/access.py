@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from resplock import levels
 from resplock.acl.permissions import Denial, DenialReason, Permissions
 from resplock.acl.rules import FULL_ACCESS, password_hash
+from resplock.acl.server_channels import publish_denial
 from resplock.errors import CommandError
 from resplock.node import Node
 from resplock.operations import (
@@ -31,6 +32,7 @@ from resplock.operations import (
     Keys,
     ListLocks,
     Operation,
+    Publish,
     Query,
     RandomKey,
     Scan,
@@ -165,6 +167,8 @@ class Access:
             accessed_keys(command, argv),
             accessed_channels(command, argv),
         )
+        if denial is None and command.binds_to is Publish and command.matches_arity(argv):
+            return publish_denial(self.permissions, argv[1], argv[2])
         if denial is None and command.name in _DELETE_ALL_KEYS:
             return (
                 None if self.permissions.may_write_all(subject) else Denial(DenialReason.KEY, b"*")
