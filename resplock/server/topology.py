@@ -5,7 +5,8 @@ the leader or the configuration changes.
 
 For Redis clients, the leader owns all data. While no leader is known, the last known leader is reported as
 the owner. Clients that contact it learn that it is no longer the leader, and repeat the discovery. An
-isolated node may never learn of the next leader, so it guesses; see `with_guessed_owner`.
+isolated node may never learn of the next leader, so it guesses, as does a leader that has stepped down; see
+`with_guessed_owner`.
 """
 
 from __future__ import annotations

@@ -185,12 +185,14 @@ class ServerContext:
 
     def _guess_owner_if_isolated(self, view: ClusterView) -> ClusterView:
         isolated_ms = self.engine.node.isolated_ms
-        if isolated_ms is None:
+        # A leader that has stepped down already knows that the last known leader is the wrong answer.
+        has_stepped_down = view.leader is None and view.owner is view.me
+        if isolated_ms is None and not has_stepped_down:
             return view
         linked = [
             node.id for node in view.others if (link := self.link(node.id)) and link.connected
         ]
-        return with_guessed_owner(view, linked, isolated_ms)
+        return with_guessed_owner(view, linked, isolated_ms or 0)
 
     def tls_address(self, address: str) -> str:
         """Map a node's client address to its TLS address."""

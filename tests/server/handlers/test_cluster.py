@@ -258,6 +258,12 @@ class TestUnreachableNodes:
         flags = [b"myself,master", b"slave,fail?", b"slave,fail?"]
         assert self.shown(leader) == (3, flags, [b"sentinel"] * 2)
 
+    def test_leader_that_steps_down_stops_naming_itself(self, leader: FakeServer) -> None:
+        words = (b"SENTINEL", b"GET-MASTER-ADDR-BY-NAME", b"resplock")
+        assert ask(leader, *words)[0] == b"10.0.0.1"
+        leader.engine.node.core.leader_id = None
+        assert ask(leader, *words)[0] == ask(leader, b"ROLE")[1] == b"10.0.0.2"
+
     def test_node_without_leader_only_suspects_its_peer(self, lost: FakeServer) -> None:
         lost.context.peers = FakePeers(n3=LinkStatus(True))
         flags = [b"master,fail?", b"myself,slave", b"slave"]
