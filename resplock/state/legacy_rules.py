@@ -146,3 +146,9 @@ class LegacyRules:
         """A renewal with TTL 0 takes effect, even if its SEQUENCE is outdated."""
         self.scripts_publish_as_server = before_0_9
         """A restricted user's script may publish on Sentinel's channels, and on those of any key."""
+        self.transaction_continues_after_oom = before_0_9
+        """If a LOCK command in a transaction gets OOM, the other commands still take effect."""
+        self.inner_release_lacks_reserve = before_0_9
+        """The cached reply to the inner release of a reentrant lock cannot use the release reserve."""
+        self.reply_budget_stops_native_scripts = before_0_9
+        """A native script, such as an unlock, gets BUSY once its entry's reply budget is spent."""

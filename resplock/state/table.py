@@ -131,6 +131,7 @@ class LockTable(Store):
                 kind: partial(self.apply_with_reply_budget, handler)
                 for kind, handler in LARGE_REPLY_HANDLERS.items()
             },
+            ops.Eval: self.eval_script,
             ops.SetString: self.set_string,
             ops.Del: self.delete,
             ops.Watch: partial(transactions.watch, self),
@@ -639,7 +640,9 @@ class LockTable(Store):
             lock = self.locks.get(name)
             hold = lock.hold_of(owner) if lock is not None else None
             if hold is not None and hold.reentry_count > 1:
-                return OUT_OF_MEMORY
+                has_room = cancellation.has_reserve_for_reply(self, name, owner, request)
+                if not has_room:
+                    return OUT_OF_MEMORY
         outcome = self.release(replace(operation, request=b""), index)
         if has_room and isinstance(outcome, cancellation.RELEASE_ANSWERS):
             # By the time of a copy, the promoted owner may have lost the lock.
@@ -910,7 +913,11 @@ class LockTable(Store):
     def eval_script(self, operation: ops.Eval, index: int) -> ops.Answer:
         """Apply EVAL like `apply_with_reply_budget`, with calls that the compiled build makes directly."""
         if self.reply_bytes_left <= 0:
-            return _REPLY_BUDGET_EXHAUSTED
+            if self.legacy.reply_budget_stops_native_scripts:
+                return _REPLY_BUDGET_EXHAUSTED
+            # A native script, such as an unlock, replies with only a number.
+            outcome = scripts.eval_script(self, operation, index, is_native_only=True)
+            return _REPLY_BUDGET_EXHAUSTED if type(outcome) is ops.Busy else outcome
         outcome = scripts.eval_script(self, operation, index)
         if type(outcome) is _SCRIPT_REPLY:
             self.reply_bytes_left -= len(outcome.resp2) + len(outcome.resp3)

@@ -410,6 +410,29 @@ def scripts_publish_as_server(log: LogBuilder) -> None:
     log.send("HSET x me 1", ops.Eval(unlock.encode(), names, arguments, user=b"app"))
 
 
+@scenario
+def transaction_continues_after_oom(log: LogBuilder) -> None:
+    log.limits |= {"MEMORY_RESERVE_BYTES_MIN": 2}
+    log.send("LOCK.ACQUIRE x a", "SET y a")
+    log.limit_memory(1)
+    log.transaction("LOCK.RENEW x a VERSION 1 SEQUENCE 1", "DEL y")
+
+
+@scenario
+def inner_release_lacks_reserve(log: LogBuilder) -> None:
+    log.limits |= {"MEMORY_RESERVE_BYTES_MIN": 200}
+    log.send(*["LOCK.ACQUIRE x a REENTRANT"] * 2)
+    log.limit_memory(1)
+    log.send("LOCK.RELEASE x a REQUEST 1")
+
+
+@scenario
+def reply_budget_stops_native_scripts(log: LogBuilder) -> None:
+    log.limits |= {"ANSWER_BYTES_PER_ENTRY": 4}
+    log.send("SET x a", "SET y value", ops.ScriptLoad(RELEASE))
+    log.send("GETDEL y", ops.Eval(RELEASE, (X,), (b"a",)))
+
+
 # --- snapshot formats -----------------------------------------------------------------------------
 
 

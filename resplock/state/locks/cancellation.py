@@ -27,6 +27,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from resplock import limits
 from resplock import operations as ops
 from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.state.components.records import (
@@ -108,8 +109,20 @@ def has_room_for_reply(store: Store, name: LockName, owner: bytes, request: byte
 
     The reply may exceed the memory limit, but not use the release reserve.
     """
-    size = store.reply_cache.growth_bytes([CachedReply(owner, request, 0, 0, name, CANCELLED)])
+    size = _reply_growth_bytes(store, name, owner, request)
     return not size or store.memory.has_room_to_continue(size)
+
+
+def has_reserve_for_reply(store: Store, name: LockName, owner: bytes, request: bytes) -> bool:
+    """Return whether the release reserve has room for the reply to the inner release of a reentrant lock."""
+    if store.legacy.inner_release_lacks_reserve:
+        return False
+    size, memory = _reply_growth_bytes(store, name, owner, request), store.memory
+    return size <= min(limits.RELEASE_GROWTH_BYTES_MAX, memory.settle_ceiling() - memory.used_bytes)
+
+
+def _reply_growth_bytes(store: Store, name: LockName, owner: bytes, request: bytes) -> int:
+    return store.reply_cache.growth_bytes([CachedReply(owner, request, 0, 0, name, CANCELLED)])
 
 
 def _undo_grant(

@@ -55,9 +55,14 @@ _FAILED_COMPILE_STEPS: Final = limits.SCRIPT_TOKEN_STEPS * limits.SCRIPT_TOKENS_
 _BUSY: Final = ops.Busy(f"scripts take more than {limits.SCRIPT_STEPS_PER_ENTRY} steps at once")
 
 
-def eval_script(store: Store, operation: ops.Eval, index: int) -> _Outcome:
-    """Apply EVAL, EVALSHA or their _RO variants. A new script is added to the script cache."""
-    is_budget_spent = store.script_steps_left <= 0
+def eval_script(
+    store: Store, operation: ops.Eval, index: int, is_native_only: bool = False
+) -> _Outcome:
+    """Apply EVAL, EVALSHA or their _RO variants. A new script is added to the script cache.
+
+    is_native_only: whether another budget of the entry is spent, so that any other script gets `Busy`.
+    """
+    is_budget_spent = is_native_only or store.script_steps_left <= 0
     if is_budget_spent and not _may_overdraw(store, operation):
         return _BUSY
     try:

@@ -164,7 +164,8 @@ def _run_steps(
         if type(result) is ops.Busy:
             error = result.reason
             break
-        if memory.used_bytes > abort_bytes:
+        is_rejected = result is OUT_OF_MEMORY and not store.legacy.transaction_continues_after_oom
+        if is_rejected or memory.used_bytes > abort_bytes:
             is_too_large = True
             break
         bytes_left -= _reply_size(step, result)

@@ -238,7 +238,7 @@ LIBRARIES = {
 def to_words(command: Command, key: str, number: int) -> list[bytes]:
     """Return a command's arguments, with `KEY` and `#` replaced outside of Lua code."""
     words = [each if isinstance(each, bytes) else str(each).encode() for each in command]
-    start = {"EVAL": 2, "FUNCTION": 3}.get(command[0], 1)
+    start = {"EVAL": 2, "FUNCTION": 3, "SCRIPT": 3}.get(command[0], 1)
     words[start:] = [
         w.replace(b"KEY", key.encode()).replace(b"#", b"%d" % number) for w in words[start:]
     ]
@@ -254,10 +254,10 @@ class Server(Replica):
 
     def call(self, command: Command | list[Command], key: str = "lock") -> Any:
         if isinstance(command, list):
-            return self.apply(ops.Exec(tuple(self._bind(each, key) for each in command)))[0]
-        return self.apply(self._bind(command, key))[0]
+            return self.apply(ops.Exec(tuple(self.bind(each, key) for each in command)))[0]
+        return self.apply(self.bind(command, key))[0]
 
-    def _bind(self, command: Command, key: str) -> Any:
+    def bind(self, command: Command, key: str) -> Any:
         words = to_words(command, key, next(self._numbers))
         return find(words).bind(words, 0)
 
