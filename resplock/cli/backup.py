@@ -62,12 +62,12 @@ def backup(file: Path, target: Target, keep: int) -> None:
                 copy.writelines(_download(client, snapshot))
             copy.flush()
             os.fsync(copy.fileno())
-            locks = _verify(Path(copy.name), snapshot)
+            contents = _verify(Path(copy.name), snapshot)
     except (redis.RedisError, ResplockError, OSError) as error:
         click.echo(f"resplock: backup of {target} failed: {target.explain(error)}", err=True)
         sys.exit(1)
     click.echo(
-        f"{file}: {locks:,} lock{'s' if locks != 1 else ''} up to log index {int(snapshot['index']):,}, "
+        f"{file}: {contents} up to log index {int(snapshot['index']):,}, "
         f"{int(snapshot['bytes']):,} bytes",
         # Keep the summary out of a backup that goes to stdout.
         err=is_stdout,
@@ -162,11 +162,12 @@ def _download(client: Any, snapshot: dict[str, Any]) -> Iterator[bytes]:
         offset += len(part)
 
 
-def _verify(path: Path, snapshot: dict[str, Any]) -> int:
-    """Load the copy as `resplock restore` would, and return its lock count. Raises StorageError."""
+def _verify(path: Path, snapshot: dict[str, Any]) -> str:
+    """Load the copy as `resplock restore` would, and describe its contents. Raises StorageError."""
     from resplock.errors import StorageError
     from resplock.server.disk.snapshot_files import read_file
     from resplock.state.snapshots import restore
+    from resplock.state.views.plain_data import describe_keys
 
     meta, chunks = read_file(path)
     if meta.index != snapshot["index"] or path.stat().st_size != snapshot["bytes"]:
@@ -175,7 +176,7 @@ def _verify(path: Path, snapshot: dict[str, Any]) -> int:
         raise StorageError(
             "the node has not received any data from a leader yet. Retry, or use another node."
         )
-    return sum(restore(chunks).locks_by_db)
+    return describe_keys(restore(chunks))
 
 
 def _sync_directory(path: Path) -> None:

@@ -78,9 +78,9 @@ def restore(
     except ResplockError as error:
         logs.log_fatal(str(error))
         sys.exit(1)
-    locks = f"{result.locks:,} lock{'s' if result.locks != 1 else ''}"
     click.echo(
-        f"{locks}, up to log index {result.index:,}; fencing tokens continue from {result.last_version + 1:,}"
+        f"{result.contents}, up to log index {result.index:,}; "
+        f"fencing tokens continue from {result.last_version + 1:,}"
     )
     click.echo(f"start it:  resplock serve --node-id {node_id} --data-dir {data_dir}")
     click.echo("add nodes: start each with --join, then RAFT.ADD")

@@ -63,6 +63,8 @@ class Overview(msgspec.Struct):
     nodes: list[NodeView] = []
     stats: dict[str, int] = {}
     """The reply to LOCK.STATS; empty if there is none."""
+    locks_held: int | None = None
+    """The leader's `active_locks` without Redisson's token keys; None if its INFO does not report them."""
     contended: list[Lock] = []
     last_overlap_at: int = 0
     """The latest overlap that any node has counted in the last day; 0 if there was none."""
@@ -197,6 +199,8 @@ class Observer:
                 sample.commands[row.id] = info["instantaneous_ops_per_sec"]
             if (overlap_at := info.get("last_overlap_at", 0)) > sample.at_ms - _OVERLAP_NOTICE_MS:
                 view.last_overlap_at = max(view.last_overlap_at, overlap_at)
+            if row.id == cluster.leader_id and "token_keys" in info:
+                view.locks_held = info["active_locks"] - info["token_keys"]
             if row.lag is not None:
                 sample.lags[row.id] = row.lag
         return cluster.leader_id is not None

@@ -229,6 +229,12 @@ BUDGETED_REPLY_BYTES_MAX = 262
 """
 REPLY_BUDGET_PERCENT = 125
 """The most that these bytes can total, relative to the memory limit."""
+TOKEN_KEYS_RECLAIM_PERCENT: Final = 70
+"""The share of the memory limit from which Redisson's unused token keys are deleted. It is below
+`MEMORY_PRESSURE_PERCENT`, so that they neither shorten the life of cached replies nor raise an alert.
+"""
+TOKEN_KEYS_RECLAIMED_PER_ENTRY = 10_000
+"""Token keys that one entry deletes: about 6 MB of data."""
 MEMORY_PRESSURE_PERCENT: Final = 75
 REPLY_CACHE_TTL_MS_MIN = 30_000
 """Replaces `REPLY_CACHE_TTL_MS` while the data exceeds this share of the memory limit. Clients retry within

@@ -40,6 +40,7 @@ from resplock.state.components.collections import CollectionUndoLog
 from resplock.state.components.memory import COLLECTION_OVERHEAD, LIST_ITEM_OVERHEAD, OUT_OF_MEMORY
 from resplock.state.components.records import Lock, Mode
 from resplock.state.locks.grants import names_of
+from resplock.state.redis import fencing_tokens
 from resplock.state.store import Store, lock_bytes
 from resplock.types import LockName
 
@@ -74,6 +75,7 @@ def apply_guarded(
 ) -> ops.Answer:
     """Apply an operation in `MAY_GROW` while the data is at or near the limit, or reject it with -OOM."""
     memory = store.memory
+    fencing_tokens.reclaim_keys(store)
     is_full = memory.is_full
     if not is_full and type(operation) in _CANNOT_OVERSHOOT:
         return handler(operation, index)

@@ -78,6 +78,7 @@ from resplock.state.components.reply_cache import ReplyCache, connection_key
 from resplock.state.components.script_cache import ScriptCache
 from resplock.state.components.script_clock import ScriptClock
 from resplock.state.components.sorted_slots import SMALL_SLOT_MAX, SortedSlots
+from resplock.state.components.token_keys import TokenKeys
 from resplock.state.components.totals import Totals
 from resplock.state.containers.interning import IntegerInterner, Interner
 from resplock.state.containers.multimap import ClientMultiMap, HoldKey, MultiMap
@@ -125,6 +126,9 @@ class Store:
     def __init__(self) -> None:
         self.locks: SlotMap[Lock] = SlotMap()
         self.sorted_slots = SortedSlots(self.locks)
+        self.token_keys = TokenKeys(self.locks)
+        self.reclaims_left = 0
+        """The current entry's remaining budget for deleting token keys."""
         self.memory = MemoryMeter()
         self.collections = Collections(self.memory)
         """The elements of all hashes, sets, sorted sets and lists."""
@@ -332,6 +336,7 @@ class Store:
             del slot[name]
             if len(slot) >= SMALL_SLOT_MAX:
                 self.sorted_slots.on_removed(name)
+        self.token_keys.on_changed(name, stored, after)
         is_held, was_held = bool(after.holds), before is not None and bool(before.holds)
         self.locks_by_db[name[0]] += is_held - was_held
         if not before_ms or not after_ms:
@@ -452,6 +457,7 @@ class Store:
             self.timers.add(name, deadline_ms)
         else:
             self.persistent_by_db[name[0]] += 1
+            self.token_keys.on_changed(name, None, lock)
         hold = lock.holds[0]
         owner, is_plain = hold.owner, lock.extra is None
         if is_plain:
@@ -478,6 +484,8 @@ class Store:
             self.memory.used_bytes -= _PLAIN_OVERHEAD + len(name) + len(owner)
         else:
             self.memory.used_bytes -= lock_bytes(name, lock)
+        if not (is_plain and deadline_ms):
+            self.token_keys.on_changed(name, lock, None)
         del slot[name]
         if len(slot) >= SMALL_SLOT_MAX:
             self.sorted_slots.on_removed(name)
@@ -711,6 +719,7 @@ class Store:
             )
         self.queues.check()
         self.sorted_slots.check()
+        self.token_keys.check()
         assert self.memory.used_bytes == self.recount_memory(), "memory estimate is incorrect"
         disconnected = set(self.disconnected_waiters)
         assert self.disconnected_waiters == sorted(disconnected), (

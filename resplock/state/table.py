@@ -64,6 +64,7 @@ from resplock.state.redis import (
     answers,
     blocking_pops,
     data_types,
+    fencing_tokens,
     keyspace,
     pubsub,
     scripts,
@@ -240,6 +241,8 @@ class LockTable(Store):
         self.entry_random_count = 0
         self.transaction_steps_left = limits.TRANSACTION_STEPS_PER_ENTRY
         self.reply_bytes_left = limits.ANSWER_BYTES_PER_ENTRY
+        self.reclaims_left = limits.TOKEN_KEYS_RECLAIMED_PER_ENTRY
+        fencing_tokens.reclaim_keys(self)
         self.reply_cache.start_entry(self.legacy)
         releases.expire_due(self, first)
         if self.blocked_pops.waits:
@@ -1000,6 +1003,8 @@ class LockTable(Store):
         )
         before_ms = lock.next_deadline_ms
         if before_ms != deadline_ms:
+            if not (before_ms and deadline_ms):
+                self.token_keys.on_changed(name, lock, slot[name])
             if before_ms:
                 self.timers.remove(name, before_ms)
             else:

@@ -64,6 +64,11 @@ async def test_contended_locks_are_polled_only_while_page_is_open(
     await eventually(lambda: observer.overview.contended)
 
 
+async def test_token_keys_are_not_shown_as_locks(cluster: FakeCluster, observer: Observer) -> None:
+    cluster.replies["INFO"] = {"active_locks": 7, "token_keys": 5}
+    await eventually(lambda: observer.overview.locks_held == 2)
+
+
 async def test_overview_lists_denied_commands(observer: Observer, cluster: FakeCluster) -> None:
     cluster.replies["INFO"] = Rejected("no permissions for 'info'", is_denied=True)
     await eventually(lambda: not observer.overview.problem)

@@ -433,6 +433,13 @@ def reply_budget_stops_native_scripts(log: LogBuilder) -> None:
     log.send("GETDEL y", ops.Eval(RELEASE, (X,), (b"a",)))
 
 
+@scenario
+def keeps_token_keys(log: LogBuilder) -> None:
+    log.send("SET redisson_lock_token:{x} 1")
+    log.limit_memory(500)
+    log.send("SET y a")
+
+
 # --- snapshot formats -----------------------------------------------------------------------------
 
 

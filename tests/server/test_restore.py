@@ -58,7 +58,7 @@ def test_restore_reports_full_disk(backup: Path, monkeypatch: pytest.MonkeyPatch
 def test_last_version_follows_wall_clock(backup: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     first = restore(backup, monkeypatch, NEWEST_MS + 10)
     second = restore(backup, monkeypatch, NEWEST_MS + 20)
-    assert (first.locks, first.index) == (1, 2)
+    assert (first.contents, first.index) == ("1 lock", 2)
     assert second.last_version == first.last_version + 10_000 == (NEWEST_MS + 20) * 1000
 
 
@@ -104,7 +104,7 @@ def test_restore_skips_failing_command(backup: Path, monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(LockTable, "acquire", acquire)
     with capture_logs() as lines:
         done = restore(backup, monkeypatch, NEWEST_MS)
-    assert (done.locks, done.index) == (0, 2)
+    assert (done.contents, done.index) == ("0 locks", 2)
     assert [line["event"] for line in lines if line["log_level"] == "error"] == [
         "skipped a command that cannot be applied"
     ]

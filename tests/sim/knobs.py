@@ -123,6 +123,8 @@ class Knobs:
     """The priorities of n1, n2 and so on, repeated as needed."""
     memory_limits: tuple[int, ...] = ()
     """The `maxmemory` of n1, n2 and so on, repeated as needed. A negative size is a default limit."""
+    fenced_locks: float = 0.0
+    """The share of the flood's commands that lock or unlock like Redisson's RFencedLock."""
     flood_burst: int = 0
     """How many small additions that look like releases follow each one that the flood draws."""
     redirects: bool = False
@@ -522,6 +524,7 @@ def draw_memory_limits(rng: random.Random, knobs: Knobs, share: float = 0.2) -> 
         snapshot_chunk_bytes=max(knobs.snapshot_chunk_bytes, 4_000),
         snapshot_window_bytes=max(knobs.snapshot_window_bytes, 12_000),
         flood_burst=rng.choice((0, 30)),
+        fenced_locks=rng.choice((0.0, 0.4)),
     )
 
 

@@ -157,13 +157,13 @@ export function showLocks(main, { query, signal }) {
     }
   }, signal);
 
-  const showOverview = ({ contended, stats, last_overlap_at }) => {
+  const showOverview = ({ contended, stats, locks_held, last_overlap_at }) => {
     overlapNotice.hidden = !last_overlap_at;
     setText(overlapTime, formatMoment(last_overlap_at));
     renderList(queues, contended, (lock) => lock.id, queueRow);
     noQueues.hidden = contended.length > 0;
     const numbers = [
-      ["Locks held", stats.active_locks],
+      ["Locks held", locks_held ?? stats.active_locks],
       ["Waiters", stats.waiters],
       ["Grants per second", stats.acquisitions_per_s],
       ["Average hold time", stats.average_hold_ms === undefined ? null : `${formatCount(stats.average_hold_ms)} ms`],

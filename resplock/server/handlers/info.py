@@ -367,6 +367,7 @@ def _locks(context: ServerContext) -> Fields:
     table = context.engine.node.table
     fields: Fields = {
         "active_locks": sum(table.locks_by_db),
+        "token_keys": table.token_keys.count,
         **table.totals.counters(),
         "last_version": table.last_version,
     }

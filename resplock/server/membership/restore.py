@@ -69,6 +69,7 @@ from resplock.server.membership.rivals import RESTORED
 from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.table import LockTable
 from resplock.state.users import Users
+from resplock.state.views.plain_data import describe_keys
 from resplock.types import Index, NodeId
 
 logger = structlog.get_logger()
@@ -84,7 +85,8 @@ built under another name and renamed, because it may be a mount point.
 class RestoreSummary(msgspec.Struct, frozen=True):
     """A summary of the new directory."""
 
-    locks: int
+    contents: str
+    """The numbers of locks and other keys, as text."""
     index: int
     """The index of the last entry that was restored."""
     last_version: int
@@ -146,7 +148,7 @@ def restore_into(
                     continue  # a backup without users has no marker
                 os.rename(staged / name, target / name)
                 sync_directory(target)
-    return RestoreSummary(sum(table.locks_by_db), meta.index, table.last_version)
+    return RestoreSummary(describe_keys(table), meta.index, table.last_version)
 
 
 def _empty_state() -> tuple[LockTable, SnapshotMeta]:

@@ -45,7 +45,7 @@ def position_of(name: LockName) -> int:
 
 
 @final
-class _NameOrder:
+class NameOrder:
     """Names in ascending order, in nonempty blocks."""
 
     __slots__ = ("_blocks", "_starts")
@@ -136,7 +136,7 @@ class _SlotIndex:
     __slots__ = ("by_name", "by_position", "recent")
 
     def __init__(self, names: list[LockName]) -> None:
-        self.by_name = _NameOrder()
+        self.by_name = NameOrder()
         self.by_position = _PositionOrder()
         self.recent: dict[LockName, None] = dict.fromkeys(names)
         """The names that are in neither order yet. Most locks are released before they leave it."""

@@ -5,24 +5,20 @@ and returns the result to the application. In Redis, that key is a plain counter
 deleted. Here, INCR on the key returns the fencing token (version) that the lock NAME is about to get, or its
 current token on reentry.
 
+Redisson never deletes a token key, because `getToken()` reads it even after the unlock. Tokens keep
+increasing without it, so the keys of free locks are deleted near the memory limit, oldest first.
+
 A `LockName` is one byte for the database number, followed by the client's key.
 """
 
 from __future__ import annotations
 
-from typing import Final
-
+from resplock import limits
 from resplock.state.components.records import Mode
+from resplock.state.components.token_keys import PREFIX, guarded_names, is_token_key
 from resplock.state.locks import releases
 from resplock.state.store import Store
 from resplock.types import LockName
-
-_PREFIX: Final = b"redisson_lock_token:"
-
-
-def is_token_key(name: LockName) -> bool:
-    """Return whether `name` is a Redisson token key."""
-    return name.startswith(_PREFIX, 1)
 
 
 def is_short_token_key(name: LockName) -> bool:
@@ -30,7 +26,7 @@ def is_short_token_key(name: LockName) -> bool:
 
     INCR on such a key can crash the compiled build of release 0.3.0.
     """
-    return is_token_key(name) and len(name) <= 1 + len(_PREFIX) + 1
+    return is_token_key(name) and len(name) <= 1 + len(PREFIX) + 1
 
 
 def next_token(store: Store, name: LockName, token: int, index: int) -> int:
@@ -41,10 +37,7 @@ def next_token(store: Store, name: LockName, token: int, index: int) -> int:
 
 
 def _token_for_lock(store: Store, name: LockName, index: int) -> int:
-    # Redisson wraps the lock name in braces, unless the name already contains them.
-    given = name[1 + len(_PREFIX) :]
-    for key in (given[1:-1], given):
-        guarded = LockName(name[:1] + key)
+    for guarded in guarded_names(name):
         releases.expire_overdue(store, guarded, index)
         lock = store.locks.get(guarded)
         if lock is not None and lock.holds and lock.mode is Mode.HASH:
@@ -53,3 +46,22 @@ def _token_for_lock(store: Store, name: LockName, index: int) -> int:
     # lock.
     version_of_token = max(store.last_version + 1, index)
     return version_of_token + 1
+
+
+def reclaim_keys(store: Store) -> None:
+    """Delete reclaimable token keys while the data is near the memory limit. Call this between commands."""
+    if not store.token_keys.count or store.legacy.keeps_token_keys:
+        return
+    assert store.undo is None, "token keys are reclaimed in the middle of a command"
+    memory = store.memory
+    target_bytes = memory.threshold_bytes // 100 * limits.TOKEN_KEYS_RECLAIM_PERCENT
+    while memory.used_bytes >= target_bytes and store.reclaims_left > 0:
+        name = store.token_keys.oldest_reclaimable(store.last_version)
+        if name is None:
+            return
+        store.reclaims_left -= 1
+        slot = store.locks.writable(name)
+        lock = slot[name]
+        store.remove_plain(slot, name, lock, "deleted")
+        store.totals.releases += 1
+        store.add_event("deleted", name, lock.holds[0].owner, lock.holds[0].version)

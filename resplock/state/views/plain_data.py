@@ -58,6 +58,14 @@ def is_plain_data(table: Store, name: LockName, lock: Lock) -> bool:
     return _is_rate_limiter_key(table, name, key)
 
 
+def describe_keys(table: Store) -> str:
+    """Return the number of held locks and of any other keys, such as `2 locks and 1 other key`. O(N)."""
+    others = sum([is_plain_data(table, name, lock) for name, lock in table.locks if lock.holds])
+    locks = sum(table.locks_by_db) - others
+    text = f"{locks:,} lock{'s' if locks != 1 else ''}"
+    return f"{text} and {others:,} other key{'s' if others != 1 else ''}" if others else text
+
+
 def _has_holders(collection: Collection | None) -> bool:
     """Return whether the elements can be the holders of a lock."""
     assert collection is not None, "key is missing its collection"

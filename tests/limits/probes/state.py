@@ -177,6 +177,20 @@ def keeps_cached_replies(n: int) -> bool:
     return memory.reply_lead_ms == 0
 
 
+def token_keys_left(count: int, used_percent: int) -> int:
+    table = new_table()
+    names = [b"\0redisson_lock_token:{%d}" % number for number in range(count)]
+    table.apply(1, 1, [ops.SetString(name, b"1") for name in names])
+    table.memory.set_limits((ops.NodeMemoryLimit("n1", 100 << 20),))
+    table.memory.used_bytes = used_percent << 20
+    table.apply(count + 1, 1, [])
+    return table.token_keys.count
+
+
+probe("TOKEN_KEYS_RECLAIM_PERCENT", is_threshold=True)(lambda n: token_keys_left(1, n) == 1)
+probe("TOKEN_KEYS_RECLAIMED_PER_ENTRY", 20)(lambda n: token_keys_left(n, 100) == 0)
+
+
 @probe("BUDGETED_REPLY_BYTES_MAX")
 def replies_are_not_data(n: int) -> bool:
     memory = new_table().memory

@@ -16,6 +16,7 @@ from tests.state.memory.test_memory_limit_libraries import (
     run,
     to_words,
 )
+from tests.state.memory.test_token_keys import LOCK, UNLOCK
 
 LIMIT = 6
 SET_ALL = "for _, key in ipairs(KEYS) do redis.call('set', key, 1) end"
@@ -102,3 +103,10 @@ def test_unlock_adds_only_one_key_which_then_counts() -> None:
     assert user.is_busy([("DEL", "lock"), ("MSET", "a", 1, "b", 1)])
     assert user.call([("DEL", "lock"), ("SET", "a", 1)]) == [1, b"OK"]
     assert user.is_busy(("SET", "b", 1))
+
+
+def test_token_keys_of_free_locks_do_not_count() -> None:
+    user = User()
+    for number in range(2 * LIMIT):
+        assert not user.is_busy(LOCK, f"k{number}")
+        assert user.call(UNLOCK, f"k{number}") == 1

@@ -10,6 +10,7 @@ from resplock import operations as ops
 from resplock.node import memory_limits
 from resplock.node.memory_limits import MemoryLimitTracker
 from resplock.state import oom, removals, undo
+from resplock.state.components import token_keys
 from resplock.state.components.collections import Collections
 from resplock.state.components.memory import MemoryMeter, waiter_bytes
 from resplock.state.components.memory_limits import NO_LIMITS
@@ -31,10 +32,12 @@ MEMORY = QUEUES | {
     "uncommitted_bytes_max": 64 << 20,
     "memory_limits": (150_000, 100_000, -200_000),
     "flood_burst": 0,
+    "fenced_locks": 0.0,
     "faults": {"kill": 1500 * MS, "maxmemory": 2 * S},
     "faulty": 10 * S,
 }
 _FLOOD = MEMORY | {"flood_burst": 30, "faults": {"kill": 4 * S}}
+_FENCED = MEMORY | {"fenced_locks": 0.4}
 _UPGRADE = MEMORY | {"starts_at_0_4": True, "faults": {"update": 700 * MS}}
 
 
@@ -175,3 +178,21 @@ def large_replies_are_not_data(patch: Patch) -> None:
     """I56: a few large replies fill the budget, and with it every snapshot."""
     for method in (MemoryMeter.count_reply, MemoryMeter.recount_replies):
         edit_source(patch, method, "limits.BUDGETED_REPLY_BYTES_MAX", "size")
+
+
+@mutant_with(**_FENCED)
+def token_key_of_held_lock_is_reclaimed(patch: Patch) -> None:
+    """I57: a holder cannot read its token."""
+    patch.setattr(token_keys, "_held_lock", lambda *_: None)
+
+
+@mutant_with(**_FENCED)
+def imported_token_counter_is_reclaimed(patch: Patch) -> None:
+    """I57: the next token is lower than those that Redis has issued."""
+    edit_source(patch, token_keys.TokenKeys.oldest_reclaimable, "> last_version", "< 0")
+
+
+@mutant_with(**_FENCED)
+def token_keys_are_kept_at_memory_limit(patch: Patch) -> None:
+    """I57: the token keys of free locks cause -OOM."""
+    patch.setattr(token_keys.TokenKeys, "oldest_reclaimable", lambda *_: None)

@@ -20,14 +20,16 @@ from resplock import operations as ops
 from resplock.node.messages import MemoryLimit, NodeMessage
 from resplock.operations.transactions import keys_read_by
 from resplock.script import script_sha1
+from resplock.state import oom
 from resplock.state.components.memory import OUT_OF_MEMORY, reply_bytes
 from resplock.state.locks.releases import expire_overdue_together
+from resplock.state.redis import fencing_tokens
 from resplock.state.table import LockTable
 from resplock.types import LockName, NodeId, lock_name
 from tests.sim.checkers.entry import AppliedEntry
 from tests.sim.environment import canary
 from tests.sim.environment.world import MS, S, Violation
-from tests.sim.workloads import library_scripts, strings
+from tests.sim.workloads import fenced_locks, library_scripts, strings
 from tests.sim.workloads.acquire_options import names_of
 from tests.sim.workloads.upgrade_clients import UpgradeClient
 from tests.state.model import settled_first
@@ -74,7 +76,7 @@ _KEEPING_SCRIPTS = (
 
 def is_filler_key(name: bytes) -> bool:
     """Return whether a key belongs to the `FloodClient`."""
-    return name.startswith(_PREFIX)
+    return name.startswith((_PREFIX, fenced_locks.TOKEN_PREFIX))
 
 
 class FloodClient(UpgradeClient):
@@ -87,6 +89,9 @@ class FloodClient(UpgradeClient):
 
     def _draw(self) -> ops.Operation:
         rng = self._rng
+        share = self._simulation.knobs.fenced_locks
+        if share and rng.random() < share:
+            return fenced_locks.draw(rng)
         name, roll = rng.choice(_FILLERS), rng.random()
         if self._simulation.world.now // _PHASE % 3 == 2:
             return ops.Exec(tuple(map(ops.Del, rng.sample(_FILLERS, 3))))
@@ -185,6 +190,8 @@ class MemoryLimitScenario:
         """Check each command of an entry. senders: those of its leading commands, on which ties depend."""
         shadow = self._shadow
         shadow.raise_level(table.feature_level)  # first, because it can lower the usage
+        shadow.reclaims_left = limits.TOKEN_KEYS_RECLAIMED_PER_ENTRY
+        self._reclaim_token_keys()
         is_tight = 0 < self._limit_bytes // 100 * 75 <= shadow.memory.used_bytes
         self.reply_lead_ms = max(limits.REPLY_CACHE_TTL_MS - _REPLY_TTL_MS_MIN, 0) * is_tight
         shadow.apply(entry.first, entry.stamp_ms, ())
@@ -196,6 +203,8 @@ class MemoryLimitScenario:
         for index, (operation, outcome) in enumerate(pairs, entry.first):
             shadow._set_sender(list(senders), index - entry.first)
             self._expired_first.append(self._expire_overdue(operation, index))
+            if type(operation) in oom.MAY_GROW:
+                self._reclaim_token_keys()
             before_bytes = shadow.memory.used_bytes
             if outcome == OUT_OF_MEMORY:
                 self._check_rejected(operation, index)
@@ -211,6 +220,11 @@ class MemoryLimitScenario:
             self._check_reply_budget(entry)
         last = entry.first + max(len(entry.operations), 1) - 1
         self._meters[last] = shadow.memory.used_bytes, self._limit_bytes
+
+    def _reclaim_token_keys(self) -> None:
+        """Reclaim ahead of `apply`, so that the deletions do not pass for the effect of a command."""
+        with fenced_locks.checking_reclaims(self._shadow, self._limit_bytes):
+            fencing_tokens.reclaim_keys(self._shadow)
 
     def _check_reply_budget(self, entry: AppliedEntry) -> None:
         """I56: check that the cached replies count as data exactly as far as they exceed their budget."""

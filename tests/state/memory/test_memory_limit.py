@@ -85,6 +85,7 @@ def test_only_may_grow_operations_increase_memory(seed: int) -> None:
         if outcome == OUT_OF_MEMORY:
             assert memory.used_bytes == before_bytes >= memory.limit_bytes, operation
         has_own_guard = isinstance(operation, ops.Cancel | ops.Release) and operation.request
+        has_own_guard = has_own_guard or (isinstance(operation, ops.Renew) and operation.sequence)
         if type(operation) not in oom.MAY_GROW and not has_own_guard:
             assert memory.used_bytes <= before_bytes, operation
             assert outcome != OUT_OF_MEMORY

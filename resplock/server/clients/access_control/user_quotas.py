@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from resplock import levels
 from resplock import operations as ops
 from resplock.node import Node
+from resplock.state.components import token_keys
 from resplock.state.oom import MAY_GROW
 from resplock.state.table import LockTable
 from resplock.types import LockName
@@ -150,6 +151,9 @@ class UserQuotas:
         for name, (owner, sequence) in list(self._locks.items()):
             lock = table.locks.get(name)
             is_gone = lock is None or (owner and lock.hold_of(owner) is None)
+            if not is_gone and not table.legacy.keeps_token_keys:
+                # Redisson leaves these behind, and the cluster deletes them when it needs their memory.
+                is_gone = token_keys.is_reclaimable(table.locks, name, table.last_version)
             # A request that is still in flight keeps its reservation, although its lock does not exist yet.
             if is_gone and sequence < progress.visible:
                 del self._locks[name]

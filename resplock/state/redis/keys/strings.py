@@ -26,6 +26,7 @@ from resplock.state.components.records import (
     Hold,
     Lock,
 )
+from resplock.state.components.token_keys import is_token_key
 from resplock.state.locks.grants import NO_OPTIONS, is_free_for
 from resplock.state.redis import fencing_tokens
 from resplock.state.redis.answers import DONE, NULL_BULK, ONE, TOO_MANY_KEYS, WRONG_TYPE, ZERO
@@ -154,7 +155,7 @@ def incrby(
         return ops.Rejected(error.text)
     total = before + operation.by
     # Redisson's fenced lock takes its token from INCR on such a key, so return a fencing token instead.
-    if operation.by == 1 and fencing_tokens.is_token_key(operation.name):
+    if operation.by == 1 and is_token_key(operation.name):
         if not store.legacy.token_keys_are_counters:
             total = fencing_tokens.next_token(store, operation.name, before, index)
     if not -INTEGER_MAX - 1 <= total <= INTEGER_MAX:
