@@ -213,6 +213,8 @@ class CollectionLockChecker:
     def _check_events(self, entry: AppliedEntry) -> None:
         """Check that each new element has a new fencing token, and each release has its message."""
         messages = [each.channel for each in entry.events if isinstance(each, PublishedMessage)]
+        # `acl_users` checks the scripts that publish on the server's channels.
+        messages = [channel for channel in messages if not channel.startswith(b"__lock__:")]
         if messages != self._released:
             raise Violation(
                 f"I18: entry {entry.first} releases {self._released}, but publishes {messages}"
