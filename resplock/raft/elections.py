@@ -31,7 +31,7 @@ A server that missed its own removal learns of it from the replies to its pre-vo
 
 from __future__ import annotations
 
-from resplock.limits import DEGRADED_CAMPAIGN_TIMEOUTS, EARLY_VOTE_JITTER_MS, EARLY_VOTES_MAX
+from resplock import limits
 from resplock.raft import replication, stale_disk
 from resplock.raft.entries import Member
 from resplock.raft.events import LeaderFound
@@ -104,7 +104,7 @@ def _is_last_resort(replica: Replica) -> bool:
 
     The other servers may lack entries that this one acknowledged. It then leads until they have caught up.
     """
-    timeout_ticks = DEGRADED_CAMPAIGN_TIMEOUTS * replica.config.election_ticks
+    timeout_ticks = limits.DEGRADED_CAMPAIGN_TIMEOUTS * replica.config.election_ticks
     return replica.now - max(replica.last_leader_contact, replica.stepped_down_at) >= timeout_ticks
 
 
@@ -196,12 +196,12 @@ def schedule_early_campaign(replica: Replica, not_before_ms: int = 0) -> None:
         return
     # `early_campaigns` counts the attempts since the leader was lost. After the last one, the regular
     # election timeout takes over.
-    if replica.early_campaigns >= EARLY_VOTES_MAX or (
+    if replica.early_campaigns >= limits.EARLY_VOTES_MAX or (
         replica.is_early_campaign_scheduled and not not_before_ms
     ):
         return
     replica.is_early_campaign_scheduled = True
-    replica.early_campaign_ms = not_before_ms + replica.rng.randrange(EARLY_VOTE_JITTER_MS)
+    replica.early_campaign_ms = not_before_ms + replica.rng.randrange(limits.EARLY_VOTE_JITTER_MS)
 
 
 def campaign_early(replica: Replica) -> None:
@@ -211,7 +211,7 @@ def campaign_early(replica: Replica) -> None:
         if voter_grace(replica):
             return
         replica.early_campaigns += 1
-        # If a message or a sync takes longer than the jitter, every early election ends in a split vote.
+        # If a message or a sync takes longer than the jitter, every retry ends in a split vote.
         # Backing off for those would delay the regular election, which breaks the tie, eightfold.
         replica.election_backoffs = 0
         campaign(replica)
@@ -304,10 +304,31 @@ def on_pre_vote_request(replica: Replica, message: PreVoteRequest) -> None:
     # Early campaigns replace a leader whose connection broke, without waiting for the election timeout. A
     # nonzero `early_campaigns` means that this server has already tried one.
     if granted and replica.is_early_campaign_scheduled:
-        schedule_early_campaign(replica, EARLY_VOTE_JITTER_MS)  # let the sender go first
+        schedule_early_campaign(replica, limits.EARLY_VOTE_JITTER_MS)  # let the sender go first
     elif not granted and replica.early_campaigns:
         schedule_early_campaign(replica)  # the sender is behind, but has lost the leader too
+    if granted and should_yield_to(replica, message):
+        replica.pre_vote_yields += 1
+        replica.become_follower(replica.term, None)
     replica.send(PreVoteReply(replica.term, replica.id, message.from_id, message.term, granted))
+
+
+def should_yield_to(replica: Replica, request: PreVoteRequest) -> bool:
+    """Return whether to abandon this server's pre-vote, because a rival's request has crossed it.
+
+    Both would win their pre-votes, and then split the vote. That is the usual case if a message takes longer
+    than the jitter of an early election. Between equal logs, the lower ID goes first. A server does not keep
+    yielding, because that rival may be unable to reach a quorum.
+    """
+    log = replica.log
+    return (
+        replica.role is Role.PRE_CANDIDATE
+        and replica.pre_vote_yields < limits.PRE_VOTE_YIELDS_MAX
+        and not replica.late_votes  # its last election may still succeed
+        and request.from_id < replica.id
+        and request.from_id in replica.membership.voter_ids  # a learner only probes for its removal
+        and (request.last_term, request.last_index) == (log.last_term, log.last_index)
+    )
 
 
 def _was_removed(replica: Replica, message: PreVoteRequest) -> bool:
@@ -388,7 +409,7 @@ def count_vote(replica: Replica, from_id: NodeId, granted: bool) -> None:
         # This was an early campaign, after the leader's connection broke. Retry soon, but let a rival go
         # first.
         if replica.early_campaigns:
-            schedule_early_campaign(replica, EARLY_VOTE_JITTER_MS)
+            schedule_early_campaign(replica, limits.EARLY_VOTE_JITTER_MS)
 
 
 def keep_backoff(replica: Replica) -> None:

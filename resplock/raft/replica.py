@@ -91,6 +91,7 @@ class Replica:
         "now",
         "outstanding_ready",
         "persisting",
+        "pre_vote_yields",
         "progress",
         "quorum_first",
         "reads",
@@ -202,6 +203,8 @@ class Replica:
         """The delay for that election, until the runtime takes it to set a timer."""
         self.early_campaigns = 0
         """The number of early elections that this server has started since it lost the leader."""
+        self.pre_vote_yields = 0
+        """The number of pre-votes that it has abandoned since then; see `elections.should_yield_to`."""
 
         # On a candidate: the votes received so far, including its own.
         self.votes_received: dict[NodeId, bool] = {}
@@ -371,7 +374,7 @@ class Replica:
         """Cancel any early election, because a leader exists or is about to be elected."""
         self.is_early_campaign_scheduled = False
         self.early_campaign_ms = None
-        self.early_campaigns = 0
+        self.early_campaigns = self.pre_vote_yields = 0
 
     # --- the log and its configuration ------------------------------------------------------------
 

@@ -6,6 +6,7 @@ import random
 
 import pytest
 
+from resplock import limits
 from resplock.limits import EARLY_VOTE_JITTER_MS, EARLY_VOTES_MAX
 from resplock.raft.messages import (
     AppendRequest,
@@ -125,13 +126,40 @@ def test_granting_pre_vote_postpones_own_early_campaign() -> None:
     assert EARLY_VOTE_JITTER_MS <= early_campaign_ms < 2 * EARLY_VOTE_JITTER_MS
 
 
-def test_split_early_vote_is_retried_without_election_timeout() -> None:
-    """The candidates do not wait for the vote of the dead leader."""
-    cluster = cluster_after_leader_crash()
-    for id in ("n2", "n3"):
-        cluster.core(id).campaign_early()
-        cluster.work(id)
+def cross_pre_votes(cluster: Cluster) -> None:
+    """Have every server start its election before it hears of the others."""
+    for core in cluster.cores():
+        if core.is_early_campaign_scheduled:
+            core.campaign_early()
+        else:
+            core.campaign()
+        cluster.work(core.id)
     cluster.settle()
+
+
+@pytest.mark.parametrize("servers", [3, 5])
+def test_crossing_pre_votes_elect_leader_in_one_term(servers: int) -> None:
+    cluster = cluster_after_leader_crash(servers=servers)
+    cross_pre_votes(cluster)
+    assert (cluster.leader().id, cluster.leader().term) == ("n2", 2)
+
+
+def test_preferred_rival_without_quorum_delays_election_by_one_attempt() -> None:
+    cluster = cluster_after_leader_crash()
+    cluster.should_drop = lambda message: isinstance(message, PreVoteReply) and message.to_id == N2
+    cross_pre_votes(cluster)
+    assert cluster.leaders() == []
+    cross_pre_votes(cluster)
+    assert (cluster.leader().id, cluster.leader().term) == ("n3", 2)
+
+
+def test_split_early_vote_is_retried_without_election_timeout(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The candidates do not wait for the vote of the dead leader."""
+    monkeypatch.setattr(limits, "PRE_VOTE_YIELDS_MAX", 0)
+    cluster = cluster_after_leader_crash()
+    cross_pre_votes(cluster)
     assert [cluster.core(id).term for id in ("n2", "n3")] == [2, 2]
     assert cluster.leaders() == []
     assert cluster.run_early_pre_votes() < 3 * EARLY_VOTE_JITTER_MS
