@@ -174,6 +174,10 @@ PROPOSALS_QUEUED_MAX = 100_000
 
 # --- Raft ----------------------------------------------------------------------------------------
 
+APPEND_BYTES_TARGET: Final = 64 * 1024
+"""Bytes of entries that a leader puts in one append; a larger entry is sent alone. A follower is silent while
+an append is in transit, so this must take less than an election timeout: 220 ms at 300 kB/s.
+"""
 INFLIGHT_BYTES_MAX = 16 << 20
 """Unacknowledged entry bytes in flight to one follower."""
 INFLIGHT_MESSAGES_MAX: Final = 256
@@ -364,7 +368,7 @@ PEER_BACKOFF_MS_MIN, PEER_BACKOFF_MS_MAX = 20, 1_000
 PEER_STABLE_SESSION_MS: Final = 1_000
 """A peer session that ends sooner than this counts as a failed attempt."""
 PEER_PARTIAL_MS_MAX: Final = 10_000
-"""Timeout for a peer to finish sending a partial frame."""
+"""How long a peer may send nothing in the middle of a frame."""
 PEER_UNACKED_MS_MAX: Final = 2_000
 """A connection counts as broken if the peer's kernel acknowledges no sent data for this long."""
 PEER_PENDING_HANDSHAKES_MAX: Final = 32

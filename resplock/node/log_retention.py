@@ -13,8 +13,9 @@ from __future__ import annotations
 from collections import deque
 
 from resplock import limits
+from resplock.node.cluster.peers import PeerLinks
 from resplock.raft.core import RaftCore
-from resplock.raft.progress import Progress
+from resplock.raft.progress import PeerState, Progress
 from resplock.raft.replication import is_active
 from resplock.types import Index, NodeId
 
@@ -22,16 +23,19 @@ from resplock.types import Index, NodeId
 class LogRetention:
     """Computes how far one node's log may be compacted."""
 
-    __slots__ = ("_bytes", "_bytes_max", "_core", "_recent_snapshots", "_transfers")
+    __slots__ = ("_bytes", "_bytes_max", "_core", "_peers", "_recent_snapshots", "_transfers")
 
-    def __init__(self, core: RaftCore, interval_bytes_max: int) -> None:
+    def __init__(self, core: RaftCore, peers: PeerLinks, interval_bytes_max: int) -> None:
         """interval_bytes_max: the most bytes to log between two snapshots, so that the log fits on disk."""
         self._core = core
+        self._peers = peers
         self._bytes_max = interval_bytes_max * 5 // 2  # two intervals, each slightly overshot
         self._transfers: dict[NodeId, Index] = {}
         """The index of the snapshot that is being sent to each member."""
-        self._recent_snapshots: deque[tuple[int, int]] = deque()
-        """The index of each recent local snapshot, with the total bytes logged up to it."""
+        self._recent_snapshots: deque[tuple[int, int]] = deque([(core.applied_index, 0)])
+        """The index of each recent local snapshot, with the total bytes logged up to it. The first is the one
+        from which this process started.
+        """
         self._bytes = 0
         """The total bytes that this process had logged when it started its last snapshot."""
 
@@ -66,10 +70,13 @@ class LogRetention:
         return Index(max(min(snapshot, end - 1), 0))
 
     def _needed_after(self, progress: Progress) -> Index:
-        """Return the index after which a member needs entries; the last index if the member is inactive."""
+        """Return the index after which a member needs entries; the last index if the member is gone."""
         if progress.id in self._transfers:
             return self._transfers[progress.id]
-        if not is_active(self._core, progress):
+        # A connected member may be silent only because a large entry is in transit, or its sync is slow.
+        if progress.id not in self._peers.links and not is_active(self._core, progress):
             return self._core.last_index
-        # A match index of 0 is unknown, as after an election, so use the position that is being probed.
-        return progress.match_index or Index(progress.next_index - 1)
+        if progress.state is PeerState.REPLICATE:
+            return progress.match_index
+        # After an election or a snapshot, the match index is outdated, so use the position being probed.
+        return Index(progress.next_index - 1)

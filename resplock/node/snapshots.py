@@ -10,6 +10,7 @@ from typing import final
 
 from resplock import limits
 from resplock.node.applier import Applier
+from resplock.node.cluster.peers import PeerLinks
 from resplock.node.log_retention import LogRetention
 from resplock.node.recovery import Recovery
 from resplock.node.settings import NodeSettings
@@ -29,6 +30,7 @@ class SnapshotManager:
     def __init__(
         self,
         core: RaftCore,
+        peers: PeerLinks,
         settings: NodeSettings,
         newest: SnapshotMeta,
         applier: Applier,
@@ -40,7 +42,7 @@ class SnapshotManager:
         self._interval_bytes_max = settings.log_interval_bytes_max
         self._applier = applier
         self._recovery = recovery
-        self._retention = LogRetention(core, settings.log_interval_bytes_max)
+        self._retention = LogRetention(core, peers, settings.log_interval_bytes_max)
         self.newest = newest
         """The newest durable snapshot."""
         self._newest_bytes = 0

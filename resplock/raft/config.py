@@ -9,7 +9,7 @@ import msgspec
 
 from resplock.errors import ConfigError
 from resplock.limits import (
-    APPEND_BYTES_MAX,
+    APPEND_BYTES_TARGET,
     CLOCK_DRIFT_PERCENT,
     INFLIGHT_BYTES_MAX,
     INFLIGHT_MESSAGES_MAX,
@@ -54,7 +54,7 @@ class RaftConfig(msgspec.Struct, frozen=True):
     """The tick length. Used only for lease calculations."""
     previous_promise_ms: int = 0
     """The `promise_ms` of this server's previous run, which it must honor after a restart; 0 if none."""
-    append_bytes_max: int = APPEND_BYTES_MAX
+    append_bytes_max: int = APPEND_BYTES_TARGET
     inflight_bytes_max: int = INFLIGHT_BYTES_MAX
     inflight_messages_max: int = INFLIGHT_MESSAGES_MAX
     uncommitted_bytes_max: int = UNCOMMITTED_BYTES_MAX

@@ -6,6 +6,7 @@ import pytest
 
 from resplock import limits
 from resplock.node import NodeSettings
+from resplock.node.cluster.peers import PeerLinks
 from resplock.node.log_retention import LogRetention
 from resplock.raft.entries import SnapshotMeta
 from resplock.raft.progress import PeerState
@@ -29,11 +30,13 @@ def begin_to_send() -> tuple[Trio, SnapshotMeta, list[bytes]]:
     """Return a cluster in which n3 was away for long, and is being sent a snapshot."""
     trio = led_by_n1(tail_bytes_max=1)
     leader = trio["n1"]
+    trio.unlink(trio["n3"])
     trio.isolated = {"n3"}
     trio.pass_time(leader.settings.election_timeout_ms)
     move_on(trio, snapshots=2)
     assert leader.log.first_index > trio["n3"].log.last_index + 1, "nobody waits for who is away"
     trio.isolated = set()
+    trio.link(trio["n3"])
     trio.sends_snapshots = False
     trio.pass_time(500)
     assert leader.node.core.progress[N3].state is PeerState.SNAPSHOT
@@ -71,6 +74,17 @@ def test_log_after_snapshot_in_transfer_is_retained() -> None:
     assert leader.log.first_index > meta.index, "nobody needs it any more"
 
 
+def test_log_is_retained_for_connected_follower_that_is_silent() -> None:
+    """Its position also precedes the first snapshot that the leader's process takes."""
+    trio = led_by_n1(tail_bytes_max=1)
+    trio.isolated = {"n3"}
+    trio.pass_time(2 * trio["n1"].settings.election_timeout_ms)
+    move_on(trio, snapshots=3)
+    trio.isolated, trio.sends_snapshots = set(), False
+    trio.pass_time(500)
+    assert trio["n3"].node.core.applied_index == trio["n1"].node.core.applied_index
+
+
 def test_retained_log_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "SNAPSHOT_LOG_BYTES_MIN", 1)
     trio, meta, chunks = begin_to_send()
@@ -95,7 +109,8 @@ def test_small_disk_bounds_interval_and_retained_log() -> None:
     assert leader.node.snapshots.is_due
 
     trio, _, _ = begin_to_send()
-    retention = LogRetention(trio["n1"].node.core, settings.log_interval_bytes_max)
+    core = trio["n1"].node.core
+    retention = LogRetention(core, PeerLinks(core), settings.log_interval_bytes_max)
     for index in (1, 2, 3, 4):
         retention.on_snapshot_started(index, 1100)
     retention.on_transfer_started(N3, 2)

@@ -50,7 +50,7 @@ class Stream(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._is_paused = False
         self._partial_sweeps = 0
-        """The number of `check_partial_frame` calls for which the current frame has been incomplete."""
+        """The number of `check_partial_frame` calls since bytes of the incomplete frame last arrived."""
 
     # --- asyncio.Protocol ------------------------------------------------------------------------
 
@@ -66,6 +66,7 @@ class Stream(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         if self.close_reason:
             return
+        self._partial_sweeps = 0
         frames = self._frames
         try:
             # Fast path: the data is usually exactly one frame, which is delivered without copying.
@@ -76,7 +77,6 @@ class Stream(asyncio.Protocol):
                 and 0 < size <= frames.bytes_max
                 and int.from_bytes(data[:PREFIX_BYTES], "big") == size
             ):
-                self._partial_sweeps = 0
                 self.on_frame(memoryview(data)[PREFIX_BYTES:])
                 return
             frames.feed(data)
@@ -169,8 +169,9 @@ class Stream(asyncio.Protocol):
         self._abort_and_notify(reason, is_violation=False)
 
     def check_partial_frame(self, sweeps_max: int) -> None:
-        """Fail the stream if a frame has stayed incomplete for more than `sweeps_max` calls.
+        """Fail the stream if an incomplete frame has not grown for more than `sweeps_max` calls.
 
+        A frame has no deadline, because on a slow link each retry would miss it too.
         Calls are counted instead of elapsed time, so that a pause of this process is not blamed on the peer.
         """
         if not self._frames or self._is_paused:
@@ -187,7 +188,6 @@ class Stream(asyncio.Protocol):
         while (
             not self._is_paused and not self.close_reason and (payload := frames.next()) is not None
         ):
-            self._partial_sweeps = 0
             self.on_frame(payload)
 
     def _deliver_buffered(self) -> None:

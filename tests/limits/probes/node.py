@@ -152,7 +152,7 @@ def names_all_diverged_keys(n: int) -> bool:
 
 @probe("LOG_RETENTION_FACTOR")
 def retains_log(n: int) -> bool:
-    retention = LogRetention(Mock(progress={"n2": Mock(id="n2")}), 1 << 40)
+    retention = LogRetention(Mock(progress={"n2": Mock(id="n2")}, applied_index=0), Mock(), 1 << 40)
     retention.on_transfer_started("n2", 10)
     retention.on_snapshot_started(10, 0)
     retention.on_snapshot_started(20, n * 1_000)
