@@ -197,6 +197,28 @@ def test_skip_needs_operator_while_voter_is_disconnected(bug: Bug) -> None:
     assert trio["n3"].node.table.locks.get(POISON.name) is None
 
 
+@pytest.mark.parametrize("is_third_node_up", [True, False])
+def test_skip_is_rejected_while_connected_peer_has_applied_command(
+    bug: Bug, is_third_node_up: bool
+) -> None:
+    trio = trio_with(bug)
+    bug.strikes = {"n1", "n3"}
+    trio.sends_snapshots, trio.drops_timeout_now = False, True
+    if not is_third_node_up:
+        trio.unlink(trio["n3"])
+        trio.isolated = {"n3"}
+    leader = trio["n1"]
+    for command in (POISON, WORSE):
+        leader.do(command, *[acquire("filler")] * limits.BATCH_COMMANDS_TARGET)
+    trio.pass_time(3_000)
+    rejection = skip(trio, failed_index(trio))
+    assert isinstance(rejection, CommandError)
+    assert "n2 has applied it" in rejection.text
+    assert not leader.node.recovery.skipper.awaits_operator
+    trio.sends_snapshots = True
+    pass_until(trio, lambda: leader.node.table.locks.get(POISON.name) is not None)
+
+
 def test_returning_voter_that_can_apply_command_resyncs_others(bug: Bug) -> None:
     trio = stuck(bug)
     bug.strikes = {"n1", "n2"}

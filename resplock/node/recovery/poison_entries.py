@@ -11,7 +11,7 @@ fails on a different command of the same entry.
 
 Invariant: the leader never skips a command on its own if a client may have seen its outcome. That is ruled
 out if all members report that they have never applied the entry, and the membership has not changed since the
-entry. Otherwise an operator must decide.
+entry. Otherwise an operator must decide, but cannot skip a command whose effect a connected member can provide.
 
 A member that did apply the command, because it was unreachable when the operator decided, detects this when
 it receives the SKIP entry: see `recovery.taint`.
@@ -198,9 +198,20 @@ class PoisonEntrySkipper:
         }
 
     def _unnecessary_reason(self) -> str:
-        """Return a message listing the connected members that may still apply the entry; empty if none."""
+        """Return a message listing the connected members that have applied the entry or may still apply it.
+
+        The message is empty if there are none.
+        """
         own, known = self._state_health.failure, self._failures()
         assert own is not None, "the leader is not stuck"
+        ahead = [
+            id for id, other in known.items() if other.first > own.first and not self._is_tainted(id)
+        ]
+        if ahead:
+            return (
+                f"{join_ids(tuple(ahead))} has applied it, and is stuck at a later entry: wait until the "
+                "leader has resynced from that node's snapshot"
+            )
         # A member that failed earlier, or with fewer commands skipped, may still get past this failure.
         stuck = {
             id
@@ -211,6 +222,12 @@ class PoisonEntrySkipper:
             id for id in self._upgrade.peers() if id in self._peers.links and id not in stuck
         ]
         return f"{join_ids(tuple(candidates))} may be able to apply it" if candidates else ""
+
+    def _is_tainted(self, id: NodeId) -> bool:
+        """Return whether a stuck member must discard its state, and so will never provide a snapshot."""
+        _, report = self._reports[id]
+        # Only a tainted member accepts a snapshot that does not cover the entry at which it has stopped.
+        return report.failure is not None and report.index < report.failure.first
 
     def _unsafe_reason(self) -> str:
         """Return why a client may have seen the command's outcome; empty if that is ruled out."""
@@ -223,7 +240,7 @@ class PoisonEntrySkipper:
             )
         ahead = [id for id, other in known.items() if other.first > own.first]
         if ahead:
-            return f"{join_ids(tuple(ahead))} has applied it, and is stuck at a later entry"
+            return f"{join_ids(tuple(ahead))} may have acknowledged it, but must discard its own state"
         if not all(failure.never_applied for failure in (own, *known.values())):
             return "it may have been applied before a restart"
         if self._membership_changed_since(own.first):

@@ -170,7 +170,8 @@ COMMANDS = (
         If a command causes an internal error on all nodes, the leader skips it automatically, and its client
         gets an error. The leader does not do so if a client may already have been told that the command
         succeeded, which is possible if a node is unreachable or if nodes have restarted since. In that case,
-        an operator must decide.
+        an operator must decide. The request is rejected while a connected node may be able to apply the
+        command, or has applied it.
         * index: The log index of the command, which `resplock status` shows.
         -> simple string: OK, once the nodes have resumed applying entries.
         Depends on the round-trip time between nodes.

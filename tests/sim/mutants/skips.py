@@ -15,7 +15,7 @@ from resplock.node.recovery.taint import SnapshotTaint
 from resplock.raft import replica
 from resplock.raft.skips import SkipTracker
 from tests.sim.environment.world import S
-from tests.sim.mutants.mutation import Patch, mutant_with, mutate_restored
+from tests.sim.mutants.mutation import Patch, edit_source, mutant_with, mutate_restored
 
 WORLD = {
     "servers": 3,
@@ -120,3 +120,13 @@ def rebuild_uses_tainted_snapshot(patch: Patch) -> None:
 def snapshot_loses_record_of_skips(patch: Patch) -> None:
     """A correct snapshot is mistaken for a tainted one, and no other node can replace it."""
     mutate_restored(patch, lambda table: table.skipped.clear())
+
+
+@mutant_with(
+    **WORLD
+    | {"servers": 2, "snapshot_chunk_bytes": 64, "snapshot_window_bytes": 64, "delay": 20_000}
+    | {"faults": {}, "faulty": 4 * S}
+)
+def operator_can_skip_command_that_peer_has_applied(patch: Patch) -> None:
+    """I21: RAFT.SKIP discards an acknowledged write, while the snapshot with it is on its way."""
+    edit_source(patch, PoisonEntrySkipper._unnecessary_reason, "if ahead:", "if False:")

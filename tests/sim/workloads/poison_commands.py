@@ -11,7 +11,6 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from resplock.node.admin_requests import SkipCommand
-from resplock.node.messages import ApplyFailure
 from resplock.operations import IncrBy, InDoubt, Number, Result
 from resplock.state.table import LockTable
 from resplock.types import LockName
@@ -32,7 +31,6 @@ if TYPE_CHECKING:
 _INTERVAL = 2 * S
 _POLL_INTERVAL = 1 * S
 _UNTIL = 5 * S
-_SNAPSHOT_PATIENCE = 3 * S
 _NEVER_FIXED = 1000 * S
 
 
@@ -79,7 +77,6 @@ class PoisonClient:
         self._has_stopped = False
         self.calls: dict[LockName, _PoisonCall] = {}
         self.checks = SkipChecker()
-        self._applied_elsewhere_at: dict[ApplyFailure | None, int] = {}
         self._scenario = SkipScenario(simulation) if simulation.knobs.has_skip_snapshots else None
 
     def start(self) -> None:
@@ -132,7 +129,7 @@ class PoisonClient:
             failure, skipping = process.node.recovery.health.failure, process.node.recovery.skipper
             if not (decides and process.core.is_leader and failure):
                 continue
-            if skipping.awaits_operator and failure.skipped and not self._awaits_snapshot(process):
+            if skipping.awaits_operator and failure.skipped:
                 call = self.calls[self.checks.commands[failure.skipped[0]]]
                 if (
                     is_early
@@ -142,14 +139,6 @@ class PoisonClient:
                     call.is_overruled = True
                 self._simulation.world.note("sim", f"an operator skips {failure.skipped[0]}")
                 process.call(process.node.submit_admin, self, SkipCommand(failure.skipped[0]))
-
-    def _awaits_snapshot(self, leader: Process) -> bool:
-        """Return whether the runbook tells the operator to wait for a member that has applied the command."""
-        recovery, now = leader.node.recovery, self._simulation.world.now
-        if "has applied it" not in recovery.skipper.blocked_reason():
-            return False
-        since = self._applied_elsewhere_at.setdefault(recovery.health.failure, now)
-        return now - since < _SNAPSHOT_PATIENCE
 
     def _is_orphaned(self, call: _PoisonCall) -> bool:
         """Return whether a server that may have acknowledged the command was removed or wiped."""
