@@ -210,6 +210,8 @@ IDLE_SLEEP_MS_MAX: Final = 250
 """The longest that an idle node sleeps before it checks its timers."""
 APPLY_LAG_MAX = 10_000
 """The apply lag, in commands, up to which a node still serves from its state: about 100 ms of work."""
+APPLY_DELAY_MS_MAX: Final = 3_000
+"""A follower that applies entries this long after their commit is not ready for clients."""
 SNAPSHOT_COMMANDS_MIN = 100_000
 """By default, a snapshot is taken after this many commands, or more for a large state; see
 `SnapshotManager.is_due`. Replaying them at startup takes 1 to 2 s. Snapshotting a record costs 20% of
@@ -349,6 +351,8 @@ SLOW_DISK_FACTOR: Final = 4
 """A slow disk's node is avoided if a quorum of the disks is this many times faster."""
 SLOW_DISK_MS: Final = 5_000
 """How long that must be the case first."""
+APPLY_MS_PER_SYNC_MS: Final = 3
+"""After a slow sync, a turn may apply entries for this many times as long, up to half an election timeout."""
 SYNC_WINDOW_MS: Final = 30_000
 """The age up to which a sync counts toward a disk's latency. While any lock has a TTL, this spans at least
 six syncs; see `TIMESTAMP_LOG_INTERVAL_MS`.

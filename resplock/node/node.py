@@ -14,6 +14,7 @@ from resplock import levels, limits
 from resplock.errors import CommandError
 from resplock.node.admin_requests import AdminRequest, TransferLeadership
 from resplock.node.applier import Applier
+from resplock.node.apply_delay import ApplyDelay
 from resplock.node.batches import Client, Replies
 from resplock.node.cluster.admission import Admission
 from resplock.node.cluster.disk_latency import DiskLatencies
@@ -130,7 +131,7 @@ class Node:
         self._is_preparing = False
         """Whether very many deadlines are near, so that each tick sorts some of them in advance."""
         self._turn_start_index = core.applied_index
-        """The applied index at the start of this turn."""
+        """The applied index at the start of this turn, or when its budget was last renewed."""
         self._is_late = False
         """Whether this turn must apply no more entries, usually because its time is up."""
         self._is_proposal_postponed = False
@@ -170,6 +171,7 @@ class Node:
         )
         self._forwarder = Forwarder(core, table, settings, peers, requests, admission)
         self._reply_lag = ReplyLag()
+        self.apply_delay = ApplyDelay(core)
         self.applier = Applier(
             core, table, snapshot.term, requests, self.recovery, self._leader, self._forwarder
         )
@@ -434,6 +436,7 @@ class Node:
             if self.disks.is_active:
                 self.disks.tick(now_ms, self.settings.tick_ms)
             self.core.tick()
+            self.apply_delay.tick(now_ms)
             self.memory_limits.invalidate()
             self._leader.membership_manager.is_due = True
             # Keep the cadence, but after a late tick wait at least half a tick instead of catching up.
@@ -611,6 +614,23 @@ class Node:
         """
         applied = self.core.applied_index - self._turn_start_index
         return self._is_late or applied >= limits.APPLIED_PER_TURN
+
+    def renew_apply_budget(self, now_ms: int) -> bool:
+        """Give this turn another budget if it follows a slow sync. Return whether it does.
+
+        Under load, every turn has a sync. With one budget per turn, a slow disk would limit how fast entries
+        are applied, although that needs no disk.
+        """
+        sync = self.disks.latest
+        # A snapshot for a resync must start at the entry that ended the turn.
+        if sync is None or self.recovery.needs_snapshot or self.core.is_suspended:
+            return False
+        # Heartbeats wait meanwhile.
+        longest_ms = self.settings.election_timeout_ms // 2
+        if now_ms - sync.end_ms >= min(limits.APPLY_MS_PER_SYNC_MS * sync.duration_ms, longest_ms):
+            return False
+        self._turn_start_index, self._is_late = self.core.applied_index, False
+        return True
 
     @property
     def has_pending_work(self) -> bool:

@@ -42,13 +42,17 @@ _UNKNOWN: Final = -1
 # A base class rather than a protocol, because the compiled build calls its methods without a lookup by name.
 @mypyc_attr(allow_interpreted_subclasses=True)
 class TurnIO(ABC):
-    """The network, disk and clients of one node, as a turn uses them.
+    """The clock, network, disk and clients of one node, as a turn uses them.
 
     An exception from any method abandons the turn, so the process must then exit.
 
     A sync may block, or finish later. In the second case, `write` or `sync` returns False, and the runtime
     calls `TurnDriver.on_synced` once the data is durable. It must not start another turn in between.
     """
+
+    @abstractmethod
+    def read_clock_ms(self) -> int:
+        """Return the monotonic time, including the time that this turn has taken so far."""
 
     # --- peers -----------------------------------------------------------------------------------
 
@@ -183,7 +187,9 @@ class TurnDriver:
     def _drain(self) -> bool:
         """Process each `Ready`, within the turn's apply budget. Return False if one is still syncing."""
         node = self._node
-        while node.has_ready() and not node.is_apply_budget_spent:
+        while node.has_ready():
+            if node.is_apply_budget_spent and not node.renew_apply_budget(self._io.read_clock_ms()):
+                break
             ready = node.ready()
             # Appends go first, so that the followers write in parallel with the leader (thesis 10.2.1).
             self._io.send(ready.send_now)

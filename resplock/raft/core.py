@@ -85,6 +85,7 @@ class RaftCore(Replica):
       for the votes of the others.
     - `leader_clock_ms`, `leader_clock_term`: the last known clock and the term of the most recent leader,
       which may have been this server.
+    - `leader_commit_index`: the commit index in the last message from a leader.
 
     `quorum_first`, `is_degraded`, `is_suspended`, `grace_ticks` and `vote_ticks` may be set at any time.
     """
@@ -503,8 +504,9 @@ class RaftCore(Replica):
         if done := ready.committed[:applied]:
             self._release_uncommitted_bytes(done)
             self.log.mark_applied(done)
-        # Applying entries normally evicts them from memory, so a suspended server must do that here.
-        if self.is_suspended:
+        # Applying entries normally evicts them from memory, so a server that is suspended or falls behind
+        # must do that here. A leader's backlog is already limited by `uncommitted_bytes_max`.
+        if self.is_suspended or (self.role is not Role.LEADER and self.apply_lag):
             self.log.shrink()
         # The runtime did not serve the reads that depend on the entries that it left unapplied.
         if len(done) < len(ready.committed):

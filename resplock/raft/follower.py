@@ -102,6 +102,7 @@ def _accept_leader(replica: Replica, message: AppendRequest | Heartbeat) -> bool
         return False
     replica.election_elapsed = 0
     replica.last_leader_contact = replica.now
+    replica.leader_commit_index = Index(message.commit_index)
     _record_leader_clock(replica, Term(message.term), TimestampMs(message.clock_ms))
     return True
 

@@ -15,7 +15,7 @@ Invariants:
   Each of these is the last index of an entry.
 - `tail` is the contiguous suffix of the log that starts at `tail_first`. It holds every unwritten entry. It
   also holds every unapplied entry, except for entries found on disk at startup or evicted while applying was
-  suspended. The reader's entries from `tail_first` on are duplicates or obsolete, and are never read.
+  suspended or behind. The reader's entries from `tail_first` on are duplicates or obsolete, and never read.
 - Committed entries are never truncated (leader completeness, Raft paper, figure 3).
 
 A server that keeps up therefore never reads from disk: it replicates, commits and applies from the tail,
@@ -277,7 +277,7 @@ class RaftLog:
         self._apply_position = self._position(first) if first >= self.tail_first else 0
 
     def shrink(self) -> None:
-        """Enforce the tail's size limit while applying is suspended. Evicts only written entries."""
+        """Enforce the tail's size limit by evicting written entries, even if they are not applied yet."""
         if self._tail_bytes > self._tail_bytes_max:
             self._evict(min(self._unwritten_position, len(self.tail) - 1))
 

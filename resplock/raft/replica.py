@@ -82,6 +82,7 @@ class Replica:
         "lazy_appends_due",
         "leader_clock_ms",
         "leader_clock_term",
+        "leader_commit_index",
         "leader_id",
         "lease",
         "links_down",
@@ -212,6 +213,8 @@ class Replica:
         self.late_votes: dict[NodeId, bool] = {}
         # On a follower: the highest index known to match the current leader's log.
         self.verified_index = Index(0)
+        # On a follower: the commit index in the leader's last message, which can be beyond the local log.
+        self.leader_commit_index = Index(0)
         # On a leader.
         self.progress: dict[NodeId, Progress] = {}
         self.voting_peers: list[Progress] = []

@@ -303,6 +303,9 @@ class Engine(TurnIO):
 
     # --- TurnIO ----------------------------------------------------------------------------------
 
+    def read_clock_ms(self) -> int:
+        return now_ms()
+
     def send(self, messages: tuple[Message, ...]) -> None:
         if messages:
             for message in messages:

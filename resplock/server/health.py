@@ -36,7 +36,7 @@ class Health(msgspec.Struct, frozen=True):
     advice: str = ""
     """What an operator can do, or an empty string if no action is needed."""
     is_avoided: bool = False
-    """Whether clients should use the other nodes, because their disks are much faster."""
+    """Whether clients should use the other nodes, because this one has a slow disk or is far behind."""
 
     @property
     def is_serving(self) -> bool:
@@ -141,6 +141,14 @@ def assess(
         )
     if awaits_users:
         return Health("loading", f"{follows}, but does not know the current ACL users yet")
+    if (delay_ms := node.apply_delay.delay_ms) >= limits.APPLY_DELAY_MS_MAX:
+        return Health(
+            "following",
+            f"{follows}, but at least {delay_ms // 1000} s behind it",
+            f"if {view.me.id} does not catch up, check its disk, its CPU and its link to the leader",
+            # If every follower lags, clients need the leader to be ready.
+            is_avoided=not node.disks.may_be_outlier(view.leader.id),
+        )
     return Health("following", follows)
 
 
@@ -164,7 +172,7 @@ def annotate_disk(health: Health, node: Node) -> Health:
         health.state,
         f"{health.message}; {problem}",
         f"{health.advice}. Also {advice}" if health.advice else advice,
-        disks.is_outlier,
+        disks.is_outlier or health.is_avoided,
     )
 
 

@@ -122,6 +122,9 @@ class Server(TurnIO):
 
     # --- TurnIO ----------------------------------------------------------------------------------
 
+    def read_clock_ms(self) -> int:
+        return self.now_ms
+
     def send(self, messages: tuple[Message, ...]) -> None:
         self.outbox.extend(messages)
 

@@ -31,6 +31,7 @@ from resplock.errors import CommandError
 from resplock.limits import OUTPUT_PAUSE_BYTES
 from resplock.node import Client, NodeSettings
 from resplock.node.admin_requests import AdminRequest
+from resplock.node.apply_delay import ApplyDelay
 from resplock.node.batches import wait_group_of
 from resplock.node.blocking.connection_lease import ConnectionLease
 from resplock.node.cluster.disk_latency import DiskLatencies
@@ -283,6 +284,7 @@ class FakeEngine:
             memory_limits=memory_limits,
             set_memory_limit=memory_limits.set_own,
             disks=disks,
+            apply_delay=ApplyDelay(core),
             priorities=PriorityPolicy(core, PeerLinks(core), disks, 1, 500),
             recovery=SimpleNamespace(
                 checker=SimpleNamespace(last=None, finished_ms=0),

@@ -106,6 +106,11 @@ class DiskLatencies:
         """Whether this node's next sync may well be slow, regardless of the other disks."""
         return self.own.longest_ms >= limits.SLOW_SYNC_MS
 
+    @property
+    def latest(self) -> Sync | None:
+        """This node's latest sync; None if it has had no slow one recently."""
+        return self._samples[-1] if self._samples else None
+
     # --- peers -----------------------------------------------------------------------------------
 
     def announce_to(self, link: PeerLink) -> None:
@@ -153,6 +158,11 @@ class DiskLatencies:
             it for it in membership.voter_ids if it != id and self.is_much_faster(it, than_ms)
         ]
         return len(faster) >= membership.quorum
+
+    def may_be_outlier(self, id: NodeId) -> bool:
+        """Return whether a peer's announced latency could make it consider its disk an outlier."""
+        typical_ms = self._announced.get(id, _FAST).typical_ms
+        return typical_ms >= limits.SLOW_SYNC_MS // 2 and self.has_faster_quorum(id, typical_ms)
 
     # --- conclusions -----------------------------------------------------------------------------
 

@@ -199,8 +199,8 @@ COMMANDS = (
         RAFT.HEALTH
         Returns whether this node can serve commands.
         -> map: The health of this node.
-        - status (bulk string): `SERVING` or `NOT_SERVING`. A node whose disk is much slower than a quorum's
-          also reports `NOT_SERVING`, so that load balancers avoid it.
+        - status (bulk string): `SERVING` or `NOT_SERVING`. A node whose disk is much slower than a quorum's,
+          or that is far behind the leader, also reports `NOT_SERVING`, so that load balancers avoid it.
         - message (bulk string): The reason for the status.
         - leader (bulk string or nil): The ID of the leader, or nil if none is known.
         - term (integer): The current term.

@@ -60,7 +60,9 @@ VERSIONS = {
 """The version that a release reports to its peers, by its newest feature level."""
 _MARK_SYNC = 1 * S
 _WATERMARK_INTERVAL = 300 * MS
-_ROUNDS_MAX = 1_000
+_ROUNDS_MAX = 20_000
+_ROUNDS_PER_MS = 10
+"""Virtual time stands still during a turn, so its time limit is measured in `Ready`s."""
 UPGRADE_AFTER_MS = 500
 
 
@@ -564,6 +566,9 @@ class Process(TurnIO):
         raise Crashed
 
     # --- TurnIO -----------------------------------------------------------------------------------
+
+    def read_clock_ms(self) -> int:
+        return self.mono_ms() + self._rounds // _ROUNDS_PER_MS
 
     def send(self, messages: tuple[Message, ...]) -> None:
         for message in messages:

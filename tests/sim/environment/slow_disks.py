@@ -1,4 +1,4 @@
-"""Liveness with slow disks that stay in place, and the rules I80 to I86.
+"""Liveness with slow disks that stay in place, and the rules I80 to I86 and I95.
 
 This phase follows the repair of all other faults. It slows down some disks, perhaps kills or deposes the
 leader, and then demands a leader, progress and stability. The checks use the disks' real latencies, not the
@@ -71,6 +71,7 @@ class SlowDisks:
         self._check_progress()
         self._check_leader_is_fast()
         self._check_stability()
+        self._check_applying_keeps_up()
         self._check_outliers()
         self._speed_up()
         self._check_timeouts_are_normal()
@@ -164,6 +165,14 @@ class SlowDisks:
             return self._world.now - since >= tenure and leader.core.commit_index > index
 
         self._await(is_stable, 3 * tenure, "I82: leadership keeps changing on slow disks")
+
+    def _check_applying_keeps_up(self) -> None:
+        committed = [(each.core, each.core.commit_index) for each in self._simulation.processes()]
+        self._await(
+            lambda: all(core.applied_index >= index for core, index in committed),
+            3 * self._knobs.slow_sync + S,
+            "I95: a slow disk limits how fast entries are applied",
+        )
 
     def _check_outliers(self) -> None:
         def are_right() -> bool:

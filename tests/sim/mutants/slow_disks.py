@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from resplock.node import Node
 from resplock.node.cluster.disk_latency import DiskLatencies
 from resplock.node.cluster.leader_priority import PriorityPolicy
 from resplock.raft import elections, replication
@@ -158,3 +159,9 @@ def slow_leader_yields_to_equally_slow_disk(patch: Patch) -> None:
 def sync_latency_is_announced_to_old_releases(patch: Patch) -> None:
     """A 0.7.0 node gets a message that it cannot decode."""
     patch.setattr(DiskLatencies, "announce_to", lambda self, link: link.send(self.own))
+
+
+@mutant_with(**SLOW | {"slow_disks": "follower", "applied_per_turn": 1})
+def slow_disk_gets_one_apply_budget_per_sync(patch: Patch) -> None:
+    """I95: a follower stores entries faster than it applies them, so its backlog grows without limit."""
+    patch.setattr(Node, "renew_apply_budget", lambda self, now_ms: False)
