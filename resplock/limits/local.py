@@ -331,7 +331,7 @@ EARLY_VOTE_JITTER_MS: Final = 30
 EARLY_VOTES_MAX: Final = 4
 """Early elections that a follower starts until it finds a leader. After that, it uses election timeouts."""
 PRE_VOTE_YIELDS_MAX = 1
-"""Pre-votes that a server abandons in favor of a rival, until it votes for another server or finds a leader."""
+"""Pre-votes that a server abandons for a rival, until it votes for another server or finds a leader."""
 ELECTION_BACKOFFS_MAX: Final = 6
 """How often failed elections double the wait for the next one's result. By default, it reaches 32 s, which is
 more than any vote takes that the watchdog survives.

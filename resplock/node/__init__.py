@@ -47,6 +47,7 @@ The node and its roles:
     leader.py                the leader's role: proposing batches
     forwarder.py             the follower's role: forwarding requests to the leader
     applier.py               applying committed entries, and routing their outcomes
+    apply_delay.py           how far a follower is behind, for its readiness
     snapshots.py             when to take a snapshot; sending and receiving one
     log_retention.py         delaying log compaction for lagging members
     pending_user_changes.py  ACL user changes that are logged but not yet applied

@@ -175,7 +175,9 @@ class Node:
         self.applier = Applier(
             core, table, snapshot.term, requests, self.recovery, self._leader, self._forwarder
         )
-        self.snapshots = SnapshotManager(core, peers, settings, snapshot, self.applier, self.recovery)
+        self.snapshots = SnapshotManager(
+            core, peers, settings, snapshot, self.applier, self.recovery
+        )
 
     def bootstrap(self, configuration: Configuration) -> None:
         """Join a new cluster at bootstrap; see `RaftCore.bootstrap`."""

@@ -87,6 +87,9 @@ class Knobs:
     repeat: float = 0.0
     reorders: bool = False
     uses_codec: bool = False
+    link_headroom: int = 0
+    """How many times faster than its traffic one link is, during a phase of its own. If 0, the run has no
+    such phase (see `slow_links`)."""
 
     # machines
     sync: int = 500
@@ -130,6 +133,9 @@ class Knobs:
     redirects: bool = False
     announces_losses: bool = False
     """See `NodeSettings.announces_losses`. Most campaign runs enable it, as the server does."""
+    breaks_ties: bool = False
+    """Whether a pre-candidate yields to its rival, as it does from 0.9.0 on. Most campaign runs enable it.
+    The others have more split votes."""
     defers_syncs: bool = False
     """Whether leaders replicate as they do for hundreds of clients: they send each entry to all followers,
     and defer their own sync (see `Ready.sync`)."""
@@ -261,6 +267,10 @@ class Knobs:
     has_failures: bool = False
     """Whether some commands raise an internal error (see `poison_commands`)."""
 
+    poison_gap: int = 0
+    """If nonzero, each such command has a successor after this time, so that servers get stuck at different
+    entries. Never drawn."""
+
     has_skip_snapshots: bool = False
     """Whether servers snapshot and restart between a failing command and its SKIP entry (see `skips`)."""
 
@@ -335,7 +345,7 @@ def draw(rng: random.Random) -> Knobs:
 
 
 def draw_all(world: World) -> Knobs:
-    """Draw all parameters for a seed, including the optional features, but not `with_small_limits`."""
+    """Draw all parameters for a seed, including the optional features, except those that `simulate` adds."""
     knobs = draw_queues(world.rng("line"), draw(world.rng("knobs")))
     rng = world.rng("strings")
     if rng.random() < 0.5:
@@ -364,6 +374,7 @@ def draw_all(world: World) -> Knobs:
     if knobs.has_failures:
         knobs = replace(knobs, has_skip_snapshots=world.rng("has-skip-snapshots").random() < 0.5)
     knobs = replace(knobs, announces_losses=world.rng("announces losses").random() < 0.75)
+    knobs = replace(knobs, breaks_ties=world.rng("breaks ties").random() < 0.75)
     knobs = replace(knobs, defers_syncs=world.rng("defers syncs").random() < 0.25)
     knobs = draw_disruptions(world.rng("disruptions"), knobs)
     knobs = draw_restores(world, knobs)
@@ -393,6 +404,20 @@ def draw_slow_disks(rng: random.Random, knobs: Knobs, share: float = 0.15) -> Kn
         inflight_messages_max=256,
         overlaps=False,
     )
+
+
+def draw_slow_links(rng: random.Random, knobs: Knobs, share: float = 0.5) -> Knobs:
+    """Sometimes add the phase with slow links, if only the bandwidth limits how fast a follower catches up.
+
+    The traffic must be steady, and nothing else may need a snapshot or move leadership.
+    """
+    has_bursts = knobs.memory_limits or knobs.has_script_floods
+    has_bad_states = knobs.has_failures or "corrupt" in knobs.faults
+    has_handovers = knobs.slow_disks or len(knobs.leader_priorities) > 1
+    has_small_limits = knobs.append_bytes_max == 1 or "SNAPSHOT_LOG_BYTES_MIN" in knobs.small_limits
+    if rng.random() >= share or has_bursts or has_bad_states or has_handovers or has_small_limits:
+        return knobs
+    return replace(knobs, link_headroom=rng.choice((2, 4)))
 
 
 def with_small_limits(world: World, knobs: Knobs) -> Knobs:

@@ -2,7 +2,7 @@
 
 During the faults, only safety is checked. Then all faults are repaired, and the cluster must reply to clients
 within a bounded time (liveness). Finally the clients stop, and all replicas must converge to one state that
-is consistent with the clients' history. Some runs first demand liveness with slow disks; see `slow_disks`.
+is consistent with the clients' history. Some runs first demand liveness with `slow_disks` or `slow_links`.
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ from tests.sim.environment.leader_priorities import LIMITS, LeaderPriorities
 from tests.sim.environment.mixed_clusters import MixedCluster
 from tests.sim.environment.network import Network
 from tests.sim.environment.slow_disks import SlowDisks
+from tests.sim.environment.slow_links import SlowLinks
 from tests.sim.environment.transfer import Transfers
 from tests.sim.environment.world import MS, S, Violation, World
 from tests.sim.knobs import Knobs
@@ -119,7 +120,7 @@ class Simulation:
         self.safety = SafetyChecker(self)
         self.transfers = Transfers(self)
         self.priorities = LeaderPriorities(self)
-        self.slow_disks = SlowDisks(self)
+        self.slow_disks = SlowDisks(self, "slow disks")
         self.memory = memory_limits.MemoryLimitScenario(self)
         self._incarnations = 0
         self.rate_max = (1000 + self.knobs.drift_permille) / 1000
@@ -238,6 +239,8 @@ class Simulation:
         self._heal()
         if self.knobs.slow_disks:
             self.slow_disks.run()
+        if self.knobs.link_headroom:
+            SlowLinks(self, "slow links").run()
         self.safety.fault_free_since = min(self.safety.fault_free_since, self.world.now + 5 * S)
         self._check_liveness()
         self._converge()
@@ -454,7 +457,7 @@ class Simulation:
             entries=len(self.safety.history),
             faults=self.faults.count,
             terms=len(self.safety.leaders),
-            transfers=self.transfers.finished,
+            transfers=self.transfers.delivered.total(),
             resumed=self.transfers.resumed,
             histories=self.history.checked,
             undecided=self.history.undecided,
@@ -483,6 +486,7 @@ def _override_limits(knobs: Knobs, world: World) -> Iterator[None]:
         (limits, "HOLDS_PER_BLOCK", world.rng("hold blocks").choice((1, 2))),
         *((limits, name, value) for name, value in LIMITS.items()),
         *((limits, name, value) for name, value in memory_limits.LIMITS.items()),
+        (limits, "PRE_VOTE_YIELDS_MAX", limits.PRE_VOTE_YIELDS_MAX if knobs.breaks_ties else 0),
         (limits, "RESYNC_COOLDOWN_MS", 0),
         (limits, "CONSISTENCY_CHECK_LEAD_MS", 200),
         (snapshot_transfer, "SNAPSHOT_CHUNK_BYTES_MAX", knobs.snapshot_chunk_bytes),
@@ -501,7 +505,8 @@ def _override_limits(knobs: Knobs, world: World) -> Iterator[None]:
 
 
 def simulate(seed: int, log: Callable[[str], None] | None = None) -> Report:
-    """Run one seed as a campaign does. `Simulation(seed)` is the same run without `small_limits`."""
+    """Run one seed as a campaign does. `Simulation(seed)` has neither `small_limits` nor `slow_links`."""
     world = World(seed)
     knobs = knobs_module.with_small_limits(world, knobs_module.draw_all(world))
+    knobs = knobs_module.draw_slow_links(world.rng("has slow links"), knobs)
     return Simulation(seed, log, knobs).run()

@@ -57,7 +57,7 @@ def test_replicas_may_differ_between_a_command_and_its_skip_entry(
     [caller] = simulation.poison_clients
     assert list(caller.checks.skipped) == [NAME]
     assert caller.calls[NAME].is_overruled
-    assert simulation.transfers.finished, "n3 has resynced"
+    assert simulation.transfers.delivered, "n3 has resynced"
 
 
 def test_skipped_command_in_snapshot_is_violation(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,7 +11,7 @@ fails on a different command of the same entry.
 
 Invariant: the leader never skips a command on its own if a client may have seen its outcome. That is ruled
 out if all members report that they have never applied the entry, and the membership has not changed since the
-entry. Otherwise an operator must decide, but cannot skip a command whose effect a connected member can provide.
+entry. Otherwise an operator must decide, and only if no connected member can provide the command's effect.
 
 A member that did apply the command, because it was unreachable when the operator decided, detects this when
 it receives the SKIP entry: see `recovery.taint`.
@@ -205,7 +205,9 @@ class PoisonEntrySkipper:
         own, known = self._state_health.failure, self._failures()
         assert own is not None, "the leader is not stuck"
         ahead = [
-            id for id, other in known.items() if other.first > own.first and not self._is_tainted(id)
+            id
+            for id, other in known.items()
+            if other.first > own.first and not self._is_tainted(id)
         ]
         if ahead:
             return (
@@ -240,7 +242,9 @@ class PoisonEntrySkipper:
             )
         ahead = [id for id, other in known.items() if other.first > own.first]
         if ahead:
-            return f"{join_ids(tuple(ahead))} may have acknowledged it, but must discard its own state"
+            return (
+                f"{join_ids(tuple(ahead))} may have acknowledged it, but must discard its own state"
+            )
         if not all(failure.never_applied for failure in (own, *known.values())):
             return "it may have been applied before a restart"
         if self._membership_changed_since(own.first):

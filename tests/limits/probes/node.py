@@ -257,6 +257,15 @@ def early_elections(n: int) -> bool:
     return core.early_campaigns == n
 
 
+@probe("PRE_VOTE_YIELDS_MAX")
+def yields_to_rival(n: int) -> bool:
+    core = Trio()["n2"].node.core
+    for _ in range(n):
+        core.campaign()
+        core.step(messages.PreVoteRequest(0, "n1", "n2", 0, 0))
+    return core.role is core.passive_role
+
+
 @probe("raft.messages.TERM_JUMP_MAX")
 def adopts_term(n: int) -> bool:
     trio = led_by_n1()

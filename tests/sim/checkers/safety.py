@@ -127,7 +127,9 @@ class SafetyChecker:
         self._granted_at: dict[int, int] = {}
         """When each grant was first applied, by fencing token."""
         self._connections = simulation.connections
-        has_faults = knobs.faults or knobs.has_skip_snapshots or knobs.slow_disks
+        has_faults = (
+            knobs.faults or knobs.has_skip_snapshots or knobs.slow_disks or knobs.link_headroom
+        )
         self.fault_free_since = NEVER if has_faults else 0
         """The time from which the cluster counts as free of faults."""
         self.applied_first = 0

@@ -1,4 +1,4 @@
-"""The simulated peer network, with loss, duplication, delay, reordering and partitions.
+"""The simulated peer network, with loss, duplication, delay, reordering, limited bandwidth and partitions.
 
 It mirrors `resplock.server.peers`. Two processes that can reach each other have a session, which lasts until
 one dies or traffic is blocked for too long. Each end learns independently when the session starts and ends.
@@ -10,7 +10,7 @@ has applied a server's removal does not connect to that server.
 from __future__ import annotations
 
 import random
-from collections import deque
+from collections import Counter, deque
 from typing import TYPE_CHECKING
 
 from resplock import levels
@@ -21,7 +21,7 @@ from resplock.raft.configurations import tombstone
 from resplock.raft.entries import EntryKind, configuration_of
 from resplock.raft.messages import AppendRequest, Message
 from resplock.types import NodeId
-from tests.sim.environment.world import MS, World
+from tests.sim.environment.world import MS, S, World
 from tests.sim.knobs import Knobs
 
 if TYPE_CHECKING:
@@ -74,6 +74,10 @@ class Network:
         self.delay, self.jitter = knobs.delay, knobs.jitter
         self.loss, self.repeat = knobs.loss, knobs.repeat
         self.reorders, self.uses_codec = knobs.reorders, knobs.uses_codec
+        self.bytes_per_s: dict[tuple[NodeId, NodeId], int] = {}
+        """The bandwidth of each stream in the directions that have a limit."""
+        self.sent_bytes: Counter[tuple[NodeId, NodeId]] = Counter()
+        self._busy_until: dict[tuple[NodeId, NodeId, str], int] = {}
         self._sessions: list[Session] = []
         self._arrives: dict[tuple[NodeId, NodeId], int] = {}
         world.after(_POLL_INTERVAL, self._poll)
@@ -94,6 +98,16 @@ class Network:
     def delay_us(self) -> int:
         """Return a random one-way latency."""
         return self.delay + int(self.rng.random() * self.jitter)
+
+    def occupy(self, from_id: NodeId, to_id: NodeId, stream: str, size: int) -> int:
+        """Queue `size` bytes behind a stream's earlier ones. Return the time until they have all left."""
+        self.sent_bytes[from_id, to_id] += size
+        bytes_per_s = self.bytes_per_s.get((from_id, to_id))
+        if bytes_per_s is None:
+            return 0
+        key, now = (from_id, to_id, stream), self.world.now
+        self._busy_until[key] = max(self._busy_until.get(key, 0), now) + size * S // bytes_per_s
+        return self._busy_until[key] - now
 
     # --- sessions ---------------------------------------------------------------------------------
 
@@ -176,10 +190,11 @@ class Network:
     def _transmit(
         self, session: Session, sender: Process, receiver: Process, message: Message
     ) -> None:
-        delay = self.delay_us()
+        data = messages.encode(message)
+        delay = self.occupy(sender.id, receiver.id, "raft", len(data)) + self.delay_us()
         if not self.reorders:
             delay = self._in_order(sender.id, receiver.id, delay)
-        self.world.after(delay, self._arrive, session, sender, receiver, message)
+        self.world.after(delay, self._arrive, session, sender, receiver, message, data)
 
     def _in_order(self, from_id: NodeId, to_id: NodeId, delay: int) -> int:
         now = self.world.now
@@ -188,13 +203,12 @@ class Network:
         return arrives - now
 
     def _arrive(
-        self, session: Session, sender: Process, receiver: Process, message: Message
+        self, session: Session, sender: Process, receiver: Process, message: Message, data: bytes
     ) -> None:
         if receiver.is_dead or receiver.sessions.get(sender.id) is not session:
             return
         if (sender.id, receiver.id) in self.blocked:
             return
-        data = messages.encode(message)
         self.world.trace.update(data)
         if receiver.release < _level_of(message):
             if not session.is_closed:  # an undecodable message breaks the link
@@ -220,7 +234,7 @@ class Network:
         if self.uses_codec:
             message = node_messages.decode(data)
         stream = session.streams[sender.id]
-        delay = self.delay_us()
+        delay = self.occupy(sender.id, peer, "commands", len(data)) + self.delay_us()
         earliest = stream[-1][0] if stream else 0
         stream.append((max(self.world.now + delay, earliest), message))
         self.world.after(stream[-1][0] - self.world.now, self._pump, session, sender)

@@ -7,17 +7,15 @@ announced ones.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from resplock import limits
-from tests.sim.environment.world import MS, S, Violation
+from tests.sim.environment.phase import POLL, Phase
+from tests.sim.environment.world import MS, S
 
 if TYPE_CHECKING:
     from tests.sim.environment.host import Host, Process
-    from tests.sim.simulation import Simulation
 
-_POLL = 50 * MS
 _HANDOVER = 30 * S
 """The time within which a slow leader must give way."""
 _STABLE = 8 * S
@@ -28,14 +26,8 @@ _ROUNDS = 12
 """How many election timeouts and syncs it may take until a new leader commits."""
 
 
-class SlowDisks:
+class SlowDisks(Phase):
     """Runs and checks the phase, in runs with `Knobs.slow_disks`."""
-
-    def __init__(self, simulation: Simulation) -> None:
-        self._simulation = simulation
-        self._world = simulation.world
-        self._knobs = simulation.knobs
-        self._rng = simulation.world.rng("slow disks")
 
     def start(self) -> None:
         """Sometimes make disks slow from the start, so that the other faults meet them too."""
@@ -49,9 +41,7 @@ class SlowDisks:
         self._speed_up()
         # The time limits need TCP's order. A pre-vote that overtakes a late vote costs a whole election.
         simulation.network.reorders = False
-        self._await(self._is_whole, knobs.healed, "the cluster does not recover from its faults")
-        leader = self._leader()
-        assert leader is not None
+        leader = self._await_recovery()
         followers = [host for host in simulation.hosts() if host is not leader.host]
         self._rng.shuffle(followers)
         slow = {
@@ -95,25 +85,6 @@ class SlowDisks:
 
     # --- observations -----------------------------------------------------------------------------
 
-    def _leader(self) -> Process | None:
-        """Return the leader of the highest term, if it has committed an entry."""
-        processes = self._simulation.processes()
-        term = max((each.core.term for each in processes), default=0)
-        for each in processes:
-            if each.core.is_leader and each.core.term == term:
-                return each if each.core.commit_index >= each.core.term_start else None
-        return None
-
-    def _is_whole(self) -> bool:
-        """Return whether the membership is settled, and every server could vote."""
-        simulation = self._simulation
-        if simulation.operator.is_busy or self._leader() is None:
-            return False
-        return len(simulation.hosts()) == len(simulation.operator.voters()) and all(
-            host.process is not None and host.process.node.is_caught_up and not host.disk.is_stale
-            for host in simulation.hosts()
-        )
-
     def _has_fast_quorum(self) -> bool:
         fast = [each for each in self._simulation.processes() if not each.host.sync_delay]
         return len(fast) > len(self._simulation.hosts()) // 2
@@ -124,13 +95,6 @@ class SlowDisks:
         # With more than three servers, a slow voter may be unable to break a tie, and rivals must back off.
         rounds = _ROUNDS if len(self._simulation.hosts()) <= 3 else 2 * _ROUNDS
         return rounds * (max(timeouts) * MS + sync)
-
-    def _await(self, is_met: Callable[[], bool], duration: int, violation: str) -> None:
-        deadline = self._world.now + duration
-        while not is_met():
-            if self._world.now >= deadline:
-                raise Violation(f"{violation}: {self._simulation.describe_nodes()}")
-            self._world.run(self._world.now + _POLL)
 
     # --- checks -----------------------------------------------------------------------------------
 
@@ -233,7 +197,7 @@ class SlowDisks:
             return
         target.suspend()
         leader.call(leader.core.transfer, host.id)
-        self._world.run(self._world.now + _POLL)
+        self._world.run(self._world.now + POLL)
         self._await(
             lambda: not leader.core.is_transferring,
             self._election(0),

@@ -8,6 +8,7 @@ file, stores it durably and loads it before it reports success to the leader.
 from __future__ import annotations
 
 import random
+from collections import Counter
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 from zlib import crc32
@@ -92,9 +93,17 @@ class Attempt:
 
     # --- transport --------------------------------------------------------------------------------
 
-    def _transmit(self, source: Process, target: Process, deliver: Callable[[], None]) -> None:
+    def _transmit(
+        self, source: Process, target: Process, size: int, deliver: Callable[[], None]
+    ) -> None:
         """Deliver a message in order. If it is dropped, the attempt eventually times out."""
-        delay = self.job.transfers.network.delay_us()
+        network = self.job.transfers.network
+        queued = network.occupy(
+            source.id, target.id, "snapshot", int(size * self.job.transfers.size_factor)
+        )
+        if queued:  # `_STALL` is scaled down to links without a limit
+            self._last_message_at = self.world.now + queued
+        delay = queued + network.delay_us()
         arrives = max(self.world.now + delay, self._arrives[source.id])
         self._arrives[source.id] = arrives
         self.world.after(arrives - self.world.now, self._arrive, source, target, deliver)
@@ -103,17 +112,19 @@ class Attempt:
         if self.is_over or target.is_dead or self.session.is_closed:
             return
         if self.job.transfers.network.can_send(source.id, target.id):
-            self._last_message_at = self.world.now
+            self._last_message_at = max(self._last_message_at, self.world.now)
             target.call(deliver)
 
     def _send(self, message: SenderMessage) -> None:
         data = snapshot_transfer.encode(message)
         self.world.trace.update(data)
-        self._transmit(self.sender, self.receiver, lambda: self._on_sender_message(data))
+        self._transmit(self.sender, self.receiver, len(data), lambda: self._on_sender_message(data))
 
     def _reply(self, message: ReceiverMessage) -> None:
         data = snapshot_transfer.encode(message)
-        self._transmit(self.receiver, self.sender, lambda: self._on_receiver_message(data))
+        self._transmit(
+            self.receiver, self.sender, len(data), lambda: self._on_receiver_message(data)
+        )
 
     # --- the receiver -----------------------------------------------------------------------------
 
@@ -218,7 +229,7 @@ class Transfer:
         transfers, sender = self.transfers, self.sender
         transfers.running.discard((sender, self.to_id))
         if ok:
-            transfers.finished += 1
+            transfers.delivered[self.to_id] += 1
             transfers.resumed += self.attempts > 1
         transfers.world.note(
             sender.id, f"snapshot at {self.offer.meta.index} to {self.to_id}: {outcome.value}"
@@ -236,13 +247,18 @@ class Transfers:
         self.network = simulation.network
         self.rng: random.Random = simulation.world.rng("transfers")
         self.window_bytes = simulation.knobs.snapshot_window_bytes
-        self.finished = self.resumed = 0
+        self.break_rate = simulation.knobs.stream_breaks
+        self.size_factor = 1.0
+        """Scales the bandwidth that a snapshot needs, to stand for a larger state."""
+        self.delivered: Counter[NodeId] = Counter()
+        """The number of finished transfers, by recipient."""
+        self.resumed = 0
         self.running: set[tuple[Process, NodeId]] = set()
         """The sender and the recipient of each transfer in progress."""
 
     def should_break(self) -> bool:
         """Decide at random whether to break a stream."""
-        return self.rng.random() < self.simulation.knobs.stream_breaks
+        return self.rng.random() < self.break_rate
 
     def start(self, sender: Process, to_id: NodeId) -> None:
         """Start sending the leader's newest snapshot to a follower.

@@ -14,7 +14,7 @@ from resplock.node.recovery.state_health import StateHealth
 from resplock.node.recovery.taint import SnapshotTaint
 from resplock.raft import replica
 from resplock.raft.skips import SkipTracker
-from tests.sim.environment.world import S
+from tests.sim.environment.world import MS, S
 from tests.sim.mutants.mutation import Patch, edit_source, mutant_with, mutate_restored
 
 WORLD = {
@@ -40,6 +40,7 @@ SNAPSHOTS = WORLD | {
     "healed": 10 * S,
 }
 """`WORLD`, plus snapshots between a command and its SKIP entry, and restarts from them."""
+SLOW_SNAPSHOTS = {"snapshot_chunk_bytes": 64, "snapshot_window_bytes": 64, "delay": 30 * MS}
 
 
 @mutant_with(**WORLD)
@@ -122,11 +123,7 @@ def snapshot_loses_record_of_skips(patch: Patch) -> None:
     mutate_restored(patch, lambda table: table.skipped.clear())
 
 
-@mutant_with(
-    **WORLD
-    | {"servers": 2, "snapshot_chunk_bytes": 64, "snapshot_window_bytes": 64, "delay": 20_000}
-    | {"faults": {}, "faulty": 4 * S}
-)
+@mutant_with(**WORLD | {"faults": {}, "faulty": 1 * S, "poison_gap": 5 * MS} | SLOW_SNAPSHOTS)
 def operator_can_skip_command_that_peer_has_applied(patch: Patch) -> None:
     """I21: RAFT.SKIP discards an acknowledged write, while the snapshot with it is on its way."""
     edit_source(patch, PoisonEntrySkipper._unnecessary_reason, "if ahead:", "if False:")

@@ -102,6 +102,8 @@ class PoisonClient:
             process.call(
                 self._submit, process, [self._draw_call() for _ in range(rng.choice((1, 3)))]
             )
+            if gap := self._simulation.knobs.poison_gap:
+                world.after(gap, process.call, self._submit, process, [self._draw_call()])
 
     def _submit(self, process: Process, calls: Sequence[_PoisonCall]) -> None:
         """Submit the calls together, so that they share one log entry."""
