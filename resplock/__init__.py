@@ -19,7 +19,7 @@ gets its reply, and carries an increasing fencing token. The packages, from the 
 
 All packages share types.py, errors.py, levels.py, limits/, glob.py, key_patterns.py and addresses.py.
 streams.py writes to stdout and stderr without blocking or raising. cluster_status.py aggregates the nodes'
-status replies.
+status replies. resolver.py looks up host names for the server and the console.
 compiled.py selects the compiled (mypyc) or the pure-Python build, and build.py identifies the running build.
 installation.py suggests install commands, and text_files.py detects the encoding of a text file. Each
 package's `__init__.py` lists its modules.

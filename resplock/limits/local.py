@@ -367,6 +367,11 @@ LONG_SYNC_REPORTED_MS: Final = 300_000
 PEER_HANDSHAKE_TIMEOUT_MS = 2_000
 """Timeout for a connection's handshake, and for a peer session to establish all its connections."""
 PEER_CONNECT_MS_MAX: Final = 1_000
+"""Timeout for connecting to one IP address of a peer."""
+LOOKUP_TIMEOUT_MS = 30_000
+"""How long a connection attempt waits for a DNS lookup. The next attempt waits for the same lookup."""
+SLOW_LOOKUP_MS = 1_000
+"""A DNS lookup of a peer that takes this long is logged."""
 PEER_BACKOFF_MS_MIN, PEER_BACKOFF_MS_MAX = 20, 1_000
 """Range of the reconnect delay, which uses exponential backoff with jitter."""
 PEER_STABLE_SESSION_MS: Final = 1_000
@@ -387,6 +392,8 @@ PEER_UNSENT_BYTES_MAX = 2 * INFLIGHT_BYTES_MAX
 """Unsent bytes per peer connection. Exceeds the in-flight window of a correct peer."""
 SNAPSHOT_PART_BYTES: Final = 256 * 1024
 """Snapshot bytes per RAFT.READ reply. Reading them takes less than 1 ms."""
+SNAPSHOT_DOWNLOAD_IDLE_MS = 60_000
+"""How long after the last RAFT.READ of a snapshot its file stays open."""
 FANOUT_TIMEOUT_MS: Final = 500
 """How long a command about the clients of all nodes waits for the other nodes' replies."""
 HISTORY_SAMPLE_RATE_DEFAULT: Final = 10

@@ -16,7 +16,7 @@ from resplock.server.clocks import now_ms
 from resplock.server.peers import handshake
 from resplock.server.peers.handshake import ConnectionKind, HandshakeRejected, Hello, Unreachable
 from resplock.server.peers.links import Link, Session
-from resplock.server.peers.stream import Stream
+from resplock.server.peers.stream import Destination, Stream
 from resplock.server.tasks import raise_task_error
 
 if TYPE_CHECKING:
@@ -70,9 +70,11 @@ class Dialer:
 
     async def _connect(self) -> Session:
         """Try once to open a session. Raises Unreachable."""
+        # One lookup serves both connections, because the peer waits only briefly for the second.
+        destination = await _resolve(self._peers, self.member)
         number = self._peers.next_session()
         dialing = [
-            asyncio.ensure_future(dial_member(self._peers, self.member, kind, number))
+            asyncio.ensure_future(_dial(self._peers, self.member, destination, kind, number))
             for kind in (ConnectionKind.RAFT, ConnectionKind.COMMANDS)
         ]
         try:
@@ -124,16 +126,25 @@ class Dialer:
         )
 
 
-async def dial_member(
-    peers: Peers, member: Member, kind: ConnectionKind, session: int = 0
-) -> tuple[Stream, Hello]:
-    """Connect to a member and verify its handshake; see `stream.dial`. Raises Unreachable."""
+async def dial_member(peers: Peers, member: Member, kind: ConnectionKind) -> tuple[Stream, Hello]:
+    """Open a connection to a member that is not part of a session. Raises Unreachable."""
+    return await _dial(peers, member, await _resolve(peers, member), kind, session=0)
+
+
+async def _resolve(peers: Peers, member: Member) -> Destination:
     try:
         host, port = split_host(member.peer_address)
     except ValueError as error:
         raise Unreachable(f"{member.peer_address!r} is not a valid address") from error
+    return await peers.resolve(host, port)
+
+
+async def _dial(
+    peers: Peers, member: Member, destination: Destination, kind: ConnectionKind, session: int
+) -> tuple[Stream, Hello]:
+    """Connect to a member and verify its handshake; see `stream.dial`. Raises Unreachable."""
     hello = peers.hello(kind, member.id, session)
-    stream, peer_hello = await peers.dial(host, port, hello, member.id)
+    stream, peer_hello = await peers.dial(destination, hello, member.id)
     rejection = peers.check_hello(peer_hello)
     if rejection is not None:
         stream.reject(rejection)

@@ -28,6 +28,7 @@ from resplock.raft import messages
 from resplock.raft.entries import Member
 from resplock.raft.log_reports import LogReport
 from resplock.raft.messages import Message
+from resplock.resolver import Resolver
 from resplock.server.peers import handshake
 from resplock.server.peers.dialer import Dialer
 from resplock.server.peers.framing import prefix
@@ -38,13 +39,14 @@ from resplock.server.peers.handshake import (
     JoinReport,
     Rejection,
     RejectionCode,
+    Unreachable,
 )
 from resplock.server.peers.known_nodes import KnownNodes
 from resplock.server.peers.links import Link, Session
 from resplock.server.peers.listener import PeerListener
 from resplock.server.peers.peer_warnings import PeerWarnings
 from resplock.server.peers.security import PeerTls
-from resplock.server.peers.stream import Payload, Stream
+from resplock.server.peers.stream import Destination, Payload, Stream
 from resplock.server.tls import TlsReloader
 from resplock.server.tls.certificates import Certificate
 from resplock.types import NodeId
@@ -133,6 +135,7 @@ class Peers:
         self.decode = decode
         self.rng = rng
         self.warnings = PeerWarnings()
+        self.resolver = Resolver()
         self.is_open = False
         self._withholds_links = False
         self.is_local_only = False
@@ -337,17 +340,36 @@ class Peers:
         id: the expected node ID, if known.
         certificate: the certificate that the node must present, if it has connected to this node before.
         """
+        destination = await self.resolve(host, port)
         hello = self.hello(ConnectionKind.PROBE)
-        stream, peer_hello = await self.dial(host, port, hello, id, certificate)
+        stream, peer_hello = await self.dial(destination, hello, id, certificate)
         stream.close("probed")
         return peer_hello
 
     # --- for links and dialers -------------------------------------------------------------------
 
+    async def resolve(self, host: str, port: int) -> Destination:
+        """Look up a peer's host name. Raises Unreachable.
+
+        Create the handshake afterward, because it contains the time and the log position.
+        """
+        started_s = self._loop.time()
+        try:
+            return Destination(host, port, await self.resolver.resolve(host))
+        except OSError as error:
+            raise Unreachable(error.strerror or str(error)) from error
+        finally:
+            duration_ms = round((self._loop.time() - started_s) * 1000)
+            if duration_ms >= limits.SLOW_LOOKUP_MS:
+                self.warnings.warn_peer(
+                    "slow DNS delays connections to a peer: check the name servers in /etc/resolv.conf",
+                    host,
+                    lookup_ms=duration_ms,
+                )
+
     async def dial(
         self,
-        host: str,
-        port: int,
+        destination: Destination,
         own_hello: Hello,
         id: str | None,
         certificate: Certificate | None = None,
@@ -358,9 +380,11 @@ class Peers:
         """
 
         def check_certificate(stream: Stream, peer_hello: Hello) -> Rejection | None:
-            return self.known_nodes.check_outbound(stream, peer_hello, host, id, certificate)
+            return self.known_nodes.check_outbound(
+                stream, peer_hello, destination.host, id, certificate
+            )
 
-        return await self.security.dial(host, port, own_hello, check_certificate)
+        return await self.security.dial(destination, own_hello, check_certificate)
 
     def hello(self, kind: ConnectionKind, meant_for: str = "", session: int = 0) -> Hello:
         """Return this node's current handshake message."""

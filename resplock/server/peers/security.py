@@ -21,7 +21,7 @@ from resplock.addresses import split_host
 from resplock.config import TlsCluster
 from resplock.server.peers.handshake import HandshakeRejected, Hello, Rejection, RejectionCode
 from resplock.server.peers.peer_warnings import PeerWarnings
-from resplock.server.peers.stream import NoHandshake, Stream, dial
+from resplock.server.peers.stream import Destination, NoHandshake, Stream, dial
 from resplock.server.tls import HandshakeThrottle, TlsLayer, TlsReloader
 
 CertificateCheck: TypeAlias = "Callable[[Stream, Hello], Rejection | None]"
@@ -51,7 +51,7 @@ class PeerTls:
         return TlsLayer(context, stream, self._handshakes, allows_plaintext=not self.is_required)
 
     async def dial(
-        self, host: str, port: int, own_hello: Hello, check_certificate: CertificateCheck
+        self, destination: Destination, own_hello: Hello, check_certificate: CertificateCheck
     ) -> tuple[Stream, Hello]:
         """Connect and perform the peer handshake; see `stream.dial`. Raises HandshakeRejected or Unreachable.
 
@@ -59,9 +59,9 @@ class PeerTls:
             None.
         """
         if not self.is_enabled:
-            return await dial(host, port, own_hello)
+            return await dial(destination, own_hello)
         try:
-            stream, peer_hello = await dial(host, port, own_hello, self._encrypt)
+            stream, peer_hello = await dial(destination, own_hello, self._encrypt)
             rejection = check_certificate(stream, peer_hello)
             if rejection is None:
                 return stream, peer_hello
@@ -76,10 +76,10 @@ class PeerTls:
                 raise
             self._warnings.warn_peer(
                 "TLS connection to a peer failed, falling back to plaintext",
-                host,
+                destination.host,
                 error=str(error),
             )
-        return await dial(host, port, own_hello)
+        return await dial(destination, own_hello)
 
     def _encrypt(self, stream: Stream, failed: Callable[[str], None]) -> asyncio.Protocol:
         """Return a TLS layer for an outbound stream."""

@@ -11,7 +11,8 @@ import asyncio
 import socket
 import ssl
 from collections.abc import Callable
-from typing import Any, TypeAlias, cast
+from contextlib import suppress
+from typing import Any, NamedTuple, TypeAlias, cast
 
 from resplock import limits
 from resplock.addresses import join_host
@@ -209,6 +210,18 @@ class Stream(asyncio.Protocol):
         self.on_lost(self, reason, is_violation)
 
 
+class Destination(NamedTuple):
+    """A peer port whose host name has been resolved."""
+
+    host: str
+    port: int
+    ips: tuple[str, ...]
+
+
+class _NoConnection(Unreachable):
+    """An IP address refused the connection, or did not reply in time."""
+
+
 class NoHandshake(Unreachable):
     """The connection was accepted, but ended without a valid handshake reply."""
 
@@ -265,13 +278,24 @@ def _plaintext(stream: Stream, _: Callable[[str], None]) -> asyncio.Protocol:
 
 
 async def dial(
-    host: str, port: int, own_hello: Hello, wrap: ProtocolFactory = _plaintext
+    destination: Destination, own_hello: Hello, wrap: ProtocolFactory = _plaintext
 ) -> tuple[Stream, Hello]:
     """Connect and perform the handshake. Return the stream and the peer's `Hello`.
 
     The stream is paused: set its `on_frame` and `on_lost`, then call `resume`. Raises HandshakeRejected if
     the peer rejects this node, and Unreachable if there is no valid reply.
     """
+    # Each address has its own timeout, so that one that hangs cannot hide the others.
+    *others, last = destination.ips
+    for ip in others:
+        with suppress(_NoConnection):
+            return await _dial_ip(ip, destination.port, own_hello, wrap)
+    return await _dial_ip(last, destination.port, own_hello, wrap)
+
+
+async def _dial_ip(
+    ip: str, port: int, own_hello: Hello, wrap: ProtocolFactory
+) -> tuple[Stream, Hello]:
     loop = asyncio.get_running_loop()
     dialed = _OutboundHandshake(own_hello)
     # The stream has no transport until the TLS handshake is complete.
@@ -279,15 +303,15 @@ async def dial(
     try:
         async with asyncio.timeout(limits.PEER_CONNECT_MS_MAX / 1000):
             connection, _ = await loop.create_connection(
-                lambda: wrap(dialed.stream, dialed.fail), host, port
+                lambda: wrap(dialed.stream, dialed.fail), ip, port
             )
         async with asyncio.timeout(limits.PEER_HANDSHAKE_TIMEOUT_MS / 1000):
             reply = await dialed.reply
     except TimeoutError as error:
         dialed.abort(connection, "connect or handshake timed out")
-        raise Unreachable("connect or handshake timed out") from error
+        raise _NoConnection("connect or handshake timed out") from error
     except OSError as error:
-        raise Unreachable(_reason(error)) from error
+        raise _NoConnection(_reason(error)) from error
     except BaseException:
         dialed.abort(connection, "connection attempt canceled")
         raise

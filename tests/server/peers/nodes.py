@@ -27,6 +27,7 @@ from resplock.raft.entries import Member
 from resplock.raft.log_reports import LogReport
 from resplock.raft.messages import Heartbeat, Message, PeerError
 from resplock.server.peers import Identity, Peers
+from resplock.server.peers.stream import Destination
 from resplock.server.tls import TlsReloader
 from resplock.types import NodeId
 
@@ -97,6 +98,10 @@ class Node:
     @property
     def port(self) -> int:
         return split_host(self.member.peer_address)[1]
+
+    @property
+    def destination(self) -> Destination:
+        return Destination("127.0.0.1", self.port, ("127.0.0.1",))
 
     def set_members(self, *others: Node, removed: tuple[str, ...] = ()) -> None:
         self.peers.set_members([self.member, *(other.member for other in others)], removed)

@@ -262,7 +262,7 @@ def test_listed_nodes_link_with_various_certificate_names(
         async with nodes(one, two, acquainted=False):
             for each, other in ((one, two), (two, one)):
                 mine = hello(each.identity, ConnectionKind.RAFT, other.id, 1)
-                stream, _ = await each.peers.dial("127.0.0.1", other.port, mine, other.id)
+                stream, _ = await each.peers.dial(other.destination, mine, other.id)
                 stream.abort("enough")
 
     on_uvloop(run)()

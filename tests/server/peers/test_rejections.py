@@ -36,7 +36,7 @@ async def test_other_protocol_version_is_rejected(
         with monkeypatch.context() as patched:
             patched.setattr(handshake, "encode", lambda _: patched.undo() or other)
             with pytest.raises(HandshakeRejected, match="uses peer protocol version 1"):
-                await dial("127.0.0.1", two.port, hello)
+                await dial(two.destination, hello)
         assert two.events == []
 
 
@@ -60,7 +60,7 @@ async def test_peer_with_same_id_as_this_node_is_rejected() -> None:
         await two.linked(one)
         with pytest.raises(HandshakeRejected, match="node IDs must be unique"):
             await dial(
-                "127.0.0.1", one.port, handshake.hello(twin.identity, ConnectionKind.RAFT, "n1", 1)
+                one.destination, handshake.hello(twin.identity, ConnectionKind.RAFT, "n1", 1)
             )
         assert two.events_of("down") == []
 

@@ -68,7 +68,7 @@ async def test_plaintext_peer_is_rejected_when_tls_is_required() -> None:
         await eventually(lambda: one.peers.status(two.id).last_error)
         hello = handshake.hello(two.identity, ConnectionKind.PROBE)
         with pytest.raises(Unreachable):
-            await dial("127.0.0.1", one.port, hello)
+            await dial(one.destination, hello)
         assert one.events == two.events == []
 
 

@@ -38,6 +38,6 @@ async def rejection(client: Node, port: int, id: str, kind: ConnectionKind) -> s
     mine = hello(client.identity, kind, id, 1)
     while True:
         with pytest.raises(HandshakeRejected) as caught:
-            await client.peers.dial("127.0.0.1", port, mine, id)
+            await client.peers.dial(await client.peers.resolve("127.0.0.1", port), mine, id)
         if "is verifying the identity of" not in str(caught.value):
             return str(caught.value)

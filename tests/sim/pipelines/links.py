@@ -55,6 +55,13 @@ class _PeerLoop(VirtualLoop):
         return await self._network.dial(self._process, NodeId(host), factory)
 
 
+class _NodeIds:
+    """A `Resolver` for a network in which a node's ID is its address."""
+
+    async def resolve(self, host: str) -> tuple[str, ...]:
+        return (host,)
+
+
 class _Transport:
     """The links of one process. Like `Engine`, it passes their `PeerEvents` to the node."""
 
@@ -71,6 +78,7 @@ class _Transport:
         identity = Identity(process.host.member, process.incarnation, "cluster")
         rng = process.world.rng(f"peers/{process.incarnation}")
         self.peers = Peers(identity, self._encode, bytes, rng)
+        self.peers.resolver = _NodeIds()
         await self.peers.listen(process.id, 17379)
         self.peers.open(identity, self)
         self.peers.set_members(process.core.configuration.voters)
