@@ -118,6 +118,8 @@ class ClusterClient:
     @contextmanager
     def writes_paused(self) -> Iterator[None]:
         """Pause client writes on all nodes with CLIENT PAUSE. Raises Unavailable."""
+        # Connect first, so that slow DNS lookups do not use up the pause.
+        self.execute("RAFT.STATUS")
         self._paused_at = time.monotonic()
         args = ("CLIENT", "PAUSE", round(self.pause_s * 1000), "WRITE")
         pausing = self._submit(lambda node: node.execute(*args))

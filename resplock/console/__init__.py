@@ -10,6 +10,7 @@
     locks.py        searching, showing and breaking locks
     key_ids.py      encoding keys for URLs
     client.py       sends a user's commands to the cluster, with failover
+    connections.py  connections whose timeouts tolerate slow DNS and slow links
     nodes.py        the known nodes, and the order in which to try them
     static/         the front end, in plain HTML, CSS and JavaScript modules
 

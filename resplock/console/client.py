@@ -24,6 +24,7 @@ from redis.exceptions import (
 
 from resplock import limits
 from resplock.client.protocol.retries import ErrorKind, classify
+from resplock.console.connections import REPLACEMENTS
 from resplock.console.nodes import Node, Nodes
 
 Argument: TypeAlias = str | bytes | int
@@ -188,6 +189,8 @@ class ClusterClient:
                 "max_connections": CONNECTIONS_MAX,
                 "timeout": _REPLY_TIMEOUT_S,
             }
+            stock_class = arguments.get("connection_class", redis.asyncio.Connection)
+            arguments["connection_class"] = REPLACEMENTS[stock_class]
             pool = redis.asyncio.BlockingConnectionPool(**arguments)
             client = self._clients[node, timeout_s] = redis.asyncio.Redis.from_pool(pool)
         return client

@@ -68,11 +68,13 @@ class _Connection:
 
     def execute(self, command: Args) -> Any:
         """Return the reply to a command. Raises QueryError."""
-        deadline = time.monotonic() + _RETRY_TIMEOUT_S
+        deadline = 0.0
         while True:
             try:
                 return self._client.execute_command(*command)
             except (redis.RedisError, OSError) as error:
+                # Counted from the first error, because a slow DNS lookup could leave no time for a retry.
+                deadline = deadline or time.monotonic() + _RETRY_TIMEOUT_S
                 is_transient = classify(error) is ErrorKind.NOT_EXECUTED or (
                     isinstance(error, redis.ResponseError) and classify(error) is ErrorKind.IN_DOUBT
                 )

@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import socket
 
+import pytest
+import redis.asyncio
+
 from resplock.console.client import ClusterClient
 from resplock.console.nodes import Node, Nodes
+from tests.framework import certificates
 from tests.framework.process import ServerProcess
+from tests.framework.proxy import Proxy
+from tests.framework.slow_dns import resolve_slowly
 
 HOST = "127.0.0.1"
 
@@ -22,3 +29,42 @@ async def test_client_reaches_live_node_after_four_silent_nodes(server: ServerPr
             assert await client.execute("PING")
         finally:
             await client.close()
+
+
+async def test_client_connects_with_tls_after_slow_lookup(
+    server: ServerProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The lookup outlasts the connect timeout, and the certificate has the name but not the address."""
+    resolve_slowly(monkeypatch, 2.2, "127.0.0.3", "127.0.0.2")
+    shared = certificates.shared()
+    arguments = {name: value for name, value in shared.redis_py.items() if name != "ssl"}
+    arguments |= {"connection_class": redis.asyncio.SSLConnection, "ssl_check_hostname": True}
+    with Proxy([server.port], shared.server_context(), address=("127.0.0.2", 0)) as proxy:
+        client = ClusterClient(Nodes({Node("localhost", proxy.port): arguments}), None)
+        try:
+            assert await client.execute("PING")
+        finally:
+            await client.close()
+
+
+async def test_reply_does_not_time_out_while_it_arrives(server: ServerProcess) -> None:
+    async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer):
+            while data := await reader.read(2_000):
+                writer.write(data)
+                await asyncio.sleep(len(data) / 20_000)  # 20 kB/s
+
+    async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        replies, commands = await asyncio.open_connection(HOST, server.port)
+        await asyncio.gather(copy(reader, commands), copy(replies, writer))
+        relayed.set()
+
+    value, relayed = bytes(50_000), asyncio.Event()
+    server.call("SET", "slow reply", value, "EX", 60)
+    async with await asyncio.start_server(relay, HOST, 0) as link:
+        client = ClusterClient(Nodes({Node(*link.sockets[0].getsockname()): {}}), None)
+        try:
+            assert await client.execute("GETDEL", "slow reply") == value
+        finally:
+            await client.close()
+        await relayed.wait()
