@@ -10,6 +10,7 @@ I/O layer.
     log_verification  reads and verifies the log at startup
     snapshot_files    writes and reads snapshot files
     snapshot_job      takes a snapshot in the background
+    snapshot_download serves a snapshot file to `resplock backup`
     datadir           the data directory: its lock, identity and format
     space             reads the free space and the free inodes of a file system
     budget            divides the disk's space between the data, the log and the lock history

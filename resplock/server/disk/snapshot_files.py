@@ -29,7 +29,6 @@ import msgspec
 import structlog
 
 from resplock.errors import CorruptSnapshot, StorageError, UnsupportedFormat
-from resplock.limits import SNAPSHOT_PART_BYTES
 from resplock.raft.entries import SnapshotMeta
 from resplock.server.disk.files import (
     create_file,
@@ -200,14 +199,6 @@ def read_stream(
         file.close()
         raise
     return found, _chunks(file, path)
-
-
-def read_part(directory: Path, index: int, term: int, offset: int) -> bytes:
-    """Return up to `SNAPSHOT_PART_BYTES` of a snapshot file from `offset`. Raises FileNotFoundError."""
-    path = snapshot_path(directory, SnapshotMeta(index=index, term=term))
-    with path.open("rb") as file:
-        file.seek(offset)
-        return file.read(SNAPSHOT_PART_BYTES)
 
 
 def verify(path: Path) -> SnapshotMeta:

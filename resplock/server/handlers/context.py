@@ -19,6 +19,7 @@ from resplock.server.clients.registry import Clients
 from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.departures import Departures
 from resplock.server.disk.budget import DiskBudget, maxmemory_warnings
+from resplock.server.disk.snapshot_download import SnapshotDownload
 from resplock.server.engine import Engine
 from resplock.server.health import DataPaths, Health, HealthTracker, annotate_disk, assess
 from resplock.server.membership.auto_join import AutoJoin
@@ -110,6 +111,7 @@ class ServerContext:
     """The bound client port (the TLS port on a TLS-only node). Differs from `settings.port` if that is 0."""
     tls: TlsReloader | None = None
     users_file: UsersFileWatcher | None = None
+    snapshot_download: SnapshotDownload = field(default_factory=SnapshotDownload)
     started_ms: int = field(default_factory=now_ms)
     started_unix_ms: int = field(default_factory=unix_ms)
     """The wall-clock start time. Read only once, because monitoring systems treat a change as a restart."""

@@ -14,7 +14,7 @@ from resplock.resp.binder import LocalCall
 from resplock.resp.values import SimpleString
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import REPLIES_LATER
-from resplock.server.disk.snapshot_files import read_part, snapshot_path
+from resplock.server.disk.snapshot_files import snapshot_path
 from resplock.server.disk.snapshot_job import SnapshotTaken
 from resplock.server.handlers.context import OK, Handler, ServerContext
 
@@ -48,8 +48,9 @@ def _take_snapshot(
 def raft_read(context: ServerContext, _: Connection, call: LocalCall) -> Any:
     """Handle RAFT.READ: return a chunk of a snapshot file. The node keeps the last two snapshots."""
     index, term, offset = (call.values[name] for name in ("index", "term", "offset"))
+    path = snapshot_path(context.engine.log.snapshot_directory, SnapshotMeta(index, term))
     try:
-        return read_part(context.engine.log.snapshot_directory, index, term, offset)
+        return context.snapshot_download.read(path, offset)
     except FileNotFoundError:
         raise CommandError(
             "this node has no such snapshot: take a new one with RAFT.SNAPSHOT"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
@@ -14,14 +15,13 @@ from resplock.node import messages
 from resplock.node.requests import reads
 from resplock.operations import Bulk, encode_batch, pack_sender
 from resplock.raft.configurations import with_tombstones
-from resplock.raft.entries import SnapshotMeta
 from resplock.raft.messages import PeerError
 from resplock.resp.access import COMMAND_CATALOG, SCRIPT_CALLABLE_COMMANDS
 from resplock.resp.commands import find
 from resplock.script import dialects
 from resplock.script.errors import BudgetExceeded, BuiltinError
 from resplock.script.run import Run
-from resplock.server.disk.snapshot_files import read_part, snapshot_path
+from resplock.server.disk.snapshot_download import SnapshotDownload
 from resplock.server.reporting.latency_events import LatencyEvents
 from resplock.state.components.collections import ELEMENT_BYTES
 from tests.limits.probes.harness import (
@@ -188,9 +188,14 @@ def users_entry_bytes(n: int) -> bool:
 
 
 def snapshot_part_bytes(n: int) -> bool:
+    async def is_one_part(path: Path) -> bool:
+        download = SnapshotDownload()
+        return (download.read(path, 0), download.read(path, n)) == (bytes(n), b"")
+
     with tempfile.TemporaryDirectory() as directory:
-        snapshot_path(Path(directory), SnapshotMeta(index=1, term=1)).write_bytes(bytes(n))
-        return len(read_part(Path(directory), 1, 1, 0)) == n
+        path = Path(directory, "snapshot")
+        path.write_bytes(bytes(n))
+        return asyncio.run(is_one_part(path))
 
 
 BY_LIMIT: dict[str, Callable[[int], bool]] = {
