@@ -30,6 +30,8 @@ Clients:
 Faults:
 
     network           network namespaces, for partitions
+    slow_dns          slow DNS lookups inside the test's process
+    steady_load       one command, repeated at a fixed rate
     proxy             a TCP proxy that records, drops, delays or intercepts a client's commands
     peer_proxy        a TCP proxy that stalls the links between nodes
     mutation          registers mutants, and runs servers that have one

@@ -14,10 +14,13 @@ import ctypes
 import fcntl
 import os
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
 from itertools import permutations
 from pathlib import Path
 from typing import TextIO
@@ -145,6 +148,13 @@ class Network:
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_text("".join(["127.0.0.1 localhost\n", *lines]))
 
+    def use_local_name_server(self) -> None:
+        """Make processes that start later ask 127.0.0.1 before /etc/hosts. Call `publish_names` first."""
+        for id in self.ids:
+            directory = NETNS_CONFIG_DIR / self._namespace(id)
+            (directory / "nsswitch.conf").write_text("hosts: dns files\n")
+            (directory / "resolv.conf").write_text("nameserver 127.0.0.1\noptions attempts:1\n")
+
     @property
     def through(self) -> dict[str, Sequence[str]]:
         """The command prefix that runs a process in each node's namespace, by node ID."""
@@ -178,6 +188,26 @@ class Network:
         return f"{self._name}{id}"
 
     # --- faults ---
+
+    @contextmanager
+    def dead_name_server(self) -> Iterator[None]:
+        """Make each lookup take 5 s, with a silent name server; see `use_local_name_server`."""
+
+        def bind(id: str) -> socket.socket:
+            self.move_thread_to(id)
+            server = socket.socket(type=socket.SOCK_DGRAM)
+            server.bind(("127.0.0.1", 53))
+            return server
+
+        with ExitStack() as servers, ThreadPoolExecutor(1) as thread:
+            for server in thread.map(bind, self.ids):
+                servers.enter_context(server)
+            yield
+
+    def limit_bandwidth(self, id: str, bytes_per_s: int) -> None:
+        """Limit all traffic to a node, with a queue of 100 ms."""
+        rule = f"dev to{self._numbers[id]} root tbf rate {bytes_per_s}bps burst 16k latency 100ms"
+        ip("netns", "exec", self._router, "tc", "qdisc", "replace", *rule.split())
 
     def cut(self, from_id: str, to_id: str) -> None:
         """Drop all packets from `from_id` to `to_id`. The opposite direction is not affected."""
