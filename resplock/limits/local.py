@@ -178,6 +178,8 @@ APPEND_BYTES_TARGET: Final = 64 * 1024
 """Bytes of entries that a leader puts in one append; a larger entry is sent alone. A follower is silent while
 an append is in transit, so this must take less than an election timeout: 220 ms at 300 kB/s.
 """
+CATCH_UP_BYTES_PER_READY = 256 * 1024
+"""Bytes of entries that a leader reads from disk for one follower at a time: up to 15 ms of work."""
 INFLIGHT_BYTES_MAX = 16 << 20
 """Unacknowledged entry bytes in flight to one follower."""
 INFLIGHT_MESSAGES_MAX: Final = 256

@@ -12,6 +12,7 @@ Invariants:
 
 from __future__ import annotations
 
+from resplock import limits
 from resplock.raft import stale_disk
 from resplock.raft.entries import Entry, noop
 from resplock.raft.log import entry_bytes
@@ -225,8 +226,11 @@ def _send_heartbeats(replica: Replica) -> None:
 
 def _send_appends(replica: Replica, progress: Progress) -> None:
     """Send entries until the follower has been sent all of them, or flow control pauses it."""
-    log = replica.log
+    log, sent_bytes = replica.log, 0
     while not progress.is_paused and progress.needs_append(log.last_index):
+        # Reading a whole window from disk can outlast an election timeout. Each reply schedules more.
+        if sent_bytes >= limits.CATCH_UP_BYTES_PER_READY and progress.next_index < log.tail_first:
+            return
         prev_index = Index(progress.next_index - 1)
         prev_term = log.term_at(prev_index)
         entries = log.entries_from(progress.next_index, replica.config.append_bytes_max)
@@ -236,7 +240,9 @@ def _send_appends(replica: Replica, progress: Progress) -> None:
             return
         _send_append(replica, progress, prev_term, entries)
         last = Index(entries[-1].last) if entries else prev_index
-        progress.on_sent(last, sum(map(entry_bytes, entries)))
+        size = sum(map(entry_bytes, entries))
+        progress.on_sent(last, size)
+        sent_bytes += size
 
 
 def _send_append(

@@ -25,6 +25,7 @@ INDEPENDENT: dict[str, tuple[int, ...]] = {
     "QUORUM_ONLY_CLIENTS_MAX": (1, 2),
     "SLOW_COMMITS": (1, 3),
     # splitting
+    "CATCH_UP_BYTES_PER_READY": (1_000, 4_000),
     "DEADLINES_PRESORTED_PER_TICK": (1, 2),
     "DIGEST_KEYS_BYTES_MAX": (1, 20),
     "DISCONNECTS_PER_COMMAND": (1, 2),

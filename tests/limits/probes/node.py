@@ -35,6 +35,7 @@ from tests.limits.probes.harness import (
     words,
 )
 from tests.node.servers import Caller, Server, Trio, acquire, led_by_n1
+from tests.raft.cluster import Cluster
 from tests.server.history.replica import bind
 from tests.state.harness import new_table
 
@@ -239,6 +240,22 @@ def inflight_bytes(n: int) -> bool:
     progress = led_by_n1()["n1"].node.core.progress["n2"]
     progress.window.add(1_000, n)
     return not progress.window.is_full
+
+
+@probe("CATCH_UP_BYTES_PER_READY", is_threshold=True)
+def reads_next_entry_from_disk(n: int) -> bool:
+    cluster = Cluster(3, tail_bytes_max=1)
+    leader = cluster.elect("n1")
+    leader.withhold_entries("n3", withhold=True)
+    for size in (n - 32, 8, 8):  # see `entry_bytes`
+        cluster.propose("n1", size=size)
+        cluster.settle()
+    leader.withhold_entries("n3", withhold=False)
+    cluster.work("n1")
+    appends = len(leader.progress["n3"].window)
+    cluster.settle()
+    assert cluster.core("n3").last_index == leader.last_index
+    return appends > 1
 
 
 @probe("PROMOTION_LAG_MAX", 20)
