@@ -20,6 +20,7 @@
 #   make check-console     Format check and lint of the console's JavaScript and CSS (ARGS=--write fixes).
 #   make check-typescript  Format check, lint, type check and unit tests of the TypeScript SDK.
 #   make check-go          Format check, lint and race-detector tests of the Go SDK.
+#   make check-java        Format check, lint and unit tests of the Java SDK.
 #   make check-chart       Lint and render the Helm chart, and check that deploy/kubernetes.yaml is current.
 #   make test-slow         Run the tests that are too slow for CI.
 #   make test-rare         The same as `make test-slow`.
@@ -46,7 +47,7 @@
 # Package
 #   make constraints       Pin the newest versions of the development dependencies in constraints.txt.
 #   make compile-release   Compile with profile-guided optimization, as for the packages and the image (ten minutes).
-#   make packages          Build the sdist, wheels and a Debian package in dist/.
+#   make packages          Build the sdist, wheels, the Java SDK's jar and a Debian package in dist/.
 #   make chart             Generate deploy/kubernetes.yaml from the Helm chart, and copy the alerts into the chart.
 #   make test-packages     Install and test them, and test installs from source with pip, pipx and uv.
 #
@@ -69,6 +70,7 @@
 #   make bench-client      Client-side cost of resplock.Lock, compared with redis-py's Lock.
 #   make bench-typescript  Lock cycles and client CPU time of the TypeScript SDK, compared with redis-semaphore.
 #   make bench-go          The same for the Go SDK, compared with redsync.
+#   make bench-java        The same for the Java SDK, compared with the Go SDK and Redisson.
 #   make bench-tasks       Connections, CPU time and memory of each client, with 10,000 waiting tasks in one process.
 #   make bench-complexity  Each command's cost, compared with its documented complexity.
 #   make bench-memory      The memory estimate, compared with resident memory.
@@ -206,6 +208,9 @@ check-typescript:
 check-go: $(DEV_READY)
 	sdk/go/check $(ARGS)
 
+check-java: $(DEV_READY)
+	sdk/java/check $(ARGS)
+
 check-chart: $(DEV_READY)
 	helm=$$(scripts/fetch-kubernetes) && PATH=$$helm:$$PATH $(PYTEST) --tier=chart $(ARGS)
 
@@ -298,6 +303,9 @@ bench-typescript: $(COMPILED)
 
 bench-go: $(COMPILED)
 	$(BIN)/python -m bench.go_client $(ARGS)
+
+bench-java: $(COMPILED)
+	$(BIN)/python -m bench.java_client $(ARGS)
 
 bench-tasks: $(DEV_READY) $(COMPILED)
 	$(BIN)/python -m tests.conformance.benchmark $(ARGS)

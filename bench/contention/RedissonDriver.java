@@ -4,6 +4,7 @@ import java.io.FileInputStream;
 import java.security.KeyStore;
 import java.security.cert.CertificateFactory;
 import java.util.ArrayList;
+import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import javax.net.ssl.TrustManagerFactory;
@@ -19,12 +20,8 @@ final class RedissonDriver {
             error.printStackTrace();
             System.exit(1);
         });
-        // The clients share their threads, and open one idle connection instead of 24.
         var threads = Executors.newCachedThreadPool();
-        Config config = new Config().setExecutor(threads).setUsername(words[2]).setPassword(words[3]);
-        config.setEventLoopGroup(new MultiThreadIoEventLoopGroup(NioIoHandler.newFactory()));
-        config.setSslTrustManagerFactory(trusting(words[1]));
-        config.useSingleServer().setAddress("rediss://" + words[0]).setConnectionMinimumIdleSize(1);
+        Config config = config(words[0], words[1], words[2], words[3], threads);
         var locks = new ArrayList<RLock>();
         while (locks.size() < Integer.parseInt(words[5])) {
             locks.add(Redisson.create(config).getLock(words[4]));
@@ -41,6 +38,16 @@ final class RedissonDriver {
         }
         System.out.flush();
         System.exit(0);
+    }
+
+    /** Returns settings with which clients share their threads, and open one idle connection instead of 24. */
+    static Config config(String address, String caFile, String user, String password, ExecutorService threads)
+            throws Exception {
+        Config config = new Config().setExecutor(threads).setUsername(user).setPassword(password);
+        config.setEventLoopGroup(new MultiThreadIoEventLoopGroup(NioIoHandler.newFactory()));
+        config.setSslTrustManagerFactory(trusting(caFile));
+        config.useSingleServer().setAddress("rediss://" + address).setConnectionMinimumIdleSize(1);
+        return config;
     }
 
     private static String compete(int waiter, RLock lock, long startNs, double durationUs) {

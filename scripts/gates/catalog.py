@@ -29,6 +29,7 @@ CI = (
     Gate("standard", "make test-all ARGS=--tier=standard"),
     Gate("typescript", "make check-typescript"),
     Gate("go", "make check-go"),
+    Gate("java", "make check-java"),
     Gate("chart", "make check-chart"),
     Gate(
         "oldest-python",

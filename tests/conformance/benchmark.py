@@ -26,7 +26,7 @@ from tests.conformance.scenarios.load import accepted_connections, queue_behind
 from tests.conformance.scenarios.steps import FAILOVER_TTL_S, connections, expect_held, finish, hold
 from tests.framework.fetching import CannotFetch
 
-CLIENTS = ("asyncio", "python", "go", "typescript")
+CLIENTS = ("asyncio", "python", "go", "typescript", "java")
 
 
 def measure_phase(

@@ -49,6 +49,8 @@ class Feature(Enum):
     """The `credentials_file` setting."""
     DIAGNOSTICS = auto()
     """The client logs failovers and failed renewals, and explains a missing `rediss://`."""
+    OLD_SERVERS = auto()
+    """The client works with servers from 0.5.0 on."""
     MULTI_LOCK = auto()
     """Several keys in one atomic acquire. Only the fault matrix uses it."""
     STOP_AT_RELEASE = auto()

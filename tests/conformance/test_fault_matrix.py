@@ -36,8 +36,7 @@ def expect_no_failure(client: Client, capsys: pytest.CaptureFixture[str]) -> Non
         pytest.fail("\n\n".join(each.report for each in failures), pytrace=False)
 
 
-# The Java example is left out: it lacks the features that all but one scenario need.
-@pytest.mark.parametrize("name", [name for name in SELECTED if name != "java"])
+@pytest.mark.parametrize("name", SELECTED)
 def test_no_fault_misleads_client(
     name: str,
     clients: dict[str, Client | CannotFetch],  # noqa: F811

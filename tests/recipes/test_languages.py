@@ -12,12 +12,10 @@ from pathlib import Path
 import pytest
 
 from tests.framework.cluster import Cluster
-from tests.framework.fetching import CACHE, build
-from tests.framework.origins import Maven
+from tests.framework.fetching import CACHE
 from tests.framework.pages import ROOT
 from tests.framework.process import environment
 from tests.framework.waiting import eventually
-from tests.recipes.hosts import fetched
 from tests.sdk import go_toolchain, npm_project
 
 pytestmark = pytest.mark.recipes
@@ -51,19 +49,6 @@ def go() -> Command:
     ]
 
 
-def java() -> Command:
-    """Compile the program for Java."""
-    packages = fetched(Maven(("redis.clients:jedis:7.5.3",))).packages
-    classes = packages.parent / "example"
-    path = f"{classes}:{packages}/*"
-    command = ["javac", "-d", str(classes), "-cp", path]
-    build(classes / "Lock.class", [EXAMPLES / "Lock.java"], command, packages)
-    return lambda seconds, addresses: [
-        *("java", "-Xshare:auto", "-cp", path, "Lock", str(seconds)),
-        *addresses,
-    ]
-
-
 def start(command: list[str], file: Path) -> subprocess.Popen[bytes]:
     """Start a program that adds its lines to the file, whose order is that of time."""
     with file.open("ab") as output, errors(file).open("ab") as problems:
@@ -75,7 +60,7 @@ def errors(file: Path) -> Path:
     return file.with_suffix(".errors")
 
 
-@pytest.mark.parametrize("prepare", [node, go, java])
+@pytest.mark.parametrize("prepare", [node, go])
 def test_example_is_exclusive_in_failover_and_notices_break(
     prepare: Callable[[], Command], nodes: Cluster, tmp_path: Path
 ) -> None:
@@ -111,7 +96,7 @@ def test_example_is_exclusive_in_failover_and_notices_break(
         program.wait()
 
 
-@pytest.mark.parametrize("prepare", [node, go, java])
+@pytest.mark.parametrize("prepare", [node, go])
 def test_disconnected_example_stops_before_next_holder_starts(
     prepare: Callable[[], Command], nodes: Cluster, tmp_path: Path
 ) -> None:

@@ -10,10 +10,8 @@ from tests.conformance import harness
 from tests.conformance.clients import Client, build
 from tests.conformance.faults import matrix
 from tests.conformance.scenarios import SCENARIOS
-from tests.conformance.scenarios.steps import finish, hold
-from tests.conformance.servers import Setup
-from tests.framework import certificates
 from tests.framework.tiers import sampled
+from tests.sdk.client_certificates import expect_certificate_change
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
 
@@ -40,24 +38,4 @@ def test_late_and_duplicate_messages_do_not_mislead_client(scenario: str, client
 
 
 def test_new_client_certificate_replaces_resumed_session(client: Client, tmp_path: Path) -> None:
-    authority = certificates.CertificateAuthority(tmp_path)
-    files = {"cert_file": tmp_path / "current.crt", "key_file": tmp_path / "current.key"}
-
-    def switch_user(trial: harness.Trial) -> None:
-        def become(user: str) -> None:
-            trial.send("ACL", "SETUSER", user, "on", "~*", "+@all")
-            issued = authority.issue(user)
-            for name, path in files.items():
-                issued[f"tls_{name}"].replace(path)
-
-        become("old")
-        ca_file = certificates.shared().client_files.authority
-        driver = trial.driver([trial.servers.tls_port], password="", ca_file=ca_file, **files)
-        finish(hold(trial, driver))
-        become("new")
-        trial.send("ACL", "DELUSER", "old")
-        finish(hold(trial, driver))
-
-    options = ("--tls-auth-clients-user=CN",)
-    setup = Setup(options=options, password="unknown", tls=True, client_ca_file=authority.file)
-    harness.run(harness.Scenario("switch_user", switch_user, setup, frozenset(), False), [client])
+    expect_certificate_change(client, tmp_path)

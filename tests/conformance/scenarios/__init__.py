@@ -3,6 +3,7 @@
 A scenario sleeps only to test that something does not happen, where no event marks the end of that time.
 """
 
+from tests.conformance.clients import Feature
 from tests.conformance.scenarios import (  # noqa: F401 - each module registers its scenarios
     access,
     addresses,
@@ -38,5 +39,6 @@ _ON_0_5_0 = (
 
 for _name in _ON_0_5_0:
     _setup = SCENARIOS[_name].setup._replace(release="0.5.0")
-    _variant = SCENARIOS[_name]._replace(name=f"{_name}_on_0_5_0", setup=_setup)
+    _needs = SCENARIOS[_name].needs | {Feature.OLD_SERVERS}
+    _variant = SCENARIOS[_name]._replace(name=f"{_name}_on_0_5_0", setup=_setup, needs=_needs)
     SCENARIOS[_variant.name] = _variant

@@ -1,21 +1,15 @@
-"""examples/Lock.java."""
+"""sdk/java."""
 
-import subprocess
 from pathlib import Path
 
 from tests.conformance.clients import Client, Feature
-from tests.framework.fetching import ROOT, fetch
 from tests.framework.origins import Maven
+from tests.sdk import java_toolchain
 
-JEDIS = Maven(("redis.clients:jedis:7.5.3",))
-HAS = {Feature.LOSS_CHECK, Feature.UNCANCELABLE_RELEASE}
+GSON = Maven(("com.google.code.gson:gson:2.15.0",))
+LACKS = frozenset({Feature.MULTI_LOCK, Feature.STOP_AT_RELEASE, Feature.OLD_SERVERS})
 
 
 def build(directory: Path) -> Client:
-    path = f"{directory}:{fetch(JEDIS).packages}/*"
-    sources = [ROOT / "examples" / "Lock.java", Path(__file__).with_name("Driver.java")]
-    subprocess.run(
-        ["javac", "-encoding", "UTF-8", "-d", directory, "-cp", path, *sources], check=True
-    )
-    command = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", path, "Driver"]
-    return Client("java", command, frozenset(Feature) - HAS)
+    java = java_toolchain.build(directory, Path(__file__).with_name("Driver.java"), libraries=GSON)
+    return Client("java", [*java, f"-Djava.io.tmpdir={directory}", "Driver"], LACKS)

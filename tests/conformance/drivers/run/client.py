@@ -15,6 +15,7 @@ HAS = {
     Feature.LATE_REPLIES,
     Feature.NAME_WITH_MANY_ADDRESSES,
     Feature.DIAGNOSTICS,
+    Feature.OLD_SERVERS,
     Feature.UNCANCELABLE_RELEASE,
 }
 

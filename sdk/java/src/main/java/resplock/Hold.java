@@ -1,0 +1,233 @@
+package resplock;
+
+import static resplock.Time.MILLISECOND;
+import static resplock.Time.NEVER;
+import static resplock.Time.SECOND;
+
+import java.io.IOException;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
+
+/**
+ * One owner's claim on a lock: its local deadline, renewals and release.
+ *
+ * <p>A hold ends once, as released or lost. Any thread can end it, so a passed deadline is seen
+ * without the event loop's help. No renewal is sent after the release.
+ */
+final class Hold {
+  /** A shorter hold costs only its acquire and release. */
+  private static final long WATCH_DELAY = 500 * MILLISECOND;
+
+  /** The result of a release. Both fields are null after a success. */
+  record Release(Exception loss, Exception failure) {
+    /**
+     * Throws a new exception each time, because try-with-resources cannot suppress one by itself.
+     */
+    void check(String name) {
+      if (loss != null) {
+        throw new LockLostException(name, loss);
+      }
+      if (failure != null) {
+        throw new ReleaseFailedException(name, failure);
+      }
+    }
+  }
+
+  final String name;
+  final String owner;
+  final long token;
+
+  /** Negative if no slot was requested. */
+  final int slot;
+
+  /** Completes with the reason for the loss, or with null at the release. */
+  final CompletableFuture<Exception> ended = new CompletableFuture<>();
+
+  private final Engine engine;
+  private final long ttl;
+  private final AtomicBoolean isReleasing = new AtomicBoolean();
+  private final CompletableFuture<Release> released = new CompletableFuture<>();
+  private final EventLoop.Timer timer = new EventLoop.Timer();
+  private Call renewal;
+
+  /** No later than the time at which the server last started the TTL. */
+  private volatile long ttlStart;
+
+  private volatile Exception renewalFailure;
+
+  Hold(
+      Engine engine,
+      String name,
+      String owner,
+      LockOptions options,
+      Resp.Fields grant,
+      long sentAt) {
+    assert sentAt != 0;
+    this.engine = engine;
+    this.name = name;
+    this.owner = owner;
+    token = grant.integer("version");
+    slot = options.hasSlot() ? (int) grant.integer("slot") : -1;
+    ttl = options.ttlNanos();
+    ttlStart = sentAt;
+  }
+
+  /** Returns how long the server cannot let the lock expire. The margin allows for clock drift. */
+  long timeLeft() {
+    return Time.until(ttlStart + ttl - ttl / 50 - 2 * MILLISECOND);
+  }
+
+  /** Thread-safe. */
+  boolean isHeld() {
+    if (!ended.isDone() && timeLeft() <= 0) {
+      expire();
+    }
+    return !ended.isDone();
+  }
+
+  /** Thread-safe. */
+  void lose(Exception reason) {
+    if (ended.complete(reason)) {
+      EventLoop.execute(
+          () -> {
+            stop();
+            engine.losses.log("lost the lock " + Failures.quote(name), reason);
+          });
+    }
+  }
+
+  /** Thread-safe. The future completes on the event loop. */
+  CompletableFuture<Release> release() {
+    if (isHeld()) {
+      ended.complete(null); // from here on, a rejected renewal is not a loss
+    }
+    if (isReleasing.compareAndSet(false, true)) {
+      EventLoop.execute(this::sendRelease);
+    }
+    return released;
+  }
+
+  void start() {
+    engine.add(this);
+    timer.set(
+        Math.min(WATCH_DELAY, untilRenewal()),
+        () -> {
+          timer.set(untilRenewal(), this::renew);
+          engine.watches.add(this);
+        });
+  }
+
+  /** Ends a hold that the application has never seen. */
+  void discard() {
+    ended.complete(null);
+    stop();
+  }
+
+  Call newRenewal() {
+    Call call =
+        newCall(
+            "LOCK.RENEW", name, owner, "VERSION", Long.toString(token), "TTL", Time.millis(ttl));
+    call.isWellFormed =
+        value -> value instanceof Resp.Fields reply && reply.integer("version") == token;
+    return call;
+  }
+
+  void recordRenewal(Outcome outcome) {
+    assert outcome.wasSent() && outcome.failure() == null;
+    ttlStart = outcome.sentAt(); // of the copy that was answered, which may not be the latest
+    renewalFailure = null;
+  }
+
+  private long untilRenewal() {
+    return Time.until(ttlStart + ttl / 3);
+  }
+
+  /** Retries after any error, even a denied permission, until the lock is renewed or has ended. */
+  private void renew() {
+    if (!isHeld()) {
+      return;
+    }
+    timer.set(timeLeft(), this::expire);
+    renewal = newRenewal();
+    renewal.retryTimeout = NEVER;
+    renewal.backoff = new Backoff(Math.min(SECOND, ttl / 12));
+    renewal.isFinal = failure -> failure == null || Failures.isGone(failure);
+    renewal.onFailure =
+        failure -> {
+          renewalFailure = failure;
+          engine.failedRenewals.log(
+              "failed to renew " + Failures.quote(name) + ", retrying", failure);
+        };
+    renewal.start(this::onRenewed);
+  }
+
+  private void onRenewed(Outcome outcome) {
+    if (outcome.failure() == null) {
+      recordRenewal(outcome);
+      timer.set(untilRenewal(), this::renew);
+    } else {
+      lose(outcome.failure());
+    }
+  }
+
+  private void expire() {
+    Exception cause = renewalFailure;
+    String detail = cause == null ? "" : ": " + Failures.redact(cause);
+    lose(new IOException("its TTL passed without a renewal" + detail, cause));
+  }
+
+  private void stop() {
+    assert ended.isDone();
+    timer.cancel();
+    if (renewal != null) {
+      renewal.stop();
+    }
+    engine.watches.remove(this);
+    engine.remove(this);
+  }
+
+  private void sendRelease() {
+    stop();
+    engine.trackRelease(1);
+    Exception loss = ended.join();
+    Call call = newCall("LOCK.RELEASE", name, owner, "VERSION", Long.toString(token));
+    if (loss == null) {
+      call.deadline = Time.now() + timeLeft(); // after that, the lock expires anyway
+      call.retryTimeout =
+          Math.min(call.retryTimeout, Math.max(timeLeft(), Connection.REPLY_TIMEOUT));
+      call.start(outcome -> finishRelease(judge(outcome.failure(), call.isInDoubt())));
+      return;
+    }
+    // The server may still have the lost lock, and a release also ends its lock-delay.
+    var limit = new EventLoop.Timer();
+    Runnable finish =
+        () -> {
+          limit.cancel();
+          call.stop();
+          finishRelease(new Release(loss, null));
+        };
+    limit.set(Cancellation.CLEANUP_TIMEOUT, finish);
+    call.start(outcome -> finish.run());
+  }
+
+  private static Release judge(Exception failure, boolean isInDoubt) {
+    if (Failures.isGone(failure)) {
+      return new Release(isInDoubt ? null : failure, null); // an earlier copy may have succeeded
+    }
+    return new Release(null, failure);
+  }
+
+  private void finishRelease(Release result) {
+    engine.trackRelease(-1);
+    released.complete(result);
+  }
+
+  /** Returns a call that leaves time to try other nodes before the deadline. */
+  private Call newCall(String... words) {
+    var call = new Call(engine, List.of(words));
+    call.patience = Math.min(ttl / 6, Connection.REPLY_TIMEOUT);
+    call.isUrgent = true;
+    return call;
+  }
+}

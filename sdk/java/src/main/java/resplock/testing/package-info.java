@@ -1,0 +1,2 @@
+/** A throwaway resplock server for an application's tests. */
+package resplock.testing;

@@ -1,0 +1,95 @@
+package resplock;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.function.Supplier;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+class ConfigurationTest extends Fixture {
+  @Test
+  void urlSelectsLoginDatabaseAndTls() {
+    assertEquals(
+        List.of(
+            new NodeUrl(true, new Credentials("a@b", "p+:é"), "::1", 7379, 3),
+            new NodeUrl(false, new Credentials("default", "x"), "locks_1", 6379, 3)),
+        NodeUrl.parseAll(List.of("rediss://a%40b:p+:%C3%A9@[::1]:7379/3", "redis://:x@locks_1/3")));
+  }
+
+  @ParameterizedTest
+  @ValueSource(
+      strings = {
+        "http://:secret@h",
+        "redis://:secret%@h",
+        "redis://:secret#@h",
+        "redis://:secret@h:0",
+        "redis://:secret@h/16",
+        "redis://:secret@h/1",
+        "redis://:secret@h?db=1",
+        "redis://:secret@h,redis://:secret@i"
+      })
+  void invalidUrlIsRejectedWithoutQuotingPassword(String url) {
+    var error =
+        assertThrows(IllegalArgumentException.class, () -> LockClient.create("redis://h", url));
+    assertContains("urls[1]", error);
+    assertFalse(error.getMessage().contains("secret"));
+    assertNull(error.getCause());
+  }
+
+  @Test
+  void invalidSettingsAreRejected() {
+    assertInvalid("at least one", LockClient::create);
+    assertInvalid("positive", () -> builder().retryTimeout(Duration.ZERO));
+    assertInvalid("1 to 64", () -> builder().clientName("two words"));
+    assertInvalid(
+        "rediss://", () -> builder().urls("redis://h").trustedCertificates(Path.of("ca")).build());
+    for (String file : List.of("missing.crt", "pom.xml")) {
+      assertInvalid(
+          file, () -> builder().urls("rediss://h").trustedCertificates(Path.of(file)).build());
+    }
+  }
+
+  @Test
+  void invalidOptionsNameTheirRange() {
+    Supplier<LockOptions.Builder> options = LockOptions::builder;
+    assertInvalid("100 ms to 24 hours", () -> ttl(99));
+    assertInvalid("100 ms to 24 hours", () -> ttl(Long.MAX_VALUE));
+    assertInvalid("0 ms to 24 hours", () -> options.get().minHold(Duration.ofNanos(-1)));
+    assertInvalid("zero or positive", () -> options.get().maxWait(Duration.ofNanos(-1)));
+    assertInvalid("-1000 to 1000", () -> options.get().priority(1001));
+    assertInvalid("1 to 1000000", () -> options.get().semaphore(0));
+    assertInvalid("1 to 2", () -> options.get().semaphore(2).permits(3).build());
+    assertInvalid("1 to 4096", () -> options.get().semaphore(4097).assignSlot().build());
+    assertInvalid("semaphore", () -> options.get().assignSlot().build());
+    assertInvalid("semaphore", () -> options.get().shared().semaphore(2).build());
+    assertInvalid("0 to 256 bytes", () -> options.get().metadata("a", "é".repeat(129)));
+    assertInvalid("1 to 1024 bytes", () -> client(node()).acquireAsync(""));
+  }
+
+  @Test
+  void optionsAreImmutableAndRoundedUp() {
+    var builder =
+        LockOptions.builder()
+            .ttl(Duration.ofSeconds(1, 1))
+            .semaphore(3)
+            .assignSlot()
+            .lockDelay(Duration.ZERO)
+            .metadata("a", "b");
+    LockOptions options = builder.maxWait(Duration.ofSeconds(Long.MAX_VALUE)).build();
+    builder.metadata("later", "");
+    assertEquals("LockOptions[TTL 1001 LIMIT 3 SLOT DELAY 0 META 1 a b]", options.toString());
+    assertEquals(options, options.toBuilder().build());
+  }
+
+  private static void assertInvalid(String message, Executable call) {
+    assertContains(message, assertThrows(IllegalArgumentException.class, call));
+  }
+}
