@@ -145,7 +145,7 @@ func parseURL(text, name string, tlsConfig *tls.Config) (node, error) {
 	n := node{
 		address:    net.JoinHostPort(u.Hostname(), port),
 		database:   cmp.Or(strings.TrimPrefix(u.Path, "/"), "0"),
-		host:       &host{name: u.Hostname(), port: port},
+		host:       &host{name: u.Hostname(), port: port, lookup: lookUpIP},
 		clientName: name,
 		login:      u.User,
 	}

@@ -23,14 +23,15 @@ var errNoReply = errors.New("no reply")
 // conn is a pipelined RESP3 connection. It connects in the background, and never reconnects, resends or
 // times out.
 type conn struct {
-	node     int // an index into Client.nodes
-	address  string
-	resolved atomic.Pointer[string]
-	ctx      context.Context // done when the connection has failed, with the failure as its cause
-	close    context.CancelCauseFunc
-	ready    chan struct{} // closed after the handshake
-	wake     chan struct{} // signals the writer
-	window   chan struct{} // a semaphore of maxPipelined
+	node        int // an index into Client.nodes
+	address     string
+	resolved    atomic.Pointer[string]
+	isLookingUp atomic.Bool
+	ctx         context.Context // done when the connection has failed, with the failure as its cause
+	close       context.CancelCauseFunc
+	ready       chan struct{} // closed after the handshake
+	wake        chan struct{} // signals the writer
+	window      chan struct{} // a semaphore of maxPipelined
 
 	// These are set before ready is closed.
 	socket       net.Conn

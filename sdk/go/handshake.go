@@ -68,7 +68,9 @@ func (cn *conn) logIn(to node) error {
 
 // connect sets cn.socket and cn.in.
 func (cn *conn) connect(to node) error {
+	cn.isLookingUp.Store(true)
 	addresses, err := to.host.resolve(cn.ctx)
+	cn.isLookingUp.Store(false)
 	if err != nil {
 		return err
 	}

@@ -9,20 +9,41 @@ import (
 	"time"
 )
 
-const attemptDelay = 250 * time.Millisecond // between connection attempts, as in RFC 8305
+const (
+	attemptDelay  = 250 * time.Millisecond // between connection attempts, as in RFC 8305
+	slowLookup    = 250 * time.Millisecond // the result of a faster lookup is not reused
+	maxReuse      = 10 * time.Second
+	lookupTimeout = 30 * time.Second
+)
 
 // host is the host of a URL. Its name may list several nodes, so it remembers which address to try first:
 // a hung node still accepts TCP connections, and would otherwise get every one of them.
 type host struct {
 	name, port string
+	lookup     func(context.Context, string) ([]net.IPAddr, error) // lookUpIP, except in tests
 
-	mu        sync.Mutex
-	addresses []string // IP:PORT from the latest lookup, best first
+	mu         sync.Mutex
+	addresses  []string  // IP:PORT from the latest lookup, best first
+	reuseUntil time.Time // until then, no new lookup is needed
+}
+
+// lookUpIP reads net.DefaultResolver on each call, because the application may replace it.
+func lookUpIP(ctx context.Context, name string) ([]net.IPAddr, error) {
+	return net.DefaultResolver.LookupIPAddr(ctx, name)
 }
 
 // resolve returns the current addresses, best first. Those that are already known keep their order.
+//
+// A slow lookup outlives its connection, and its result is reused for twice as long as it took. Otherwise, each
+// retry would start over, and time out too.
 func (h *host) resolve(ctx context.Context) ([]string, error) {
-	found, err := net.DefaultResolver.LookupIPAddr(ctx, h.name)
+	if addresses := h.reusable(); addresses != nil {
+		return addresses, nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookupTimeout)
+	defer cancel()
+	startedAt := time.Now()
+	found, err := h.lookup(ctx, h.name)
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +62,21 @@ func (h *host) resolve(ctx context.Context) ([]string, error) {
 		return slices.Index(h.addresses, a) - slices.Index(h.addresses, b)
 	})
 	h.addresses = slices.Clone(addresses)
+	// Concurrent lookups of one name end together, and the one that started first counts.
+	if took := time.Since(startedAt); took >= slowLookup {
+		h.reuseUntil = time.Now().Add(max(min(2*took, maxReuse), time.Until(h.reuseUntil)))
+	}
 	return addresses, nil
+}
+
+// reusable returns the addresses from a recent slow lookup, or nil.
+func (h *host) reusable() []string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if time.Now().Before(h.reuseUntil) {
+		return slices.Clone(h.addresses)
+	}
+	return nil
 }
 
 // avoid makes an address the last choice.

@@ -158,7 +158,8 @@ func (r *waitRoute) moveOn(cn *conn) {
 	if cn.node == r.node && failure != errSuperseded {
 		r.node = (r.node + 1) % len(r.nodes)
 	}
-	if errors.Is(failure, errNoReply) {
+	// A lookup needs no longer timeout, because it continues in the background.
+	if errors.Is(failure, errNoReply) && !cn.isLookingUp.Load() {
 		r.timeouts = min(r.timeouts+1, maxBackoffs)
 	}
 }

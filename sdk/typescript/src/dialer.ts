@@ -8,6 +8,7 @@ import type { Callbacks, Endpoint } from "./options.js";
 
 export interface Dial {
   socket: net.Socket;
+  isLookingUp(): boolean;
   /** Have later sockets try this socket's address first. */
   prefer(): void;
   /** Log a failover, and have later sockets try the host's other addresses first. */
@@ -38,9 +39,14 @@ export class Dialer {
     const { address } = endpoint;
     const host = this.#hosts.get(address) ?? new Host(endpoint.tls?.lookup);
     this.#hosts.set(address, host);
-    const socket = this.#connect(endpoint, host.lookup);
+    let isLookingUp = false;
+    const socket = this.#connect(endpoint, (...args) => {
+      isLookingUp = true;
+      host.lookup(...args);
+    });
     let ip: string | undefined;
     socket.once("lookup", (_, first) => {
+      isLookingUp = false;
       ip = first;
     });
     socket.once("connect", () => {
@@ -51,7 +57,7 @@ export class Dialer {
       host.avoid(ip);
       this.#failovers.log(`failing over from ${address}${ip ? ` (${ip})` : ""}`, failure);
     };
-    return { socket, avoid, prefer: () => host.prefer(ip) };
+    return { socket, avoid, prefer: () => host.prefer(ip), isLookingUp: () => isLookingUp };
   }
 
   #connect({ address, tls: options }: Endpoint, lookup: net.LookupFunction): net.Socket {

@@ -3,15 +3,18 @@
  * node still accepts TCP connections, and would otherwise get every one of them.
  */
 
-import dns, { type LookupAddress } from "node:dns";
+import type { LookupAddress } from "node:dns";
 import type { LookupFunction } from "node:net";
-import { setImmediate } from "./time.js";
+import { Lookups } from "./lookups.js";
 
 export class Host {
   /** From the latest lookup, best first. */
   #addresses: string[] = [];
+  readonly #lookups: Lookups;
 
-  constructor(readonly customLookup: LookupFunction | undefined) {}
+  constructor(customLookup: LookupFunction | undefined) {
+    this.#lookups = new Lookups(customLookup);
+  }
 
   get addressCount(): number {
     return this.#addresses.length;
@@ -28,13 +31,7 @@ export class Host {
       if (options.all) callback(null, sorted);
       else callback(null, best.address, best.family);
     };
-    try {
-      const lookup = this.customLookup ?? (dns.lookup as LookupFunction);
-      // A cache may call back synchronously, before the socket has its listeners.
-      lookup(name, { ...options, all: true }, (...result) => setImmediate(() => finish(...result)));
-    } catch (cause) {
-      setImmediate(() => finish(new Error(`the lookup of ${name} failed`, { cause }), []));
-    }
+    this.#lookups.lookup(name, { ...options, all: true }, finish);
   };
 
   prefer(ip: string | undefined): void {

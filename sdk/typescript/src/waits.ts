@@ -201,14 +201,15 @@ export class Waits {
     const silenceMaxMs = Math.min(timeoutMs, SILENCE_MAX_MS);
     const startedAt = now();
     const shared = new WaitConnection(this.#nodes, route, silenceMaxMs, (failure) => {
-      const { isReady, lastDataAt } = shared.connection;
+      const { isReady, lastDataAt, dial } = shared.connection;
       this.#shared = undefined;
       if (failure === UNSUPPORTED) {
         this.#blockingUntil = now() + BLOCKING_MS;
         return;
       }
       if (isReady && lastDataAt - startedAt > REPLY_TIMEOUT_MS) this.#failures = this.#timeouts = 0;
-      else if (failure instanceof SilenceError) this.#timeouts++;
+      // A lookup needs no longer timeout, because it continues in the background.
+      else if (failure instanceof SilenceError && !dial.isLookingUp()) this.#timeouts++;
       this.#connectAt = now() + backoffMs(this.#failures++);
       if (this.#count === 0) return;
       shared.connection.avoid(failure);
