@@ -528,6 +528,20 @@ async def test_full_pool_lends_only_while_server_is_at_its_limit(
     assert "failing over" not in caplog.text
 
 
+async def test_connection_limit_at_first_lock_does_not_borrow_permanently(
+    server: ServerProcess, program: Program, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    user = f"briefly-limited-{program.is_async}"
+    server.call("ACL", "SETUSER", user, "on", ">secret", "~*", "+@all", "max-connections=1")
+    client = program.client(server.port, username=user, password="secret")
+    pooled_id = await maybe_await(client.client_id())
+    for last_command in (b"cmd=lock.get", b"cmd=client|info"):
+        await program.lock(client, name).locked()
+        assert last_command in server.call("CLIENT", "LIST", "ID", pooled_id)
+        server.call("ACL", "SETUSER", user, "max-connections=3")
+        suspend(monkeypatch, routing.AT_LIMIT_S)
+
+
 @pytest.mark.parametrize("remedy", ["use db=", "use username=", "+client|info", "a plain pool"])
 async def test_borrowing_is_logged_once_with_its_remedy(
     server: ServerProcess,

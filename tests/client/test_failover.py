@@ -201,7 +201,8 @@ async def test_renewal_outlasts_failing_credential_provider(
         errors += [error] * 3
         server.call("CLIENT", "KILL", "USER", "rotated")
         await until_renewed(lock)
-    assert not errors
+    # After the first error, older versions of redis-py keep using a pooled connection without its login.
+    assert len(errors) <= (0 if redis.VERSION >= (8, 2) else 2)
     assert caplog.text.count("failed to renew") == 1
     assert "secret" not in caplog.text
 

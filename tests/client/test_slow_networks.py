@@ -59,6 +59,7 @@ async def test_slow_pooled_connection_attempt_is_not_discarded(
         ).locked()
 
 
+@pytest.mark.usefixtures("both_paths")
 async def test_reply_may_take_longer_than_timeouts_while_it_arrives(
     server: ServerProcess, program: Program, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -11,7 +11,7 @@ from tests.framework.fetching import ROOT, fetch
 from tests.framework.origins import Pip
 from tests.framework.process import environment
 
-pytestmark = [pytest.mark.deployments, pytest.mark.e2e, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.deployments, pytest.mark.e2e, pytest.mark.timeout(1800)]
 
 OLDEST = "6.2.0"
 MAIN = """

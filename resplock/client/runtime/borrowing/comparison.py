@@ -41,6 +41,7 @@ async def compare(lender: Lender, on_pooled: Sender, on_own: Sender) -> None:
         found.update((Difference.UNREPORTED, Difference.POSSIBLE_DATABASE))
     try:
         own = _fields(reply := await _ask(on_own, _INFO))
+        found.discard(Difference.NO_OWN_CONNECTION)
     except Unsent as unsent:
         if not is_connection_limit(unsent):
             raise

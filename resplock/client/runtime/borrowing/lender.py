@@ -7,6 +7,7 @@ from enum import Enum, auto
 from typing import Any
 
 from resplock.client.protocol.discovery import Address
+from resplock.client.protocol.effects import clock
 from resplock.client.runtime.hooks import overrides
 from resplock.client.runtime.nodes import Endpoint
 
@@ -37,11 +38,17 @@ class Lender(Endpoint):
         """Whether a pooled connection was compared with the locks' own since the application changed one."""
         self.differences: set[Difference] = set()
         self.at_limit_until = -math.inf
-        """Until this time, the server is assumed to accept no connection beyond those of the full pool."""
+        """Until this time, the server is assumed to accept no connection beyond those of the pool."""
         self.is_failing = False
         """Whether the last command on a pooled connection timed out, or failed because of its node."""
         self.copies: dict[Address, Any] = {}
         """Copies of the pool for other nodes, if it overrides `get_connection`."""
+
+    @property
+    def is_known(self) -> bool:
+        """Whether the last comparison still applies. One without an own connection expires."""
+        is_incomplete = Difference.NO_OWN_CONNECTION in self.differences
+        return self.is_compared and not (is_incomplete and clock() >= self.at_limit_until)
 
     def reset(self) -> None:
         """Forget what depends on the pool's settings, because the application may have changed them."""

@@ -40,7 +40,7 @@ from resplock.client.runtime.pipeline import Pipeline
 from resplock.client.runtime.session import Session
 
 AT_LIMIT_S = 60.0
-"""How long to borrow from a full pool after the server has rejected one more connection."""
+"""How long to borrow after the server has rejected one more connection."""
 UNCERTAIN_WAIT_S = 4.0
 """The longest WAIT while the database is uncertain. Only an overdue reply reveals a hung node."""
 _BORROWERS_MAX = 16
@@ -191,7 +191,7 @@ class BorrowingSession(Session):
 
     def _must_compare(self, lender: Lender) -> bool:
         """Return whether the pool's next connection may have a change that is not known yet."""
-        if lender.is_compared or lender.address is not None:
+        if lender.is_known or lender.address is not None:
             return False
         pool = known_pool(lender)
         # The next connection of an exhausted pool is one of those in use.
@@ -212,8 +212,10 @@ class BorrowingSession(Session):
         try:
             await self._comparisons.enter(call, clock() + command.timeout_s, command.deadline)
             # An override may treat each caller differently.
-            if not lender.is_compared or lender.overrides_get_connection:
+            if not lender.is_known or lender.overrides_get_connection:
                 await comparison.compare(lender, *self._senders(lender, command, channel))
+                if Difference.NO_OWN_CONNECTION in lender.differences:
+                    lender.at_limit_until = clock() + AT_LIMIT_S
                 lender.is_compared = True
         except (*COMMAND_ERRORS, RuntimeError) as error:
             # A connection from another event loop is unusable, and has now been closed.

@@ -5,8 +5,8 @@ Invariant: as in `session`, a command is never written after it was reported as 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
@@ -58,9 +58,7 @@ class Borrower:
         node, pool = Node([lender]), known_pool(lender)
         node.name = pools.address_of(pool) or node.name
         timeout_s = command.reply_timeout_s(pool.connection_kwargs.get("socket_timeout"))
-        loan = _Loan(
-            self._driver, lender, node, command, min(clock() + timeout_s, command.deadline)
-        )
+        loan = _Loan(self._driver, lender, node, command, timeout_s)
         # `get_connection` may still block, in an override or after a race, and a renewal must time out.
         needs_timeout = command.priority is Priority.RENEWAL or lender.is_slot_map_stale
         is_unsent = await self._run(loan, None if needs_timeout else pools.next_socket(pool))
@@ -121,9 +119,10 @@ class _Loan:
     """The use of a pooled connection for one command. It may run in the background."""
 
     def __init__(
-        self, driver: Driver, lender: Lender, node: Node, command: Send, until: float
+        self, driver: Driver, lender: Lender, node: Node, command: Send, timeout_s: float
     ) -> None:
-        self.until = until
+        self._timeout_s, self._deadline = timeout_s, command.deadline
+        self._restart_timeout()
         self.signal = driver.signal()
         self.replies: list[Any] = []
         """The reply or the error, once there is one."""
@@ -132,6 +131,9 @@ class _Loan:
         self._node = node
         self._is_renewal = command.priority is Priority.RENEWAL
         self._unwritten = {None: command.args}
+
+    def _restart_timeout(self) -> None:
+        self.until = min(clock() + self._timeout_s, self._deadline)
 
     def take_command(self) -> Args:
         """Return the command, to either its writer or a caller that gives up. Whichever is second gets ()."""
@@ -189,7 +191,10 @@ class _Loan:
         try:
             await resolved(connection.send_command(*words, check_health=False))
             if hasattr(connection, "_writer"):  # the caller cancels this task before the timeout
-                return await connection.read_response(disable_decoding=True, timeout=timeout_s + 60)
+                with _on_data(connection._reader, self._restart_timeout):
+                    return await connection.read_response(
+                        disable_decoding=True, timeout=timeout_s + 60
+                    )
             # In redis-py, a signal handler's TimeoutError would pass for that of the socket.
             if not has_custom_io(connection):
                 self._driver.block_until_readable(pools.socket_of(connection), self.until)
@@ -200,6 +205,22 @@ class _Loan:
             if not isinstance(error, ResponseError):
                 await resolved(connection.disconnect())
             raise
+
+
+@contextmanager
+def _on_data(reader: Any, callback: Callable[[], None]) -> Iterator[None]:
+    """Call back whenever an asyncio stream receives data. A large reply on a slow link is not silence."""
+    feed_data = reader.feed_data
+
+    def feed(data: bytes) -> None:
+        callback()
+        feed_data(data)
+
+    reader.feed_data = feed
+    try:
+        yield
+    finally:
+        del reader.feed_data
 
 
 async def _verify_member(endpoint: Endpoint, connection: Any, call: Sender) -> None:
