@@ -12,7 +12,7 @@ import pickle
 from collections.abc import Hashable
 from typing import Any, NamedTuple
 
-from resplock import compiled
+from resplock import compiled, limits
 from resplock.raft.config import RaftConfig
 from resplock.raft.core import RaftCore
 from resplock.raft.entries import Configuration, Member
@@ -91,6 +91,8 @@ class Nodes:
         core.events.clear()
         core.cancel_early_campaign()
         core.election_elapsed = core.election_timeout = core.election_backoffs = disk.reads = 0
+        core.leader_commit_index = 0
+        core.pre_vote_yields = limits.PRE_VOTE_YIELDS_MAX  # yielding would only hide split votes
         report = core.log_report()  # also updates a leader's watermarks
         core.watermarks = dict(sorted(core.watermarks.items()))
         core.reports = dict(sorted(core.reports.items()))
