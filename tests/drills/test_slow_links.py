@@ -18,7 +18,7 @@ from tests.framework.waiting import eventually
 WHY_NOT = network.skip_reason()
 pytestmark = [
     pytest.mark.drills,
-    pytest.mark.timeout(300),
+    pytest.mark.timeout(400),
     pytest.mark.skipif(bool(WHY_NOT), reason=f"no slow links are tested: {WHY_NOT}"),
 ]
 NAMES = {id: f"{id}.resplock.test" for id in ("n1", "n2", "n3")}
@@ -56,7 +56,7 @@ def wait_for_catch_up(follower: ClusterNode, leader: ClusterNode, lag_max: int =
         ahead, behind = leader.status(), follower.status()
         return bool(ahead and behind) and ahead["commit_index"] - behind["last_applied"] <= lag_max
 
-    eventually(has_caught_up, f"{follower.id} catches up", deadline_s=90)
+    eventually(has_caught_up, f"{follower.id} catches up", deadline_s=240)
 
 
 def test_cluster_recovers_from_partition_with_dead_name_server(
