@@ -40,6 +40,7 @@
 #   make fuzz              Run the property tests with many more examples.
 #   make drills            Run the documented operator procedures and crash drills. Needs root.
 #   make compat            Test Redis clients and lock libraries, and write docs/compatibility.md.
+#   make compat-production Run lock libraries on the production setup, under faults. Needs root.
 #   make recipes           Run the recipes of docs/recipes.md under host failures. Part of `make compat`.
 #   make conformance       Run the same failure scenarios against all lock clients. Part of `make compat`.
 #   make redis-suites      Run Redis's own tests of data types, ACLs, scripts and functions.
@@ -258,6 +259,11 @@ compat: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis
 	$(BIN)/python -m tests.compat $(ARGS)
 	$(if $(ARGS),,$(MAKE) recipes conformance)
+
+compat-production: $(DEV_READY) $(COMPILED)
+	@PATH=$$PATH:/usr/sbin; { command -v haproxy && command -v ip; } >/dev/null || scripts/apt-install haproxy iproute2
+	tools=$$(scripts/fetch-node) && tools=$$tools:$$(scripts/fetch-go) && \
+		PATH=$$tools:$$PATH exec $(BIN)/python -m tests.compat.production $(ARGS)
 
 recipes: $(DEV_READY) $(COMPILED)
 	$(SERIAL_PYTEST) --tier=recipes $(ARGS)

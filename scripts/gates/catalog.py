@@ -36,6 +36,7 @@ CI = (
         f"make test-pythons ARGS='--python 3.9 --tier=fast,standard {_OLDEST_PYTHON_TESTS}'",
     ),
     Gate("redis-py", "make compat ARGS=\"--only redis-py --mode 'one node'\""),
+    Gate("production-slice", "make compat-production ARGS=--slice"),
     Gate("safety-slice", "make safety ARGS='--minutes 0.5 --seed 1'"),
     Gate("overload-slice", "make overload ARGS=--slice"),
 )
@@ -67,6 +68,7 @@ RELEASE = (
     ),
     Gate("slow", "make test-slow"),
     Gate("conformance", "make conformance", ("conformance",)),
+    Gate("production", "make compat-production", ("compat",)),
     Gate("old-clients", "make test-old-clients"),
     Gate(
         "mutants",

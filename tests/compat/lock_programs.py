@@ -13,7 +13,7 @@ from tests.compat import parsing
 from tests.compat.modes import BOTH_SIZES, EACH_WAY, WITH_TLS
 from tests.compat.suite import PROGRAMS, Mode, Run, Suite
 from tests.framework.fetching import build
-from tests.framework.origins import Debian, Go, Maven, Npm, Replayed
+from tests.framework.origins import Debian, Go, Maven, Npm, Origin, Replayed
 
 LOCK_PROGRAM = "lock program"
 
@@ -24,6 +24,19 @@ def _adapter(run: Run, users: str, *command: str) -> list[str]:
         *(sys.executable, str(PROGRAMS / "adapters.py"), users, *command),
         *(run.mode.way, *(f"{host}:{port}" for host, port in run.seeds)),
     ]
+
+
+def python_library(name: str, origin: Origin, *, program: str) -> Suite:
+    """Return the suite for a Python lock library that runs in an adapter."""
+    source = str(PROGRAMS / f"{program}.py")
+    return Suite(
+        library=name,
+        origin=origin,
+        what=LOCK_PROGRAM,
+        modes=EACH_WAY,
+        command=lambda run: _adapter(run, "threads", sys.executable, source),
+        parse=parsing.json_lines,
+    )
 
 
 def _go_library(
@@ -76,7 +89,7 @@ GO_LIBRARIES = (
 )
 
 
-def _java_library(
+def java_library(
     name: str, *packages: str, program: str, shares: Sequence[str] = (), words: Sequence[str] = ()
 ) -> Suite:
     """Return the suite for a Java lock library."""
@@ -108,10 +121,10 @@ def _java_library(
 
 _LETTUCE = "io.lettuce:lettuce-core:7.5.0.RELEASE"
 JAVA_LIBRARIES = (
-    _java_library("Lettuce", _LETTUCE, program="LettuceLocks", shares=["ByHand"]),
-    _java_library("Jedis", "redis.clients:jedis:7.5.3", program="JedisLocks", shares=["ByHand"]),
+    java_library("Lettuce", _LETTUCE, program="LettuceLocks", shares=["ByHand"]),
+    java_library("Jedis", "redis.clients:jedis:7.5.3", program="JedisLocks", shares=["ByHand"]),
     *(
-        _java_library(
+        java_library(
             f"Spring Integration, {words}",
             "org.springframework.integration:spring-integration-redis:7.0.8",
             _LETTUCE,
@@ -121,7 +134,7 @@ JAVA_LIBRARIES = (
         )
         for words in ("SPIN_LOCK", "PUB_SUB_LOCK")
     ),
-    _java_library(
+    java_library(
         "ShedLock",
         "net.javacrumbs.shedlock:shedlock-provider-redis-spring:7.10.1",
         _LETTUCE,

@@ -93,7 +93,7 @@ def _converse(run: Run, server: Server) -> tuple[str, str]:
     with subprocess.Popen(
         run.suite.command(run),
         cwd=run.fetched.source,
-        env=_environment(run),
+        env=environment(run, _tls(run)),
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -131,7 +131,7 @@ def _asked(line: str) -> str:
     return str(json.loads(line)["ask"])
 
 
-def _environment(run: Run) -> dict[str, str]:
+def environment(run: Run, tls_files: dict[str, str] | None) -> dict[str, str]:
     """Return the suite's environment, which adds the library's path and the run's parameters."""
     variables = {name: value for name, value in os.environ.items() if name[:9] != "RESPLOCK_"}
     variables["COMPAT_RUN"] = json.dumps(
@@ -143,7 +143,7 @@ def _environment(run: Run) -> dict[str, str]:
             "protocol": run.mode.protocol,
             "server": run.mode.server,
             "nodes": len(run.addresses),
-            "tls": _tls(run),
+            "tls": tls_files,
         }
     )
     if isinstance(run.suite.origin, Npm):

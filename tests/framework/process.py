@@ -10,6 +10,7 @@ import os
 import re
 import select
 import signal
+import ssl
 import subprocess
 import sys
 import tempfile
@@ -152,6 +153,8 @@ class ServerProcess(Process):
         self.user = "default"
         self.password = ""
         """The password of `user`, with which `wire` and `call` log in."""
+        self.tls: ssl.SSLContext | None = None
+        """The context with which they connect, if `port` is a TLS port."""
 
     # --- starting ---
 
@@ -211,7 +214,7 @@ class ServerProcess(Process):
 
     def wire(self, **options: Any) -> Wire:
         """Open a raw RESP connection. See `Wire` for the options."""
-        login = {"user": self.user, "password": self.password}
+        login = {"user": self.user, "password": self.password, "tls": self.tls}
         return Wire(self.port, host=self.host, **{**login, **options})
 
     def call(self, *words: object) -> Any:

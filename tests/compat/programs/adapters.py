@@ -10,18 +10,17 @@ from stdin, and replies to each with `USER yes`, `USER no` or `USER error TEXT`.
 
 Each user has its own clients and one request in flight. USERS is `threads` for one adapter with a thread per
 user, or `processes` for one adapter per user.
+
+The adapters that tests/compat/production uses also read COMPAT_USER, COMPAT_PASSWORD and COMPAT_DB.
 """
 
 from __future__ import annotations
 
 import itertools
-import json
-import queue
-import subprocess
 import sys
-import threading
 from collections.abc import Callable
 
+from adapter_process import Adapter, LibraryError
 from locking import PATIENCE_S, TTL_S, Library, run
 
 _TRAITS = (
@@ -35,46 +34,6 @@ _TRAITS = (
     "heals",
     "times_out",
 )
-
-
-class Adapter:
-    """A running adapter, shared by its users."""
-
-    def __init__(self, command: list[str]) -> None:
-        self._process = subprocess.Popen(
-            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, errors="replace"
-        )
-        self._writing = threading.Lock()
-        self._answers: dict[str, queue.Queue[str]] = {}
-        self.about = json.loads(self._line())
-        threading.Thread(target=self._read, daemon=True).start()
-
-    def ask(self, user: str, verb: str, name: str, ttl_s: float) -> bool:
-        """Send a request for a user. Raises BuiltinError with the library's message."""
-        assert self._process.stdin is not None
-        answers = self._answers.setdefault(user, queue.Queue())
-        with self._writing:
-            self._process.stdin.write(f"{user} {verb} {name} {round(ttl_s * 1000)}\n")
-            self._process.stdin.flush()
-        answer, _, text = answers.get(timeout=3 * PATIENCE_S).partition(" ")
-        if answer == "error":
-            raise LibraryError(text)
-        return answer == "yes"
-
-    def _line(self) -> str:
-        assert self._process.stdout is not None
-        return self._process.stdout.readline()
-
-    def _read(self) -> None:
-        while line := self._line():
-            user, _, answer = line.strip().partition(" ")
-            self._answers[user].put(answer)
-        for answers in self._answers.values():
-            answers.put("error the adapter has ended")
-
-
-class LibraryError(Exception):
-    """An error that the library raised or returned."""
 
 
 class Remote(Library):
@@ -92,7 +51,7 @@ class Remote(Library):
             setattr(self, trait, adapter.about.get(trait, getattr(self, trait)))
 
     def _ask(self, verb: str, name: str, ttl_s: float = TTL_S) -> bool:
-        return self._adapter.ask(self._user, verb, name, ttl_s)
+        return self._adapter.ask(self._user, verb, name, ttl_s, 3 * PATIENCE_S)
 
     def key(self, name: str) -> str:
         return self._key.replace("*", name)

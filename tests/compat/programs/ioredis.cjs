@@ -10,7 +10,9 @@ const quietly = (client) => client.on("error", () => {});
 function open(run) {
   const files = Object.entries(run.tls || {}).map(([name, path]) => [name, readFileSync(path)]);
   const tls = run.tls ? { tls: Object.fromEntries(files) } : {};
-  const options = { ...(run.protocol ? { protocol: run.protocol } : {}), ...tls };
+  const { COMPAT_USER: username, COMPAT_PASSWORD: password, COMPAT_DB: db } = process.env;
+  const login = username ? { username, password, db: Number(db) } : {};
+  const options = { ...(run.protocol ? { protocol: run.protocol } : {}), ...tls, ...login };
   switch (run.way) {
     case "cluster":
       return new Redis.Cluster(
@@ -23,6 +25,8 @@ function open(run) {
         name: "resplock",
         enableTLSForSentinelMode: Boolean(run.tls),
         sentinelTLS: tls.tls,
+        sentinelUsername: username,
+        sentinelPassword: password,
         ...options,
       });
     default:

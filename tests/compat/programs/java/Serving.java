@@ -14,6 +14,12 @@ import java.util.function.Supplier;
  */
 final class Serving {
     static final Duration PATIENCE = Duration.ofSeconds(20);
+    static final String USER = System.getenv("COMPAT_USER");
+    static final String PASSWORD = System.getenv("COMPAT_PASSWORD");
+    static final int DATABASE = Integer.parseInt(System.getenv().getOrDefault("COMPAT_DB", "0"));
+
+    /** Whether to log in and use TLS. The JVM's default trust store then contains the CA. */
+    static final boolean IS_PRODUCTION = USER != null;
 
     /** Where to connect to. */
     record Server(String way, List<String> addresses) {
@@ -34,21 +40,21 @@ final class Serving {
     static void serve(String about, Supplier<Locks> connect) throws Exception {
         System.out.println(about);
         Map<String, ExecutorService> threads = new HashMap<>();
-        Map<String, Locks> users = new HashMap<>();
+        ThreadLocal<Locks> user = ThreadLocal.withInitial(connect);
         BufferedReader lines = new BufferedReader(new InputStreamReader(System.in));
         for (String line = lines.readLine(); line != null; line = lines.readLine()) {
             String[] words = line.split(" ");
-            Locks user = users.computeIfAbsent(words[0], name -> connect.get());
             threads.computeIfAbsent(words[0], name -> Executors.newSingleThreadExecutor())
                 .execute(() -> System.out.println(words[0] + " " + answer(user, words)));
         }
         System.exit(0);
     }
 
-    private static String answer(Locks user, String[] words) {
+    private static String answer(ThreadLocal<Locks> connected, String[] words) {
         String name = words[2];
         Duration ttl = Duration.ofMillis(Long.parseLong(words[3]));
         try {
+            Locks user = connected.get();
             boolean done = true;
             switch (words[1]) {
                 case "take" -> done = user.take(name, ttl);

@@ -18,7 +18,14 @@ final class ShedLocks implements Locks {
     }
 
     public static void main(String[] words) throws Exception {
-        RedisConnectionFactory factory = SpringConnecting.connect(Serving.Server.from(words));
+        Serving.Server server = Serving.Server.from(words);
+        if (Serving.IS_PRODUCTION) {
+            // As docs/lock-libraries.md recommends, and with a connection for each user.
+            Serving.serve("{\"key\": \"job-lock:default:*\"}", () -> new ShedLocks(
+                new RedisLockProvider.Builder(SpringConnecting.connect(server)).safeUpdate(true).build()));
+            return;
+        }
+        RedisConnectionFactory factory = SpringConnecting.connect(server);
         // By default who unlocks late deletes the key, whoever has it.
         String about = "{\"key\": \"job-lock:default:*\", \"knows_owner\": false}";
         Serving.serve(about, () -> new ShedLocks(new RedisLockProvider(factory)));
