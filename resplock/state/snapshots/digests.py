@@ -24,10 +24,10 @@ import msgspec
 from msgspec.structs import astuple, replace
 
 from resplock import limits
-from resplock.operations import BackoffAdvice
+from resplock.operations import BackoffAdvice, Granted
 from resplock.state.components.collections import Collection
 from resplock.state.components.hold_index import HoldIndex
-from resplock.state.components.records import Hold, Lock, QueueEntry
+from resplock.state.components.records import CachedReply, Hold, Lock, QueueEntry
 from resplock.state.snapshots.chunks import (
     TITLES,
     CachedRepliesChunk,
@@ -46,6 +46,7 @@ DIGEST_BYTES: Final = 7
 """The digest size. Seven bytes fit in an unboxed integer in the compiled build."""
 
 _encode = msgspec.msgpack.Encoder().encode
+_GRANTED_TAG: Final = Granted.__struct_config__.tag
 _RECORDS_PER_STEP = 256
 """The number of records to hash per step, about 0.5 ms of work."""
 
@@ -120,8 +121,7 @@ class TableDigest:
             self.non_key_digests[title] = digest.digest()
         digest = blake2b(digest_size=DIGEST_BYTES)
         while (replies := frozen.cached_replies.next_slot()) is not None:
-            for _, answer in replies:
-                digest.update(_encode(canonical_form(answer)))
+            digest.update(b"".join([encode_cached_reply(cached) for _, cached in replies]))
             yield True
         self.non_key_digests[TITLES[CachedRepliesChunk]] = digest.digest()
 
@@ -170,6 +170,32 @@ def _lock_digest(name: LockName, lock: Lock) -> bytes:
     else:
         encoded = _encode((name, canonical_form(lock)))
     return blake2b(encoded, digest_size=DIGEST_BYTES).digest()
+
+
+def encode_cached_reply(cached: CachedReply) -> bytes:
+    """Return a reply's encoded `canonical_form`, several times faster. A full cache dominates a digest."""
+    if not cached.connection:  # the last field, so there are trailing defaults to omit
+        return _encode(canonical_form(cached))
+    reply: Any = cached  # Any keeps the compiled build from reallocating the integers
+    outcome = reply.outcome
+    is_plain_grant = type(outcome) is Granted and not outcome.waiters
+    return _encode(
+        (
+            None,  # a `CachedReply` has no tag
+            reply.owner,
+            reply.request,
+            reply.index,
+            reply.deadline_ms,
+            reply.name,
+            (_GRANTED_TAG, outcome.version, outcome.ttl_ms)
+            if is_plain_grant
+            else canonical_form(outcome),
+            reply.other_names,
+            reply.sequence,
+            reply.is_revocable,
+            reply.connection,
+        )
+    )
 
 
 def _encode_incrementally(records: Iterable[Any], encoded: list[msgspec.Raw]) -> Iterator[bool]:

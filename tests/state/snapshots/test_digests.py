@@ -3,17 +3,24 @@
 from __future__ import annotations
 
 import random
+from itertools import product
 from typing import Any
 
 import msgspec
 import pytest
 
 from resplock import limits
+from resplock import operations as ops
 from resplock.operations import Operation
 from resplock.resp.commands import find
-from resplock.state.components.records import Element, Hold, Lock, TotalsRecord
+from resplock.state.components.records import CachedReply, Element, Hold, Lock, TotalsRecord
 from resplock.state.snapshots import restore
-from resplock.state.snapshots.digests import BUCKETS, TableDigest, canonical_form
+from resplock.state.snapshots.digests import (
+    BUCKETS,
+    TableDigest,
+    canonical_form,
+    encode_cached_reply,
+)
 from resplock.state.table import LockTable
 from resplock.types import LockName, lock_name
 from tests.releases.commands import Commands
@@ -183,3 +190,19 @@ def test_digest_fast_paths_cover_every_record_field(record: Any, fields: str) ->
     only for display, like `sender`.
     """
     assert " ".join(record.__struct_fields__) == fields
+
+
+@pytest.mark.parametrize("kind", [ops.Granted, ops.GrantedWithSlot, ops.Released])
+def test_fast_encoding_of_cached_reply_is_canonical(kind: type[msgspec.Struct]) -> None:
+    """Every combination of optional fields is tried, so that the fast path cannot miss a new one."""
+
+    def variants(struct: type[msgspec.Struct]) -> list[msgspec.Struct]:
+        fields = enumerate(msgspec.structs.fields(struct), 100)
+        choices = [
+            (number,) if each.required else (number, each.default) for number, each in fields
+        ]
+        return [struct(*values) for values in product(*choices)]
+
+    for record, outcome in product(variants(CachedReply), variants(kind)):
+        cached = msgspec.structs.replace(record, outcome=outcome)
+        assert encode_cached_reply(cached) == msgspec.msgpack.encode(canonical_form(cached))
