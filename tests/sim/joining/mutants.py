@@ -45,7 +45,7 @@ def detect(name: str, seeds: Iterable[int]) -> int | None:
         return next((seed for seed in seeds if Deployment(seed).run().startswith(rule)), None)
 
 
-@mutant("J1", seed=8)
+@mutant("J1", seed=10)
 def empty_majority_forms_cluster_while_old_nodes_are_down(patch: Patch) -> None:
     """New nodes that outnumber the old ones do not wait for those that are unreachable."""
     real = formation.decide
