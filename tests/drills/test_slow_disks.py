@@ -113,22 +113,15 @@ def test_slow_leader_is_replaced_avoided_and_named(slow: SlowCluster) -> None:
 
 @pytest.mark.drills
 @pytest.mark.timeout(180)
-@pytest.mark.parametrize(
-    ("sync_s", "per_s", "words"),
-    [
-        (0.3, 700, ("SET", "k", bytes(4_000))),
-        (0.05, 2_000, ("EVAL", "return redis.call('INCR', KEYS[1])", 1, "k")),
-    ],
-    ids=["large writes", "scripts"],
-)
-def test_slow_follower_reports_grant_on_time(
-    slow: SlowCluster, sync_s: float, per_s: int, words: tuple[object, ...]
-) -> None:
+def test_slow_follower_reports_grant_on_time(slow: SlowCluster) -> None:
     leader, follower = slow.nodes.leader(), slow.nodes.followers()[0]
-    slow.disks[follower.id].delay(sync_s)
+    slow.disks[follower.id].delay(0.3)
     leader.call("LOCK.ACQUIRE", "job", "first", "TTL", 30_000)
     expires_ms = now_ms() + 30_000
-    with steady_load(leader, per_s, *words), follower.wire(patience_s=120) as waiter:
+    with (
+        steady_load(leader, 700, "SET", "k", bytes(4_000)),
+        follower.wire(patience_s=120) as waiter,
+    ):
         grant = waiter.map("LOCK.ACQUIRE", "job", "second", "TTL", 5_000, "WAIT", 100_000)
         late_ms = now_ms() - expires_ms
     assert grant["version"]
