@@ -6,9 +6,9 @@ import pytest
 
 from resplock import limits
 from resplock.node.admin_requests import TransferLeadership
-from resplock.operations import NodeGone
+from resplock.operations import AcquireOptions, NodeGone
 from resplock.types import NodeId
-from tests.node.servers import Caller, Server, Trio, led_by_n1
+from tests.node.servers import Caller, Server, Trio, acquire, led_by_n1
 from tests.node.test_waiting import Waiter, do, holder_of
 
 LONG_MS = 3 * limits.NODE_GONE_MS
@@ -79,3 +79,27 @@ def test_applying_own_node_gone_closes_connection_within_lease(trio: Trio) -> No
     do(trio, "n1", NodeGone(NodeId("n3")))
     trio.pass_time(200)
     assert len(reasons) == 1
+
+
+def test_timer_of_previous_process_does_not_end_lease_of_its_successor() -> None:
+    servers = led_by_n1()
+    tied = AcquireOptions(on_close=True, client=servers["n3"].node.client_id(99))
+    do(servers, "n1", acquire("other", "old", options=tied))
+    servers.pass_time(300)
+    nodes = [servers[id] for id in ("n1", "n2", "n3")]
+    for node in nodes:
+        servers.unlink(node)
+        node.incarnation += 1
+        node.start()
+    for node in nodes:
+        servers.link(node)
+    servers.elect("n1")
+    servers.pass_time(2_500)
+    reasons = hold(servers["n3"])
+    servers.pass_time(100)
+    servers.isolated = {"n3"}
+    servers.unlink(servers["n3"])
+    for _ in range(45):
+        assert holder_of(servers["n1"]) or reasons
+        servers.pass_time(100)
+    assert not holder_of(servers["n1"])

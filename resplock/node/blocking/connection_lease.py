@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, TypeAlias, final
 
-from resplock import limits
+from resplock import levels, limits
 from resplock.node.batches import Client
 from resplock.operations import ClientId, Exists, NodeGone, Number, Operation, Query, Result
 from resplock.raft.core import RaftCore
@@ -59,7 +59,7 @@ class ConnectionLease:
         self._core = core
         self._incarnation = incarnation
         self._submit_query = submit_query
-        self._duration_ms = outage_ms * (100 - limits.CLOCK_DRIFT_PERCENT) // 100
+        self._outage_ms = outage_ms
         self.holders: dict[object, _Holder] = {}
         """The connections, oldest first."""
         self._added: dict[object, Close] = {}
@@ -71,6 +71,13 @@ class ConnectionLease:
         self._submitted_ms = 0
         """When the latest renewal was submitted."""
         self._next_scan_ms = 0
+
+    @property
+    def _duration_ms(self) -> int:
+        # A 0.8.0 leader does not extend its timer for a long election timeout.
+        is_mixed = self._core.configuration.level < levels.RELEASE_0_9
+        outage_ms = limits.NODE_GONE_MS if is_mixed else self._outage_ms
+        return outage_ms * (100 - limits.CLOCK_DRIFT_PERCENT) // 100
 
     def add(self, key: object, close: Close) -> None:
         """Put a connection under the lease, before its acquire is submitted.

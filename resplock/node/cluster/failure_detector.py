@@ -25,11 +25,13 @@ class FailureDetector:
 
     __slots__ = (
         "_exited",
+        "_heard_ms",
         "_id",
         "_incarnation",
         "_missing_since_ms",
         "_next_search_ms",
         "_outage_ms",
+        "_requesters",
         "replaced",
     )
 
@@ -44,6 +46,10 @@ class FailureDetector:
         """Each node's last incarnation that is known to have exited, because another one replied."""
         self._missing_since_ms: dict[tuple[NodeId, int], int] = {}
         """Since when each (node, incarnation) has been missing, or when its last `NodeGone` was proposed."""
+        self._requesters: dict[tuple[NodeId, int], None] = {}
+        """The processes that have forwarded a request since the last search."""
+        self._heard_ms: dict[tuple[NodeId, int], int] = {}
+        """For each process that may still have a lease, the time of the search after its last request."""
         self._next_search_ms = 0
 
     def on_restart(self, node: NodeId, previous: int) -> None:
@@ -64,9 +70,8 @@ class FailureDetector:
             self._missing_since_ms.pop((node, previous), None)
 
     def on_request(self, node: NodeId, incarnation: int) -> None:
-        """Restart a process's timer. Its link may have come and gone between two calls of `find_failed`."""
-        if self._missing_since_ms:
-            self._missing_since_ms.pop((node, incarnation), None)
+        """Record a forwarded request. Its link may come and go between two calls of `find_failed`."""
+        self._requesters[node, incarnation] = None
 
     def reset(self) -> None:
         """Forget how long nodes have been missing, because this node is no longer the leader."""
@@ -88,6 +93,7 @@ class FailureDetector:
         attached incarnation counts as gone only after `outage_ms`, unless it is known to be the older one.
         """
         self._next_search_ms = now_ms + _SEARCH_EVERY_MS
+        self._update_heard(now_ms)
         missing: dict[tuple[NodeId, int], int] = {}
         failed: list[NodeGone] = []
         for node, incarnation in attached:
@@ -103,10 +109,22 @@ class FailureDetector:
                 is_due = has_exited
             else:
                 missing[process] = since_ms
-                is_due = now_ms - since_ms >= self._outage_ms
+                is_due = now_ms - since_ms >= self._outage_ms and not self._ends_lease(
+                    node, current
+                )
             if is_due:
                 failed.append(NodeGone(node, current))
                 # Restart the timer, so that the command is repeated only if it was lost.
                 missing[process] = now_ms
         self._missing_since_ms = missing
         return failed
+
+    def _update_heard(self, now_ms: int) -> None:
+        heard = {each: ms for each, ms in self._heard_ms.items() if now_ms - ms < self._outage_ms}
+        for process in self._requesters:
+            heard[process] = now_ms
+        self._heard_ms, self._requesters = heard, {}
+
+    def _ends_lease(self, node: NodeId, spared: int) -> bool:
+        """Return whether a `NodeGone` would hit a process that may have a lease, such as a successor."""
+        return any(id == node and incarnation != spared for id, incarnation in self._heard_ms)
