@@ -33,6 +33,8 @@ RecordDenial: TypeAlias = Callable[[Connection, str, bytes, bytes], None]
 
 _TEMPORARY_CODES: Final = ("BUSY", "CLUSTERDOWN")
 _LOGIN_CODES: Final = ("NOAUTH", "WRONGPASS", "NOPERM")
+_RELEASE_COMMANDS_MAX: Final = 5
+"""The length to which a transaction that releases a lock may grow at the rate limit."""
 
 
 @final
@@ -49,7 +51,7 @@ class CommandAdmission:
         # A starting node allows only status commands, which do not depend on a missed change.
         if self._gate:
             self._gate.check(command)
-        elif connection.session.missed_changes and command.name not in CONNECTION_CHANGES:
+        elif connection.session.has_missed_change and command.name not in CONNECTION_CHANGES:
             raise _missed_change_error(connection)
         login = connection.login
         if not login.authenticated and Flag.NO_AUTH not in command.flags:
@@ -62,6 +64,8 @@ class CommandAdmission:
         if not login.access.is_unrestricted:
             self._check_rate(connection, command, argv)
             self._check_permission(connection, command, argv)
+        if command.name == "WATCH" and argv[1:] == connection.session.rejected_watch:
+            connection.session.rejected_watch = []
 
     def _check_rate(self, connection: Connection, command: Command, argv: list[bytes]) -> None:
         """Count a command against its user's rate limit. Raises BUSY."""
@@ -69,12 +73,15 @@ class CommandAdmission:
         rate, table = access.command_rate, self._engine.node.table
         if rate is None or rate.admit(now_ms(), connection.id, command, argv, session.db, table):
             return
-        transaction = session.transaction
-        # The queued commands were admitted, and may release a lock.
-        if command.name == "EXEC" and transaction is not None and transaction.has_steps:
+        if command.name in CONNECTION_CHANGES:
             return
-        if command.name not in CONNECTION_CHANGES:
-            raise access.rate_error()
+        if (transaction := session.transaction) is not None:
+            # The queued commands were admitted, and a release may be followed by a signal to waiters.
+            if command.name == "EXEC" and transaction.has_steps:
+                return
+            if len(transaction) < _RELEASE_COMMANDS_MAX and transaction.has_release:
+                return
+        raise access.rate_error()
 
     def _check_permission(
         self, connection: Connection, command: Command, argv: list[bytes]
@@ -92,28 +99,38 @@ class CommandAdmission:
         self, connection: Connection, command: Command, argv: list[bytes], error: CommandError
     ) -> None:
         """Keep later commands from relying on a command that `check` or its handler has rejected."""
-        session = connection.session
-        # The current users may allow what the last known ones deny. `LoginReview` covers actual logins.
-        is_provisional = bool(self._gate) and not connection.login.was_authenticated
-        if not (error.code in _TEMPORARY_CODES or (is_provisional and error.code in _LOGIN_CODES)):
+        if not self._is_temporary(connection, error):
             return
+        session = connection.session
+        if session.transaction is not None:
+            session.transaction.was_rejected_temporarily = True
         if command.name in SETTINGS:
             connection.miss_changes(_changes_of(command, argv))
         elif command.name in SUBSCRIPTIONS:
-            # BUSY is a limit on subscriptions. Closing would also end those that the client has.
-            if error.code != "BUSY":
+            # At a limit on subscriptions, closing would also end those that the client has.
+            if not (error.code == "BUSY" and connection.login.authenticated):
                 connection.start_draining()
         elif command.name == "WATCH":
-            session.watch_failed = True
+            session.reject_watch(argv[1:])
         elif command.name == "EXEC" and session.transaction is not None:
             connection.miss_changes(session.transaction.connection_changes)
         if error.code == "CLUSTERDOWN" and command.route is not Route.LOCAL:
             connection.drain_if_node_isolated()
 
+    def _is_temporary(self, connection: Connection, error: CommandError) -> bool:
+        """Return whether the reason for a rejection can pass while the connection stays open."""
+        if error.code not in _LOGIN_CODES:
+            return error.code in _TEMPORARY_CODES
+        # The current users may allow what the last known ones deny. `LoginReview` covers actual logins.
+        is_provisional = bool(self._gate) and not connection.login.was_authenticated
+        return is_provisional or "AUTH" in connection.session.missed_changes
+
     def on_succeeded(self, connection: Connection, command: Command, argv: list[bytes]) -> None:
         """Record that a local command has run, which may make up for a missed change."""
         if connection.session.missed_changes:
             connection.session.missed_changes -= _changes_of(command, argv)
+            if command.name == "AUTH":  # clients fall back to it after any error from HELLO
+                connection.session.missed_changes -= {"HELLO"}
             connection.update_mode()
 
 

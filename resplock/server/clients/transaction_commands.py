@@ -102,10 +102,12 @@ def execute(
 ) -> None:
     """Submit a transaction, for EXEC. The reply is sent when the result arrives."""
     transaction, watched = connection.session.transaction, connection.session.watched_keys
-    watch_failed = connection.session.watch_failed
+    watch_failed = connection.session.watch_failed or bool(connection.session.rejected_watch)
     if transaction is None:
         raise CommandError("EXEC without MULTI")
     reset(connection)
+    if transaction.was_rejected_temporarily or watch_failed:
+        connection.miss_changes(transaction.connection_changes)
     if transaction.has_failed:
         raise CommandError("Transaction discarded because of previous errors.", "EXECABORT")
     if watch_failed:

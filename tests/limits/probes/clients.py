@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from functools import partial
+from unittest import mock
 from unittest.mock import Mock, patch
 
 from resplock import limits
 from resplock import operations as ops
 from resplock.operations import PublishedMessage
 from resplock.resp.commands import find
-from resplock.server.clients import registry, traffic
+from resplock.server.clients import admission, registry, traffic
 from resplock.server.clients.access_control.command_rate import CommandRate
 from resplock.server.handlers import info
 from resplock.state.table import LockTable
@@ -19,6 +20,7 @@ from tests.limits.probes.harness import (
     pieces,
     probe,
 )
+from tests.server.clients.test_admission import World, errors_in, max_commands
 from tests.server.fakes import FakeClient, FakeServer
 
 
@@ -276,6 +278,14 @@ def parsed_commands(n: int) -> bool:
     session.server.settle()
     assert session.client.take() == [None] * n
     return is_parsed
+
+
+@probe("server.clients.admission._RELEASE_COMMANDS_MAX")
+def release_transaction_at_rate_limit(n: int) -> bool:
+    world = World()
+    world.send("SET k v")
+    with mock.patch.object(admission, "now_ms", lambda: 0), max_commands(world):
+        return not errors_in(world.send("MULTI; DEL k; " + "PUBLISH c m; " * (n - 1) + "EXEC"))
 
 
 def is_admitted_at_rate_limit(lines: list[str]) -> bool:

@@ -280,6 +280,25 @@ def test_client_that_repeats_rejected_change_keeps_its_connection():
     assert world.engine.table.locks.get(lock_name(3, b"k"))
 
 
+def test_select_behind_rejected_login_counts_as_missed():
+    world = World()
+    world.send("ACL SETUSER default off", world.admin)
+    client = world.server.connect()
+    with max_connections(world):
+        assert len(errors_in(world.send("AUTH other x; SELECT 3", client))) == 2
+    world.send("AUTH other x; SET probe x", client)
+    assert world.stored() == set()
+
+
+def test_client_of_full_default_user_may_fall_back_to_auth_but_not_subscribe():
+    world = World()
+    world.send("ACL SETUSER default max-connections=1", world.admin)
+    client, subscriber = world.server.connect(), world.server.connect()
+    assert world.send("HELLO 3; AUTH other x; SET k v", client)[1:] == [b"OK", b"OK"]
+    assert errors_in(world.send("SUBSCRIBE news", subscriber))
+    assert not subscriber.open
+
+
 def test_select_before_auth_succeeds_while_default_is_at_max_connections():
     world = World()
     world.send("ACL SETUSER default max-connections=1", world.admin)
@@ -328,12 +347,40 @@ def test_no_write_follows_select_of_rejected_transaction(condition):
     assert b"probe" not in world.stored()
 
 
+@pytest.mark.parametrize(
+    ("during", "after"),
+    [("MULTI; SELECT 3; SET a x", "EXEC"), ("WATCH a", "MULTI; SELECT 3; SET a x; EXEC")],
+)
+def test_no_write_follows_select_of_transaction_that_aborts_after_condition(during, after):
+    world = World()
+    with max_commands(world):
+        assert errors_in(world.send(during))
+    world.send(f"{after}; SET probe x")
+    assert world.stored() == set()
+
+
+@pytest.mark.parametrize(
+    ("condition", "repeated", "rest"),
+    [
+        (max_commands, "WATCH a", "MULTI; SET a x; EXEC"),
+        (no_leader, "MULTI; SELECT 3; SET a x; EXEC", "PING"),
+    ],
+)
+def test_repeated_watch_or_transaction_succeeds(condition, repeated, rest):
+    world = World()
+    with condition(world):
+        assert errors_in(world.send(repeated))
+    assert not errors_in(world.send(f"{repeated}; {rest}"))
+    assert world.stored() == {b"a"}
+
+
 # --- releasing at a limit ------------------------------------------------------------------------
 
 RELEASES = (
     "LOCK.RELEASE held me",
     "DELIFEQ held me",
-    "GET held; DEL held",
+    "GET held; DEL held missing",
+    "MULTI; DEL held; PUBLISH released held; EXEC",
     "WATCH held; GET held; MULTI; DEL held; EXEC",
     """EVAL "return redis.call('del', KEYS[1])" 2 held signal""",
 )

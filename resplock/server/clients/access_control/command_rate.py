@@ -90,6 +90,8 @@ class CommandRate:
                     return locks
             return []
         names = _names_of(command, argv, db)
+        if command.name in ("DEL", "UNLINK", "WATCH"):
+            return self._existing(names, table)
         # Only if all keys exist. New keys would each bring a fresh allowance.
         if not names or self._existing(names, table) != names:
             return []

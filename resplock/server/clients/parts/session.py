@@ -32,6 +32,8 @@ class Session:
         """The keys of WATCH, each with its modification number at that time."""
         self.watch_failed = False
         """Whether a WATCH has failed, in which case the next EXEC must abort."""
+        self.rejected_watch: list[bytes] = []
+        """The keys of a WATCH that was not admitted. EXEC must abort, unless the client repeats it."""
         self.missed_changes: frozenset[str] = frozenset()
         """The rejected commands whose effect the client may assume; see `admission`."""
         self.last: Command | bytes | None = None
@@ -50,6 +52,20 @@ class Session:
         """Clear the watched keys."""
         self.watched_keys = {}
         self.watch_failed = False
+        self.rejected_watch = []
+
+    def reject_watch(self, keys: list[bytes]) -> None:
+        """Record that a WATCH was not admitted. Only one such command can be repeated."""
+        if self.rejected_watch not in ([], keys):
+            self.watch_failed = True
+        self.rejected_watch = keys
+
+    @property
+    def has_missed_change(self) -> bool:
+        """Whether a change was missed, other than those that the open transaction repeats."""
+        if self.transaction is None:
+            return bool(self.missed_changes)
+        return not self.missed_changes <= self.transaction.connection_changes
 
     def reads_locally(self, command: Command) -> bool:
         """Return whether READONLY allows serving a query from this node's possibly stale state."""
@@ -59,7 +75,7 @@ class Session:
     def transaction_bytes(self) -> int:
         """The approximate number of bytes kept for EXEC: queued commands and watched keys."""
         queued = 0 if self.transaction is None else self.transaction.bytes
-        return queued + sum(map(len, self.watched_keys))
+        return queued + sum(map(len, self.watched_keys)) + sum(map(len, self.rejected_watch))
 
     @property
     def last_command(self) -> str:

@@ -20,10 +20,14 @@ from resplock.operations import (
     Acquire,
     AcquireAll,
     Answer,
+    Del,
+    DelEx,
+    DelMany,
     FunctionRestore,
     LoggedQuery,
     Operation,
     Query,
+    Release,
     Restore,
     RestoreCollection,
     ScriptReply,
@@ -70,6 +74,7 @@ class Transaction:
         "commands",
         "connection_changes",
         "has_failed",
+        "was_rejected_temporarily",
     )
 
     def __init__(self, db: int, access: Access) -> None:
@@ -90,6 +95,8 @@ class Transaction:
         """The queued commands that change the connection, such as SELECT."""
         self.has_failed = False
         """Whether a command was rejected, in which case EXEC aborts."""
+        self.was_rejected_temporarily = False
+        """Whether the reason was a temporary condition, and not a mistake of the client."""
 
     def __len__(self) -> int:
         return len(self._items)
@@ -171,6 +178,11 @@ class Transaction:
     def has_steps(self) -> bool:
         """Whether any queued command needs the log."""
         return next(self.steps(), None) is not None
+
+    @property
+    def has_release(self) -> bool:
+        """Whether any queued command releases a lock or deletes a key."""
+        return any(isinstance(item, Release | Del | DelMany | DelEx) for item in self._items)
 
     def steps(self) -> Iterator[Operation]:
         """Yield the operations for the log, including each query wrapped in a `LoggedQuery`."""
