@@ -121,9 +121,14 @@ class Deployment:
 
     def has_key(self, key: str) -> bool:
         """Return whether the key exists in the clients' database."""
-        with self.cluster.leader().wire() as wire:
-            assert wire.call("SELECT", self.database) == "OK"
-            return wire.call("EXISTS", key) == 1
+
+        def count() -> list[int]:
+            with self.cluster.leader().wire() as wire:
+                assert wire.call("SELECT", self.database) == "OK"
+                reply = wire.call("EXISTS", key)
+            return [reply] if isinstance(reply, int) else []  # an election causes errors
+
+        return eventually(count, f"a reply to EXISTS {key}") == [1]
 
     def denials(self, user: str) -> set[str]:
         """Return the commands, keys and channels that the nodes have denied a user since they started."""
