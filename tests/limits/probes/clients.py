@@ -283,9 +283,9 @@ def parsed_commands(n: int) -> bool:
 @probe("server.clients.admission._RELEASE_COMMANDS_MAX")
 def release_transaction_at_rate_limit(n: int) -> bool:
     world = World()
-    world.send("SET k v")
-    with mock.patch.object(admission, "now_ms", lambda: 0), max_commands(world):
-        return not errors_in(world.send("MULTI; DEL k; " + "PUBLISH c m; " * (n - 1) + "EXEC"))
+    world.send("SET held v")
+    with mock.patch.object(admission, "now_ms", return_value=0), max_commands(world):
+        return not errors_in(world.send("MULTI; DEL held; " + "PUBLISH c m; " * (n - 1) + "EXEC"))
 
 
 def is_admitted_at_rate_limit(lines: list[str]) -> bool:
