@@ -13,6 +13,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from resplock.node.batches import Batch
 from resplock.node.blocking.disconnects import Disconnects
 from resplock.node.requests.backlog import Backlog, unchanged
 from resplock.node.requests.pipeline import Pipeline
@@ -30,7 +31,7 @@ FATES = (("accept",), ("accept",), ("lose",), ("send_back",), ())
 TRAFFIC = [(sends, "forward", *fate) for sends in ("ann_sends", "bob_sends") for fate in FATES]
 OTHER_STEPS = (
     *("ann_sends", "bob_sends", "forward", "accept", "lose", "send_back"),
-    *("reject_queued", "change_ann", "time_out", "elect"),
+    *("reject_queued", "change_ann", "time_out", "elect", "reveal_losses"),
 )
 
 
@@ -63,6 +64,14 @@ class Follower:
         self.backlog.requeue_returned()
         if self.backlog.batch.clients and self.backlog.can_dispatch():
             batch, serial = self.backlog.take_batch(), next(self.numbers)
+            self.pipeline.add_forwarded(batch, "n1", self.core.term, serial, is_origin_logged=True)
+            self.in_transit.append(batch)
+
+    def reveal_losses(self):
+        """Forward a command of no client past the backlog, as `Forwarder._reveal_losses` does."""
+        if self.pipeline:
+            batch, serial = Batch(), next(self.numbers)
+            batch.add(None, [acquire("no-op")])
             self.pipeline.add_forwarded(batch, "n1", self.core.term, serial, is_origin_logged=True)
             self.in_transit.append(batch)
 
@@ -121,10 +130,13 @@ def check_walk(steps):
     for client, keys in follower.sent.items():
         logged = [key for key in follower.log if key in keys]
         assert logged == [key for key in keys if key in logged], steps
-        numbers = [to.number for to, _ in follower.replies if to.source is client]
+        numbers = [to.number for to, _ in follower.replies if to and to.source is client]
         assert numbers == list(range(len(keys))), steps
         replies = [
-            each for to, results in follower.replies if to.source is client for each in results
+            each
+            for to, results in follower.replies
+            if to and to.source is client
+            for each in results
         ]
         for key, reply in zip(keys, replies, strict=True):
             if key in logged:
@@ -143,6 +155,16 @@ def test_acl_rejection_does_not_overtake_command_that_is_being_returned():
             *("bob_sends", "forward", "accept"),
             *("ann_sends", "forward", "send_back"),
             *("ann_sends", "change_ann"),
+        )
+    )
+
+
+def test_no_op_does_not_separate_acl_rejection_from_returned_commands():
+    check_walk(
+        (
+            *("bob_sends", "forward", "accept"),
+            *("ann_sends", "forward", "send_back", "reveal_losses"),
+            *("ann_sends", "change_ann", "reply", "forward"),
         )
     )
 

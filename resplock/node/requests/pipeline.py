@@ -150,9 +150,24 @@ class Pipeline:
         if self.batches:
             oldest = self.batches[0]
             assert batch.term == oldest.term, "all batches must belong to one view"
-        self.batches.append(batch)
+        if batch.is_returned:
+            self.batches.insert(self._end_of_returned(), batch)
+        else:
+            self.batches.append(batch)
         self.commands += len(batch.operations)
         self.counters.added += len(batch.operations)
+
+    def _end_of_returned(self) -> int:
+        """Return the position after the oldest run of returned batches.
+
+        Only no-ops that reveal losses can follow that run. A batch that waited behind one would return later
+        than its client's older commands, and be requeued ahead of them.
+        """
+        batches = self.batches
+        for position in range(1, len(batches)):
+            if batches[position - 1].is_returned and not batches[position].is_returned:
+                return position
+        return len(batches)
 
     # --- resolving --------------------------------------------------------------------------------
 
