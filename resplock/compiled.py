@@ -57,13 +57,16 @@ def is_current() -> bool:
     return compiled_at > max(source.stat().st_mtime for source in _PACKAGE.rglob("*.py"))
 
 
-def choose() -> None:
-    """Use the compiled build for later imports if it is up to date, and otherwise pure Python."""
+def choose(exclude: tuple[str, ...] = ()) -> None:
+    """Use the compiled build for later imports if it is up to date, and otherwise pure Python.
+
+    exclude: name prefixes of modules that stay pure Python. No compiled module may import them.
+    """
     use_pure_python()
     if is_current():
-        sys.meta_path.insert(0, CompiledFinder(MADE / CURRENT.read_text()))
+        sys.meta_path.insert(0, CompiledFinder(MADE / CURRENT.read_text(), exclude))
     elif PACKAGED_BUILD.is_dir():
-        sys.meta_path.insert(0, CompiledFinder(PACKAGED_BUILD))
+        sys.meta_path.insert(0, CompiledFinder(PACKAGED_BUILD, exclude))
 
 
 def is_in_use() -> bool:
@@ -88,7 +91,8 @@ def use_pure_python() -> None:
 class CompiledFinder(MetaPathFinder):
     """An import finder for the extension modules of one compilation."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, exclude: tuple[str, ...] = ()) -> None:
+        self._exclude = exclude
         suffix = EXTENSION_SUFFIXES[0]  # specific to this Python version
         self._files = {
             ".".join(file.relative_to(directory).parts).removesuffix(suffix): file
@@ -103,5 +107,5 @@ class CompiledFinder(MetaPathFinder):
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        file = self._files.get(fullname)
+        file = None if fullname.startswith(self._exclude) else self._files.get(fullname)
         return None if file is None else spec_from_file_location(fullname, file)

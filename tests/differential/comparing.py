@@ -21,6 +21,8 @@ import sys
 from resplock import compiled
 form, program, first, count, is_shown = sys.argv[1:]
 if form == "compiled":
+    if program == "clusters":
+        compiled.choose(exclude=("resplock.server.",))  # as in tests/sim/__main__.py
     compiled.use_pure_python = lambda: None  # tests/__init__.py would have the sources
 from tests.differential.child import main
 main(form, program, range(int(first), int(first) + int(count)), is_shown == "shown")

@@ -6,7 +6,8 @@ from resplock import compiled
 
 if __name__ == "__main__":
     if "--pure-python" not in sys.argv:
-        compiled.choose()  # before the first import of a module that may be compiled
+        # This precedes the imports. The compiled I/O layer would accept no simulated engine or clock.
+        compiled.choose(exclude=("resplock.server.",))
     from tests.sim.campaign import main
 
     main()

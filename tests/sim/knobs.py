@@ -136,6 +136,8 @@ class Knobs:
     breaks_ties: bool = False
     """Whether a pre-candidate yields to its rival, as it does from 0.9.0 on. Most campaign runs enable it.
     The others have more split votes."""
+    congested_messages: int = 0
+    """The number of node messages in transit from which a link counts as congested; 0 for never."""
     defers_syncs: bool = False
     """Whether leaders replicate as they do for hundreds of clients: they send each entry to all followers,
     and defer their own sync (see `Ready.sync`)."""
@@ -207,6 +209,11 @@ class Knobs:
 
     members: int = 0
     """The number of clients that act as ACL users or modify them (see `members`)."""
+    user_burst_interval: int = 150 * MS
+    user_change_interval: int = 150 * MS
+    """The mean time between two actions of each such client."""
+    has_user_stalls: bool = True
+    """Whether they also send scripts and denied commands, which wait for all earlier replies."""
     has_native_calls: bool = False
     """Whether those clients also run a script that has a native implementation."""
     has_logins: bool = False
@@ -376,6 +383,7 @@ def draw_all(world: World) -> Knobs:
     knobs = replace(knobs, announces_losses=world.rng("announces losses").random() < 0.75)
     knobs = replace(knobs, breaks_ties=world.rng("breaks ties").random() < 0.75)
     knobs = replace(knobs, defers_syncs=world.rng("defers syncs").random() < 0.25)
+    knobs = replace(knobs, congested_messages=world.rng("congestion").choice((0, 0, 0, 1, 2)))
     knobs = draw_disruptions(world.rng("disruptions"), knobs)
     knobs = draw_restores(world, knobs)
     knobs = draw_leader_priorities(world.rng("leader priorities"), knobs)
@@ -460,6 +468,7 @@ def draw_collection_workloads(world: World, knobs: Knobs) -> Knobs:
         return draw_long_list(world.rng("long list"), knobs)
     members = world.rng("members").choice((0, 8))
     knobs = replace(knobs, has_users_files=world.rng("has users files").random() < 0.5)
+    knobs = replace(knobs, has_user_stalls=world.rng("user stalls").random() < 0.6)
     knobs = replace(knobs, has_logins=members > 0 or knobs.has_users_files)
     knobs = replace(knobs, has_native_calls=world.rng("has native calls").random() > 0.6)
     libraries = world.rng("libraries").choice((0, 4))

@@ -21,6 +21,7 @@ from resplock import levels, limits
 from resplock.operations import ClientId, InDoubt
 from resplock.raft import snapshot_transfer
 from resplock.raft.entries import Configuration, Member
+from resplock.server.clients.parts import input as connection_input
 from resplock.types import LockName, NodeId
 from tests.sim import knobs as knobs_module
 from tests.sim.checkers.elements import CollectionLockChecker
@@ -29,7 +30,9 @@ from tests.sim.checkers.linearizable import NEVER
 from tests.sim.checkers.logins import LoginChecker
 from tests.sim.checkers.safety import SafetyChecker
 from tests.sim.environment import canary
+from tests.sim.environment.access_control import REQUIREPASS
 from tests.sim.environment.faults import FaultInjector, Operator
+from tests.sim.environment.frontend import simulated_server
 from tests.sim.environment.host import Host, Process
 from tests.sim.environment.leader_priorities import LIMITS, LeaderPriorities
 from tests.sim.environment.mixed_clusters import MixedCluster
@@ -39,7 +42,7 @@ from tests.sim.environment.slow_links import SlowLinks
 from tests.sim.environment.transfer import Transfers
 from tests.sim.environment.world import MS, S, Violation, World
 from tests.sim.knobs import Knobs
-from tests.sim.small_limits import locate
+from tests.sim.small_limits import PIPELINE_DEPTH, locate
 from tests.sim.workloads import acl_users as users
 from tests.sim.workloads import (
     libraries,
@@ -93,6 +96,7 @@ class Simulation:
     """The cluster, clients, faults and checkers of one run."""
 
     network_type = Network
+    requirepass = REQUIREPASS.decode()
 
     def __init__(
         self,
@@ -197,7 +201,7 @@ class Simulation:
     def run(self, until_us: int = NEVER) -> Report:
         """Run all phases, or only the fault phase up to `until_us`. The report includes any violation."""
         violation = ""
-        with _override_limits(self.knobs, self.world):
+        with _override_limits(self.knobs, self.world), simulated_server(self.world):
             try:
                 self._start()
                 self.world.run(min(until_us, self.knobs.faulty))
@@ -494,6 +498,8 @@ def _override_limits(knobs: Knobs, world: World) -> Iterator[None]:
         *((SCALED_PART_SIZE,) if knobs.has_small_list_parts else ()),
         *((*locate(name), value) for name, value in knobs.small_limits.items()),
     ]
+    if knobs.small_limits:  # they are valid only for short pipelines
+        wanted.append((connection_input, "PIPELINE_DEPTH_MAX", PIPELINE_DEPTH))
     before = [(module, name, getattr(module, name)) for module, name, _ in wanted]
     try:
         for module, name, value in wanted:

@@ -183,7 +183,10 @@ def test_deposed_leader_keeps_reply_order_for_acl_user() -> None:
     """An overwritten batch is returned together with a later one that was rejected for lack of a leader."""
     simulation = Simulation(121738618748)
     assert simulation.run(8 * S).violation == ""
-    assert [call for call in simulation.rules.calls if call.is_rejected and call.outcome] == []
+    rejected = [
+        it for it in simulation.rules.calls if str(it.reply).startswith(("BUSY", "CLUSTERDOWN"))
+    ]
+    assert [call for call in rejected if call.outcome] == []
 
 
 @pytest.mark.slow
@@ -325,9 +328,10 @@ def test_acl_changes_cover_stale_checks_and_script_denials() -> None:
     report = simulation.run()
     assert report.violation == ""
     assert {"AclSetUser", "AclDelUser", "SAdd", "Eval"} <= set(report.coverage)
-    answers = Counter(str(call.result) for call in simulation.rules.calls)
-    assert answers["Number(value=1)"] > 100
-    assert answers[str(RULES_CHANGED)] > 10, "commands that were checked by former rules"
+    answers = Counter(str(call.reply) for call in simulation.rules.calls)
+    assert answers["1"] > 100
+    stale = sum(count for answer, count in answers.items() if RULES_CHANGED.reason in answer)
+    assert stale > 10, "commands that were checked by former rules"
     assert sum(count for answer, count in answers.items() if "ACL failure in script" in answer) > 20
 
 

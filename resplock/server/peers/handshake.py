@@ -280,12 +280,17 @@ def decode(payload: bytes | bytearray) -> Hello | Rejection:
 
 
 def check_hello(
-    local: Identity, remote: Hello, removed: frozenset[str], level: int = levels.FIRST
+    local: Identity,
+    remote: Hello,
+    removed: frozenset[str],
+    level: int = levels.FIRST,
+    oldest_level: int = levels.RELEASE_0_3,
 ) -> Rejection | None:
     """Return the reason to reject a peer's handshake, or None to accept it.
 
     removed: the tombstones (`id/uuid`) of removed servers.
     level: the cluster's current feature level.
+    oldest_level: the level of the oldest release that can be a peer.
     """
     me, other = local.member, remote.server
     if remote.kind is ConnectionKind.PROBE:
@@ -312,7 +317,7 @@ def check_hello(
             RejectionCode.REMOVED,
             f"{other.id} (uuid {other.uuid}) was removed from the cluster",
         )
-    if remote.level < levels.RELEASE_0_3:
+    if remote.level < oldest_level:
         release = "0.1" if remote.level == levels.FIRST else "an unreleased version"
         return Rejection(
             RejectionCode.VERSION,

@@ -14,12 +14,15 @@ from resplock import levels
 from resplock.acl.rules import password_hash
 from resplock.operations import User
 from tests.sim.checkers.linearizable import NEVER
-from tests.sim.environment.access_control import REQUIREPASS, Login
-from tests.sim.environment.world import Violation
+from tests.sim.environment.access_control import REQUIREPASS
+from tests.sim.environment.local_client import LocalClient
+from tests.sim.environment.world import MS, Violation
 
 if TYPE_CHECKING:
     from tests.sim.environment.host import Process
     from tests.sim.simulation import Simulation
+
+_RETRY_INTERVAL = 50 * MS
 
 
 class LoginChecker:
@@ -39,6 +42,8 @@ class LoginChecker:
         """Each existing user's passwords since it was created."""
         self._revisions: dict[bytes, int] = {}
         """The revision of the users file that a password is from."""
+        self._tried_at: dict[tuple[Process, bytes], tuple[int, ...]] = {}
+        """The time and the node's progress at the last attempt with each revoked password."""
         self.revision_at_start: dict[Process, int] = {}
         """The revision of the file that a process started with, until it gets another file."""
 
@@ -101,20 +106,29 @@ class LoginChecker:
                 )
             else:
                 continue
-            self._simulation.safety.coverage["logins with revoked passwords"] += 1
-            if process.gate.log_in(name, password) is not None:
+            if self._try_login(process, name, password):
                 raise Violation(f"I60: {process.id} accepts a password of {name!r} that {reason}")
 
-    def check_write(self, process: Process, login: Login) -> None:
-        """I61: check a login whose write a node has admitted."""
-        name, password = login.user.name, login.password
+    def _try_login(self, process: Process, name: bytes, password: bytes) -> bool:
+        """Return whether AUTH succeeds without waiting."""
+        # An attempt causes another turn, and so another check.
+        core = process.core
+        moment = process.world.now // _RETRY_INTERVAL, core.applied_index, core.last_index
+        if self._tried_at.get((process, password)) == moment:
+            return False
+        self._tried_at[process, password] = moment
+        self._simulation.safety.coverage["logins with revoked passwords"] += 1
+        replies: list[object] = []
+        client = LocalClient(process.frontend)
+        client.send(replies.append, b"AUTH", name, password)
+        client.close()
+        return replies == [b"OK"]
+
+    def why_outdated(self, process: Process, password: bytes) -> str:
+        """I61: return why a login with this password must not write from now on, or an empty string."""
         revoked_at = self._revoked_at.get(password, 0)
         if self._simulation.rules.answered.get(revoked_at, NEVER) < process.started_at:
-            raise Violation(
-                f"I61: {name!r} writes on {process.id} with a password that was revoked at {revoked_at}, "
-                "before that process started"
-            )
+            return f"its password was revoked at {revoked_at}, before that process started"
         if (deleted_at := self._deleted_at.get(password, NEVER)) <= process.gate.acl_index:
-            raise Violation(
-                f"I61: {name!r} writes on {process.id} after its deletion at {deleted_at}"
-            )
+            return f"its user was deleted at {deleted_at}"
+        return ""

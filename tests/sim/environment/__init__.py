@@ -3,6 +3,8 @@
 world            virtual time, random streams and the trace
 host             a machine, and the process that runs the server's `TurnDriver` on it
 disk             a disk, and what survives a crash
+frontend         the server's own client connections, on a process
+local_client     a RESP client of those connections
 access_control   the server's own permission and login checks, around a process
 network          peer links with loss, delay, reordering, limited bandwidth and partitions
 transfer         snapshot transfers

@@ -38,6 +38,7 @@ from tests.sim.checkers.pending_replies import PendingReplies
 from tests.sim.environment import canary
 from tests.sim.environment.access_control import AccessControl
 from tests.sim.environment.disk import CorruptDisk, Disk, DiskFull, SnapshotFile
+from tests.sim.environment.frontend import Frontend
 from tests.sim.environment.transfer import Incoming
 from tests.sim.environment.world import MS, S, Violation
 from tests.sim.workloads.acquire_options import waits
@@ -265,6 +266,7 @@ class Process(TurnIO):
         self.node = Node(core, table, settings, meta, self.incarnation)
         self.node.recovery.health.is_unverified_copy = disk.has_unverified_state
         self.node.recovery.health.load_unapplied_from(disk.unapplied_from)
+        self.frontend = Frontend(self)
         self.gate = AccessControl(self)
         self.gate.start()
         self._driver = TurnDriver(self.node, self)
@@ -454,6 +456,9 @@ class Process(TurnIO):
         safety.committed(self)
         last, table = node.core.last_index, node.table
         self._rounds = 0
+        for peer_id in self.simulation.network.congested_peers(self):
+            safety.coverage["congested links"] += 1
+            node.link_congested(peer_id)
         self._driver.propose(self.mono_ms(), self.host.clock.unix_ms(self.world.now))
         if node.table is not table and canary.is_intact(table) and not canary.is_intact(node.table):
             raise Violation(f"{self.id} had a correct state, but was resynced to a corrupt one")
@@ -466,6 +471,7 @@ class Process(TurnIO):
 
     def _complete_turn(self) -> None:
         if self._driver.complete():
+            self.frontend.on_turn()
             self._start_background_work()
 
     def _synced(self) -> None:

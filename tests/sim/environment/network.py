@@ -3,8 +3,8 @@
 It mirrors `resplock.server.peers`. Two processes that can reach each other have a session, which lasts until
 one dies or traffic is blocked for too long. Each end learns independently when the session starts and ends.
 Within a session, Raft messages can be lost, duplicated or reordered. Node messages form a stream: they arrive
-once and in order, stall while traffic is blocked, and are lost only when the session ends. A process that
-has applied a server's removal does not connect to that server.
+once and in order, stall while traffic is blocked, and are lost only when the session ends. The server's
+own `check_hello` decides which processes may connect.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from resplock import levels
 from resplock.node import messages as node_messages
 from resplock.node.messages import NodeMessage, SurveyRequest
 from resplock.raft import messages
-from resplock.raft.configurations import tombstone
 from resplock.raft.entries import EntryKind, configuration_of
 from resplock.raft.messages import AppendRequest, Message
+from resplock.server.peers import handshake
 from resplock.types import NodeId
 from tests.sim.environment.world import MS, S, World
 from tests.sim.knobs import Knobs
@@ -37,6 +37,21 @@ def _level_of(message: Message) -> int:
         return levels.FIRST
     changes = (entry for entry in message.entries if entry.kind is EntryKind.CONFIG)
     return max((configuration_of(entry).level for entry in changes), default=levels.FIRST)
+
+
+def _admits(local: Process, remote: Process) -> bool:
+    """Return whether a process accepts another's handshake."""
+    identity = handshake.Identity(local.host.member, local.incarnation, "cluster")
+    sender = handshake.to_wire_member(remote.host.member)
+    hello = handshake.Hello(
+        "cluster", sender, remote.incarnation, handshake.ConnectionKind.RAFT, level=remote.release
+    )
+    applied = local.node.applier.applied_configuration
+    # Runs also upgrade from feature levels whose releases today's nodes do not accept as peers.
+    rejection = handshake.check_hello(
+        identity, hello, frozenset(applied.removed), applied.level, oldest_level=levels.FIRST
+    )
+    return rejection is None
 
 
 class Session:
@@ -78,6 +93,7 @@ class Network:
         """The bandwidth of each stream in the directions that have a limit."""
         self.sent_bytes: Counter[tuple[NodeId, NodeId]] = Counter()
         self._busy_until: dict[tuple[NodeId, NodeId, str], int] = {}
+        self._congested_messages = knobs.congested_messages
         self._sessions: list[Session] = []
         self._arrives: dict[tuple[NodeId, NodeId], int] = {}
         world.after(_POLL_INTERVAL, self._poll)
@@ -138,15 +154,9 @@ class Network:
                     self._open_session(one, other)
 
     def _may_connect(self, one: Process, other: Process) -> bool:
-        return not (
-            one.is_suspended
-            or other.is_suspended
-            or not self.can_exchange(one.id, other.id)
-            or tombstone(one.host.member) in other.node.applier.applied_configuration.removed
-            or tombstone(other.host.member) in one.node.applier.applied_configuration.removed
-            or one.release < other.node.applier.applied_configuration.level
-            or other.release < one.node.applier.applied_configuration.level
-        )
+        if one.is_suspended or other.is_suspended or not self.can_exchange(one.id, other.id):
+            return False
+        return _admits(one, other) and _admits(other, one)
 
     def _open_session(self, one: Process, other: Process) -> None:
         session = Session(one, other, self.rng.randrange(300 * MS, 3000 * MS))
@@ -239,6 +249,12 @@ class Network:
         stream.append((max(self.world.now + delay, earliest), message))
         self.world.after(stream[-1][0] - self.world.now, self._pump, session, sender)
 
+    def congested_peers(self, sender: Process) -> list[NodeId]:
+        """Return the peers to which many node messages are in transit, like `Peers.congested_peers`."""
+        if not (limit := self._congested_messages):
+            return []
+        return [id for id, it in sender.sessions.items() if len(it.streams[sender.id]) >= limit]
+
     def _pump(self, session: Session, sender: Process) -> None:
         """Deliver the stream's due messages, or retry later if traffic is blocked."""
         receiver = session.peer_of(sender)
@@ -276,6 +292,7 @@ class Network:
                 self.blocked.pop(direction, None)
 
     def heal(self) -> None:
-        """End all partitions, packet loss and duplication."""
+        """End all partitions, congestion, packet loss and duplication."""
         self.blocked.clear()
+        self._congested_messages = 0
         self.loss = self.repeat = 0.0

@@ -23,6 +23,7 @@ from resplock.state.users import Users
 from tests.sim.environment.world import MS, S
 from tests.sim.mutants.mutation import (
     ACL_USERS,
+    DENSE_PIPELINES,
     USERS_FILES,
     Patch,
     edit_source,
@@ -80,7 +81,7 @@ def returned_commands_skip_acl_recheck(patch: Patch) -> None:
     patch.setattr(Backlog, "reject_unauthorized", still_allowed)
 
 
-@mutant_with(**BRIEF_LEADERS)
+@mutant_with(**BRIEF_LEADERS | {"has_user_stalls": False})
 def rejected_batch_forgets_its_acl_index(patch: Patch) -> None:
     """H5: a returned rejection fails the ACL check, and its reply overtakes those of earlier commands."""
     real = Pipeline.reject
@@ -160,7 +161,11 @@ def concurrent_setuser_overwrites_other_change(patch: Patch) -> None:
     patch.setitem(users.HANDLERS, AclSetUser, put_user)
 
 
-@mutant_with(**ACL_USERS)
+@mutant_with(
+    **ACL_USERS
+    | DENSE_PIPELINES
+    | {"faults": {}, "delay": 5 * MS, "sync_jitter": 30 * MS, "overlaps": True}
+)
 def later_commands_overtake_returned_commands(patch: Patch) -> None:
     """H10: later commands overtake returned ones that are waiting to be resubmitted."""
     real = Pipeline.return_from
@@ -184,7 +189,7 @@ def only_proposer_checks_users_file_revision(patch: Patch) -> None:
     edit_source(patch, Users.load_file, "revision <= self", "revision == self")
 
 
-@mutant_with(**USERS_FILES)
+@mutant_with(**USERS_FILES | {"members": 1, "delay": 20 * MS, "faulty": 20 * S})
 def users_file_with_equal_revision_is_applied(patch: Patch) -> None:
     """I48: of two files with the same revision, the later one wins."""
     edit_source(patch, Users.load_file, "revision <= self", "revision < self")

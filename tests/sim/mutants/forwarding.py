@@ -15,7 +15,7 @@ from resplock.node.requests.forwarded_outcomes import origins_of, resolve
 from resplock.node.requests.pipeline import Pipeline
 from resplock.operations import RecordOrigins
 from tests.sim.environment.world import MS, S
-from tests.sim.mutants.mutation import ACL_USERS, BUSY, Patch, mutant_with
+from tests.sim.mutants.mutation import ACL_USERS, BUSY, DENSE_PIPELINES, Patch, mutant_with
 from tests.sim.small_limits import PIPELINE_DEPTH, batch_limits
 
 KILLS = BUSY | {"redirects": False, "faults": {"kill": 1 * S}}
@@ -48,7 +48,16 @@ def batch_origins_count_rejected_commands(patch: Patch) -> None:
     patch.setattr(leader, "origins_of", named)
 
 
-@mutant_with(**BROKEN_LINKS)
+@mutant_with(
+    **BROKEN_LINKS
+    | DENSE_PIPELINES
+    | {
+        "user_change_interval": 1 * S,
+        "jitter": 40 * MS,
+        "faults": {"flap": 200 * MS},
+        "faulty": 12 * S,
+    }
+)
 def lost_command_is_resubmitted_after_later_one(patch: Patch) -> None:
     """H10: a client's commands take effect out of order."""
 
@@ -61,6 +70,7 @@ def lost_command_is_resubmitted_after_later_one(patch: Patch) -> None:
 @mutant_with(
     **BROKEN_LINKS
     | {
+        "has_user_stalls": False,
         "redirects": False,
         "jitter": 100 * MS,
         "faults": {"transfer": 300 * MS},

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from resplock.node.pending_user_changes import LoggedUsers
+from resplock.server.clients import acl_changes
 from resplock.server.clients.access_control.auth import Authenticator
 from resplock.server.clients.access_control.enforcement import Enforcement
 from resplock.server.clients.access_control.login_review import LoginReview
@@ -29,6 +30,7 @@ LOGINS_WITH_NEW_NODES = LOGINS | {
     "applied_per_turn": 1,
     "members": 16,
 }
+FREQUENT_CHANGES = {"user_change_interval": 30 * MS}
 
 
 @mutant_with(**LOGINS)
@@ -50,7 +52,7 @@ def node_trusts_log_that_lacks_user_change(patch: Patch) -> None:
     patch.setattr(UsersMarker, "index", 0)
 
 
-@mutant_with(**LOGINS)
+@mutant_with(**LOGINS | FREQUENT_CHANGES | {"snapshot_entries": 1_000_000})
 def restarted_node_ignores_users_marker(patch: Patch) -> None:
     """I60: a node forgets which users it has applied, and so does not wait for them after a restart."""
     edit_source(patch, Enforcement.start, "or marker.has_users", "")
@@ -62,19 +64,19 @@ def starting_node_serves_before_its_file_is_committed(patch: Patch) -> None:
     patch.setattr(UsersFileState, "startup_wait", lambda self: None)
 
 
-@mutant_with(**LOGINS)
+@mutant_with(**LOGINS | {"members": 32, "election_timeout_ms": 40, "faults": {"kill": 1500 * MS}})
 def status_login_survives_catching_up(patch: Patch) -> None:
     """I61: a client logs in to a node without a leader, and keeps its access when the node catches up."""
     edit_source(patch, LoginReview.__init__, "= auth.has_provisional_logins", "= False")
 
 
-@mutant_with(**LOGINS_WITH_NEW_NODES)
+@mutant_with(**LOGINS_WITH_NEW_NODES | {"snapshot_entries": 1_000_000})
 def new_node_accepts_logins_while_it_replays_log(patch: Patch) -> None:
     """I61: a client logs in with a long revoked password, and keeps its access, as in 0.6.0."""
     patch.setattr(StartupGate, "on_users_applied", lambda self: None)
 
 
-@mutant_with(**LOGINS | {"faults": {"partition": 500 * MS}})
+@mutant_with(**LOGINS | {"faults": {"partition": 500 * MS}} | FREQUENT_CHANGES)
 def login_survives_recreation_of_user(patch: Patch) -> None:
     """I61: a node that applies a user's deletion and creation together keeps the user's clients."""
     edit_source(patch, LoginReview.__init__, "auth.take_removed()", "set()")
@@ -88,3 +90,15 @@ def login_survives_recreation_of_user(patch: Patch) -> None:
 def login_survives_deletion_that_snapshot_skips(patch: Patch) -> None:
     """I61: a snapshot lacks a user, the next entry recreates it, and the node keeps the user's clients."""
     edit_source(patch, Authenticator.take_removed, "self._accesses.items()", "()")
+
+
+@mutant_with(**LOGINS)
+def connection_survives_end_of_its_login(patch: Patch) -> None:
+    """I61: a deleted user's connection keeps its permissions."""
+    patch.setattr(acl_changes, "_end_login", lambda clients, connection: None)
+
+
+@mutant_with(**ACL_USERS)
+def outstanding_commands_keep_old_permissions(patch: Patch) -> None:
+    """I15: a connection's queued commands are not checked against its user's new rules."""
+    patch.setattr(acl_changes, "_allows_outstanding", lambda connection, previous: True)

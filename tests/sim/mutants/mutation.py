@@ -103,6 +103,13 @@ ACL_USERS = {
     "healed": 10 * S,
 }
 """Knobs for a run with ACL users whose permissions change constantly."""
+DENSE_PIPELINES = {
+    "members": 4,
+    "user_burst_interval": 20 * MS,
+    "has_user_stalls": False,
+    "faulty": 4 * S,
+}
+"""Knobs for a few ACL users, each of which always has commands in flight."""
 USERS_FILES = ACL_USERS | {"has_users_files": True, "members": 8, "faulty": 6 * S}
 """`ACL_USERS`, plus users files that change."""
 

@@ -5,10 +5,11 @@ Each gives the reference model the same bug, so that only the checks in `reply_c
 
 from __future__ import annotations
 
+from resplock.node import Node
 from resplock.state import store
 from resplock.state.store import Store
-from tests.sim.environment.world import S
-from tests.sim.mutants.mutation import QUEUES, Patch, mutant_with
+from tests.sim.environment.world import MS, S
+from tests.sim.mutants.mutation import BUSY, QUEUES, Patch, edit_source, mutant_with
 from tests.state.model import Model
 
 SMALL = QUEUES | {
@@ -46,3 +47,12 @@ def release_of_lost_hold_succeeds(patch: Patch) -> None:
     """I24: the release is mistaken for a repeated release of the owner's earlier hold."""
     patch.setattr(store, "without_repeatable_release", lambda lock, owner: lock)
     patch.setattr(Model, "supersede", lambda self, name, owner: None)
+
+
+@mutant_with(
+    **BUSY
+    | {"congested_messages": 1, "delay": 20 * MS, "redirects": False, "faults": {}, "faulty": 5 * S}
+)
+def congested_link_drops_queries_silently(patch: Patch) -> None:
+    """H1: a peer's withdrawn queries get the replies to its later ones."""
+    edit_source(patch, Node.link_congested, "link.reject_outdated_reads(acl_index=0)", "pass")

@@ -14,6 +14,7 @@ from resplock.node.cluster.failure_detector import FailureDetector
 from resplock.node.forwarder import Forwarder
 from resplock.node.requests import backlog, forwarded_outcomes
 from resplock.server.clients import scheduler
+from resplock.server.clients.write_window import WriteWindow
 from resplock.server.peers.links import Link
 from tests.framework.mutation import Registry
 from tests.sim.mutants.mutation import Mutation, Patch, edit_source
@@ -103,3 +104,9 @@ def rejected_read_renews_lease(patch: Patch) -> None:
 def lease_is_never_renewed(patch: Patch) -> None:
     """A healthy node disconnects its holders."""
     patch.setattr(ConnectionLease, "_renew", lambda lease, now_ms: None)
+
+
+@mutant("H13", seed=5)
+def write_window_forgets_earlier_waiter(patch: Patch) -> None:
+    """A connection that waits for the window is never resumed if another one starts to wait."""
+    edit_source(patch, WriteWindow.wait, ".append(resume)", " = deque([resume])")

@@ -11,18 +11,19 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+import msgspec
 import pytest
-from structlog.testing import capture_logs
 
 from resplock import limits
-from resplock.operations import AclSetUser, User
-from resplock.server import clocks
-from resplock.server.clients import turn_budget
+from resplock.operations import AclSetUser, User, UserQuotas
+from resplock.server.clients import connection as connection_module
+from resplock.server.clients.access_control.access import default_user
 from resplock.state.table import LockTable
 from tests.sim import knobs as knobs_module
 from tests.sim.checkers.entry import AppliedEntry
 from tests.sim.checkers.linearizable import NEVER
 from tests.sim.checkers.safety import SafetyChecker
+from tests.sim.environment.frontend import simulated_server
 from tests.sim.environment.host import Process
 from tests.sim.environment.world import MS, S, Violation, World, exponential_delay
 from tests.sim.knobs import Knobs
@@ -32,7 +33,6 @@ from tests.sim.pipelines.holders import Holder
 from tests.sim.pipelines.links import TcpNetwork
 from tests.sim.pipelines.mutants import MUTANTS
 from tests.sim.pipelines.tcp import Endpoint
-from tests.sim.python_client.frontend import Frontend
 from tests.sim.simulation import Report, Simulation
 
 _FAULTS = ("kill", "power", "pause", "partition", "one-way", "sever", "transfer", "election")
@@ -49,9 +49,7 @@ class LinkSimulation(Simulation):
     network: TcpNetwork
 
     def run(self, until_us: int = NEVER) -> Report:
-        with pytest.MonkeyPatch.context() as patch, capture_logs():
-            patch.setattr(clocks, "clock_gettime_ns", lambda _: (S + self.world.now) * 1000)
-            patch.setattr(turn_budget, "monotonic", lambda: 1 + self.world.now / S)
+        with pytest.MonkeyPatch.context() as patch:
             # Otherwise, the links would spend most of a run backing off.
             patch.setattr(
                 limits,
@@ -61,8 +59,9 @@ class LinkSimulation(Simulation):
             try:
                 return super().run(until_us)
             finally:
-                for host in self.hosts():
-                    host.kill()  # ends the tasks of its links
+                with simulated_server(self.world):
+                    for host in self.hosts():
+                        host.kill()  # ends the tasks of its links
 
     def _start(self) -> None:
         super()._start()
@@ -91,11 +90,11 @@ class _RespSimulation(LinkSimulation):
     """Clients of one type on the server's own connection layer."""
 
     client_type: Callable[[Any, str], Any]
+    requirepass = ""
 
     def __init__(self, seed: int, log: Callable[[str], None] | None, knobs: Knobs) -> None:
         super().__init__(seed, log, knobs)
         self.safety = _ReplicaChecker(self)
-        self._frontends: dict[Process, Frontend] = {}
         self._resp_clients: dict[Any, Process] = {}
 
     def start_client(self) -> None:
@@ -106,12 +105,10 @@ class _RespSimulation(LinkSimulation):
         if process is None:
             self.world.after(50 * MS, self.start_client)
             return
-        if process not in self._frontends:
-            self._frontends[process] = Frontend(process)
         client = self.client_type(self, f"c{len(self._resp_clients)}@{process.id}")
         self._resp_clients[client] = process
         soon = partial(self.world.after, 0)
-        connection = self._frontends[process].connect()
+        connection = process.frontend.connect()
         server_end = Endpoint(self.network, process.id, connection, partial(soon, process.call))
         Endpoint(self.network, client.name, client, soon).connect(server_end)
 
@@ -168,6 +165,20 @@ class PipelineSimulation(_RespSimulation):
         return [client.calls for client in self._resp_clients if client.calls]
 
 
+class ThrottledSimulation(PipelineSimulation):
+    """Pipelining clients that take turns in a tiny write window, while their own user's quotas change."""
+
+    def run(self, until_us: int = NEVER) -> Report:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(limits, "WRITE_WINDOW_COMMANDS", 2)
+            patch.setattr(connection_module, "_SHORT_READ_BYTES", 60)
+            return super().run(until_us)
+
+    def _next_user(self) -> User:
+        quotas = UserQuotas(connections=self.rng.randrange(1000, 9000))
+        return msgspec.structs.replace(default_user(""), quotas=quotas)
+
+
 class HolderSimulation(_RespSimulation):
     """Holders of connection-scoped locks, while some nodes are cut off until the leader releases them."""
 
@@ -217,7 +228,8 @@ class HolderSimulation(_RespSimulation):
 
 def scenario_of(seed: int) -> type[LinkSimulation]:
     """Return the scenario that a seed runs."""
-    return {0: LinkSimulation, 4: HolderSimulation}.get(seed % 8, PipelineSimulation)
+    special = {0: LinkSimulation, 4: HolderSimulation, 5: ThrottledSimulation}
+    return special.get(seed % 8, PipelineSimulation)
 
 
 def simulate(

@@ -19,7 +19,6 @@ those of `tests.framework.beliefs`.
     plans         the fault points, and the choice of a fault for each
     runtime       the client's runtimes, with a fault point at each effect
     sockets       TCP connections, and their faults
-    frontend      the server's connection layer on a simulated process
     loop          the event loop
     threads       threads and blocking sockets, on that loop
 """

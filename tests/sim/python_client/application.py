@@ -15,8 +15,8 @@ from redis.exceptions import LockNotOwnedError
 from resplock import client as sdk
 from resplock.client.protocol.retries import is_node_error
 from tests.framework.beliefs import Asked, Hold, Mode, Terms
+from tests.sim.environment.frontend import PORT
 from tests.sim.environment.world import MS, S, Violation
-from tests.sim.python_client.frontend import PORT
 from tests.sim.python_client.loop import VirtualLoop
 from tests.sim.python_client.plans import Fault, Plan
 from tests.sim.python_client.sockets import Socket

@@ -14,11 +14,11 @@ from tests.framework import beliefs
 from tests.framework.beliefs import Beliefs, Hold
 from tests.sim.checkers.entry import AppliedEntry
 from tests.sim.checkers.safety import SafetyChecker
+from tests.sim.environment.frontend import simulated_server
 from tests.sim.environment.host import Process
 from tests.sim.environment.world import MS, S, Violation
 from tests.sim.knobs import Knobs
 from tests.sim.python_client.application import Application
-from tests.sim.python_client.frontend import Frontend
 from tests.sim.python_client.runtime import simulated_client
 from tests.sim.python_client.sockets import Socket
 from tests.sim.simulation import Simulation
@@ -55,6 +55,8 @@ class _ReplicaChecker(SafetyChecker):
 class Cluster(Simulation):
     """The main simulator's nodes, network and faults, with real clients in place of its workloads."""
 
+    requirepass = ""
+
     def __init__(self, seed: int, knobs: Knobs, log: Callable[[str], None] | None = None) -> None:
         super().__init__(seed, log, knobs)
         self.safety = _ReplicaChecker(self)
@@ -66,7 +68,6 @@ class Cluster(Simulation):
         """The holds that an application knew of, but that it could not or did not release."""
         self.coverage = Counter[str]()
         self.is_running = True
-        self._frontends: dict[Process, Frontend] = {}
         self._holds: set[tuple[str, int]] = set()
         """The key and token of each hold on the most advanced replica."""
         self._waiters = 0
@@ -82,12 +83,6 @@ class Cluster(Simulation):
         host = self.network.hosts.get(NodeId(id))
         return None if host is None else host.process
 
-    def frontend_of(self, process: Process) -> Frontend:
-        """Return the connection layer of a process."""
-        if process not in self._frontends:
-            self._frontends[process] = Frontend(process)
-        return self._frontends[process]
-
     def process_ended(self, process: Process, power: bool) -> None:
         """Reset the process's connections. After a power failure, that takes until the machine is back."""
         super().process_ended(process, power)
@@ -97,12 +92,13 @@ class Cluster(Simulation):
 
     def on_applied(self, process: Process, entry: AppliedEntry) -> None:
         """Publish the events of an entry to the process's clients."""
-        if entry.events and (frontend := self._frontends.get(process)) is not None:
+        if entry.events and (frontend := process.frontend).connections_received:
             self.world.after(0, process.call, frontend.lock_events.publish, entry.events)
 
     def on_installed(self, process: Process) -> None:
         """Disconnect the subscribers of a process that has skipped entries."""
-        if (frontend := self._frontends.get(process)) is not None:
+        # A starting process loads its snapshot before it has a frontend.
+        if process.host.process is process and (frontend := process.frontend).connections_received:
             self.world.after(0, process.call, frontend.lock_events.disconnect_subscribers)
 
     def on_new_state(self, table: LockTable, entry: AppliedEntry) -> None:
@@ -134,7 +130,7 @@ class Cluster(Simulation):
         was_enabled = gc.isenabled()
         gc.disable()  # finalizers must not run at times that the seed does not determine
         try:
-            with simulated_client(self):
+            with simulated_client(self), simulated_server(self.world):
                 return self._run_phases(start)
         finally:
             if was_enabled:

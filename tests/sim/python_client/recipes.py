@@ -12,8 +12,8 @@ from redis.asyncio import Connection
 from resplock.client.protocol.commands import fields
 from resplock.client.protocol.hold import margin_s
 from tests.framework.beliefs import Hold, Terms
+from tests.sim.environment.frontend import PORT
 from tests.sim.python_client.application import Application, LockSpec
-from tests.sim.python_client.frontend import PORT
 
 _TTL_S = 5
 _REPLY_TIMEOUT_S = 1.0

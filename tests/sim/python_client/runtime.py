@@ -26,9 +26,6 @@ from resplock.client.runtime import naming
 from resplock.client.runtime.async_runtime import AsyncRuntime
 from resplock.client.runtime.clients import RuntimeBase
 from resplock.client.runtime.sync_runtime import SyncRuntime
-from resplock.server import clocks
-from resplock.server.clients import turn_budget
-from tests.sim.environment.world import S
 from tests.sim.python_client.plans import Fault
 from tests.sim.python_client.sockets import SLOW_US
 from tests.sim.python_client.threads import simulated_threads
@@ -133,8 +130,6 @@ def simulated_client(cluster: Cluster) -> Iterator[None]:
         patch.setattr(redis.backoff, "random", random.Random(rng.random()))
         patch.setattr(Hold, "__hash__", lambda hold: hold.version)  # the client iterates over sets
         patch.setattr(logging.getLogger("resplock.client"), "disabled", True)
-        patch.setattr(clocks, "clock_gettime_ns", lambda _: S * 1000 + world.now * 1000)
-        patch.setattr(turn_budget, "monotonic", lambda: 1 + world.now / S)
         try:
             yield
         finally:

@@ -14,9 +14,9 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from tests.sim.environment.frontend import PORT
 from tests.sim.environment.host import Process
 from tests.sim.environment.world import MS
-from tests.sim.python_client.frontend import PORT
 from tests.sim.python_client.plans import Fault
 
 if TYPE_CHECKING:
@@ -133,7 +133,7 @@ class Socket:
         self._command = ""
         """The name of the last command that the client wrote."""
         self._has_rejection = False
-        connection = app.cluster.frontend_of(process).connect()
+        connection = process.frontend.connect()
         self.client = _Transport(protocol, self._request, app.loop.call_soon)
         self.client.socket = self
         self._server = _Transport(connection, self._reply, partial(world.after, 0, process.call))
@@ -194,7 +194,7 @@ class Socket:
     def _send_copy(self, data: bytes) -> None:
         if not (self.process.is_dead or (self._has_rejection and b"ACQUIRE" in data)):
             self._app.trace(f"> {self.process.id} (copy)", b" ".join(data.split(b"\r\n")[2::2]))
-            connection = self._app.cluster.frontend_of(self.process).connect()
+            connection = self.process.frontend.connect()
             call_soon = partial(self._world.after, 0, self.process.call)
             transport = _Transport(connection, lambda _: None, call_soon)
             call_soon(connection.connection_made, transport)

@@ -1,16 +1,16 @@
 """Clients that run commands as ACL users, while other clients change those users' permissions.
 
-Their commands pass the server's own checks (`environment.access_control`). `PermissionChecker` sees every
-change and when it was acknowledged, and checks I15, I16 and I25.
+They log in and send RESP on the server's own connections. `PermissionChecker` sees every change and when it
+was acknowledged, and checks I15, I16, I25 and I61.
 
-Each command adds a unique number to a set, which identifies the command in the log. Half of the scripts come
-from a client on database 1 and select database 0, which has the sets.
+Each command adds a unique number to a set, which identifies the command in the log. Clients on database 1
+send only scripts that select database 0, which has the sets.
 """
 
 from __future__ import annotations
 
 import random
-from collections import defaultdict, deque
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -18,18 +18,13 @@ from typing import TYPE_CHECKING
 
 from resplock import levels
 from resplock.acl.rules import ALL_COMMANDS
-from resplock.errors import CommandError
 from resplock.operations import (
     AclDelUser,
     AclSetUser,
-    Busy,
     Done,
     Eval,
     KeyRule,
-    Loading,
     LoadUsersFile,
-    Moved,
-    NoLeader,
     Number,
     Numbers,
     Operation,
@@ -46,7 +41,7 @@ from resplock.types import LockName, key_of, lock_name
 from tests.sim.checkers.entry import AppliedEntry
 from tests.sim.checkers.linearizable import NEVER
 from tests.sim.checkers.logins import LoginChecker
-from tests.sim.environment.access_control import Login
+from tests.sim.environment.local_client import LocalClient
 from tests.sim.environment.world import MS, Violation, exponential_delay
 
 if TYPE_CHECKING:
@@ -62,6 +57,7 @@ _NATIVE_SCRIPT = NATIVE_SCRIPTS[0][0].encode() + b"-- as a user"
 """A release script. The comment sets it apart from the scripts of other workloads."""
 _PUBLISHING_SCRIPT = b"return redis.call('publish', '__lock__:' .. KEYS[1], 'forged') * 0"
 """From level 19, this needs the same permission, and has the same reply, as `_NATIVE_SCRIPT`."""
+_MEAN_CONNECTION_TIME = 1500 * MS
 _EMPTY_DB = 7
 _NOT_RELEASED = b":0\r\n"
 _ADDED = b":1\r\n"
@@ -74,14 +70,19 @@ class Call:
     number: int
     connection: Connection
     name: LockName
-    result: Result | None = None
+    outdated_login: str
+    """Why the command must not be admitted; empty if it may."""
+    reply: int | Exception | None = None
     outcome: Result | None = None
     """The result according to the log."""
 
-    @property
-    def is_rejected(self) -> bool:
-        """Whether the client was told that the command had no effect."""
-        return isinstance(self.result, Busy | CommandError | Loading | Moved | NoLeader)
+    def check_login(self) -> None:
+        """Check a call that its node has admitted."""
+        if self.outdated_login:
+            raise Violation(f"I61: {self.connection} writes, but {self.outdated_login}")
+
+    def set_reply(self, reply: int | Exception) -> None:
+        self.reply = reply
 
 
 class PermissionChecker:
@@ -168,6 +169,7 @@ class PermissionChecker:
 
     def _logged(self, number: int, outcome: Result) -> Call:
         call = self.calls[number]
+        call.check_login()
         if call.outcome is not None:
             raise Violation(f"H10: {call} took effect twice: {outcome}")
         if self._latest.get(call.connection, -1) > number:
@@ -188,14 +190,18 @@ class PermissionChecker:
             )
 
     def check_final_state(self) -> None:
-        """Check that every call to a live process got a reply, and that the replies match the log."""
+        """Check that every call on an open connection got a reply, and that the replies match the log."""
         for call in self.calls:
-            if call.result is None and not call.connection.process.is_dead:
-                raise Violation(f"H6: {call} never got a reply")
-            if call.is_rejected and call.outcome not in (None, call.result):
-                raise Violation(f"H5: {call} was rejected, but took effect")
-            is_done = isinstance(call.result, Number) or call.result == ScriptReply(_ADDED)
-            if is_done and call.result != call.outcome:
+            took_effect = call.outcome in (Number(1), ScriptReply(_ADDED))
+            if call.reply is None:
+                if call.connection.is_open:
+                    raise Violation(f"H6: {call} never got a reply")
+            elif isinstance(call.reply, Exception):
+                code = str(call.reply).split()[0]
+                has_run = took_effect or (isinstance(call.outcome, ScriptReply) and code != "ERR")
+                if has_run and code != "INDOUBT":
+                    raise Violation(f"H5: {call} was rejected, but took effect")
+            elif call.reply != 1 or not took_effect:
                 raise Violation(f"H5: {call} has a reply that does not match the log")
 
 
@@ -231,53 +237,58 @@ def _sets_of(user: User) -> frozenset[LockName]:
 class Connection:
     """One user's connection to a node. It sends commands without waiting for replies."""
 
-    sender = b""
-
-    def __init__(self, process: Process, user: bytes, rules: PermissionChecker) -> None:
+    def __init__(self, process: Process, user: bytes, db: int) -> None:
         self.process = process
         self.user = user
-        self._rules = rules
-        self._calls: deque[Call] = deque()
-        self.login: Login | None = None
+        self._db = db
+        self._password = b""
+        self._client: LocalClient | None = None
 
     def __repr__(self) -> str:
         return f"{self.user.decode()} on {self.process.id}"
 
+    @property
+    def is_open(self) -> bool:
+        return not (self.process.is_dead or (self._client and self._client.is_closing()))
+
     def arrive(self, name: LockName, *, is_script: bool) -> None:
-        """Submit a new command, if the user's permissions allow it."""
-        process, number = self.process, len(self._rules.calls)
-        member = b"%d" % number
-        argv, db = [b"SADD", key_of(name), member], 0
-        if is_script:
-            script, db = (_SELECTING_SCRIPT, 1) if number % 2 else (_SCRIPT, 0)
-            argv = [b"EVAL", script, b"0", member, key_of(name)]
-        login = self._log_in()
-        if login is not None and (command := process.gate.admit(login, argv, db)) is not None:
-            process.simulation.logins.check_write(process, login)
-            call = Call(number, self, name)
-            self._rules.calls.append(call)
-            self._calls.append(call)
-            process.node.submit(self, [command])
+        """Send a new command. Like stock clients, the first one does not wait for the handshake's replies."""
+        simulation = self.process.simulation
+        if self._client is None:
+            self._password = simulation.logins.password_at(self.process, self.user)
+            self._client = LocalClient(self.process.frontend)
+            self._client.send(self._on_handshake, b"AUTH", self.user, self._password)
+            if self._db:
+                self._client.send(self._on_handshake, b"SELECT", self._db)
+        # A denial waits for all earlier replies, so too many of them would leave few commands in flight.
+        user = self.process.gate.auth.get(self.user)
+        if not (
+            is_script
+            or user is None
+            or name in _sets_of(user)
+            or (simulation.knobs.has_user_stalls and simulation.rng.random() < 0.1)
+        ):
+            return
+        number = len(simulation.rules.calls)
+        argv = [b"SADD", key_of(name), number]
+        if is_script or self._db:
+            argv = [b"EVAL", _SELECTING_SCRIPT if self._db else _SCRIPT, 0, number, key_of(name)]
+        call = Call(
+            number, self, name, simulation.logins.why_outdated(self.process, self._password)
+        )
+        simulation.rules.calls.append(call)
+        submitted = self.process.node.submitted
+        self._client.send(call.set_reply, *argv)
+        if self.process.node.submitted > submitted:  # a fault may keep it from reaching the log
+            call.check_login()
 
-    def _log_in(self) -> Login | None:
-        """Return the current login. If the node has ended it, log in again."""
-        if self.login is None or self.login.has_ended:
-            password = self.process.simulation.logins.password_at(self.process, self.user)
-            if (login := self.process.gate.log_in(self.user, password)) is None:
-                return None
-            if self.login is not None:  # its commands may still be in flight
-                login.acl_index = max(login.acl_index, self.login.acl_index)
-            self.login = login
-            self.process.gate.keep(login)
-        return self.login
+    def _on_handshake(self, reply: object) -> None:
+        if reply != b"OK":
+            self.close()
 
-    def deliver(self, results: Sequence[Result]) -> None:
-        """Record the replies to the oldest calls."""
-        for result in results:
-            self._calls.popleft().result = result
-
-    def abort(self) -> None:
-        """Ignore the lost connection."""
+    def close(self) -> None:
+        if self._client is not None:
+            self._client.close()
 
 
 class UncheckedScript:
@@ -350,7 +361,9 @@ class UserClient:
 
     def start(self) -> None:
         """Schedule the next action."""
-        self._world.after(exponential_delay(self._rng, 150 * MS), self._act)
+        knobs = self._simulation.knobs
+        mean_us = knobs.user_change_interval if self._is_admin else knobs.user_burst_interval
+        self._world.after(exponential_delay(self._rng, mean_us), self._act)
 
     def stop(self) -> None:
         self._is_stopped = True
@@ -377,9 +390,13 @@ class UserClient:
     def _send(self, processes: Sequence[Process]) -> None:
         rng = self._rng
         connection = self._connection
-        if connection is None or connection.process.is_dead or rng.random() < 0.1:
+        scripts = 0.15 if self._simulation.knobs.has_user_stalls else 0.0
+        reconnects = self._simulation.knobs.user_burst_interval / _MEAN_CONNECTION_TIME
+        if connection is None or not connection.is_open or rng.random() < reconnects:
+            if connection is not None and rng.random() < 0.5:  # its commands may still be queued
+                connection.process.call(connection.close)
             process = rng.choice(processes)
-            connection = Connection(process, self._user, self._simulation.rules)
+            connection = Connection(process, self._user, db=int(rng.random() < scripts))
             self._connection = connection
         if self._simulation.knobs.has_native_calls:
             process = connection.process
@@ -387,5 +404,5 @@ class UserClient:
         delay = 0
         for _ in range(rng.choice((1, 1, 2, 4))):
             delay += rng.randrange(1 * MS) + 1
-            arrive = partial(connection.arrive, is_script=rng.random() < 0.3)
+            arrive = partial(connection.arrive, is_script=rng.random() < scripts)
             self._world.after(delay, connection.process.call, arrive, rng.choice(SETS))

@@ -1,6 +1,6 @@
 """Decides what a change to the users means for the clients that are logged in.
 
-Does no I/O, so the simulator runs it too. `acl_changes` carries the decisions out on real connections.
+Does no I/O. `acl_changes` applies the decisions to the connections.
 
 Invariant: a login ends if its user was deleted, even if the user has been created again, or if the user has
 changed since a login that preceded the current users. No other change ends a login.

@@ -1,24 +1,53 @@
-"""The server's own client layer on a simulated process: the parser, connections, waits and notifications."""
+"""The server's own client layer on a simulated process: connections, logins, waits and notifications."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from unittest import mock
 
+import pytest
+import structlog
+
 from resplock.config import Settings
+from resplock.server import clocks
+from resplock.server.clients import turn_budget, write_window
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.registry import Clients
 from resplock.server.handlers import LocalHandlers, ServerContext
 from resplock.server.reporting.observer import Observer
-from tests.sim.environment.host import Process
-from tests.sim.environment.world import S
+from tests.sim.environment.world import S, Violation, World
+
+if TYPE_CHECKING:
+    from tests.sim.environment.host import Process
 
 PORT = 7379
-_SETTINGS = Settings(data_dir=Path("data"))
+
+
+@contextmanager
+def simulated_server(world: World) -> Iterator[None]:
+    """Give the server's I/O layer virtual clocks, and make each error that it logs a violation."""
+    processors = structlog.get_config()["processors"]
+    original = processors[:]
+    processors[:] = [_fail_on_error]  # in place, because cached loggers share this list
+    try:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(clocks, "clock_gettime_ns", lambda _: (S + world.now) * 1000)
+            for module in (turn_budget, write_window):
+                patch.setattr(module, "monotonic", lambda: 1 + world.now / S)
+            yield
+    finally:
+        processors[:] = original
+
+
+def _fail_on_error(logger: object, level: str, event: Any) -> Any:
+    if level in ("error", "exception", "critical"):
+        raise Violation(f"the server logs an error: {event}")
+    raise structlog.DropEvent
 
 
 class _ProcessLoop:
@@ -39,7 +68,13 @@ class Frontend(Clients):
 
     def __init__(self, process: Process) -> None:
         self._process = process
-        node = process.node
+        self._is_started = False
+        node, simulation = process.node, process.simulation
+        settings = Settings(
+            data_dir=Path("data"),
+            requirepass=simulation.requirepass,
+            users_file=Path("users") if simulation.knobs.has_users_files else None,
+        )
         # Unlike `Engine`, this schedules no turn, because `Process.call` runs one after each event.
         engine: Any = SimpleNamespace(
             node=node,
@@ -51,12 +86,22 @@ class Frontend(Clients):
             release_undelivered=node.release_undelivered,
         )
         with mock.patch.object(asyncio, "get_running_loop", return_value=_ProcessLoop(process)):
-            super().__init__(_SETTINGS, engine)
-        context = ServerContext(_SETTINGS, self, engine, process.host.kill, "0" * 40, PORT)
+            super().__init__(settings, engine)
+        context = ServerContext(settings, self, engine, process.host.kill, "0" * 40, PORT)
         handlers = LocalHandlers(context)
         self.dispatcher.handle_local = handlers.handle
         self.dispatcher.handle_in_transaction = handlers.handle_in_transaction
-        self.start()
+
+    def connect(self) -> Connection:
+        """Start the sweep with the first client, so that runs without RESP clients do not pay for it."""
+        if not self._is_started:
+            self._is_started = True
+            self.start()
+        return super().connect()
+
+    def on_turn(self) -> None:
+        """Call this after each turn, as `Engine` does."""
+        self._engine.on_turn()
 
     def cap_maxclients(self, requested: int) -> int:
         """Ignore this machine's limit on file descriptors."""
