@@ -53,6 +53,7 @@ final class Cycles {
       Config config = RedissonDriver.config(address, caFile, user, password, THREADS);
       // Otherwise, the pool would shrink during the other libraries' turns.
       config.useSingleServer().setIdleConnectionTimeout(3_600_000);
+      config.useSingleServer().setTimeout(30_000); // a cold JVM on a busy machine needs over 3 s
       return () -> Redisson.create(config)::getLock;
     }
     String url = "rediss://%s:%s@%s".formatted(user, password, address);
