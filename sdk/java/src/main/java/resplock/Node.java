@@ -77,7 +77,7 @@ final class Node {
     addresses =
         sorted(found, Comparator.comparing(addresses::indexOf)); // known ones keep their order
     // The client may be trying another URL now, so the result of a slow lookup has to last a while.
-    freshUntil = Time.now() + 2 * Time.since(startedAt);
+    freshUntil = Time.now() + Math.min(2 * Time.since(startedAt), Connection.STALL_TIMEOUT);
   }
 
   private static List<InetAddress> sorted(List<InetAddress> all, Comparator<InetAddress> order) {
