@@ -508,7 +508,12 @@ async def test_full_pool_lends_only_while_server_is_at_its_limit(
 ) -> None:
     user = f"at-limit-{program.is_async}"
     server.call("ACL", "SETUSER", user, "on", ">secret", "~*", "+@all", "max-connections=2")
-    client = program.client(server.port, max_connections=2, username=user, password="secret")
+    client = program.client(
+        server.port, max_connections=2, username=user, password="secret", client_name=user
+    )
+
+    async def until_open(count: int) -> None:
+        await asyncio.to_thread(eventually, lambda: len(connections_named(server, user)) == count)
 
     async def is_borrowing() -> bool:
         pooled_id = await maybe_await(client.client_id())
@@ -519,9 +524,14 @@ async def test_full_pool_lends_only_while_server_is_at_its_limit(
     for _ in range(
         2
     ):  # the locks' connection gives way when the pool grows, and when it reconnects
+        # A busy server may see the pool's login before the close.
+        server.call("ACL", "SETUSER", user, "max-connections=3")
         await fill(client.connection_pool, 2)
+        await until_open(2)
+        server.call("ACL", "SETUSER", user, "max-connections=2")
         assert await is_borrowing()
         await maybe_await(connections_of(client.connection_pool)[0].disconnect())
+        await until_open(1)
         suspend(monkeypatch, routing.AT_LIMIT_S)
         assert not await is_borrowing()
     assert caplog.text.count("raise maxclients") == 1
