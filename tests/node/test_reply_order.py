@@ -22,10 +22,10 @@ from resplock.node.submissions import Submission
 from resplock.operations import BatchOrigin, Bulk, Busy, Exists, InDoubt, NoLeader
 from resplock.raft.entries import noop
 from resplock.raft.ready import ReadState
-from resplock.state.table import LockTable
 from tests.node.servers import Caller, acquire
 from tests.sim.mutants.acl import rejected_batch_forgets_its_acl_index
 from tests.sim.mutants.mutation import edit_source
+from tests.state.harness import new_table
 
 FATES = (("accept",), ("accept",), ("lose",), ("send_back",), ())
 TRAFFIC = [(sends, "forward", *fate) for sends in ("ann_sends", "bob_sends") for fate in FATES]
@@ -181,7 +181,7 @@ def test_new_command_waits_for_returned_batch_after_lost_one_is_resubmitted():
 
 
 def test_deferred_started_and_queued_queries_are_withdrawn_in_order():
-    reads, table, client, replies = Reads(), LockTable(), Caller(), []
+    reads, table, client, replies = Reads(), new_table(), Caller(), []
     core = SimpleNamespace(is_degraded=False, read_index=lambda _: True)
     table.apply(1, 0, [acquire("overdue")])
     for number, key in enumerate(("overdue", "behind", "started", "queued")):

@@ -294,7 +294,8 @@ def test_request_id_of_another_command_is_rejected(state):
     assert state.owner() == b"me"
 
 
-def test_full_cluster_frees_lock_but_rejects_release_that_it_cannot_remember(state):
+def test_full_cluster_frees_lock_but_rejects_release_that_it_cannot_remember():
+    state = State(levels.RELEASE_0_8)  # from level 19, the reply may use the release reserve
     state.run(REENTER, REENTER, ops.SetMemoryLimits((ops.NodeMemoryLimit("n1", 1),)))
     for owner in (
         b"o" * 4096,
