@@ -110,7 +110,7 @@ def unanswered_confirmation_is_forgotten(patch: Patch) -> None:
 @mutant("lock", "copy-late:LOCK.RENEW:2")
 def renewal_without_sequence_shortens_extended_hold(patch: Patch) -> None:
     """The server orders only the renewals that have a SEQUENCE."""
-    edit_source(patch, LockTable.set_ttl, "is_superseded(", "sequence and is_superseded(")
+    edit_source(patch, LockTable.set_ttl, "renew_deadline and", "renew_deadline and sequence and")
 
 
 @mutant("two-objects", "pause:after LOCK.RENEW:4")
