@@ -719,6 +719,7 @@ class Node:
         if self.table.journal is not None:
             self.table.journal.move_to(table)
         self.table = self.applier.table = self._forwarder.table = table
+        self.connection_lease.on_state_replaced()
         self.recovery.set_table(table)
         self._leader.set_table(table)
         self.waiters.set_table(table, self._forwarder.last_pending_serial)

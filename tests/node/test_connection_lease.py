@@ -103,3 +103,19 @@ def test_timer_of_previous_process_does_not_end_lease_of_its_successor() -> None
         assert holder_of(servers["n1"]) or reasons
         servers.pass_time(100)
     assert not holder_of(servers["n1"])
+
+
+def test_replayed_node_gone_of_previous_process_closes_no_connection() -> None:
+    servers = led_by_n1()
+    node = servers["n3"]
+    servers.isolated = {"n3"}
+    servers.unlink(node)
+    do(servers, "n1", NodeGone(node.node.core.id, 0))
+    node.incarnation += 1
+    node.start()
+    reasons = hold(node)
+    servers.isolated = set()
+    servers.link(node)
+    servers.pass_time(1_000)
+    assert holder_of(servers["n1"])
+    assert not reasons

@@ -21,7 +21,19 @@ from typing import Final, NamedTuple, TypeAlias, final
 
 from resplock import levels, limits
 from resplock.node.batches import Client
-from resplock.operations import ClientId, Exists, NodeGone, Number, Operation, Query, Result
+from resplock.node.blocking.waiters import client_of
+from resplock.operations import (
+    Acquire,
+    AcquireAll,
+    ClientId,
+    Exec,
+    Exists,
+    NodeGone,
+    Number,
+    Operation,
+    Query,
+    Result,
+)
 from resplock.raft.core import RaftCore
 from resplock.state.table import LockTable
 from resplock.types import LockName
@@ -71,6 +83,8 @@ class ConnectionLease:
         self._submitted_ms = 0
         """When the latest renewal was submitted."""
         self._next_scan_ms = 0
+        self._may_have_holds = False
+        """Whether the state may include this process's holds. Earlier entries concern its predecessors."""
 
     @property
     def _duration_ms(self) -> int:
@@ -144,11 +158,23 @@ class ConnectionLease:
     def on_applied(self, operations: Sequence[Operation]) -> None:
         """End the connections with ONCLOSE holds if an applied entry declares this process gone."""
         for operation in operations:
+            if not self._may_have_holds:
+                self._may_have_holds = self._is_from_holder(operation)
             # `NodeGone` names the incarnation that it spares.
-            if type(operation) is NodeGone and operation.incarnation != self._incarnation:
+            elif type(operation) is NodeGone and operation.incarnation != self._incarnation:
                 if operation.node == self._core.id:
                     for id in self._client_ids():
                         self._end(id, _DECLARED_GONE)
+
+    def on_state_replaced(self) -> None:
+        """Record that a snapshot may have skipped the acquires of the current connections."""
+        if self.holders:
+            self._may_have_holds = True
+
+    def _is_from_holder(self, operation: Operation) -> bool:
+        if isinstance(operation, Exec):
+            return any(map(self._is_from_holder, operation.steps))
+        return isinstance(operation, Acquire | AcquireAll) and client_of(operation) in self.holders
 
     def close_ended(self) -> None:
         """Close the ended connections. Call this before replying, so that they get no outdated grant."""
