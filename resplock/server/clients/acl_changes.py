@@ -43,7 +43,7 @@ def apply_acl_changes(clients: Clients, node: Node) -> None:
     )
     unchanged: set[Access] = set()  # look up each user once, not once per connection
     for connection in clients:
-        if connection.login.access in unchanged:
+        if connection.login.has_ended or connection.login.access in unchanged:
             continue
         previous, acl_index = connection.login.access, connection.login.acl_index
         access = review.next_access(previous, has_credentials=connection.login.was_authenticated)
@@ -74,6 +74,7 @@ def apply_acl_changes(clients: Clients, node: Node) -> None:
 def _end_login(clients: Clients, connection: Connection) -> None:
     """Deny the commands of a connection that have not started, and close it after the others' replies."""
     connection.set_access(clients.auth.without_permissions(connection.login.access))
+    connection.login.has_ended = True
     clients.warn("client closed: ACL user was deleted or replaced", connection)
     connection.close_when_drained()
     # Draining can take long, as during CLIENT PAUSE. The client must get no grant or message meanwhile.

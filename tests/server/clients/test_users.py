@@ -389,3 +389,16 @@ def test_renewal_of_lost_lock_at_max_locks_reports_the_loss(server: FakeServer) 
     for line in ("ACL SETUSER u on nopass +@all ~* max-locks=1", "AUTH u x", "SET a 1"):
         assert call(server, client, line) == b"OK"
     assert str(call(server, client, "LOCK.RENEW lost me")).startswith("NOTHELD")
+
+
+def test_draining_connection_does_not_inherit_recreated_user(server: FakeServer) -> None:
+    admin, client = server.connect(), server.connect()
+    call(server, admin, "ACL SETUSER u on >old ~* +@all")
+    call(server, client, "AUTH u old")
+    call(server, admin, "CLIENT PAUSE 60000 WRITE")
+    client.call(b"SET", b"k", b"v")
+    call(server, admin, "ACL DELUSER u")
+    call(server, admin, "ACL SETUSER u on >new ~* +@all")
+    call(server, admin, "CLIENT UNPAUSE")
+    assert call(server, admin, "GET k") is None
+    assert not client.open

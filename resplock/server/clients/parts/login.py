@@ -17,6 +17,8 @@ class Login:
         """Whether the client may run commands, after AUTH or because `default` needs no password."""
         self.was_authenticated = False
         """Whether the client has ever presented credentials. RESET does not clear this."""
+        self.has_ended = False
+        """Whether the user was deleted or replaced, so that its later changes no longer apply."""
         self.certificate_name = b""
         """The user that the client's certificate names, with `--tls-auth-clients-user`; otherwise empty."""
         self.limit_message = ""
@@ -33,6 +35,7 @@ class Login:
         """Switch to a user's permissions. `Connection.set_access` also updates what depends on them."""
         # A stuck node enforces the user changes in its log, and a new leader can truncate them.
         self.access, self.acl_index = access, max(self.acl_index, access.acl_index)
+        self.has_ended = False
 
     def unauthenticated_error(self, text: str) -> CommandError:
         """Return the error for a command that needs authentication: NOAUTH with `text`, or BUSY."""
