@@ -10,21 +10,35 @@ from tests.safety import history_files
 
 DOCS = Path(__file__).parents[2] / "docs"
 PAGE = (DOCS / "safety.md").read_text()
+BUGS_PAGE = (DOCS / "safety-bugs.md").read_text()
+TRIGGERS = ("Default use", "Optional features", "Several faults")
 README = Path(__file__).with_name("README.md")
 CHECKS, _, BUG_TESTS = README.read_text().partition("\n## Tests of past safety bugs\n")
 TEST_DEFINITIONS = {".py": "def {}(", ".go": "func {}(", ".ts": '("{}",'}
 
 
 def rows_of(text: str) -> list[list[str]]:
-    rows = re.findall(r"^\| (?!Bug |---)(.*) \|$", text, re.MULTILINE)
+    rows = re.findall(r"^\| (?!Area |Bug |---)(.*) \|$", text, re.MULTILINE)
     assert rows
     return [row.split(" | ") for row in rows]
 
 
 def test_each_documented_safety_bug_has_row_with_its_test() -> None:
-    rows = rows_of((DOCS / "safety-bugs.md").read_text())
-    bugs = [re.split(r"(?<=\.) ", bug)[0] for bug, *_ in rows]
+    rows = rows_of(BUGS_PAGE.partition("\n## Fixed in ")[2])
+    bugs = [re.split(r"(?<=\.) ", bug)[0] for _, bug, _, _ in rows]
     assert sorted(bugs) == sorted(bug for bug, _, _ in rows_of(BUG_TESTS))
+
+
+def test_summary_counts_safety_bugs_by_release_and_trigger() -> None:
+    summary, *releases = BUGS_PAGE.split("\n## Fixed in ")
+    expected = [["Fixed in", *TRIGGERS]]
+    for release in releases:
+        version = release.splitlines()[0]
+        groups = {each.splitlines()[0]: len(rows_of(each)) for each in release.split("\n### ")[1:]}
+        counts = [groups.get(trigger, 0) for trigger in TRIGGERS]
+        assert sum(counts) == len(rows_of(release)), f"{version} has a bug outside {TRIGGERS}"
+        expected.append([f"[{version}](#fixed-in-{version.replace('.', '')})", *map(str, counts)])
+    assert rows_of(summary) == expected
 
 
 def test_each_documented_safety_bug_links_existing_test() -> None:
