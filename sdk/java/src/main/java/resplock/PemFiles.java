@@ -17,6 +17,7 @@ import java.security.spec.InvalidKeySpecException;
 import java.security.spec.PKCS8EncodedKeySpec;
 import java.util.Base64;
 import java.util.List;
+import java.util.regex.MatchResult;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import javax.net.ssl.KeyManager;
@@ -30,6 +31,8 @@ import javax.net.ssl.TrustManagerFactory;
  * changes.
  */
 final class PemFiles implements Settings.TlsSource {
+  private static final Pattern CERTIFICATE =
+      Pattern.compile("-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----");
   private static final Pattern PRIVATE_KEY =
       Pattern.compile("-----BEGIN PRIVATE KEY-----([^-]+)-----END");
 
@@ -100,12 +103,12 @@ final class PemFiles implements Settings.TlsSource {
   }
 
   private static Certificate[] certificates(String text, Path file) throws CertificateException {
-    if (!text.contains("-----BEGIN CERTIFICATE-----")) {
+    // The JDK's parser fails on a byte order mark, and on other blocks, such as the key.
+    List<String> blocks = CERTIFICATE.matcher(text).results().map(MatchResult::group).toList();
+    if (blocks.isEmpty()) {
       throw new CertificateException(file + " has no PEM certificate");
     }
-    // One file may have both the key and the certificates.
-    byte[] bytes =
-        text.replaceAll("-----BEGIN PRIVATE KEY-----[^-]+-----END.*", "").getBytes(ISO_8859_1);
+    byte[] bytes = String.join("\n", blocks).getBytes(ISO_8859_1);
     return CertificateFactory.getInstance("X.509")
         .generateCertificates(new ByteArrayInputStream(bytes))
         .toArray(Certificate[]::new);

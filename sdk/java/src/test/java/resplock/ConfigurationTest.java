@@ -1,16 +1,19 @@
 package resplock;
 
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.function.Supplier;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
@@ -55,6 +58,29 @@ class ConfigurationTest extends Fixture {
       assertInvalid(
           file, () -> builder().urls("rediss://h").trustedCertificates(Path.of(file)).build());
     }
+  }
+
+  @Test
+  void certificateFileMayHaveByteOrderMarksAndOtherBlocks(@TempDir Path directory)
+      throws Exception {
+    String certificate =
+        """
+        -----BEGIN CERTIFICATE-----
+        MIIBbzCCARWgAwIBAgIUVolKpBEkTSkZnXe8WOHS0iNgdg8wCgYIKoZIzj0EAwIw
+        DDEKMAgGA1UEAwwBdDAgFw0yNzAxMDIxOTUxMDFaGA8yMTI2MTIwOTE5NTEwMVow
+        DDEKMAgGA1UEAwwBdDBZMBMGByqGSM49AgEGCCqGSM49AwEHA0IABF+yDotOvBcK
+        wIBfelrF4MTDgcyx2p/2aLuNyPaN/a1cNhtrk1uAWedFRexQfLllHt9I1aKbMySc
+        LaE9rF1CNdyjUzBRMB0GA1UdDgQWBBSH3e6Euoq6TFlBPoAI7jTHb/AKsTAfBgNV
+        HSMEGDAWgBSH3e6Euoq6TFlBPoAI7jTHb/AKsTAPBgNVHRMBAf8EBTADAQH/MAoG
+        CCqGSM49BAMCA0gAMEUCIDbirl9wbi1UZ9lkfAh7TFVhzgBs59NQ4NvkCOD6g+NI
+        AiEA/uMhq+z+R2jeMrfuHe5M2qtXeFM7IOmSMwn7Mb9FyZA=
+        -----END CERTIFICATE-----
+        """;
+    String parameters =
+        "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n";
+    String text = ("\uFEFF" + certificate + parameters).repeat(2).replace("\n", "\r\n");
+    Path file = Files.writeString(directory.resolve("ca.crt"), text);
+    assertDoesNotThrow(() -> new PemFiles(file, null, null));
   }
 
   @Test
