@@ -52,8 +52,9 @@
         <artifactId>maven-surefire-plugin</artifactId>
         <version>3.6.1</version>
         <configuration>
-          <!-- The tests are too short to benefit from the optimizing compiler. -->
-          <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
+          <!-- The tests are too short to benefit from the optimizing compiler.
+               With fewer than three processors, futures would not use the common pool. -->
+          <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:ActiveProcessorCount=4</argLine>
           <useModulePath>false</useModulePath>
           <properties>
             <configurationParameters>

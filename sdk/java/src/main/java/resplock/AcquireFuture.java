@@ -1,6 +1,7 @@
 package resplock;
 
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
 
 /**
  * The future of an acquire, or a stage that is derived from it.
@@ -39,6 +40,12 @@ final class AcquireFuture<T> extends CompletableFuture<T> {
   @Override
   public <U> CompletableFuture<U> newIncompleteFuture() {
     return new AcquireFuture<>(root == null ? this : root);
+  }
+
+  /** Hides the common pool, whose tasks {@code join} would otherwise run; see {@link Blocking}. */
+  @Override
+  public Executor defaultExecutor() {
+    return task -> super.defaultExecutor().execute(task);
   }
 
   @Override

@@ -113,7 +113,7 @@ public final class HeldLock implements AutoCloseable {
    */
   @Override
   public void close() {
-    hold.release().join().check(name());
+    Blocking.join(hold.release()).check(name());
   }
 
   /** Like {@link #close}, but does not block. Canceling the future does not stop the release. */

@@ -273,7 +273,7 @@ public final class LockClient implements AutoCloseable {
    */
   @Override
   public void close() {
-    engine.close().join();
+    Blocking.join(engine.close());
   }
 
   Acquisition start(String name, LockOptions options, long maxWaitNanos) {
@@ -291,11 +291,11 @@ public final class LockClient implements AutoCloseable {
     }
     Acquisition acquisition = start(name, options, maxWaitNanos);
     try {
-      return acquisition.result.get();
+      return Blocking.get(acquisition.result);
     } catch (ExecutionException e) {
       throw Failures.unwrap(e);
     } catch (InterruptedException e) {
-      acquisition.withdraw().join();
+      Blocking.join(acquisition.withdraw());
       throw e;
     }
   }

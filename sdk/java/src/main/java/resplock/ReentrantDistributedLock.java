@@ -162,7 +162,7 @@ public final class ReentrantDistributedLock implements Lock {
   private void lockUninterruptibly(long maxWaitNanos) {
     if (!reenter()) {
       try {
-        enter(client.start(name, options, maxWaitNanos).result.join());
+        enter(Blocking.join(client.start(name, options, maxWaitNanos).result));
       } catch (CompletionException e) {
         throw Failures.unwrap(e);
       }

@@ -1,0 +1,67 @@
+package resplock;
+
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ForkJoinPool;
+import java.util.concurrent.RejectedExecutionException;
+
+/**
+ * Blocks an application's thread until a future is done.
+ *
+ * <p>The future's own {@code get} and {@code join} must not wait. In the common pool, they run
+ * other queued tasks on the caller's stack. Such a task would reenter the caller's locks, or wait
+ * forever for the lock that the caller is granted in the meantime.
+ */
+final class Blocking implements ForkJoinPool.ManagedBlocker {
+  private final CountDownLatch done = new CountDownLatch(1);
+
+  private Blocking(CompletableFuture<?> future) {
+    future.whenComplete((value, failure) -> done.countDown());
+  }
+
+  static <T> T get(CompletableFuture<T> future) throws InterruptedException, ExecutionException {
+    new Blocking(future).await();
+    return future.get();
+  }
+
+  /** An interrupted thread keeps waiting, and stays interrupted. */
+  static <T> T join(CompletableFuture<T> future) {
+    var blocking = new Blocking(future);
+    boolean wasInterrupted = false;
+    while (!future.isDone()) {
+      try {
+        if (wasInterrupted) {
+          blocking.block(); // a pool that is shutting down may interrupt every managed block
+        } else {
+          blocking.await();
+        }
+      } catch (InterruptedException e) {
+        wasInterrupted = true;
+      }
+    }
+    if (wasInterrupted) {
+      Thread.currentThread().interrupt();
+    }
+    return future.join();
+  }
+
+  private void await() throws InterruptedException {
+    try {
+      ForkJoinPool.managedBlock(this); // the lock's holder may need a thread of the same pool
+    } catch (RejectedExecutionException e) {
+      done.await(); // the pool has no spare thread left, but the request is already under way
+    }
+  }
+
+  @Override
+  public boolean block() throws InterruptedException {
+    done.await();
+    return true;
+  }
+
+  @Override
+  public boolean isReleasable() {
+    return done.getCount() == 0;
+  }
+}
