@@ -6,6 +6,7 @@
     history/          resplock history
     backup.py         resplock backup
     compare.py        resplock compare, with snapshot_diff.py
+    migrate/          resplock migrate
     remove.py         resplock remove
     restore.py        resplock restore
     restart.py        resplock restart
@@ -46,6 +47,7 @@ _COMMAND_NAMES = (
     "compare",
     "console",
     "history",
+    "migrate",
     "remove",
     "restart",
     "restore",

@@ -16,7 +16,7 @@ class RedisServer(Process):
     """A redis-server or Sentinel that is configured, but not started.
 
     `settings` are the lines of its configuration file, which Sentinel rewrites after a failover. With port 0,
-    it opens no TCP port.
+    it opens no TCP port. `program` replaces the installed redis-server.
     """
 
     name = "redis-server"
@@ -29,13 +29,14 @@ class RedisServer(Process):
         port: int = 0,
         through: Sequence[str] = (),
         flags: Sequence[str] = (),
+        program: Path | None = None,
     ) -> None:
         self.directory, self.host, self.port = directory, host, port
         self.log_file = directory / "log"
         (directory / "data").mkdir(parents=True)
         config = directory / "redis.conf"
         config.write_text("\n".join([f"bind {host}", f"port {port}", "dir data", *settings, ""]))
-        self._command = [*through, find_tool("redis-server"), str(config), *flags]
+        self._command = [*through, str(program or find_tool("redis-server")), str(config), *flags]
 
     def spawn(self) -> None:
         self.launch(self._command, self.directory)

@@ -17,8 +17,9 @@ WHY_NOT = network.skip_reason()
 PAGES = {
     str(path.relative_to(ROOT)): pages.read(path.read_text())
     for path in [ROOT / "README.md", *sorted(ROOT.glob("docs/*.md"))]
-    # The reference has only syntax. `make recipes` and `make test-kubernetes` run the other two.
-    if path.name not in ("reference.md", "lock-commands.md", "recipes.md", "kubernetes.md")
+    # The reference has only syntax. `make recipes`, `make test-kubernetes` and `make drills` run the others.
+    if path.name
+    not in ("reference.md", "lock-commands.md", "recipes.md", "kubernetes.md", "migrating.md")
 }
 
 COMMENTS = re.findall(

@@ -1,0 +1,96 @@
+"""Check whether keys fit the target: their sizes, their memory, and the deadlines in their values."""
+
+from __future__ import annotations
+
+from resplock import limits
+from resplock.cli.migrate.keys import Key, Keys, Problems, now_ms
+from resplock.cli.migrate.servers import Server
+from resplock.state.components import memory, token_keys
+from resplock.state.components.collections import ELEMENT_BYTES
+
+_ELEMENT_OVERHEADS = {
+    "hash": memory.ELEMENT_OVERHEAD,
+    "set": memory.ELEMENT_OVERHEAD,
+    "zset": memory.SCORED_ELEMENT_OVERHEAD,
+    "list": memory.LIST_ITEM_OVERHEAD,
+}
+_REDIS_OVERHEAD = 100
+"""A rough size of Redis's bookkeeping for a key or an element."""
+_SKEW_MS_MAX = 100
+_TIMESTAMP_MIN = 1e9
+"""The lowest score that is taken for a Unix timestamp, in seconds or any smaller unit."""
+
+
+def oversized(keys: Keys) -> Problems:
+    """Return the keys that resplock would reject."""
+    problems = {}
+    for name, key in keys.items():
+        if not 1 <= len(name) <= limits.KEY_BYTES_MAX:
+            problems[name] = f"name is not 1 to {limits.KEY_BYTES_MAX:,} bytes long"
+        elif len(key.payload()) > limits.ARGUMENT_BYTES_MAX:
+            problems[name] = f"value larger than {limits.ARGUMENT_BYTES_MAX:,} bytes"
+    return problems
+
+
+def skewed(keys: Keys, source: Server, target: Server) -> Problems:
+    """Return the sorted sets whose holders would expire early, because the target's TIME is ahead.
+
+    Some libraries store deadlines as scores, and compare them with TIME. resplock's TIME lags after an
+    outage, even if all wall clocks are right.
+    """
+    names = [
+        name
+        for name, key in keys.items()
+        if key.type == "zset" and max(key.value.values()) >= _TIMESTAMP_MIN
+    ]
+    if not names:
+        return {}
+    skew_ms = _clock_offset_ms(target)[0] - _clock_offset_ms(source)[1]
+    if skew_ms <= _SKEW_MS_MAX:
+        return {}
+    reason = f"has timestamps as scores, and the target's TIME is {skew_ms / 1000:.1f} s ahead"
+    return dict.fromkeys(names, reason)
+
+
+def _clock_offset_ms(server: Server) -> tuple[float, float]:
+    """Return a lower and an upper bound on the server's TIME minus `now_ms`."""
+    sent_ms = now_ms()
+    seconds, microseconds = map(int, server.call("TIME"))
+    time_ms = seconds * 1000 + microseconds / 1000
+    return time_ms - now_ms(), time_ms - sent_ms
+
+
+def reclaimable(keys: Keys, target: Server) -> set[bytes]:
+    """Return the Redisson token keys that the target may delete, as defined in `token_keys`."""
+    if "token_keys" not in target.info:
+        return set()
+    last_token = target.last_token()
+    found = set()
+    for name, key in keys.items():
+        if name.startswith(token_keys.PREFIX) and key.type == "string" and not key.has_ttl:
+            lock = name.removeprefix(token_keys.PREFIX)
+            is_free = lock not in keys and lock[1:-1] not in keys
+            is_counter = key.value.isdigit() and len(key.value) <= len(str(last_token))
+            if is_free and is_counter and int(key.value) <= last_token:
+                found.add(name)
+    return found
+
+
+def free_bytes(target: Server) -> int | None:
+    """Return the room below the target's memory limit, or None if it has no limit."""
+    info = target.info
+    limit = int(info.get("maxmemory_effective", info.get("maxmemory", 0)))
+    used = int(info.get("used_memory_estimate", info.get("used_memory", 0)))
+    return max(limit - used, 0) if limit else None
+
+
+def needed_bytes(name: bytes, key: Key, target: Server) -> int:
+    """Estimate how much of the target's memory limit a key takes."""
+    size = len(name) + len(key.payload())
+    if not target.is_resplock:
+        return size + _REDIS_OVERHEAD * (1 if key.type == "string" else 1 + len(key.value))
+    size += 1 + memory.KEY_OVERHEAD + memory.HOLD_OVERHEAD  # 1 for the database number
+    if key.type == "string":
+        return size
+    element_bytes = ELEMENT_BYTES + _ELEMENT_OVERHEADS[key.type]
+    return size + memory.COLLECTION_OVERHEAD + element_bytes * len(key.value)

@@ -1,0 +1,44 @@
+"""Create keys in the target.
+
+Invariants: one command creates a key together with its TTL, so an interruption leaves no partial key. No
+command overwrites a value or lowers a TTL.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+
+from resplock.cli.migrate.keys import Key, Keys, now_ms
+from resplock.cli.migrate.servers import Command, Server
+from resplock.state.components import token_keys
+
+_BATCH_KEYS = 1000
+_MARGIN_MS = 100
+"""Added to each TTL, to cover the drift of this machine's clock during the copy."""
+
+
+def write(target: Server, keys: Keys, copies: Keys, on_progress: Callable[[int], None]) -> None:
+    """Create the keys, or extend the `copies` that an earlier run has left. Raises MigrationError."""
+    # Token keys go last, because resplock may reclaim one whose lock has not arrived yet.
+    names = sorted(keys, key=lambda name: name.startswith(token_keys.PREFIX))
+    for start in range(0, len(names), _BATCH_KEYS):
+        batch = names[start : start + _BATCH_KEYS]
+        sent_ms = now_ms()
+        commands = [_command(name, keys[name], copies.get(name), sent_ms) for name in batch]
+        # The final comparison reports a key that another client has created in the meantime.
+        target.pipeline([each for each in commands if each], tolerate="BUSYKEY")
+        on_progress(start + len(batch))
+
+
+def _command(name: bytes, key: Key, copy: Key | None, sent_ms: float) -> Command | None:
+    ttl_ms = 0
+    if key.has_ttl:
+        ttl_ms = math.ceil(key.latest_ms + _MARGIN_MS - sent_ms)
+        if ttl_ms <= 0:
+            return None  # it has expired, and RESTORE would take 0 to mean no expiry
+    if copy is not None:
+        return (b"PEXPIRE", name, ttl_ms, b"GT") if copy.earliest_ms < key.latest_ms else None
+    if key.type != "string":
+        return (b"RESTORE", name, ttl_ms, key.payload())
+    return (b"SET", name, key.value, b"NX", *((b"PX", ttl_ms) if ttl_ms else ()))
