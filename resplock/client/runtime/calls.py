@@ -43,7 +43,7 @@ class Call:
         return False
 
 
-class Turns:
+class FairSemaphore:
     """A fair semaphore without a mutex. `leave` works in every state, so an interrupt leaks nothing."""
 
     def __init__(self, limit: int) -> None:

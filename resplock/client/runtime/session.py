@@ -32,7 +32,7 @@ from resplock.client.protocol.retries import (
     is_node_error,
     reply_timeout_error,
 )
-from resplock.client.runtime.calls import Call, Turns
+from resplock.client.runtime.calls import Call, FairSemaphore
 from resplock.client.runtime.connections import Channel, Connections, copy_of
 from resplock.client.runtime.driver import Driver
 from resplock.client.runtime.pipeline import Pipeline, Request
@@ -61,7 +61,7 @@ class Session:
         self.connections = connections
         self.instances: dict[Any, Any] = {}
         self._waiter_counts: Counter[Name] = Counter()
-        self._slice_dials = Turns(_SLICE_DIALS_MAX)
+        self._slice_dials = FairSemaphore(_SLICE_DIALS_MAX)
         self._mutex = threading.RLock()  # a signal handler may use a lock
 
     def shared(self, kind: Callable[[], Value]) -> Value:

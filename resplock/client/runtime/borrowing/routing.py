@@ -32,7 +32,7 @@ from resplock.client.runtime.borrowing import comparison, notices, pools
 from resplock.client.runtime.borrowing.copies import is_copyable, known_pool
 from resplock.client.runtime.borrowing.lender import Difference, Lender
 from resplock.client.runtime.borrowing.sending import Borrower, Sender
-from resplock.client.runtime.calls import Call, Turns
+from resplock.client.runtime.calls import Call, FairSemaphore
 from resplock.client.runtime.connections import Channel, Connections
 from resplock.client.runtime.driver import Driver, resolved
 from resplock.client.runtime.nodes import next_endpoint
@@ -54,8 +54,8 @@ class BorrowingSession(Session):
         super().__init__(driver, _ConnectionsBesidePool(driver, lenders))
         self._lenders = lenders
         self._borrower = Borrower(driver)
-        self._comparisons = Turns(1)
-        self._borrowed_commands = {each: Turns(_BORROWERS_MAX) for each in Priority}
+        self._comparisons = FairSemaphore(1)
+        self._borrowed_commands = {each: FairSemaphore(_BORROWERS_MAX) for each in Priority}
         self._borrowed_waits: set[Call] = set()
 
     def close(self) -> None:
@@ -134,7 +134,7 @@ class BorrowingSession(Session):
 
     async def _borrow(self, command: Send, *, is_slice: bool = False) -> Any:
         """Execute a `Send` on a pooled connection."""
-        call, turns = self._call_of(command.attempts), self._borrowed_commands[command.priority]
+        call, semaphore = self._call_of(command.attempts), self._borrowed_commands[command.priority]
         lender = next_endpoint(self._lenders)
         notices.log_once(lender, is_at_limit=clock() < lender.at_limit_until)
         try:
@@ -143,12 +143,12 @@ class BorrowingSession(Session):
                 if len(self._borrowed_waits) > pools.limit_of(known_pool(lender)) // 2:
                     raise CannotWait
             else:
-                await turns.enter(call, clock() + command.timeout_s, command.deadline)
+                await semaphore.enter(call, clock() + command.timeout_s, command.deadline)
                 lender = next_endpoint(self._lenders)  # an earlier caller may have failed over
             return await self._borrower.send(lender, command, is_slice=is_slice)
         finally:
             self._borrowed_waits.discard(call)
-            turns.leave(call)
+            semaphore.leave(call)
 
     # --- waits -----------------------------------------------------------------------------------
 
