@@ -85,6 +85,8 @@ class Result(NamedTuple):
     """The longest time without a grant."""
     latency_s: float | None
     """The median latency of the last grants; None if there were none."""
+    slow_node_latency_s: float | None
+    """The same for the clients that list a slow node first, whom the overall median can hide."""
     terms: int
     """The number of terms that started."""
     final_pause_s: float
@@ -92,7 +94,9 @@ class Result(NamedTuple):
 
     def __str__(self) -> str:
         latency = "no grants" if self.latency_s is None else f"{self.latency_s * 1000:,.0f} ms"
-        return f"{self.lost} | {self.outage_s:.1f} s | {latency} | {self.terms}"
+        slow_s = self.slow_node_latency_s
+        slow = "-" if slow_s is None else f"{slow_s * 1000:,.0f} ms"
+        return f"{self.lost} | {self.outage_s:.1f} s | {latency} | {slow} | {self.terms}"
 
 
 class _SlowNode(Node):
@@ -179,19 +183,25 @@ def _run(
                 disk.delay(0)
         lines = output.result().splitlines()
     terms = max(cluster.terms().values(), default=term) - term
-    return summarize(lines, start, end, terms)
+    slow_addresses = [f"{node.host}:{node.port}" for node in places[scenario.place]]
+    return summarize(lines, start, end, terms, slow_addresses)
 
 
-def summarize(lines: Sequence[str], start: float, end: float, terms: int) -> Result:
+def summarize(
+    lines: Sequence[str], start: float, end: float, terms: int, slow_addresses: Sequence[str] = ()
+) -> Result:
     """Return the result from the clients' output. `start` and `end` are Unix times."""
     words = (line.split() for line in lines if line.startswith("grant "))
-    grants = [(float(sent), float(done)) for _, sent, done in words]
-    times = [start, *sorted(done for _, done in grants if start < done < end), end]
-    latencies = [done - sent for sent, done in grants if done > end - _SETTLED_S]
+    grants = [(float(sent), float(done), address) for _, sent, done, address in words]
+    times = [start, *sorted(done for _, done, _ in grants if start < done < end), end]
+    settled = [(done - sent, address) for sent, done, address in grants if done > end - _SETTLED_S]
+    latencies = [latency for latency, _ in settled]
+    slow_latencies = [latency for latency, address in settled if address in slow_addresses]
     return Result(
         lost=lines.count("lost"),
         outage_s=max(later - earlier for earlier, later in itertools.pairwise(times)),
         latency_s=statistics.median(latencies) if latencies else None,
+        slow_node_latency_s=statistics.median(slow_latencies) if slow_latencies else None,
         terms=terms,
         final_pause_s=end - times[-2],
     )
@@ -242,8 +252,11 @@ def main() -> None:
     if etcd:
         go = find_program("go", "install Go to build the clients for etcd")
         output_of([go, "build", "-o", str(_ETCD_HOLDERS), "./holders"], ROOT / "bench/etcdbench")
-    print(f"| Slow disks | Lost locks, of {HOLDERS} | Longest pause | Grant latency | Elections |")
-    print("| --- | ---: | ---: | ---: | ---: |", flush=True)
+    print(
+        f"| Slow disks | Lost locks, of {HOLDERS} | Longest pause | Grant latency "
+        "| Slow node's clients | Elections |"
+    )
+    print("| --- | ---: | ---: | ---: | ---: | ---: |", flush=True)
     problems = []
     with ThreadPoolExecutor(options.jobs) as pool:
         results = pool.map(lambda each: measure(each, options.ttl, etcd), options.scenarios)

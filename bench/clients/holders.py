@@ -5,9 +5,10 @@
 Each holder has its own connections, and lists all nodes, starting at a different one. In addition, one client
 per node acquires and releases a new lock in a loop. The program runs until its input is closed, and prints:
 
-    ready              all holders have their locks
-    lost               a holder has lost its lock
-    grant SENT DONE    a new lock was granted; the Unix times of the request and the reply
+    ready                   all holders have their locks
+    lost                    a holder has lost its lock
+    grant SENT DONE FIRST   a new lock was granted; the Unix times of the request and the reply, and the
+                            address that the client lists first
 """
 
 from __future__ import annotations
@@ -37,11 +38,11 @@ def _clients(addresses: list[str], first: int) -> list[redis.Redis]:
     return [redis.Redis.from_url(f"redis://{it}") for it in addresses[first:] + addresses[:first]]
 
 
-def _time_grants(clients: list[redis.Redis], prefix: str) -> None:
+def _time_grants(clients: list[redis.Redis], first_address: str) -> None:
     for serial in itertools.count():
-        lock, sent = resplock.Lock(clients, f"{prefix}/{serial}", ttl=60), time.time()
+        lock, sent = resplock.Lock(clients, f"new/{first_address}/{serial}", ttl=60), time.time()
         with contextlib.suppress(redis.RedisError), lock:
-            _report(f"grant {sent} {time.time()}")
+            _report(f"grant {sent} {time.time()} {first_address}")
         time.sleep(_PAUSE_S)
 
 
@@ -54,8 +55,8 @@ def main(holders: int, ttl_s: float, addresses: list[str]) -> None:
         lock.acquire()
         locks.append(lock)
         time.sleep(ttl_s / 3 / holders)  # spreads the renewals over their interval
-    for number in range(len(addresses)):
-        arguments = _clients(addresses, number), f"new/{number}"
+    for number, address in enumerate(addresses):
+        arguments = _clients(addresses, number), address
         threading.Thread(target=_time_grants, args=arguments, daemon=True).start()
     _report("ready")
     sys.stdin.read()

@@ -164,9 +164,11 @@ def test_stalled_follower_does_not_excuse_client_of_another_node(slow: SlowClust
 
 def test_check_fails_on_lost_locks_slow_grants_and_outages() -> None:
     start = time.time()
-    lines = ["lost", *(f"grant {start + at - 1.2} {start + at}" for at in (2, 9, 12))]
+    lines = ["lost", *(f"grant {start + at - 1.2} {start + at} n1:7379" for at in (2, 9, 12))]
     result = slow_disks.summarize(lines, start, start + 13, terms=0)
-    expected = Result(lost=1, outage_s=7, latency_s=1.2, terms=0, final_pause_s=1)
+    expected = Result(
+        lost=1, outage_s=7, latency_s=1.2, slow_node_latency_s=None, terms=0, final_pause_s=1
+    )
     assert result == pytest.approx(expected, abs=1e-3)
     assert "lost" in slow_disks.problem_of(Scenario("all", 1.0), result)
     assert not slow_disks.problem_of(Scenario("all", 2.0), result)
@@ -175,6 +177,13 @@ def test_check_fails_on_lost_locks_slow_grants_and_outages() -> None:
     assert "slow disk" in slow_disks.problem_of(Scenario("leader", 0.6), result._replace(lost=0))
     outage = slow_disks.summarize([], start, start + 21, terms=22)
     assert "no lock" in slow_disks.problem_of(Scenario("follower", 2.0, kills_leader=True), outage)
+
+
+def test_summary_reports_clients_of_slow_node_separately() -> None:
+    early, slow = "grant 1 2 n1:7379", "grant 30 33 n1:7379"
+    lines = [early, slow, "grant 35 35.25 n2:7379", "grant 36 36.25 n3:7379"]
+    result = slow_disks.summarize(lines, 0, 40, terms=0, slow_addresses=["n1:7379"])
+    assert "| 250 ms | 3,000 ms |" in str(result)
 
 
 def test_check_allows_one_lock_cycle_between_grants() -> None:

@@ -1,5 +1,6 @@
 // holders is the etcd counterpart of bench/clients/holders.py, with the same arguments and output. It uses the
-// sessions and mutexes of etcd's official client.
+// sessions and mutexes of etcd's official client. That client spreads its requests over all nodes, so a grant
+// has "-" for the first address.
 package main
 
 import (
@@ -62,7 +63,7 @@ func timeGrants(session *concurrency.Session, prefix string) {
 	for serial := 0; ; serial++ {
 		sent := time.Now()
 		mutex := acquire(session, fmt.Sprintf("%s/%d", prefix, serial))
-		fmt.Printf("grant %f %f\n", float64(sent.UnixMicro())/1e6, float64(time.Now().UnixMicro())/1e6)
+		fmt.Printf("grant %f %f -\n", float64(sent.UnixMicro())/1e6, float64(time.Now().UnixMicro())/1e6)
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		_ = mutex.Unlock(ctx) // if this fails, the key remains, but it is never requested again
 		cancel()
