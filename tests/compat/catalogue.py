@@ -266,7 +266,7 @@ def _mocha(run: Run) -> list[str]:
 NODE_REDLOCK = Suite(
     library="node-redlock",
     origin=Npm(("redlock@4.2.0", "mocha@11", "chai@4", "ioredis@4.30.1", "redis@3.1.2")),
-    what="its own tests with node-redis 3 and ioredis 4, a set in them replaced by a semaphore",
+    what="its own tests with node-redis 3 and ioredis 4",
     modes=BOTH_SIZES,
     command=_mocha,
     parse=parsing.mocha,

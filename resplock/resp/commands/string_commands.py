@@ -402,7 +402,8 @@ COMMANDS = (
         RESTORE key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]
         Creates a key from a payload that DUMP serialized.
 
-        It works like `SET`, or without REPLACE like `SET` with NX. The payload must contain a string.
+        It works like `SET`, or without REPLACE like `SET` with NX. The payload may contain a string,
+        a hash, a set, a sorted set or a list.
 
         Scripts cannot call it.
         * ttl: The time until the key expires, or 0 for no expiry.
