@@ -30,6 +30,7 @@
 #   make test-history      Compare the lock history with the journals of real clients, while nodes fail.
 #   make test-deployments  Run the Python client inside uWSGI, gunicorn, uvicorn, Celery and multiprocessing.
 #   make test-pythons      Run the Python client's tests on Python 3.9, 3.10 and 3.14.
+#   make test-macos        Run the fast tests without the parts of Python that macOS lacks.
 #   make test-old-clients  Run earlier releases' public-API client tests against today's clients.
 #   make test-kubernetes   Follow docs/kubernetes.md on a real, private Kubernetes, with clients. Needs root.
 #   make sim-client        Run the Python client in the simulator, with each fault at each point of short scripts.
@@ -152,6 +153,9 @@ SERIAL_PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n 0
 test: $(if $(ARGS),test-tools,$(TEST_READY))
 	@$(PYTEST) $(or $(ARGS),--tier=fast)
 
+test-macos: $(TEST_READY)
+	PYTHONPATH="$$PWD/tests/macos/simulation" $(PYTEST) --tier=fast $(ARGS)
+
 test-all: test-tools $(COMPILED)
 	$(PYTEST) --tier=fast,standard $(ARGS)
 
@@ -196,7 +200,8 @@ drills: $(DEV_READY) $(COMPILED)
 check: $(DEV_READY)
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
-	$(BIN)/python -m mypy
+	$(BIN)/python -m mypy --platform linux
+	$(BIN)/python -m mypy --platform darwin --no-warn-unreachable --cache-dir .mypy_cache/darwin resplock
 	$(BIN)/lint-imports --no-logo
 	$(BIN)/python -m resplock.resp.reference --check docs/reference.md
 

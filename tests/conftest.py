@@ -2,6 +2,7 @@
 
 import gc
 import os
+import resource
 import sys
 from collections.abc import Iterator
 
@@ -24,9 +25,18 @@ settings.load_profile("default")
 pytest_plugins = ["tests.framework.reporting", "tests.framework.tiers", "tests.framework.timing"]
 
 
+def pytest_configure() -> None:
+    """Allow as many open files as Linux does by default. macOS allows 256."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if 0 < soft < 1024 <= hard:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (1024, hard))
+
+
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
     """Use one more worker than there are cores, because many tests wait for an election or a process."""
-    return len(os.sched_getaffinity(0)) + 1
+    if hasattr(os, "sched_getaffinity"):  # not on macOS
+        return len(os.sched_getaffinity(0)) + 1
+    return (os.cpu_count() or 1) + 1
 
 
 @pytest.fixture(scope="module")

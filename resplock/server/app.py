@@ -12,6 +12,7 @@ import os
 import random
 import secrets
 import signal
+import sys
 from collections.abc import Callable, Coroutine, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -108,6 +109,8 @@ def _run_once(settings: Settings, reread: Callable[[], Settings]) -> bool:
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the event loop installs a handler
     directory = DataDirectory.open(settings.data_dir, NodeId(settings.node_id))
     logger.info("starting", version=__version__, build=build.description())
+    if sys.platform == "darwin":
+        logger.warning("macOS is for development only: a power failure can lose granted locks")
     if not compiled.is_in_use():
         advice = installation.current().how_to_get_compiled_build()
         logger.info("using the pure-Python build; the compiled build is faster", hint=advice)

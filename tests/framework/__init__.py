@@ -40,6 +40,7 @@ Faults:
 
 Checks:
 
+    platforms         what differs between Linux and macOS
     waiting           polls for a condition with a deadline
     histories         records histories of commands under load, and checks their linearizability
     beliefs           checks that no two clients believe that they hold conflicting locks

@@ -3,9 +3,10 @@
 The imports take a second of CPU time, which would dominate a short end-to-end test. A forked process behaves
 like `python -m resplock`, except that all of them share one hash seed.
 
-`forking.py` runs this file and sends requests to its stdin, which is a socket. A request is JSON with a
-command line, a directory and an environment. It carries four file descriptors: stdin, stdout, stderr, and a
-pipe for reporting the process ID and later the exit status.
+`forking.py` runs this file and sends requests to its stdin, which is a socket. A request is a single byte,
+because macOS has no SOCK_SEQPACKET to delimit longer ones. It carries five file descriptors: a JSON file with
+a command line, a directory and an environment; stdin, stdout and stderr; and a pipe for reporting the process
+ID and later the exit status.
 """
 
 import json
@@ -23,12 +24,13 @@ def next_process() -> tuple[bytes, list[int]]:
     """Fork for each request. Return the request and its file descriptors, in the child only."""
     requests = socket.socket(fileno=os.dup(0))
     while True:
-        request, files, _, _ = socket.recv_fds(requests, 1 << 20, 4)
+        request, files, _, _ = socket.recv_fds(requests, 1, 5)
         if not request:
             sys.exit()  # the test process has exited
         if os.fork() == 0:
             requests.close()
-            return request, files
+            with open(files[0], "rb") as file:
+                return file.read(), files[1:]
         for file in files:
             os.close(file)
 

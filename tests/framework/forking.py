@@ -11,6 +11,7 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -38,12 +39,13 @@ class ForkedProcess:
         self.stdout: IO[str] | None = None
         self.returncode: int | None = None
         self._report, reported = _pipe()
-        with reported:
+        with reported, tempfile.TemporaryFile("w+") as request:
             if stdout is None:
                 self.stdout, stdout = _pipe()
-            files = [each.fileno() for each in (stdin, stdout, stderr, reported)]
-            request = json.dumps([list(arguments), str(cwd), dict(env)]).encode()
-            socket.send_fds(_fork_server(), [request], files)
+            json.dump([list(arguments), str(cwd), dict(env)], request)
+            request.seek(0)
+            files = [each.fileno() for each in (request, stdin, stdout, stderr, reported)]
+            socket.send_fds(_fork_server(), [b"\0"], files)
         if self.stdout is not None:
             stdout.close()
         self.pid = int(self._report.readline())
@@ -80,7 +82,7 @@ def _pipe() -> tuple[IO[str], IO[str]]:
 @functools.cache
 def _fork_server() -> socket.socket:
     """Start this process's fork server, and return its request socket."""
-    ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    ours, theirs = socket.socketpair()
     command = [PYTHON, "-P", _PROGRAM]
     with theirs:
         process = subprocess.Popen(command, stdin=theirs, stdout=subprocess.DEVNULL)

@@ -11,6 +11,7 @@ Invariant: no signal other than SIGKILL and SIGSTOP stops or kills this process,
 from __future__ import annotations
 
 import signal
+import sys
 import threading
 import time
 from collections.abc import Iterator
@@ -101,8 +102,9 @@ class BlockedSignals:
         assert main_thread is not None
         while True:
             time.sleep(_TICK_S)
-            # In `interruptible`, disturb the main thread only if there is a signal to act on.
-            if not self._is_interruptible or signal.sigpending():
+            # In `interruptible`, disturb the main thread only if there is a signal to act on. On macOS,
+            # a signal is pending for the main thread alone, so this thread cannot see it.
+            if not self._is_interruptible or signal.sigpending() or sys.platform != "linux":
                 signal.pthread_kill(main_thread, signal.SIGCHLD)
 
 

@@ -160,6 +160,7 @@ def enable_keepalive(sock: Any, interval_s: int) -> None:
         return
     options = {
         "TCP_KEEPIDLE": interval_s,
+        "TCP_KEEPALIVE": interval_s,  # the same option on macOS
         "TCP_KEEPINTVL": max(interval_s // 3, 1),
         "TCP_KEEPCNT": 3,
     }

@@ -642,11 +642,12 @@ def _connection_capacity(requested: int) -> int:
     needed = requested + limits.DESCRIPTORS_RESERVED
     if soft != resource.RLIM_INFINITY and soft < needed:
         raised = needed if hard == resource.RLIM_INFINITY else min(needed, hard)
-        try:
-            resource.setrlimit(resource.RLIMIT_NOFILE, (raised, hard))
-            soft = raised
-        except (OSError, ValueError):
-            pass  # some systems enforce a lower maximum
+        while raised > soft:
+            try:
+                resource.setrlimit(resource.RLIMIT_NOFILE, (raised, hard))
+                soft = raised
+            except (OSError, ValueError):
+                raised = raised * 9 // 10  # macOS has a maximum that the hard limit does not show
     if soft == resource.RLIM_INFINITY:
         return requested
     return max(soft - limits.DESCRIPTORS_RESERVED, 1)

@@ -42,8 +42,10 @@ DISK_FAILED = (
 
 DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 """The errno values for a full disk, an exceeded quota, and a file that is too large."""
-UNREADABLE_ERRNOS = (errno.EIO, errno.EBADMSG, errno.EUCLEAN)
-"""The errno values for an unreadable part of the disk. Its data is lost, so this counts as corruption."""
+UNREADABLE_ERRNOS = (errno.EIO, errno.EBADMSG, getattr(errno, "EUCLEAN", errno.EIO))
+"""The errno values for an unreadable part of the disk. Its data is lost, so this counts as corruption.
+Only Linux has EUCLEAN.
+"""
 
 
 def advice(code: int | None, path: Path) -> str:
@@ -103,6 +105,15 @@ def write_all(fd: int, data: bytes) -> None:
     view = memoryview(data)
     while view:
         view = view[os.write(fd, view) :]
+
+
+def sync_data(fd: int) -> None:
+    """Sync a file's contents, and the metadata that is needed to read them.
+
+    macOS has no fdatasync, and its fsync leaves the data in the drive's cache. F_FULLFSYNC here would not
+    make a node survive a power failure, because rocksdict's RocksDB syncs the log without it.
+    """
+    getattr(os, "fdatasync", os.fsync)(fd)
 
 
 def sync_directory(path: Path) -> None:

@@ -34,6 +34,7 @@ from resplock.server.disk.files import (
     create_file,
     make_directory,
     storage_errors,
+    sync_data,
     sync_directory,
     write_all,
 )
@@ -163,7 +164,7 @@ class SnapshotWriter:
             self._bytes += len(data)
             self._unsynced_bytes += len(data)
             if self._unsynced_bytes >= SYNC_EVERY_BYTES:
-                os.fdatasync(self._fd)
+                sync_data(self._fd)
                 self._unsynced_bytes = 0
 
     def _errors(self) -> contextlib.AbstractContextManager[None]:

@@ -36,7 +36,13 @@ import msgspec
 
 from resplock.errors import CorruptLog, StorageError, UnsupportedFormat
 from resplock.raft.entries import HardState
-from resplock.server.disk.files import create_file, is_missing, reading_errors, storage_errors
+from resplock.server.disk.files import (
+    create_file,
+    is_missing,
+    reading_errors,
+    storage_errors,
+    sync_data,
+)
 
 FORMAT: Final = 1
 
@@ -225,7 +231,7 @@ class MarkFile:
         serial = self._serial
         self._unsynced = False  # cleared first: a concurrent write needs another sync
         with storage_errors(self.path, "sync the log's mark"):
-            os.fdatasync(self._fd)
+            sync_data(self._fd)
         self._synced_serial = serial
 
     def close(self) -> None:
@@ -281,7 +287,7 @@ class VoteFile:
         cell = encode_vote(hard_state)
         with storage_errors(self.path, "write and sync the vote file"):
             written = os.pwrite(self._fd, cell, _OFFSETS[self._next_cell])
-            os.fdatasync(self._fd)
+            sync_data(self._fd)
         if written != len(cell):
             raise StorageError(f"{self.path}: only {written} bytes of the vote were written")
         self._next_cell = 1 - self._next_cell

@@ -40,7 +40,13 @@ from resplock.raft.snapshot_transfer import (
     TransferError,
 )
 from resplock.server.disk import snapshot_files
-from resplock.server.disk.files import make_directory, storage_errors, sync_directory, write_all
+from resplock.server.disk.files import (
+    make_directory,
+    storage_errors,
+    sync_data,
+    sync_directory,
+    write_all,
+)
 from resplock.server.heap import load_state
 from resplock.server.peers import handshake
 from resplock.server.peers.dialer import backoff_ms, dial_member
@@ -350,7 +356,7 @@ class _IncomingSnapshot:
                 write_all(fd, chunk.data)
                 # The chunk crosses a multiple of `every`.
                 if chunk.offset // every != end // every:
-                    os.fdatasync(fd)
+                    sync_data(fd)
             finally:
                 os.close(fd)
 

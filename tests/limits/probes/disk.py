@@ -15,6 +15,7 @@ from resplock.server.disk import snapshot_files, snapshot_job
 from resplock.server.disk.vote_and_mark import encode_vote
 from resplock.server.membership import bootstrap, cluster_list
 from resplock.server.recovery import differences
+from tests.framework.platforms import DATA_SYNC
 from tests.limits.probes.harness import (
     each,
     new_directory,
@@ -85,7 +86,7 @@ def snapshot_header_bytes(n: int) -> bool:
 @probe("server.disk.snapshot_files.SYNC_EVERY_BYTES", 2_000, is_threshold=True)
 def unsynced_snapshot_bytes(n: int) -> bool:
     writer = snapshot_files.SnapshotWriter(new_directory(), meta_at(1))
-    with patch("os.fdatasync") as sync:
+    with patch(DATA_SYNC) as sync:
         writer.write(bytes(n - writer._bytes - 8))  # the length and checksum precede a chunk
     writer.abort()
     return not sync.called

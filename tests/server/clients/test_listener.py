@@ -15,10 +15,10 @@ import pytest
 from resplock import limits
 from resplock.errors import ConfigError
 from resplock.server.clients.listener import Listener, SocketFactory, bind, enable_keepalive
+from tests.framework.platforms import TCP_KEEPIDLE, needs_linux
 from tests.server.peers.nodes import eventually, on_uvloop
 
 HOST = "127.0.0.1"
-SYSTEM_ALLOWS = int(Path("/proc/sys/net/core/somaxconn").read_text())
 
 
 @contextlib.asynccontextmanager
@@ -52,6 +52,7 @@ async def test_connections_are_refused_before_open_and_after_close() -> None:
             await asyncio.open_connection(HOST, listener.port)
 
 
+@needs_linux
 @on_uvloop
 async def test_listen_backlog_is_capped_by_somaxconn() -> None:
     made: list[socket.socket] = []
@@ -62,7 +63,11 @@ async def test_listen_backlog_is_capped_by_somaxconn() -> None:
 
     async with bound(new_socket=new_socket) as listener:
         await listener.open(asyncio.Protocol)
-        assert queue_length_max(made[0]) == min(SYSTEM_ALLOWS, limits.LISTEN_BACKLOG)
+        assert queue_length_max(made[0]) == min(somaxconn(), limits.LISTEN_BACKLOG)
+
+
+def somaxconn() -> int:
+    return int(Path("/proc/sys/net/core/somaxconn").read_text())
 
 
 def queue_length_max(listening: socket.socket) -> int:
@@ -79,6 +84,7 @@ async def test_binding_port_in_use_raises_config_error() -> None:
             await bind(HOST, first.port)
 
 
+@needs_linux  # macOS already rejects the second bind
 @on_uvloop
 async def test_second_listener_to_open_same_port_raises_config_error() -> None:
     async with bound() as first, bound(first.port) as second:
@@ -156,8 +162,8 @@ def test_keepalive_is_enabled_even_if_kernel_rejects_interval() -> None:
 
 
 def keepalive_of(connected: socket.socket) -> tuple[int, ...]:
-    options = (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL, socket.TCP_KEEPCNT)
+    options = (TCP_KEEPIDLE, socket.TCP_KEEPINTVL, socket.TCP_KEEPCNT)
     return (
-        connected.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE),
+        bool(connected.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)),
         *(connected.getsockopt(socket.IPPROTO_TCP, option) for option in options),
     )

@@ -15,6 +15,7 @@ from resplock import levels, limits
 from resplock.resp.commands import COMMANDS, Command
 from resplock.server.clients import registry
 from resplock.server.reporting import throttled_warnings
+from tests.framework.platforms import TCP_KEEPIDLE
 from tests.server.fakes import FakeClient, FakeServer, FakeTransport, array, ask
 
 SECOND_MS = 1_000
@@ -149,8 +150,8 @@ def test_admitted_client_gets_tcp_keepalive() -> None:
     with socket.socket() as connected:
         transport = FakeTransport(server.loop, connection, ("127.0.0.1", 1), None, connected)
         assert server.clients.admit(connection, cast(asyncio.Transport, transport)) is None
-        assert connected.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE) == 1
-        assert connected.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == 60
+        assert connected.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+        assert connected.getsockopt(socket.IPPROTO_TCP, TCP_KEEPIDLE) == 60
 
 
 def test_connection_beyond_maxclients_is_rejected() -> None:

@@ -11,7 +11,10 @@ import pytest
 
 from resplock.server.clients import traffic
 from resplock.server.clients.traffic import Traffic
+from tests.framework.platforms import needs_linux
 from tests.framework.waiting import eventually
+
+pytestmark = needs_linux
 
 
 @dataclass(eq=False)

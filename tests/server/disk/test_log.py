@@ -1,5 +1,7 @@
 """The log: saving, replacing, compacting and reading entries, and write failures."""
 
+import errno
+import os
 import shutil
 import threading
 from pathlib import Path
@@ -19,6 +21,7 @@ from resplock.server.disk import rocks
 from resplock.server.disk.datadir import DataDirectory
 from resplock.server.disk.files import DISK_FULL
 from resplock.server.disk.log import Log
+from tests.framework.platforms import DATA_SYNC
 from tests.server.disk.tools import (
     EVERYTHING,
     NODE,
@@ -335,7 +338,7 @@ class TestFailures:
         patch.setattr(rocks.Rocks, "__init__", broken)
 
     @pytest.mark.parametrize("entries", [singles(1, 1), singles(1, 2)])
-    @pytest.mark.parametrize("said", ["No space left on device", "Disk quota exceeded"])
+    @pytest.mark.parametrize("said", [os.strerror(errno.ENOSPC), os.strerror(errno.EDQUOT)])
     def test_full_disk_is_reported_and_fails_later_saves(
         self, path: Path, monkeypatch: pytest.MonkeyPatch, entries: list[Entry], said: str
     ) -> None:
@@ -402,7 +405,7 @@ class TestFailures:
 
         with opened(path) as log:
             with monkeypatch.context() as patch:
-                patch.setattr("os.fdatasync", fail)
+                patch.setattr(DATA_SYNC, fail)
                 with pytest.raises(StorageError, match="vote file: Input/output error"):
                     log.save(HardState(1, "n1"), [])
             assert log.hard_state == HardState()
@@ -421,7 +424,7 @@ class TestFailures:
         monkeypatch.setattr(log_module, "WATERMARK_SYNC_INTERVAL_MS", 1)
         with opened(path, fatal=fatal) as log:
             with monkeypatch.context() as patch:
-                patch.setattr("os.fdatasync", fail)
+                patch.setattr(DATA_SYNC, fail)
                 log.save(None, singles(1, 1))
                 assert failed.wait(30)
             assert str(path / "log/mark") in str(seen[0])
@@ -441,7 +444,7 @@ def test_mark_file_is_synced_in_background(path: Path, monkeypatch: pytest.Monke
     synced = threading.Event()
     monkeypatch.setattr(log_module, "WATERMARK_SYNC_INTERVAL_MS", 1)
     with opened(path) as log:
-        monkeypatch.setattr("os.fdatasync", lambda fd: synced.set())
+        monkeypatch.setattr(DATA_SYNC, lambda fd: synced.set())
         log.save(None, singles(1, 1))
         assert synced.wait(30)
 

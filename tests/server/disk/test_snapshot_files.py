@@ -129,7 +129,7 @@ def test_commit_syncs_around_rename(directory: Path, monkeypatch: pytest.MonkeyP
 def test_large_snapshot_syncs_in_steps(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     synced: list[int] = []
     monkeypatch.setattr(snapshot_files, "SYNC_EVERY_BYTES", 10_000)
-    monkeypatch.setattr("os.fdatasync", synced.append)
+    monkeypatch.setattr(snapshot_files, "sync_data", synced.append)
     take_snapshot(directory, meta_at(5), [b"x" * 1000] * 45)
     assert len(synced) == 4
 
