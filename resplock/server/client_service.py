@@ -14,9 +14,13 @@ from resplock.server.client_ports import ClientPorts
 from resplock.server.clients import acl_changes
 from resplock.server.clients.access_control.enforcement import Enforcement
 from resplock.server.clients.messaging.leader_events import LeaderEvents
+from resplock.server.clocks import now_ms
 from resplock.server.handlers import LocalHandlers, ServerContext
 from resplock.server.users_file import UsersFileWatcher
 from resplock.server.users_marker import open_users_marker
+
+_HEALTH_POLL_INTERVAL_MS = 250
+"""The precision of a health state's reported duration. The state itself is assessed for each request."""
 
 
 class ClientService:
@@ -26,6 +30,7 @@ class ClientService:
         self, context: ServerContext, directory: Path, fatal: Callable[[Exception], None]
     ) -> None:
         self._context = context
+        self._next_health_poll_ms = 0
         clients, engine, settings = context.clients, context.engine, context.settings
         marker = open_users_marker(directory)
         if settings.users_file is not None:
@@ -63,4 +68,6 @@ class ClientService:
         if self._context.users_file is not None:
             self._context.users_file.poll()
         self._enforcement.poll()
-        self._context.condition.poll()
+        if (timestamp_ms := now_ms()) >= self._next_health_poll_ms:
+            self._next_health_poll_ms = timestamp_ms + _HEALTH_POLL_INTERVAL_MS
+            self._context.condition.poll()

@@ -11,6 +11,7 @@ Clients cannot flood the log: each kind of warning is logged at most once per mi
 from __future__ import annotations
 
 import asyncio
+import math
 import resource
 import ssl
 from collections import Counter
@@ -147,6 +148,7 @@ class Clients:
         self._to_sweep: list[Connection] = []
         """The connections that the current sweep has yet to check."""
         self._slice_size = 1
+        self._slice_interval_s = _SWEEP_INTERVAL_S
         self._swept_bytes = 0
         """The memory of the connections that the current sweep has checked."""
         self._serial = 0
@@ -475,8 +477,7 @@ class Clients:
             else:
                 self._swept_bytes += connection.input.parser.buffered + activity.unsent_bytes
                 self._swept_bytes += self._session_bytes(connection)
-        slices = _SWEEP_SLICES if len(self._connections) > _SLICE_SIZE_MIN else 1
-        self._sweep_timer = self._loop.call_later(_SWEEP_INTERVAL_S / slices, self._sweep)
+        self._sweep_timer = self._loop.call_later(self._slice_interval_s, self._sweep)
 
     def _start_sweep(self, timestamp_ms: int) -> None:
         """Enforce the memory limit with the last sweep's total, and list the connections to sweep next."""
@@ -487,6 +488,8 @@ class Clients:
         self.errors.unsupported.sweep()
         self._to_sweep = list(self._connections.values())
         self._slice_size = max(len(self._to_sweep) // _SWEEP_SLICES + 1, _SLICE_SIZE_MIN)
+        slices = max(math.ceil(len(self._to_sweep) / self._slice_size), 1)
+        self._slice_interval_s = _SWEEP_INTERVAL_S / slices
 
     def _close_reason(self, connection: Connection, activity: _Activity, timestamp_ms: int) -> str:
         """Return the reason to close a connection, for the log, or an empty string if there is none."""

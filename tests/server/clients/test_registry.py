@@ -419,6 +419,23 @@ def test_client_kill_interrupts_flooding_client(
 # --- deadlines -----------------------------------------------------------------------------------
 
 
+@pytest.mark.parametrize("count", [1, 100, 101, 300, 1_500])
+def test_each_connection_is_swept_once_per_second(count: int, monkeypatch) -> None:
+    server = started(maxclients=count)
+    for _ in range(count):
+        server.connect()
+    checked: list[object] = []
+    monkeypatch.setattr(
+        server.clients.liveness, "has_timed_out", lambda connection, _: checked.append(connection)
+    )
+    elapsed_s = 0.0
+    while elapsed_s < 4.99:
+        server.loop.fire_timers()
+        [timer] = server.loop.timers
+        elapsed_s += timer.delay_s
+    assert len(checked) == 5 * count
+
+
 def test_incomplete_command_times_out(clock: Clock) -> None:
     server = started()
     slow, quick = server.connect(), server.connect()
