@@ -22,7 +22,7 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from subprocess import PIPE
-from typing import Any, Self, TypeAlias
+from typing import Any, Protocol, Self, TypeAlias, TypeVar
 
 from bench.clients.lockbench import (
     REDIS_PY,
@@ -53,6 +53,18 @@ SETTLE_S = 1.1
 """How long resplock may keep working after a run: it writes the lock history once per second."""
 BOUND_FRACTION = 0.9
 """`--check` requires this fraction of the throughput ratios in docs/figures.json."""
+LEADER, ONE_FOLLOWER, ALL_NODES = slice(0, 1), slice(1, 2), slice(None)
+"""The nodes that clients can connect to, as parts of `Measured.processes`."""
+
+
+class Labeled(Protocol):
+    """Anything that has a row in the results."""
+
+    @property
+    def label(self) -> str: ...
+
+
+LabeledT = TypeVar("LabeledT", bound=Labeled)
 
 
 class RunningLoad:
@@ -66,18 +78,18 @@ class RunningLoad:
         point: Point,
         scripts: tuple[str, ...] = (),
         *,
-        is_spread: bool = False,
+        targets: slice = LEADER,
     ) -> None:
         """Return once the connections are open, so that the CPU time excludes handshakes and logins.
 
         scripts: see `Lockbench.command`.
-        is_spread: connect to all nodes of a cluster, instead of only to its leader.
+        targets: the nodes to connect to.
         """
         self._server, self._point = server, point
         self._nodes: Sequence[Server | ExternalServer] = server.processes()
-        others = self._nodes[1:] if is_spread else ()
+        first, *others = self._nodes[targets]
         command = generator.command(
-            self._nodes[0], point, options.seconds, options.warmup, scripts, others=others
+            first, point, options.seconds, options.warmup, scripts, others=others
         )
         self.process = subprocess.Popen(command, stdout=PIPE, stderr=PIPE, text=True)
         assert self.process.stdout is not None
@@ -145,13 +157,22 @@ def measure_point(
     return [run(server, point) for server in take_turns(servers, point, rounds)]
 
 
-def take_turns(servers: Sequence[Measured], point: Point, rounds: int) -> Iterator[Measured]:
+def take_turns(servers: Sequence[LabeledT], point: Point, rounds: int) -> Iterator[LabeledT]:
     """Yield every server `rounds` times, reversing their order in each round, and show the progress."""
     for number in range(rounds):
         for server in servers if number % 2 == 0 else reversed(servers):
             progress(f"{point} connections, round {number + 1} of {rounds}: {server.label}")
             yield server
     progress("")
+
+
+def schedule(
+    servers: Sequence[LabeledT], points: Sequence[Point], rounds: int
+) -> Iterator[tuple[LabeledT, Point]]:
+    """Yield the runs in order. Points with equal cycles in flight share their rounds, to be comparable."""
+    for load in dict.fromkeys(point.unpipelined for point in points):
+        for server in take_turns(servers, load, rounds):
+            yield from ((server, point) for point in points if point.unpipelined == load)
 
 
 def bounds_for(published: Dataset, nodes: int, scripts: tuple[str, ...]) -> dict[Point, float]:

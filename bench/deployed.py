@@ -6,7 +6,7 @@ All connections use TLS, also those between nodes, and clients log in as a user 
 prefix. Connections are opened before the measurement starts. Every system is aged first, and resplock
 again whenever its cached replies are about to expire, so that the results are those of the steady state.
 
-    resplock    the commands of the official clients, spread over all nodes, and again on the leader
+    resplock    the commands of the official clients: on all nodes, on the leader, and on one follower
     Redis       the commands of redis-py's lock
     RedisRaft   the same, on the leader: followers redirect clients, except in an experimental mode
     etcd        a transaction and a delete, spread over all nodes
@@ -24,10 +24,11 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
+from typing import NamedTuple
 
 from bench import figures, publish
 from bench.clients.lockbench import OFFICIAL_CLIENTS, REDIS_PY, parse_points
-from bench.compare import SETTLE_S, Measured, RunningLoad, take_turns
+from bench.compare import ALL_NODES, LEADER, ONE_FOLLOWER, SETTLE_S, RunningLoad, schedule
 from bench.output import dataset
 from bench.output.dataset import Dataset
 from bench.output.report import Point, Run
@@ -36,16 +37,26 @@ from bench.systems.security import Security
 from bench.systems.servers import SPARE_FILES, BenchError, benchmark, data_parent, raise_file_limit
 from resplock import limits
 
-WORKLOADS: dict[str, tuple[str, ...]] = {
-    dataset.REDIS: REDIS_PY,
-    dataset.COMPILED_CLUSTER: OFFICIAL_CLIENTS,
-    dataset.LEADER_ONLY: OFFICIAL_CLIENTS,
-    dataset.REDISRAFT: REDIS_PY,
-    dataset.ETCD: (),
-}
-"""The `scripts` argument of each system's load generator."""
-OURS = (dataset.COMPILED_CLUSTER, dataset.LEADER_ONLY)
-ON_LEADER = (dataset.LEADER_ONLY, dataset.REDISRAFT)
+
+class Setup(NamedTuple):
+    """One row of the results: a system, and how its clients use it."""
+
+    label: str
+    system: str
+    targets: slice
+    scripts: tuple[str, ...]
+    """See `Lockbench.command`."""
+
+
+OURS = dataset.COMPILED_CLUSTER
+SETUPS = (
+    Setup(dataset.REDIS, dataset.REDIS, ALL_NODES, REDIS_PY),
+    Setup(OURS, OURS, ALL_NODES, OFFICIAL_CLIENTS),
+    Setup(dataset.LEADER_ONLY, OURS, LEADER, OFFICIAL_CLIENTS),
+    Setup(dataset.FOLLOWER_ONLY, OURS, ONE_FOLLOWER, OFFICIAL_CLIENTS),
+    Setup(dataset.REDISRAFT, dataset.REDISRAFT, LEADER, REDIS_PY),
+    Setup(dataset.ETCD, dataset.ETCD, ALL_NODES, ()),
+)
 AGING_POINT = Point(32, 32)
 AGING_RUN_S = 5
 AGING_CYCLES = limits.REQUESTS_MAX * 11 // 10
@@ -59,24 +70,24 @@ class Aging:
     """Runs load on a system until it has completed AGING_CYCLES cycles within the last RECENT_S."""
 
     def __init__(
-        self, run: Callable[[Measured], float], clock: Callable[[], float] = time.monotonic
+        self, run: Callable[[Setup], float], clock: Callable[[], float] = time.monotonic
     ) -> None:
         """run: runs some load, and returns the number of cycles."""
         self._run, self._clock = run, clock
         self._runs: dict[str, list[tuple[float, float]]] = defaultdict(list)
         """The start time and the cycles of each system's runs."""
 
-    def top_up(self, server: Measured) -> None:
+    def top_up(self, setup: Setup) -> None:
         """Replace the cycles that are no longer recent. Another system may stop after OTHERS_AGING_S_MAX."""
-        label, start = server.label, self._clock()
+        label, start = setup.system, self._clock()
         while (cycles := self._recent_cycles(label)) < AGING_CYCLES:
             now = self._clock()
-            if label not in OURS and now - start >= OTHERS_AGING_S_MAX:
+            if label != OURS and now - start >= OTHERS_AGING_S_MAX:
                 return
             if now - start >= RECENT_S:
                 raise BenchError("its cached replies expire before the cache is full")
             progress(f"aging {label}: {bar(cycles, AGING_CYCLES)}")
-            self._runs[label].append((now, self._run(server)))
+            self._runs[label].append((now, self._run(setup)))
 
     def _recent_cycles(self, label: str) -> float:
         since = self._clock() - RECENT_S
@@ -84,20 +95,20 @@ class Aging:
 
 
 def measure_survivors(
-    run: Callable[[Measured, Point], Run], servers: Sequence[Measured], point: Point, rounds: int
+    run: Callable[[Setup, Point], Run], setups: Sequence[Setup], points: list[Point], rounds: int
 ) -> list[Run]:
-    """Return the runs of the servers that complete every round at a load point, and report the others."""
+    """Return the runs of each setup at the load points where it completes every round. Report the others."""
     runs: list[Run] = []
-    failed: set[str] = set()
-    for server in take_turns(servers, point, rounds):
-        if server.label in failed:
+    failed: set[tuple[str, str]] = set()
+    for setup, point in schedule(setups, points, rounds):
+        if (setup.label, str(point)) in failed:
             continue
         try:
-            runs.append(run(server, point))
+            runs.append(run(setup, point))
         except BenchError as error:
-            print(f"{server.label}: failed with {point} connections: {error}", flush=True)
-            failed.add(server.label)
-    return [each for each in runs if each.server not in failed]
+            print(f"{setup.label}: failed with {point} connections: {error}", flush=True)
+            failed.add((setup.label, str(point)))
+    return [each for each in runs if (each.server, each.point) not in failed]
 
 
 def measure(options: argparse.Namespace) -> Dataset:
@@ -105,41 +116,41 @@ def measure(options: argparse.Namespace) -> Dataset:
     results = figures.empty_results(options)
     results.machine = figures.describe_machine()
     security = Security(data_parent() / "certs")
-    systems = figures.find_systems(options, results, list(WORKLOADS), security)
+    labels = list(dict.fromkeys(setup.system for setup in SETUPS))
+    systems = figures.find_systems(options, results, labels, security)
+    setups = [setup for setup in SETUPS if setup.system in systems]
+    results.versions = {setup.label: results.versions[setup.system] for setup in setups}
 
-    aging_options = argparse.Namespace(seconds=AGING_RUN_S, warmup=0)
-
-    def start_load(server: Measured, point: Point, durations: argparse.Namespace) -> RunningLoad:
-        label = server.label
-        generator, is_spread = systems[label].generator, label not in ON_LEADER
+    def start_load(setup: Setup, point: Point, durations: argparse.Namespace) -> RunningLoad:
+        server, generator, _ = systems[setup.system]
         return RunningLoad(
-            generator, durations, server, point, WORKLOADS[label], is_spread=is_spread
+            generator, durations, server, point, setup.scripts, targets=setup.targets
         )
 
-    def run_aging(server: Measured) -> float:
-        with start_load(server, AGING_POINT, aging_options) as load:
+    def run_aging(setup: Setup) -> float:
+        durations = argparse.Namespace(seconds=AGING_RUN_S, warmup=0)
+        with start_load(setup, AGING_POINT, durations) as load:
             return load.result().cycles_per_s * AGING_RUN_S
 
     aging = Aging(run_aging)
 
-    def run(server: Measured, point: Point) -> Run:
-        if server.label in OURS:
-            aging.top_up(server)
-        with start_load(server, point, options) as load:
-            result = load.result(SETTLE_S if server.label in OURS else 0.0)
+    def run(setup: Setup, point: Point) -> Run:
+        if setup.system == OURS:
+            aging.top_up(setup)
+        with start_load(setup, point, options) as load:
+            result = load.result(SETTLE_S if setup.system == OURS else 0.0)
         # A ratio to a system that has all but stopped would be meaningless.
         if result.cycles_per_s * options.seconds < point.connections:
             raise BenchError("it completed fewer cycles than there are connections")
-        return result
+        return result._replace(server=setup.label)
 
-    servers = [system.server for system in systems.values()]
     with ExitStack() as stack:
-        for server in servers:
-            stack.enter_context(server)
-            if server.label not in OURS:
-                aging.top_up(server)
-        for point in options.points:
-            results.runs += measure_survivors(run, servers, point, options.rounds)
+        for system in systems.values():
+            stack.enter_context(system.server)
+        for setup in setups:
+            if setup.system != OURS:
+                aging.top_up(setup)
+        results.runs = measure_survivors(run, setups, options.points, options.rounds)
     return results
 
 
@@ -147,12 +158,12 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.deployed", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     figures.add_peer_options(parser)
-    parser.add_argument("--rounds", type=int, default=5, help="runs per load point (default: 5)")
+    parser.add_argument("--rounds", type=int, default=10, help="runs per load point (default: 10)")
     parser.add_argument(
-        "--seconds", type=float, default=3, help="duration of each run (default: 3)"
+        "--seconds", type=float, default=2, help="duration of each run (default: 2)"
     )
     parser.add_argument(
-        "--warmup", type=float, default=1, help="warm-up seconds per run (default: 1)"
+        "--warmup", type=float, default=0.5, help="warm-up seconds per run (default: 0.5)"
     )
     parser.add_argument(
         "--points",
@@ -180,7 +191,8 @@ def main() -> int:
     print(f"Medians of {results.rounds} runs of {results.seconds:g} s\n")
     print(publish.workload_tables(results))
     # Only the other systems may fail under load.
-    if not all(results.runs_of(label, str(point)) for label in OURS for point in options.points):
+    labels = [setup.label for setup in SETUPS if setup.system == OURS]
+    if not all(results.runs_of(label, str(point)) for label in labels for point in options.points):
         return 1
     if options.publish:
         results.save(publish.DEPLOYED_DATA)

@@ -31,7 +31,7 @@ from typing import Any, NamedTuple
 from bench import publish
 from bench.clients.load import Load, Workload
 from bench.clients.lockbench import REDIS_PY, Lockbench, parse_points
-from bench.compare import SETTLE_S, measure, measure_point
+from bench.compare import SETTLE_S, measure, schedule
 from bench.failover import Rounds, scenarios
 from bench.output import dataset
 from bench.output.dataset import FAULTS, Dataset, Failover
@@ -121,7 +121,6 @@ def find_systems(
         dataset.COMPILED_SINGLE: partial(compiled, 1),
         dataset.PURE_SINGLE: partial(pure_python, 1),
         dataset.COMPILED_CLUSTER: partial(compiled, NODES),
-        dataset.LEADER_ONLY: partial(compiled, NODES),
         dataset.PURE_CLUSTER: partial(pure_python, NODES),
         dataset.REDISRAFT: redisraft_cluster,
         dataset.ETCD: etcd_cluster,
@@ -161,11 +160,11 @@ def measure_throughput(
             return run(scripts, server, point, attempts - 1)
 
     servers = [system.server for system in systems.values()]
-    for point in options.points:
-        results.runs += measure_point(partial(run, ()), servers, point, options.rounds)
+    for server, point in schedule(servers, options.points, options.rounds):
+        results.runs.append(run((), server, point))
     servers = [system.server for label, system in systems.items() if label in SCRIPT_SYSTEMS]
-    for point in options.points:
-        results.script_runs += measure_point(partial(run, REDIS_PY), servers, point, options.rounds)
+    for server, point in schedule(servers, options.points, options.rounds):
+        results.script_runs.append(run(REDIS_PY, server, point))
 
 
 def measure_failover(systems: dict[str, System], count: int, results: Dataset) -> None:
@@ -229,9 +228,9 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.figures", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     add_peer_options(parser)
-    parser.add_argument("--rounds", type=int, default=5, help="runs per load point (default: 5)")
+    parser.add_argument("--rounds", type=int, default=10, help="runs per load point (default: 10)")
     parser.add_argument(
-        "--seconds", type=float, default=1.2, help="duration of each run (default: 1.2)"
+        "--seconds", type=float, default=0.7, help="duration of each run (default: 0.7)"
     )
     parser.add_argument(
         "--warmup", type=float, default=0.3, help="warm-up seconds per run (default: 0.3)"

@@ -1,4 +1,4 @@
-"""Generate the tables in docs/figures.md and the README's chart and ranges from the stored results.
+"""Generate the tables in docs/figures.md and the README's chart and table from the stored results.
 
 usage: .venv/bin/python -m bench.publish
 
@@ -14,11 +14,12 @@ import textwrap
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
+from bench.clients.lockbench import parse_point
 from bench.endurance import plot
 from bench.endurance.timeline import Timeline
 from bench.output import chart, dataset
 from bench.output.dataset import FAULTS, Dataset
-from bench.output.report import ratios_of
+from bench.output.report import INTERVAL_ROUNDS_MIN, confidence_interval, ratios_of
 from bench.systems.servers import ROOT, BenchError
 
 DATA = ROOT / "docs" / "figures.json"
@@ -27,11 +28,14 @@ ENDURANCE_DATA = ROOT / "docs" / "figures-endurance.json"
 CHART = "docs/images/benchmarks.svg"
 PLOT = "images/endurance.svg"
 LINE_LENGTH = 120
+HEADLINE_POINT = "256"
+"""The README's load point: the highest one that every system sustains."""
 RATIOS = (
     (dataset.COMPILED_SINGLE, dataset.REDIS),
     (dataset.COMPILED_CLUSTER, dataset.REDIS),
     (dataset.COMPILED_CLUSTER, dataset.REDISRAFT),
     (dataset.LEADER_ONLY, dataset.REDISRAFT),
+    (dataset.FOLLOWER_ONLY, dataset.REDISRAFT),
     (dataset.COMPILED_CLUSTER, dataset.ETCD),
     (dataset.COMPILED_SINGLE, dataset.PURE_SINGLE),
     (dataset.COMPILED_CLUSTER, dataset.PURE_CLUSTER),
@@ -81,14 +85,19 @@ def latency_cell(results: Dataset, system: str, point: str) -> str:
 
 def cpu_cell(results: Dataset, system: str, point: str) -> str:
     total_ms = results.median(system, point, lambda run: sum(run.cpu_ms_per_1000))
-    leader_ms = results.median(system, point, lambda run: run.cpu_ms_per_1000[0])
+    busiest_ms = results.median(system, point, lambda run: max(run.cpu_ms_per_1000))
     is_cluster = len(results.runs_of(system, point)[0].cpu_ms_per_1000) > 1
-    return f"{total_ms:,.1f}" + (f" ({leader_ms:,.1f})" if is_cluster else "")
+    return f"{busiest_ms:,.0f}" + (f" ({total_ms:,.0f})" if is_cluster else "")
 
 
 def ratio_cell(results: Dataset, system: str, baseline: str, point: str) -> str:
-    ratios = ratios_of(results.runs_of(system, point), results.runs_of(baseline, point))
-    return f"**{statistics.median(ratios):.2f}** ({min(ratios):.2f} to {max(ratios):.2f})"
+    # RedisRaft runs one command per connection at a time, so a pipeline would leave it mostly idle.
+    their_point = parse_point(point).unpipelined if baseline == dataset.REDISRAFT else point
+    if not (theirs := results.runs_of(baseline, str(their_point))):
+        return "Not measured"
+    ratios = ratios_of(results.runs_of(system, point), theirs)
+    low, high = confidence_interval(ratios)
+    return f"**{statistics.median(ratios):.2f}** ({low:.2f} to {high:.2f})"
 
 
 def throughput_section(results: Dataset) -> str:
@@ -118,14 +127,17 @@ def workload_tables(results: Dataset) -> str:
         return table(["System", *columns], (row(cell, system) for system in results.versions))
 
     ratios = (row(ratio_cell, *pair) for pair in RATIOS if set(pair) <= set(results.versions))
+    interval = (
+        "its 95% confidence interval" if results.rounds >= INTERVAL_ROUNDS_MIN else "the range"
+    )
     parts = (
         "Throughput in cycles per second, by number of connections:",
         by_system(throughput_cell),
-        "Throughput ratios within each round, as the median and the range:",
+        f"Throughput ratios within each round, as the median and {interval}:",
         table(["System", "Relative to", *columns], ratios, 2),
         "Acquire latency in milliseconds, p50 / p99:",
         by_system(latency_cell),
-        "CPU time of all nodes in milliseconds per 1,000 cycles, with the leader's part in parentheses:",
+        "CPU time of the busiest node in microseconds per cycle, with the sum over all nodes in parentheses:",
         by_system(cpu_cell),
     )
     return "\n\n".join(parts)
@@ -174,20 +186,13 @@ def endurance_section(timeline: Timeline) -> str:
 
 
 def summary_section(results: Dataset, deployed: Dataset, timeline: Timeline) -> str:
-    """Format the README's figures. Each range covers the medians of several load points."""
-    pipelined = [point for point in deployed.points if "x" in point]
-    plain = [point for point in deployed.points if point not in pipelined]
-    rows = (
-        [baseline, *(range_cell(deployed, baseline, points) for points in (plain, pipelined))]
-        for baseline in (dataset.REDIS, dataset.REDISRAFT, dataset.ETCD)
-    )
-    header = ["Three nodes, relative to", f"{plain[0]} to {plain[-1]} connections", "Pipelined"]
+    """Format the README's figures."""
     text = (
         f"Under a [mixed load](docs/figures.md#endurance) of {timeline.cycles:,} cycles, three nodes "
         f"sustain {timeline.median(lambda each: each.cycles_per_s):,.0f} cycles per second, and no node "
         f"uses more than {max(each.memory_mb for each in timeline.samples):,.0f} MB of memory."
     )
-    parts = [table(header, rows), paragraph(text)]
+    parts = [headline_table(deployed), paragraph(text)]
     if failover := results.failovers.get(dataset.COMPILED_CLUSTER):
         killed_ms, paused_ms = (statistics.median(failover.times_ms[fault]) for fault in FAULTS)
         text = (
@@ -199,16 +204,29 @@ def summary_section(results: Dataset, deployed: Dataset, timeline: Timeline) -> 
     return "\n\n".join(parts)
 
 
-def range_cell(results: Dataset, baseline: str, points: list[str]) -> str:
-    """Format the range of the cluster's throughput ratios, over the points that both systems completed."""
-    pairs = (
-        (results.runs_of(dataset.COMPILED_CLUSTER, point), results.runs_of(baseline, point))
-        for point in points
+def headline_table(results: Dataset) -> str:
+    """Format each system's throughput and latency at one load point."""
+    point = HEADLINE_POINT if HEADLINE_POINT in results.points else results.points[0]
+
+    def row(system: str) -> list[str]:
+        p50_ms = results.median(system, point, lambda run: run.acquire_p50_ms)
+        p99_ms = results.median(system, point, lambda run: run.acquire_p99_ms)
+        return [
+            system,
+            throughput_cell(results, system, point),
+            f"{p50_ms:,.0f} ms",
+            f"{p99_ms:,.0f} ms",
+        ]
+
+    header = [
+        f"System, with {point} connections",
+        "Cycles per second",
+        "Acquire latency, p50",
+        "p99",
+    ]
+    return table(
+        header, (row(system) for system in results.versions if results.runs_of(system, point))
     )
-    medians = [statistics.median(ratios_of(*pair)) for pair in pairs if all(pair)]
-    if not medians:
-        return "Not measured"
-    return " to ".join(f"{each:.2f}" for each in sorted({min(medians), max(medians)}))
 
 
 def sections(results: Dataset) -> dict[str, str]:

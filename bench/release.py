@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bench.clients.lockbench import OFFICIAL_CLIENTS, REDIS_PY, Lockbench, parse_points
-from bench.compare import SETTLE_S, Measured, RunningLoad
+from bench.compare import ALL_NODES, LEADER, SETTLE_S, Measured, RunningLoad
 from bench.output.report import POINTS, Point, Run, confidence_interval
 from bench.output.terminal import progress, report_failures
 from bench.publish import table
@@ -82,7 +82,7 @@ def measure_in_turns(
                     server,
                     case.point,
                     WORKLOADS[case.workload],
-                    is_spread=options.deployed,
+                    targets=ALL_NODES if options.deployed else LEADER,
                 )
             )
             for server in servers

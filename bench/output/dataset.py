@@ -16,7 +16,8 @@ COMPILED_SINGLE = "resplock, 1 node"
 PURE_SINGLE = "resplock (pure Python), 1 node"
 COMPILED_CLUSTER = "resplock, 3 nodes"
 LEADER_ONLY = "resplock, 3 nodes, clients on the leader"
-"""Only in bench.deployed, where the clients of `COMPILED_CLUSTER` use all nodes."""
+FOLLOWER_ONLY = "resplock, 3 nodes, clients on one follower"
+"""These two are only in bench.deployed, where the clients of `COMPILED_CLUSTER` use all nodes."""
 PURE_CLUSTER = "resplock (pure Python), 3 nodes"
 REDISRAFT = "RedisRaft, 3 nodes"
 ETCD = "etcd, 3 nodes"
@@ -77,8 +78,8 @@ class Dataset(msgspec.Struct, kw_only=True):
 
     @property
     def points(self) -> list[str]:
-        """The measured load points, in order."""
-        return list(dict.fromkeys(run.point for run in self.runs))
+        """The measured load points, with the pipelined ones last."""
+        return sorted(dict.fromkeys(run.point for run in self.runs), key=lambda point: "x" in point)
 
     def runs_of(self, system: str, point: str) -> list[Run]:
         """Return the runs of a system at a load point, one per round."""

@@ -11,6 +11,8 @@ from typing import NamedTuple
 
 NOISE = 0.9
 """A single load point passes at this fraction of its bound. The geometric mean must reach the full bound."""
+INTERVAL_ROUNDS_MIN = 6
+"""With fewer rounds, even the whole range of the ratios is not a 95% confidence interval."""
 
 
 class Point(NamedTuple):
@@ -18,6 +20,11 @@ class Point(NamedTuple):
 
     connections: int
     pipeline: int = 1
+
+    @property
+    def unpipelined(self) -> Point:
+        """The point with as many cycles in flight, each on a connection of its own."""
+        return Point(self.connections * self.pipeline)
 
     def __str__(self) -> str:
         return f"{self.connections}" + (f"x{self.pipeline}" if self.pipeline > 1 else "")
@@ -100,7 +107,7 @@ def ratios_of(ours: list[Run], theirs: list[Run]) -> list[float]:
 def confidence_interval(ratios: list[float]) -> tuple[float, float]:
     """Return the narrowest sign-test interval that contains the true median with at least 95% confidence.
 
-    Fewer than six ratios cannot reach that confidence, so their full range is returned.
+    With fewer than INTERVAL_ROUNDS_MIN ratios, return their full range.
     """
     ordered, count, outside = sorted(ratios), len(ratios), 0.0
     for left_out in range(count // 2):

@@ -54,8 +54,8 @@ def test_results_survive_saving(results: Dataset, tmp_path: Path) -> None:
         # The median of the ratios, not the ratio of the medians (0.70).
         "| resplock, 3 nodes | Redis, 1 node | **0.60** (0.50 to 0.70) |",
         "| resplock, 3 nodes | 3.00 / 4.00 |",
-        "| Redis, 1 node | 20.0 |",
-        "| resplock, 3 nodes | 45.0 (30.0) |",
+        "| Redis, 1 node | 20 |",
+        "| resplock, 3 nodes | 30 (45) |",
         "| resplock, 3 nodes | 500 ms | 3 | 2 ms | 9 ms | 700 ms | 1,400 ms |",
     ],
 )
@@ -63,22 +63,43 @@ def test_generated_tables_contain_expected_row(results: Dataset, row: str) -> No
     assert row in "\n".join(publish.sections(results).values()).splitlines()
 
 
-def test_readme_range_includes_lowest_load_point(results: Dataset) -> None:
-    results.runs += [Run(REDIS, "1", 100, 1, 2, [1]), Run(COMPILED_CLUSTER, "1", 20, 1, 2, [1])]
-    results.runs += [
-        Run(REDIS, "2x2", 100, 1, 2, [1]),
-        Run(COMPILED_CLUSTER, "2x2", 90, 1, 2, [1]),
-    ]
+def test_readme_shows_throughput_and_latency_of_each_system(results: Dataset) -> None:
     summary = publish.summary_section(results, results, TIMELINE)
-    assert "| Redis, 1 node | 0.20 to 0.60 | 0.90 |" in summary
-    assert "| etcd, 3 nodes | Not measured | Not measured |" in summary
+    assert "| Redis, 1 node | 1,000 | 1 ms | 2 ms |" in summary
+    assert "| resplock, 3 nodes | 700 | 3 ms | 4 ms |" in summary
     assert "6,000" in summary
     assert "after 2 ms" in summary
 
 
-def test_readme_range_omits_load_point_at_which_baseline_failed(results: Dataset) -> None:
-    results.runs.append(Run(COMPILED_CLUSTER, "4000", 20, 1, 2, [1]))
-    assert publish.range_cell(results, REDIS, results.points) == "0.60"
+def test_pipelining_is_compared_with_redisraft_at_equal_cycles_in_flight(results: Dataset) -> None:
+    results.runs = [
+        Run(COMPILED_CLUSTER, "2x8", 900, 1, 2, [1]),
+        Run(REDISRAFT, "2x8", 100, 1, 2, [1]),
+    ]
+    assert publish.ratio_cell(results, COMPILED_CLUSTER, REDISRAFT, "2x8") == "Not measured"
+    results.runs.append(Run(REDISRAFT, "16", 450, 1, 2, [1]))
+    assert publish.ratio_cell(results, COMPILED_CLUSTER, REDISRAFT, "2x8").startswith("**2.00**")
+
+
+def test_points_with_equal_cycles_in_flight_share_their_rounds() -> None:
+    servers = [argparse.Namespace(label=label) for label in "ab"]
+    runs = compare.schedule(servers, [Point(4), Point(9), Point(2, 2)], 2)
+    order = " ".join(f"{server.label}{point}" for server, point in runs)
+    assert order == "a4 a2x2 b4 b2x2 b4 b2x2 a4 a2x2 a9 b9 b9 a9"
+
+
+def test_ten_rounds_give_a_confidence_interval(results: Dataset) -> None:
+    results.rounds = 10
+    results.runs = [Run(COMPILED_CLUSTER, "64", rate, 1, 2, [1]) for rate in range(1, 11)]
+    results.runs += [Run(REDIS, "64", 10, 1, 2, [1])] * 10
+    tables = publish.workload_tables(results)
+    assert "95% confidence interval" in tables
+    assert "**0.55** (0.20 to 0.90)" in tables
+
+
+def test_busiest_node_may_be_a_follower(results: Dataset) -> None:
+    results.runs = [Run(COMPILED_CLUSTER, "64", 900, 1, 2, [20, 70, 10])]
+    assert publish.cpu_cell(results, COMPILED_CLUSTER, "64") == "70 (100)"
 
 
 def test_system_that_fails_one_round_has_no_result_at_that_point(results: Dataset) -> None:
@@ -91,7 +112,7 @@ def test_system_that_fails_one_round_has_no_result_at_that_point(results: Datase
         return Run(server.label, str(point), 300, 1, 2, [1])
 
     servers = [argparse.Namespace(label=label) for label in results.versions]
-    results.runs += deployed.measure_survivors(run, servers, Point(4000), 3)
+    results.runs += deployed.measure_survivors(run, servers, [Point(4000)], 3)
     assert labels.count(REDIS) == 2
     rows = publish.workload_tables(results).splitlines()
     assert "| Redis, 1 node | 1,000 | Failed |" in rows
@@ -111,7 +132,7 @@ class AgingLoad:
         return deployed.AGING_CYCLES / 5
 
     def top_up(self, label):
-        self._aging.top_up(argparse.Namespace(label=label))
+        self._aging.top_up(argparse.Namespace(system=label))
         return self.runs
 
 
