@@ -600,3 +600,18 @@ async def test_own_connection_cannot_end_hold_in_uncertain_database(
         async with program.lock(program.keep(program.module.Redis.from_pool(pool)), name) as lock:
             assert await lock.reacquire()
         assert not observer.exists(name)
+
+
+async def test_borrowing_waiter_keeps_waiting_after_pool_is_closed(
+    server: ServerProcess, program: Program, r: Any, name: str
+) -> None:
+    server.call("ACL", "SETUSER", "closing", "on", ">secret", "~*", "+@all")
+    server.call("LOCK.ACQUIRE", name, "other", "TTL", 0)
+    await maybe_await(r.auth("secret", "closing"))
+    lock = program.lock(r, name, blocking_timeout=DEADLINE_S, thread_local=False)
+    waiting = asyncio.create_task(background(program, lock))
+    await until_waiting(server, name, 1)
+    await maybe_await(r.connection_pool.disconnect())
+    server.call("LOCK.RELEASE", name, "other")
+    assert await waiting
+    await lock.release()

@@ -41,7 +41,7 @@ class Driver(Protocol):
         """
 
     def block_until_readable(self, socket: Any, until: float) -> None:
-        """Wait for data on the socket of a sync connection, but not beyond the time `until`."""
+        """Wait until a sync connection's socket has data or is closed, but not beyond the time `until`."""
 
     def getaddrinfo(self, host: str, port: int, family: int) -> Any:
         """Return the result of `socket.getaddrinfo`, or an awaitable of it."""

@@ -45,6 +45,8 @@ _LINGER_S = 1.0
 """How long an I/O thread waits for more work."""
 _WRITE_RETRY_S = 0.005
 _BLOCK_MAX_S = 60.0
+_CLOSE_CHECK_S = 4.0
+"""A poll misses another thread's close if the descriptor is reused. A waiter has 10 s to reconnect."""
 _EXIT_WAIT_S = 0.3
 
 
@@ -128,8 +130,9 @@ class SyncDriver:
         return lambda: None
 
     def block_until_readable(self, socket: Any, until: float) -> None:
-        while not self.readable([socket.fileno()], until - clock()) and clock() < until:
-            pass
+        while (descriptor := socket.fileno()) >= 0 and clock() < until:
+            if self.readable([descriptor], min(until - clock(), _CLOSE_CHECK_S)):
+                return
 
     def getaddrinfo(self, host: str, port: int, family: int) -> Any:
         return socket.getaddrinfo(host, port, family, socket.SOCK_STREAM)

@@ -197,7 +197,11 @@ class _Loan:
                     )
             # In redis-py, a signal handler's TimeoutError would pass for that of the socket.
             if not has_custom_io(connection):
-                self._driver.block_until_readable(pools.socket_of(connection), self.until)
+                if (socket := pools.socket_of(connection)) is not None:
+                    self._driver.block_until_readable(socket, self.until)
+                # If the application has closed the pool, `can_read` would reconnect and wait in vain.
+                if pools.socket_of(connection) is None:
+                    raise ConnectionError(f"the connection to {name_of(connection)} was closed")
             if not connection.can_read(timeout=max(self.until - clock(), 0.0)):
                 raise reply_timeout_error(args[0], round(timeout_s, 1), name_of(connection))
             return connection.read_response(disable_decoding=True)
