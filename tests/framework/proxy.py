@@ -31,6 +31,7 @@ _KEYWORD = re.compile(rb"[A-Z][A-Z.]{1,15}")
 """Owners and request IDs are longer, or have other characters."""
 _REPLY_TIMEOUT_S = 60
 _COPY_INTERVAL_MS = 20
+_PACKET_BYTES = 4096
 
 
 class Fault(Enum):
@@ -103,6 +104,10 @@ class Proxy(socketserver.ThreadingTCPServer):
         self.ports = ports
         self.latency_s = 0.0
         """The delay of the link in each direction. It does not limit the throughput."""
+        self.bytes_per_s: float | None = None
+        """The bandwidth that all connections and both directions share."""
+        self._busy_until = 0.0
+        self._scheduling = threading.Lock()
         self.connections: set[socket.socket] = set()
         """The client's open connections."""
         self.error_replies: list[bytes] = []
@@ -201,6 +206,20 @@ class Proxy(socketserver.ThreadingTCPServer):
                 rule.matches.append(message)
             return rule
 
+    def throttle(self, data: bytes) -> Iterator[bytes]:
+        """Yield the data as it crosses the link, on which the connections' packets take turns."""
+        if (bytes_per_s := self.bytes_per_s) is None:
+            yield data
+            return
+        for start in range(0, len(data), _PACKET_BYTES):
+            packet = data[start : start + _PACKET_BYTES]
+            with self._scheduling:
+                now = time.monotonic()
+                self._busy_until = max(self._busy_until, now) + len(packet) / bytes_per_s
+                delay_s = self._busy_until - now
+            time.sleep(delay_s)
+            yield packet
+
     def wait_until_flowing(self) -> bool:
         """Block while the proxy is frozen. Return False if it has been closed."""
         self._is_flowing.wait()
@@ -266,7 +285,8 @@ class _Link:
                 _, side, data = in_transit.popleft()
                 if not self._proxy.wait_until_flowing() or not data:
                     return
-                yield side, data
+                for packet in self._proxy.throttle(data):
+                    yield side, packet
 
     def _handle_commands(self, data: bytes) -> None:
         intercept = self._proxy.intercept

@@ -45,6 +45,25 @@ def slow_link(trial: Trial) -> None:
     trial.expect_free()
 
 
+@scenario(Feature.MANY_LOCKS, Feature.METADATA, is_exclusive=True, is_secure=True)
+def low_bandwidth(trial: Trial) -> None:
+    trial.proxy.bytes_per_s = 300_000
+    holder = hold(trial, ttl_s=30)
+    # These acquires fill the link for about 15 s, which is longer than any of a client's timeouts.
+    metadata = {f"field{number}": "x" * 250 for number in range(32)}
+    names = [trial.lock] * 100 + [f"{trial.lock}/{number}" for number in range(400)]
+    jobs = [trial.start(holder.driver, name=name, ttl_s=30, metadata=metadata) for name in names]
+    wait_until(lambda: any(job.token for job in jobs), "the first lock is granted")
+    trial.proxy.disconnect()
+    for job in jobs[100:]:
+        job.wait_until_started()
+    trial.wait_for_waiters(100)
+    trial.proxy.disconnect()  # the renewals now compete with the returning waiters
+    keep_holding(trial, holder, 2 / 3)
+    finish(holder, *jobs)
+    assert not trial.send("KEYS", f"{trial.lock}*"), "a lock was not released"
+
+
 @scenario(Feature.WAIT_LIMIT, Feature.TRY_LOCK)
 def grants_expire_in_transit(trial: Trial) -> None:
     ttl_s = 0.2
@@ -136,3 +155,20 @@ def late_commands(trial: Trial) -> None:
     expect_held(trial, holder)
     finish(holder)
     trial.expect_free()
+
+
+@scenario(Feature.WAIT_LIMIT, Feature.TRY_LOCK)
+def late_copy_of_rejected_acquire(trial: Trial) -> None:
+    block(trial)
+    driver = trial.driver()
+    trial.proxy.inject("LOCK.ACQUIRE", Fault.DROP_COMMAND, once=True)
+    expect_failure(trial.start(driver, ttl_s=LONG_TTL_S, **TRY), "held")
+    waiter = trial.start(driver, ttl_s=LONG_TTL_S, wait_ms=5000)
+    trial.wait_for_waiters(1)
+    trial.proxy.disconnect()
+    expect_failure(waiter, "held")
+    unblock(trial)
+    for command in trial.proxy.commands("LOCK.ACQUIRE"):
+        with contextlib.suppress(ResponseError):
+            trial.send(*command)
+        assert trial.holder_token() is None, f"a late copy of {command} got the lock"
