@@ -8,7 +8,7 @@
 #   make test-all          Run the fast and the standard tests on the compiled build, as CI does.
 #   make sim               Run 200 simulator seeds, starting at a random seed, and 100 with the real Python client.
 #   make bench             Throughput of one node, compared with Redis with `appendfsync always`.
-#   make release-check     Run every gate of a release. Resumes after a failure. Needs root.
+#   make release-check     Run the gates of a release: about two hours, after compiling. Needs root.
 #   make help              Show this list.
 #   make help-all          Also list the targets for long test campaigns, the SDKs, packages and benchmarks.
 #
@@ -22,6 +22,8 @@
 #   make check-go          Format check, lint and race-detector tests of the Go SDK.
 #   make check-java        Format check, lint and unit tests of the Java SDK.
 #   make check-chart       Lint and render the Helm chart, and check that deploy/kubernetes.yaml is current.
+#   make check-workflows   Lint the GitHub workflows with actionlint.
+#   make nightly           Run all long suites, or the gates in ARGS. Takes most of a day. Needs root.
 #   make test-slow         Run the tests that are too slow for CI.
 #   make test-rare         The same as `make test-slow`.
 #   make test-checkers     Test the checkers: every simulator mutant, and a cross-check with porcupine.
@@ -51,7 +53,8 @@
 #   make compile-release   Compile with profile-guided optimization, as for the packages and the image (ten minutes).
 #   make packages          Build the sdist, wheels, the Java SDK's jar and a Debian package in dist/.
 #   make chart             Generate deploy/kubernetes.yaml from the Helm chart, and copy the alerts into the chart.
-#   make test-packages     Install and test them, and test installs from source with pip, pipx and uv.
+#   make smoke-packages    Build the packages, install them, and acquire a lock with each server.
+#   make test-packages     Install and test the packages, and test installs from source with pip, pipx and uv.
 #
 # Measure
 #   make bench-cluster     `make bench` with three nodes.
@@ -134,6 +137,10 @@ release-check:
 	@$(if $(filter --list --help,$(ARGS)),,.ci/install)
 	@exec python3 -m scripts.gates release $(ARGS)
 
+nightly:
+	@$(if $(filter --list --help,$(ARGS)),,.ci/install --nightly)
+	@exec python3 -m scripts.gates nightly $(ARGS)
+
 compile: $(COMPILED)
 
 compile-release: $(OPTIMIZED)
@@ -208,6 +215,9 @@ check: $(DEV_READY)
 check-console:
 	scripts/check-console $(ARGS)
 
+check-workflows:
+	scripts/check-workflows $(ARGS)
+
 check-typescript:
 	sdk/typescript/check
 
@@ -281,6 +291,10 @@ redis-suites: $(DEV_READY)
 
 packages: $(DEV_READY) $(OPTIMIZED)
 	@scripts/make-packages
+
+smoke-packages: packages
+	@scripts/fetch-redis
+	@scripts/test-packages --smoke
 
 test-packages: packages
 	@scripts/fetch-redis

@@ -1,23 +1,22 @@
-"""Run gates one at a time, and store their passes.
+"""Run gates one at a time, and keep their logs and results in build/gates.
 
-Invariant: a pass is stored under a hash only if the gate's latest complete run with that hash exited with
-status 0, had no unexpected skip, and ended with the inputs with which it started.
+Invariant: the log of a run that did not pass is never deleted. The gate's next run moves it to `failed/`.
 """
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import subprocess
+import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from scripts.gates import reports
+from scripts.gates import checkout, reports
 from scripts.gates.catalog import Gate
-from scripts.gates.inputs import input_hash
-from scripts.gates.passes import Passes
 
 _SELECTING_VARIABLES = ("ARGS", "MAKEFLAGS", "MAKELEVEL", "PYTEST_", "CONFORMANCE_", "RESPLOCK_")
 """The prefixes of variables that could make a gate test less than its command says."""
@@ -29,6 +28,10 @@ class Result(NamedTuple):
     has_passed: bool
     status: str
     duration_s: float = 0
+    commit: str = ""
+
+
+NOT_RUN = Result(False, "not run")
 
 
 class Runner:
@@ -38,44 +41,53 @@ class Runner:
         self._root = root
         self.directory = root / "build" / "gates"
         self.directory.mkdir(parents=True, exist_ok=True)
-        self._passes = Passes(root)
 
-    def stored_result(self, gate: Gate) -> Result:
-        """Return whether the gate has passed with its current inputs, and how long it took."""
-        duration_s = self._passes.duration_s(gate.name, input_hash(gate, self._root))
-        return (
-            Result(False, "pending") if duration_s is None else Result(True, "passed", duration_s)
-        )
-
-    def run(self, gate: Gate, *, stores_pass: bool) -> Result:
-        """Run the gate, even if it has passed before. A failure revokes that pass."""
-        digest = input_hash(gate, self._root)
+    def latest_result(self, gate: Gate) -> Result:
+        """Return the result of the gate's latest run in this checkout, at any commit."""
         output = self.directory / gate.name
-        shutil.rmtree(output, ignore_errors=True)
-        output.mkdir()
-        command = gate.command.replace("{seed}", str(1 + int(digest[:7], 16)))
-        print(f"== {gate.name}: {command}", flush=True)
+        try:
+            return Result(**json.loads((output / "result.json").read_text()))
+        except (FileNotFoundError, ValueError):
+            return Result(False, "not finished") if output.exists() else NOT_RUN
+
+    def run(self, gate: Gate) -> Result:
+        """Run the gate, even if it has passed before."""
+        output = self._clear_output(gate)
+        commit = checkout.commit(self._root)
+        command = gate.command.replace("{seed}", str(checkout.seed(commit)))
+        heading = f"== {gate.name} at {commit}: {command}"
+        print(heading, flush=True)
+        (output / "log").write_text(f"{heading}\n")
         started = time.monotonic()
-        status = self._execute(command, output)
+        exit_status = self._execute(command, output)
         duration_s = time.monotonic() - started
         reports.write_durations(output)
         skips = reports.unexpected_skips(output)
         for skip in skips:
             print(f"unexpected skip: {skip}")
-        if status:
-            result = Result(False, f"FAILED with status {status}; see {output / 'log'}", duration_s)
+        failed = "FAILED (informational)" if gate.is_informational else "FAILED"
+        if exit_status:
+            status = f"{failed} with status {exit_status}; see {output / 'log'}"
         elif skips:
-            result = Result(
-                False, "FAILED: a skip is not in the catalog's EXPECTED_SKIPS", duration_s
-            )
+            status = f"{failed}: a skip is not in the catalog's EXPECTED_SKIPS"
         else:
-            result = Result(True, "passed", duration_s)
-        if not result.has_passed:
-            self._passes.revoke(gate.name, digest)
-        elif stores_pass and input_hash(gate, self._root) == digest:
-            self._passes.store(gate.name, digest, duration_s)
-        print(f"== {gate.name}: {result.status} ({_minutes(duration_s)})", flush=True)
+            status = "passed"
+        result = Result(not exit_status and not skips, status, duration_s, commit)
+        (output / "result.json").write_text(json.dumps(result._asdict()))
+        print(f"== {gate.name}: {status} ({_minutes(duration_s)})", flush=True)
         return result
+
+    def _clear_output(self, gate: Gate) -> Path:
+        """Return the gate's directory, emptied for a new run."""
+        output, failed = self.directory / gate.name, self.directory / "failed"
+        if self.latest_result(gate).has_passed:
+            shutil.rmtree(output)
+        elif output.exists():
+            failed.mkdir(exist_ok=True)
+            ended = time.strftime("%Y%m%d-%H%M%S", time.gmtime(output.stat().st_mtime))
+            output.replace(tempfile.mkdtemp(prefix=f"{gate.name}-{ended}-", dir=failed))
+        output.mkdir()
+        return output
 
     def _execute(self, command: str, output: Path) -> int:
         """Run a command, copy its output to the log, and return its exit status."""
@@ -86,7 +98,7 @@ class Runner:
         }
         environment.update(TEST_REPORTS=str(output), PYTHONDONTWRITEBYTECODE="")
         # With -i, tee outlives a Ctrl-C, so the command can still write while it cleans up.
-        tee = subprocess.Popen(["tee", "-i", output / "log"], stdin=subprocess.PIPE)
+        tee = subprocess.Popen(["tee", "-a", "-i", output / "log"], stdin=subprocess.PIPE)
         with (
             tee,
             subprocess.Popen(
@@ -110,9 +122,16 @@ def _minutes(duration_s: float) -> str:
     return "{}:{:02}".format(*divmod(round(duration_s), 60))
 
 
-def summary(gates: Sequence[Gate], results: Sequence[Result]) -> str:
-    """Return a table with each gate's time and status."""
-    rows = [(gate.name, each.duration_s, each.status) for gate, each in zip(gates, results)]
-    passed = f"{sum(each.has_passed for each in results)} of {len(results)} passed"
-    rows.append(("total", sum(each.duration_s for each in results), passed))
-    return "\n".join(f"{name:16}{_minutes(time_s):>7}  {status}" for name, time_s, status in rows)
+def summary(results: Mapping[Gate, Result]) -> str:
+    """Return a table with each gate's budget, time and status, and their totals."""
+    budget_s = 60 * sum(gate.budget_minutes for gate in results)
+    total_s = sum(each.duration_s for each in results.values())
+    total = f"{sum(each.has_passed for each in results.values())} of {len(results)} passed"
+    if total_s > budget_s:
+        total += f"; {_minutes(total_s - budget_s)} over budget"
+    rows = [("gate", "budget", "time", "commit", "status")]
+    for gate, each in results.items():
+        budget = _minutes(60 * gate.budget_minutes)
+        rows.append((gate.name, budget, _minutes(each.duration_s), each.commit, each.status))
+    rows.append(("total", _minutes(budget_s), _minutes(total_s), "", total))
+    return "\n".join("{:16}{:>8}{:>8}  {:16}{}".format(*row) for row in rows)

@@ -16,9 +16,12 @@ from tests.compat.suite import FAILED, PASSED, SKIPPED, Mode, Outcome, Suite
 def main() -> int:
     """Return 1 if a suite did not run, or a case that passes on Redis fails without a known reason."""
     arguments = _arguments()
-    chosen = list(_chosen(arguments.only, arguments.excluded, arguments.mode))
+    filters = arguments.only, arguments.excluded, arguments.suite, arguments.mode
+    chosen = list(_chosen(*filters))
     if not chosen:
-        _say("no suite matches --only, --except and --mode, which are case-sensitive; see --list")
+        _say(
+            "no suite matches --only, --except, --suite and --mode, which are case-sensitive; see --list"
+        )
         return 1
     if arguments.list:
         for suite, mode in chosen:
@@ -30,7 +33,7 @@ def main() -> int:
         for suite, mode in chosen:
             outcomes.append(runner.run(suite, mode))
             _tell(outcomes[-1])
-    if arguments.page or not (arguments.only or arguments.excluded or arguments.mode):
+    if arguments.page or not any(filters):
         tested = page.setting()
         results.keep([results.result_of(each, tested) for each in outcomes], SUITES)
         page.write()
@@ -46,6 +49,9 @@ def _arguments() -> argparse.Namespace:
         metavar="LIBRARY",
         help="all libraries but those with this in their name",
     )
+    parser.add_argument(
+        "--suite", metavar="TEXT", help="only suites with this in their description"
+    )
     parser.add_argument("--mode", metavar="TEXT", help="only modes with this in their name")
     parser.add_argument(
         "--page", action="store_true", help="store the results and write the page also after a part"
@@ -55,10 +61,10 @@ def _arguments() -> argparse.Namespace:
 
 
 def _chosen(
-    library: str | None, excluded: str | None, name: str | None
+    library: str | None, excluded: str | None, what: str | None, name: str | None
 ) -> Iterator[tuple[Suite, Mode]]:
     for suite in SUITES:
-        if excluded and excluded in suite.library:
+        if (excluded and excluded in suite.library) or (what or "") not in suite.what:
             continue
         for mode in suite.modes:
             if (library or "") in suite.library and (name or "") in mode.name:

@@ -41,10 +41,13 @@ def test_exit_status(monkeypatch, only, fetch_error, cases, status):
     assert command.main() == status
 
 
-def test_only_and_except_partition_suites(monkeypatch, capsys):
+def test_filters_of_nightly_gates_partition_suites(monkeypatch, capsys):
     def listed(*options):
         monkeypatch.setattr(sys, "argv", ["compat", "--list", *options])
         assert command.main() == 0
         return capsys.readouterr().out.splitlines()
 
-    assert sorted(listed("--only", "Redisson") + listed("--except", "Redisson")) == sorted(listed())
+    program, tests = (
+        listed("--only", "Redisson", "--suite", each) for each in ("program", "tests")
+    )
+    assert sorted(program + tests + listed("--except", "Redisson")) == sorted(listed())

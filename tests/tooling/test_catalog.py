@@ -12,13 +12,14 @@ from functools import cache
 from pathlib import Path
 
 import pytest
+import yaml
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from scripts.gates.catalog import CI, RELEASE, Gate
-from scripts.gates.inputs import input_files
+from scripts.gates.catalog import CI, LAST_RELEASE, NIGHTLY, RELEASE, Gate
 from tests.framework import tiers
 from tests.kubernetes.__main__ import PYTEST as KUBERNETES_PYTEST
+from tests.releases.checkout import COMMITS
 
 ROOT = Path(__file__).parents[2]
 Group = tuple[Path, str]
@@ -53,7 +54,7 @@ def groups_of(gate: Gate) -> list[Group]:
     script = ""
     for program, *words in map(shlex.split, gate.command.split("&&")):
         if program == "make":
-            command = ["make", "--dry-run", "VENV_CHANGED=", *words]
+            command = ["make", "--dry-run", "--no-builtin-rules", "VENV_CHANGED=", *words]
             script += subprocess.check_output(
                 command, cwd=ROOT, env={"PATH": os.environ["PATH"]}, text=True
             )
@@ -63,8 +64,8 @@ def groups_of(gate: Gate) -> list[Group]:
     ]
 
 
-def test_release_runs_every_test() -> None:
-    assert all_groups() - {group for gate in RELEASE for group in groups_of(gate)} == set()
+def test_ci_and_nightly_set_run_every_test() -> None:
+    assert all_groups() - {group for gate in (*CI, *NIGHTLY) for group in groups_of(gate)} == set()
 
 
 def test_ci_runs_each_test_of_its_tiers_once() -> None:
@@ -74,20 +75,32 @@ def test_ci_runs_each_test_of_its_tiers_once() -> None:
 
 @pytest.mark.parametrize(("tier", "target"), tiers.TIERS.items())
 def test_target_runs_its_whole_tier(tier: str, target: str) -> None:
-    missing = all_groups() - set(groups_of(Gate(tier, f"make {target}")))
+    missing = all_groups() - set(groups_of(Gate(tier, 0, f"make {target}")))
     assert [group for group in missing if group[1] == tier] == []
 
 
-def test_tests_of_gate_are_among_its_inputs() -> None:
-    assert len({gate.name for gate in RELEASE}) == len(RELEASE)
-    for gate in RELEASE:
-        paths = [
-            *(f"tests/{suite}" for suite in gate.suites),
-            *re.findall(r"tests/[\w/.]+", gate.command),
-        ]
-        assert [path for path in paths if not (ROOT / path).exists()] == []
-        if gate.suites and (files := {str(path.relative_to(ROOT)) for path, _ in groups_of(gate)}):
-            assert files - set(input_files(gate, ROOT)) == set(), gate.name
+def test_gate_names_are_unique_and_their_paths_exist() -> None:
+    gates = {*RELEASE, *NIGHTLY}
+    assert len({gate.name for gate in gates}) == len(gates)
+    paths = [path for gate in gates for path in re.findall(r"tests/[\w/.]+", gate.command)]
+    assert [path for path in paths if not (ROOT / path).exists()] == []
+
+
+def test_release_check_includes_ci_and_fits_two_hours() -> None:
+    assert set(CI) < set(RELEASE)
+    assert sum(gate.budget_minutes for gate in RELEASE if gate.name != "release-build") <= 120
+
+
+def test_release_check_tests_clients_of_last_release() -> None:
+    assert list(COMMITS)[-1] == LAST_RELEASE
+
+
+def test_nightly_workflow_runs_each_gate_within_half_of_job_limit() -> None:
+    workflow = yaml.safe_load((ROOT / ".github/workflows/nightly.yml").read_text())
+    jobs = [job.split() for job in workflow["jobs"]["nightly"]["strategy"]["matrix"]["gates"]]
+    minutes = {gate.name: gate.budget_minutes for gate in NIGHTLY}
+    assert sorted(name for job in jobs for name in job) == sorted(minutes)
+    assert [job for job in jobs if sum(minutes[name] for name in job) > 180] == []
 
 
 def test_only_test_modules_define_tests() -> None:

@@ -1,11 +1,11 @@
-"""The runner of CI and of the release check, with small gates in a temporary repository."""
+"""The runner of CI, the release check and the nightly set, with small gates in a temporary repository."""
 
 from __future__ import annotations
 
 import fcntl
-import shutil
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -18,23 +18,13 @@ ROOT = Path(__file__).parents[2]
 FILES = {
     ".gitignore": "build/\n__pycache__/\n",
     "server.py": "",
-    "scripts/gates/catalog.py": "",
-    "docs/page.md": "",
     catalog.GENERATED_FILES[0]: "",
-    "tests/conftest.py": "",
-    "tests/sim/test_a.py": "from tests.state import (\n    model,\n    test_shared,\n)\n",
-    "tests/state/model.py": "COMMAND = ['-m', 'tests.tools.model']\n",
-    "tests/state/test_shared.py": "",
-    "tests/state/test_other.py": "import tests.drills.site\n",
-    "tests/tools/data.json": "",
-    "tests/drills/site.py": "",
-    "tests/model/site.py": "",
 }
-ALL = ["everything", "sim", "drills"]
+ALL = ["unit", "sim", "drills", "foreign"]
 
 
 class Repository:
-    """A repository with three gates. Each records its run, and executes build/NAME.sh."""
+    """A repository with four gates. Each records its run, and executes build/NAME.sh."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
@@ -66,94 +56,83 @@ class Repository:
 
 @pytest.fixture
 def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Repository:
-    everything, sim, drills = (
-        Gate(name, f"echo {name} >>build/ran; seed={{seed}}; . build/{name}.sh") for name in ALL
+    unit, sim, drills, foreign = (
+        Gate(name, 0, f"echo {name} >>build/ran; seed={{seed}}; . build/{name}.sh") for name in ALL
     )
-    gates = (
-        everything,
-        sim._replace(suites=("sim",), reads_docs=False),
-        drills._replace(suites=("drills",)),
-    )
-    monkeypatch.setattr(catalog, "CI", gates[:2])
-    monkeypatch.setattr(catalog, "RELEASE", gates)
+    checks = {
+        "ci": (unit, sim),
+        "release": (unit, sim, drills),
+        "nightly": (foreign._replace(is_informational=True), sim, drills),
+    }
+    monkeypatch.setattr(catalog, "CHECKS", checks)
     return Repository(tmp_path)
 
 
 @pytest.mark.parametrize("failure", ["exit 3", "kill -9 $$"])
-def test_release_resumes_at_failed_gate(repository: Repository, failure: str) -> None:
+def test_only_release_stops_at_failed_gate(
+    repository: Repository, failure: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     repository.set_script("sim", failure)
-    assert repository.run("release") == (1, ["everything", "sim"])
-    assert repository.run("release", "--keep-going") == (1, ["sim", "drills"])
-    repository.set_script("sim", "")
-    assert repository.run("release") == (0, ["sim"])
-    assert repository.run("release") == (0, [])
+    assert repository.run("release") == (1, ["unit", "sim"])
+    assert "remaining gates: sim drills\n" in capsys.readouterr().out
+    assert repository.run("release", "--keep-going") == (1, ["unit", "sim", "drills"])
+    assert repository.run("nightly") == (1, ["foreign", "sim", "drills"])
+    assert repository.run("ci", "sim", "unit") == (1, ["sim", "unit"])
 
 
-@pytest.mark.parametrize(
-    ("changed", "gates"),
-    [
-        ("server.py", ALL),
-        ("new/file", ALL),
-        ("tests/conftest.py", ALL),
-        ("docs/page.md", ["everything", "drills"]),
-        ("tests/drills/site.py", ["everything", "drills"]),
-        ("tests/state/test_shared.py", ["everything", "sim"]),
-        ("tests/tools/data.json", ["everything", "sim"]),
-        ("tests/state/test_other.py", ["everything"]),
-        ("tests/model/site.py", ["everything"]),  # only modules of other suites have that name
-        (catalog.GENERATED_FILES[0], []),
-    ],
-)
-def test_change_reruns_dependent_gates(
-    repository: Repository, changed: str, gates: list[str]
+def test_informational_failure_and_overrun_are_only_reported(
+    repository: Repository, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert repository.run("release") == (0, ALL)
-    repository.commit({changed: "# changed\n"})
-    assert repository.run("release") == (0, gates)
+    repository.set_script("foreign", "false")
+    assert repository.run("release", "foreign", "sim") == (0, ["foreign", "sim"])
+    printed = capsys.readouterr().out
+    assert "FAILED (informational)" in printed
+    assert "over budget" in printed
 
 
-def test_release_resumes_in_clone(
-    repository: Repository, tmp_path_factory: pytest.TempPathFactory
+def test_list_combines_runs_at_different_commits(
+    repository: Repository, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert repository.run("release", "sim") == (0, ["sim"])
-    repository.commit({})
-    root = tmp_path_factory.mktemp("clone")
-    repository.git("clone", ".", str(root))
-    shutil.copytree(repository.root / "build", root / "build", ignore=lambda *_: ["gates"])
-    repository.root = root
-    assert repository.run("release") == (0, ["everything", "drills"])
+    repository.run("release", "unit")
+    repository.commit({"server.py": "# changed\n"})
+    repository.set_script("sim", "false")
+    repository.run("nightly", "sim")
+    capsys.readouterr()
+    assert repository.run("release", "--list") == (0, [])
+    _, unit, sim, drills, _ = (line.split()[3:] for line in capsys.readouterr().out.splitlines())
+    assert (unit[1], sim[1], drills) == ("passed", "FAILED", ["not", "run"])
+    assert unit[0] != sim[0]
 
 
-def test_merge_conflict_in_passes_is_rejected(repository: Repository) -> None:
-    repository.commit({catalog.PASSES_FILE: "<<<<<<< HEAD\n"})
-    with pytest.raises(SystemExit, match="GATE HASH SECONDS"):
-        repository.run("release")
+def test_logs_of_failed_and_interrupted_runs_are_kept(repository: Repository) -> None:
+    gates = repository.root / "build/gates"
+    (gates / "sim").mkdir(parents=True)
+    (gates / "sim/log").write_text("interrupted\n")
+    for script in ("echo first; false", "echo second >&2; false", "echo passed", "echo passed"):
+        repository.set_script("sim", script)
+        repository.run("ci", "sim")
+    kept = sorted(log.read_text().split()[-1] for log in gates.glob("failed/sim-*/log"))
+    assert kept == ["first", "interrupted", "second"]
 
 
-def test_edit_during_gate_leaves_it_without_pass(repository: Repository) -> None:
-    repository.set_script("sim", "echo '# edited' >server.py")
-    assert repository.run("release") == (1, ALL)
-    repository.set_script("sim", "")
-    repository.git("checkout", "server.py")
-    assert repository.run("release") == (0, ["sim", "drills"])
+def test_seed_changes_only_with_commit_or_day(
+    repository: Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def seed(day: int, hour: int) -> str:
+        monkeypatch.setattr(time, "gmtime", lambda *_: (2030, 1, day, hour, 0, 0, 0, day, 0))
+        return repository.run("nightly", "sim")[1][0]
 
-
-def test_seed_changes_only_with_inputs(repository: Repository) -> None:
-    repository.set_script("sim", "echo $seed >build/ran; false")
-    first = repository.run("release", "sim")
-    assert repository.run("release", "sim") == first
+    repository.set_script("sim", "echo $seed >build/ran")
+    first = seed(day=1, hour=1)
+    assert f"seed={first};" in (repository.root / "build/gates/sim/log").read_text()
+    assert seed(day=1, hour=2) == first != seed(day=2, hour=1)
     repository.commit({"server.py": "# fixed\n"})
-    assert repository.run("release", "sim") != first
+    assert seed(day=1, hour=1) != first
 
 
-def test_ci_runs_every_gate_and_its_failure_revokes_pass(repository: Repository) -> None:
-    assert repository.run("ci") == (0, ALL[:2])
-    assert not (repository.root / catalog.PASSES_FILE).exists()
-    assert repository.run("release") == (0, ALL)
-    repository.set_script("everything", "echo flaky >&2; false")
-    assert repository.run("ci") == (1, ALL[:2])
-    assert (repository.root / "build/gates/everything/log").read_text() == "flaky\n"
-    assert repository.run("release") == (1, ["everything"])
+def test_generated_file_need_not_be_committed(repository: Repository) -> None:
+    (repository.root / catalog.GENERATED_FILES[0]).write_text("changed")
+    assert repository.run("release", "sim") == (0, ["sim"])
 
 
 def test_environment_cannot_narrow_gate(

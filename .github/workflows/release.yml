@@ -1,0 +1,14 @@
+# Builds and smoke-tests the packages of a tag, and stores them as an artifact. It publishes nothing.
+name: Release artifacts
+
+on:
+  push:
+    tags: ["v*"]
+  workflow_dispatch:
+
+jobs:
+  packages:
+    uses: ./.github/workflows/gates.yml
+    with:
+      command: make release-check ARGS='release-build smoke-packages'
+      artifact: packages
