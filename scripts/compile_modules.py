@@ -2,7 +2,7 @@
 
 usage: .venv/bin/python scripts/compile_modules.py
 
-mypyc translates the modules to C, and a C compiler builds them, which takes two to three minutes.
+mypyc translates the modules to C, and a C compiler builds them, which takes about 9 CPU minutes.
 `resplock.compiled` defines where the result is stored and when it is used. Running servers keep
 their current build until they restart.
 
@@ -38,7 +38,10 @@ BUILD = "build/compiled"
 NO_WARNINGS = Path(BUILD, "no-warnings")
 """A marker that the cached mypyc output had no warnings. mypyc warns only about what it recompiles."""
 HEADER = Path("scripts/machine_code.h")
-PROGRESS_INTERVAL_S = 10.0
+PROGRESS_INTERVAL_S = 20.0
+EXPECTED_TIME = (
+    "a normal build takes about 9 CPU minutes, or 5 to 7 minutes on two idle 2 GHz cores"
+)
 EXIT_WARNINGS = 3
 FLAGS = (
     "-fvisibility=hidden",
@@ -143,7 +146,7 @@ def modules(patterns: tuple[str, ...]) -> list[str]:
 
 
 class Progress:
-    """Prints the current build step to stderr every ten seconds."""
+    """Prints the current build step to stderr periodically."""
 
     def __init__(self) -> None:
         self._started = time.monotonic()
@@ -164,17 +167,49 @@ class Progress:
             self.report(self.step)
 
 
-class Build(build_ext):
-    """A `build_ext` command that reports how many extensions have been compiled."""
+def source_bytes(extension: Extension) -> int:
+    """Return the size of an extension's main C file."""
+    return Path(extension.sources[0]).stat().st_size
 
-    progress: Progress
-    done = 0
+
+class Build(build_ext):
+    """A `build_ext` command that reports its progress.
+
+    Each group is one large C file that takes minutes, and each module adds a tiny one that loads its group.
+    A count of files would therefore stay near zero for most of the build.
+    """
+
+    def __init__(self, extensions: list[Extension], progress: Progress) -> None:
+        super().__init__(Distribution({"ext_modules": extensions}))
+        self._progress = progress
+        self._sizes = {each.name: source_bytes(each) for each in extensions}
+        self._started: list[str] = []
+        self._finished: list[str] = []
+        self._lock = threading.Lock()
 
     def build_extension(self, ext: Extension) -> None:
         """Compile one extension. Called from several threads."""
+        self._record(self._started, ext)
         super().build_extension(ext)
-        self.done += 1
-        self.progress.step = f"{self.done} of {len(self.extensions)} modules compiled"
+        self._record(self._finished, ext)
+
+    def _record(self, names: list[str], extension: Extension) -> None:
+        with self._lock:
+            names.append(extension.name)
+            self._progress.step = f"step 2 of 2: {self._activity()}"
+
+    def _activity(self) -> str:
+        running = [name for name in self._started if name not in self._finished]
+        groups = [group for group in GROUPS if f"resplock_{group}__mypyc" in running]
+        if not groups:
+            return f"{len(self._sizes) - len(self._finished)} small C files left"
+        return (
+            f"compiling {', '.join(groups)} ({self._share(running)} of the C code; a large file "
+            f"takes minutes); {self._share(self._finished)} done"
+        )
+
+    def _share(self, names: list[str]) -> str:
+        return f"{sum(self._sizes[name] for name in names) / sum(self._sizes.values()):.0%}"
 
 
 def compile_into(directory: Path, progress: Progress, extra_flags: Sequence[str] = ()) -> None:
@@ -185,7 +220,7 @@ def compile_into(directory: Path, progress: Progress, extra_flags: Sequence[str]
     groups = [(modules(patterns), f"resplock_{name}") for name, patterns in GROUPS.items()]
     flags = compiler_flags()
     remarks = io.StringIO()
-    progress.step = "checking types and generating C"
+    progress.step = "step 1 of 2: checking types and generating C, on one core"
     if not NO_WARNINGS.exists():
         shutil.rmtree(BUILD, ignore_errors=True)
     NO_WARNINGS.unlink(missing_ok=True)
@@ -205,10 +240,8 @@ def compile_into(directory: Path, progress: Progress, extra_flags: Sequence[str]
     for extension in extensions:
         extension.extra_compile_args = [*extension.extra_compile_args, *flags, *extra_flags]
         extension.extra_link_args = [*extension.extra_link_args, *extra_flags]
-    extensions.sort(key=lambda each: -Path(each.sources[0]).stat().st_size)  # largest file first
-    command = Build(Distribution({"ext_modules": extensions}))
-    command.progress = progress
-    progress.step = "compiling C"
+    extensions.sort(key=source_bytes, reverse=True)
+    command = Build(extensions, progress)
     command.parallel = os.cpu_count()
     command.build_temp = BUILD
     command.build_lib = str(directory)
@@ -219,7 +252,7 @@ def compile_into(directory: Path, progress: Progress, extra_flags: Sequence[str]
 def compiler_flags() -> list[str]:
     """Return the extra flags for this machine's C compiler. Exit if it cannot compile an extension.
 
-    This check runs first, because generating the C code takes up to a minute.
+    This check runs first, because generating the C code takes a minute or more.
     """
     compiler = os.environ.get("CC") or sysconfig.get_config_var("CC")
     required = [
@@ -277,6 +310,7 @@ def main(build: Callable[[Path, Progress], None] = compile_into) -> None:
     with (MADE / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # concurrent builds would share the BUILD directory
         progress = Progress()
+        progress.report(EXPECTED_TIME)
         directory = Path(tempfile.mkdtemp(dir=MADE, prefix="made-"))
         directory.chmod(0o755)  # servers may run as another user
         try:

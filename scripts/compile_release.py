@@ -4,7 +4,7 @@ usage: .venv/bin/python scripts/compile_release.py
 
 This compiles an instrumented build, runs `bench.training` on it, and compiles again with the recorded
 profile. The result replaces the checkout's compiled build, like that of `compile_modules`, whose flags it
-extends. It takes about three times as long, and needs GCC; another compiler produces the normal build.
+extends. It takes several times as long, and needs GCC; another compiler produces the normal build.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ def compile_with_profile(directory: Path, progress: Progress) -> None:
         progress.report("compiling without profile-guided optimization, which needs GCC")
         compile_into(directory, progress)
         return
+    progress.report("the release build compiles twice with -O2, which takes several times as long")
     with tempfile.TemporaryDirectory(prefix="resplock-profile-") as scratch:
         profile = record_profile(Path(scratch), progress)
         progress.report("compiling again, with the profile")

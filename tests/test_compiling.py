@@ -159,3 +159,27 @@ def test_release_build_fails_without_profile(clone: Path, training: str, error: 
     assert compiling.returncode == 1
     assert error in compiling.stderr
     assert not (clone / "build" / "machine-code" / "current").exists()
+
+
+def test_progress_is_weighted_by_size_of_c_files(clone: Path) -> None:
+    program = """
+import sys
+sys.path.insert(0, "scripts")
+from compile_modules import Build, Extension, Path
+
+class Printing:
+    step = property(fset=lambda _, text: print(text))
+
+sizes = {"resplock_locks__mypyc": 750, "resplock_server__mypyc": 249, "loader": 1}
+for name, size in sizes.items():
+    Path(f"{name}.c").write_text(" " * size)
+command = Build([Extension(name, [f"{name}.c"]) for name in sizes], Printing())
+command.ensure_finalized()
+command.run()
+"""
+    building = run(clone, program)
+    assert not building.returncode, building.stderr
+    locks, server, loader = building.stdout.splitlines()[::2]
+    assert "locks (75%" in locks
+    assert server.endswith("75% done")
+    assert "1 small" in loader
