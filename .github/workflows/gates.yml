@@ -43,3 +43,8 @@ jobs:
             build/gates
             build/safety
             dist
+      - uses: actions/upload-artifact@v6
+        if: failure()
+        with:
+          name: ${{ inputs.artifact }} (node logs)
+          path: /tmp/resplock-*/**/*log
