@@ -33,6 +33,7 @@ def main() -> int:
         for suite, mode in chosen:
             outcomes.append(runner.run(suite, mode))
             _tell(outcomes[-1])
+        servers.has_failed = any(outcome.unexpected for outcome in outcomes)
     if arguments.page or not any(filters):
         tested = page.setting()
         results.keep([results.result_of(each, tested) for each in outcomes], SUITES)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
@@ -187,21 +188,26 @@ class Servers:
     """The servers of a run, each started on first use."""
 
     def __init__(self) -> None:
-        self._directory = tempfile.TemporaryDirectory(prefix="resplock-compat-")
+        self._directory = Path(tempfile.mkdtemp(prefix="resplock-compat-"))
+        self.has_failed = False
+        """Whether the run has failed, so that the servers' logs and data must be kept."""
         self._running: dict[str, Server] = {}
 
     def __enter__(self) -> Servers:
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
         for server in self._running.values():
             server.stop()
-        self._directory.cleanup()
+        if self.has_failed or error_type is not None:
+            print(f"The servers' logs are in {self._directory}")
+        else:
+            shutil.rmtree(self._directory)
 
     def get(self, kind: str) -> Server:
         """Return a healthy server of this kind, without keys or scripts."""
         if kind not in self._running:
-            path = Path(self._directory.name) / kind.replace(" ", "-")
+            path = self._directory / kind.replace(" ", "-")
             self._running[kind] = _KINDS[kind](path)
         server = self._running[kind]
         server.restore()
