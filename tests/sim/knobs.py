@@ -128,6 +128,8 @@ class Knobs:
     """The `maxmemory` of n1, n2 and so on, repeated as needed. A negative size is a default limit."""
     fenced_locks: float = 0.0
     """The share of the flood's commands that lock or unlock like Redisson's RFencedLock."""
+    reentrant_locks: float = 0.0
+    """The share of the flood's commands that use a reentrant lock, with replies that must be cached."""
     flood_burst: int = 0
     """How many small additions that look like releases follow each one that the flood draws."""
     redirects: bool = False
@@ -264,6 +266,12 @@ class Knobs:
 
     has_script_floods: bool = False
     """Whether a client floods the script cache and the step budget (see `script_floods`)."""
+
+    has_reply_flood: bool = False
+    """Whether that client also spends an entry's reply budget."""
+
+    has_key_quotas: bool = False
+    """Whether a client sends commands at `max-locks`, and scripts with an empty key (see `key_quotas`)."""
 
     has_long_list: bool = False
     """Whether a client grows a list past the size limits, which are scaled down (see `long_lists`)."""
@@ -436,6 +444,20 @@ def with_small_limits(world: World, knobs: Knobs) -> Knobs:
     return replace(
         knobs, small_limits=lowered, has_small_list_parts=knobs.has_long_list and bool(lowered)
     )
+
+
+def draw_commands_at_limits(rng: random.Random, knobs: Knobs) -> Knobs:
+    """Sometimes add commands that meet the reply budget, the memory reserve or `max-locks`."""
+    roll = rng.random()
+    if knobs.has_script_floods:
+        return replace(knobs, has_reply_flood=roll < 0.5)
+    if knobs.memory_limits:
+        # The reference model does not see the flood's cached replies, so they must not displace anything.
+        has_room = knobs.requests_max == Knobs.requests_max and knobs.ends_per_entry > 1
+        if has_room and roll < 0.5:  # only bursts reach the upper half of the reserve
+            return replace(knobs, reentrant_locks=0.3, flood_burst=30)
+        return knobs
+    return replace(knobs, has_key_quotas=roll < 0.15 and not knobs.has_long_list)
 
 
 def draw_lock_transactions(rng: random.Random, knobs: Knobs) -> Knobs:

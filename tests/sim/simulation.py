@@ -53,6 +53,7 @@ from tests.sim.workloads import (
 )
 from tests.sim.workloads.acquire_options import options_of, wait_us
 from tests.sim.workloads.clients import Client, Connection, Resource, first_keys
+from tests.sim.workloads.key_quotas import QUOTA_KEYS, QuotaClient
 from tests.sim.workloads.library_scripts import is_library_key
 from tests.sim.workloads.long_lists import (
     LONG_LIST,
@@ -153,6 +154,7 @@ class Simulation:
         self.list_clients = [LongListClient(self)] if self.knobs.has_long_list else []
         self.flood_clients = [memory_limits.FloodClient(self)] if self.knobs.memory_limits else []
         self.script_clients = [ScriptFloodClient(self)] if self.knobs.has_script_floods else []
+        self.quota_clients = [QuotaClient(self)] if self.knobs.has_key_quotas else []
         self.world.note("sim", f"seed {seed}: {self.knobs}")
 
     # --- hosts ------------------------------------------------------------------------------------
@@ -235,6 +237,7 @@ class Simulation:
             *self.list_clients,
             *self.flood_clients,
             *self.script_clients,
+            *self.quota_clients,
             *self._mixed_clusters,
         )
         yield from self.poison_clients
@@ -439,6 +442,7 @@ class Simulation:
             name: tuple(chain.from_iterable((hold.owner, hold.version) for hold in lock.holds))
             for name, lock in table.locks
             if name not in others
+            and name not in QUOTA_KEYS
             and name != LONG_LIST
             and not memory_limits.is_filler_key(name)
             and not is_library_key(name)
@@ -511,8 +515,9 @@ def _override_limits(knobs: Knobs, world: World) -> Iterator[None]:
 
 
 def simulate(seed: int, log: Callable[[str], None] | None = None) -> Report:
-    """Run one seed as a campaign does. `Simulation(seed)` has neither `small_limits` nor `slow_links`."""
+    """Run one seed as a campaign does. `Simulation(seed)` lacks the knobs that this function adds."""
     world = World(seed)
     knobs = knobs_module.with_small_limits(world, knobs_module.draw_all(world))
     knobs = knobs_module.draw_slow_links(world.rng("has slow links"), knobs)
+    knobs = knobs_module.draw_commands_at_limits(world.rng("commands at a limit"), knobs)
     return Simulation(seed, log, knobs).run()

@@ -83,7 +83,7 @@ class ModelChecker:
         model.numbers = numbers_of(entry.first, entry.outcomes)
         if self._has_others:
             operations = [self._modeled_part(each) for each in operations]
-            if table.script_steps_left <= 0:
+            if table.script_steps_left <= 0 or table.reply_bytes_left <= 0:
                 operations = _without_busy_scripts(entry, operations, model)
             acquired = [each.version for each in entry.events if each.kind == "acquired"]
             model.others = dataclasses.replace(model.others, versions=acquired)
@@ -172,7 +172,7 @@ def _without_busy_scripts(
 ) -> list[Operation]:
     """Drop the script commands and transactions that got -BUSY after a script that the model does not run.
 
-    The model cannot count the steps of such a script. It still checks that -BUSY had no effect.
+    The model cannot count the steps or replies of such a script. It still checks that -BUSY had no effect.
     """
     remaining: list[Operation] = []
     follows_other_script = False

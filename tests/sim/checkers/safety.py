@@ -115,9 +115,8 @@ class SafetyChecker:
         # The state machine, as seen on the first replica to apply each entry.
         knobs = simulation.knobs
         others = (knobs.pioneers, knobs.has_failures, knobs.workers, knobs.members, knobs.libraries)
-        has_others = any(
-            (*others, knobs.has_long_list, knobs.memory_limits, knobs.has_script_floods)
-        )
+        floods = (knobs.has_long_list, knobs.memory_limits, knobs.has_script_floods)
+        has_others = any((*others, *floods, knobs.has_key_quotas))
         self.locks = ModelChecker(simulation.history.keys, has_others=has_others)
         self._attribution = attribution.AttributionChecker(
             self._caller_of, is_always_known=knobs.oldest_level >= levels.RELEASE_0_4
@@ -568,6 +567,8 @@ class SafetyChecker:
     def _without_elements(self, entry: Applied, table: LockTable) -> Applied:
         """Run the checks for collection keys, and return the entry without their waits and events."""
         simulation = self._simulation
+        for client in simulation.quota_clients:
+            entry = client.check_entry(entry, table)
         if simulation.upgrade_clients:
             events = [
                 each for each in entry.events if getattr(each, "name", b"") not in UPGRADE_KEYS

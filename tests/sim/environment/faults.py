@@ -29,6 +29,7 @@ from tests.sim.environment import canary
 from tests.sim.environment.disk import Disk
 from tests.sim.environment.disk_images import DiskImageFault, arrange_detection, has_newer_watermark
 from tests.sim.environment.host import VERSIONS, Host, Process
+from tests.sim.environment.late_replies import LateReplyFault
 from tests.sim.environment.lost_votes import LostVoteFault
 from tests.sim.environment.world import MS, exponential_delay
 from tests.sim.knobs import REPLACEMENTS
@@ -52,6 +53,7 @@ class FaultInjector:
         self.is_stopped = False
         self.count = 0
         self._images, self._lost_vote = DiskImageFault(simulation), LostVoteFault(simulation)
+        self._late_replies = LateReplyFault(simulation)
         self._kinds: dict[str, Callable[[], None]] = {
             "kill": self.kill,
             "power": self.cut_power,
@@ -74,6 +76,7 @@ class FaultInjector:
             "membership": self.change_membership,
             "rolling-restart": self.restart_all,
             "transfer": self.transfer,
+            "late-replies": self._late_replies.start,
             "election": self.force_election,
             "crash-loop": simulation.priorities.crash_preferred_leader,
             "pin": simulation.priorities.transfer_as_operator,

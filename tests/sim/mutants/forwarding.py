@@ -72,13 +72,19 @@ def lost_command_is_resubmitted_after_later_one(patch: Patch) -> None:
     | {
         "has_user_stalls": False,
         "redirects": False,
-        "jitter": 100 * MS,
-        "faults": {"transfer": 300 * MS},
+        "user_change_interval": 1 * S,
+        "user_burst_interval": 60 * MS,
+        "sync": 4 * MS,
+        "faults": {"late-replies": 200 * MS},
         "small_limits": batch_limits(PIPELINE_DEPTH, PIPELINE_DEPTH + 1, 2 * PIPELINE_DEPTH),
     }
 )
 def new_leader_returns_rejected_commands_of_peers(patch: Patch) -> None:
-    """H5, H10: a peer also resubmits its later commands, which the new leader proposes."""
+    """H5, H10: a peer also resubmits its later commands, which the new leader proposes.
+
+    The new leader's backlog must overflow with a peer's commands while its own still await the old leader's
+    `NotProposed`, which must then arrive before the first commit.
+    """
     patch.setattr(Backlog, "_reject_forwarded", lambda self, result: None)
 
 

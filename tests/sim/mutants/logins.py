@@ -10,6 +10,7 @@ from resplock.server.clients.access_control.login_review import LoginReview
 from resplock.server.clients.access_control.startup_gate import StartupGate
 from resplock.server.clients.access_control.users_file_state import UsersFileState
 from resplock.server.clients.access_control.users_marker import UsersMarker
+from resplock.server.clients.parts.login import Login
 from tests.sim.environment.world import MS, S
 from tests.sim.mutants.mutation import ACL_USERS, Patch, edit_source, mutant_with
 
@@ -96,6 +97,17 @@ def login_survives_deletion_that_snapshot_skips(patch: Patch) -> None:
 def connection_survives_end_of_its_login(patch: Patch) -> None:
     """I61: a deleted user's connection keeps its permissions."""
     patch.setattr(acl_changes, "_end_login", lambda clients, connection: None)
+
+
+@mutant_with(
+    **LOGINS
+    | FREQUENT_CHANGES
+    | {"faults": {}, "delay": 10 * MS, "user_burst_interval": 30 * MS, "faulty": 6 * S}
+)
+def ended_login_inherits_recreated_user(patch: Patch) -> None:
+    """I61: a deleted user's connection, which still awaits replies, gets a new user's permissions."""
+    never = property(lambda self: False, lambda self, value: None)
+    patch.setattr(Login, "has_ended", never, raising=False)
 
 
 @mutant_with(**ACL_USERS)

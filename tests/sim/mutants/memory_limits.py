@@ -18,7 +18,14 @@ from resplock.state.components.queues import WaitQueues
 from resplock.state.components.records import QueueEntry
 from resplock.state.table import LockTable
 from tests.sim.environment.world import MS, S
-from tests.sim.mutants.mutation import QUEUES, Patch, edit_source, mutant_with, mutate_restored
+from tests.sim.mutants.mutation import (
+    QUEUES,
+    Patch,
+    edit_source,
+    force_legacy_rule,
+    mutant_with,
+    mutate_restored,
+)
 
 MEMORY = QUEUES | {
     "clients": 6,
@@ -38,6 +45,8 @@ MEMORY = QUEUES | {
 }
 _FLOOD = MEMORY | {"flood_burst": 30, "faults": {"kill": 4 * S}}
 _FENCED = MEMORY | {"fenced_locks": 0.4}
+_ONE_NODE = {"servers": 1, "clients": 2, "memory_limits": (60_000,), "faults": {}}
+_REENTRANT = _FLOOD | _ONE_NODE | {"reentrant_locks": 0.3}
 _UPGRADE = MEMORY | {"starts_at_0_4": True, "faults": {"update": 700 * MS}}
 
 
@@ -196,3 +205,21 @@ def imported_token_counter_is_reclaimed(patch: Patch) -> None:
 def token_keys_are_kept_at_memory_limit(patch: Patch) -> None:
     """I57: the token keys of free locks cause -OOM."""
     patch.setattr(token_keys.TokenKeys, "oldest_reclaimable", lambda *_: None)
+
+
+@mutant_with(**_FENCED | _ONE_NODE | {"starts_at_0_8": True})
+def token_keys_are_reclaimed_below_their_level(patch: Patch) -> None:
+    """I57: upgraded nodes delete keys that a 0.8.0 node would keep."""
+    force_legacy_rule(patch, "keeps_token_keys", is_set=False)
+
+
+@mutant_with(**_REENTRANT)
+def transaction_continues_after_oom(patch: Patch) -> None:
+    """I43: a LOCK command gets -OOM, but the rest of its transaction takes effect."""
+    force_legacy_rule(patch, "transaction_continues_after_oom", is_set=True)
+
+
+@mutant_with(**_REENTRANT)
+def inner_release_cannot_use_memory_reserve(patch: Patch) -> None:
+    """I42: the holder of a reentrant lock cannot release it, because the reply would have to be cached."""
+    force_legacy_rule(patch, "inner_release_lacks_reserve", is_set=True)

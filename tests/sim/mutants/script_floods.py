@@ -5,7 +5,7 @@ from __future__ import annotations
 from resplock.state.components.script_cache import ScriptCache
 from resplock.state.redis import scripts
 from tests.sim.environment.world import S
-from tests.sim.mutants.mutation import Patch, mutant_with
+from tests.sim.mutants.mutation import Patch, force_legacy_rule, mutant_with
 
 SCRIPT_FLOODS = {"has_script_floods": True, "servers": 1, "faults": {}, "faulty": 7 * S}
 
@@ -26,3 +26,9 @@ def slow_scripts_starve_native_unlock(patch: Patch) -> None:
 def load_flood_evicts_script_of_other_user(patch: Patch) -> None:
     """I46: the cache evicts the least recently used script, whoever has filled it."""
     patch.setattr(ScriptCache, "charge", lambda self, sha, sender: None)
+
+
+@mutant_with(**SCRIPT_FLOODS | {"has_reply_flood": True, "faulty": 8 * S})
+def large_replies_starve_native_unlock(patch: Patch) -> None:
+    """I47: an unlock gets -BUSY because other commands have spent its entry's reply budget."""
+    force_legacy_rule(patch, "reply_budget_stops_native_scripts", is_set=True)

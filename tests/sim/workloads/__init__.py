@@ -13,5 +13,6 @@ upgrade_clients    clients that use new commands during a rolling upgrade
 long_lists         a list that grows past the scaled-down size limits (I27)
 memory_limits      a flood against the memory limit, and changing limits (I40 to I45)
 script_floods      single-use and slow scripts beside an unlock script (I46, I47)
+key_quotas         scripts and transactions at `max-locks`, and scripts with an empty key (I58, I59)
 poison_commands    commands that raise an internal error (I21)
 """

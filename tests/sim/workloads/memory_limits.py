@@ -61,6 +61,7 @@ _COUNTER_BYTES = 20
 _PREFIX = lock_name(0, b"filler/")
 _FILLERS = [LockName(b"%b%d" % (_PREFIX, number)) for number in range(60)]
 _COUNTER, _PROBE = LockName(_PREFIX + b"counter"), LockName(_PREFIX + b"probe")
+_REENTRANT = LockName(_PREFIX + b"reentrant")
 _ADD = b"for n = 1, ARGV[1] do redis.call('zadd', KEYS[1], 0, ARGV[2] .. n) end "
 _COUNT_AND_ADD = b"redis.call('hincrby', KEYS[2], 'count', ARGV[3]) " + _ADD
 """Looks like a reentrant acquire or like a release, depending on the sign of the increment."""
@@ -92,6 +93,9 @@ class FloodClient(UpgradeClient):
         share = self._simulation.knobs.fenced_locks
         if share and rng.random() < share:
             return fenced_locks.draw(rng)
+        share = self._simulation.knobs.reentrant_locks
+        if share and rng.random() < share:
+            return self._draw_reentrant()
         name, roll = rng.choice(_FILLERS), rng.random()
         if self._simulation.world.now // _PHASE % 3 == 2:
             return ops.Exec(tuple(map(ops.Del, rng.sample(_FILLERS, 3))))
@@ -111,6 +115,17 @@ class FloodClient(UpgradeClient):
         return ops.Eval(
             source, (name, _COUNTER), (b"%d" % count, prefix, b"-1" if roll > 0.9 else b"1")
         )
+
+    def _draw_reentrant(self) -> ops.Operation:
+        """Return an acquire, or a command whose reply is cached. Most releases are inner ones."""
+        roll = self._rng.random()
+        acquire = ops.Acquire(_REENTRANT, b"flood", 0, options=ops.AcquireOptions(reentrant=True))
+        request = b"%064d" % self._rng.getrandbits(64)  # long, so that its reply counts as data
+        if roll < 0.3:
+            return ops.Release(_REENTRANT, b"flood", request=request)
+        if roll < 0.6:
+            return ops.Exec((acquire, ops.Cancel(_REENTRANT, b"flood", request)))
+        return acquire
 
 
 class MemoryLimitScenario:
@@ -209,6 +224,9 @@ class MemoryLimitScenario:
             if outcome == OUT_OF_MEMORY:
                 self._check_rejected(operation, index)
                 continue
+            results = outcome.results if isinstance(outcome, ops.ExecResult) else None
+            if results and OUT_OF_MEMORY in results and shadow.feature_level >= levels.RELEASE_0_9:
+                raise Violation(f"I43: a step got -OOM, but the others took effect: {operation}")
             is_new = _is_new_data(shadow, operation)
             shadow._apply_operation(operation, index)
             if isinstance(operation, ops.SetMemoryLimits):
@@ -262,6 +280,10 @@ class MemoryLimitScenario:
         source = _source_of(operation)
         if source == library_scripts.RELEASE:
             is_allowed = used_bytes + _SMALL_BYTES > self._limit_bytes + _RESERVE_BYTES
+        elif _is_inner_release(shadow, operation):
+            has_reserve = shadow.feature_level >= levels.RELEASE_0_9
+            share_bytes = _RESERVE_BYTES if has_reserve else _RESERVE_BYTES // 2
+            is_allowed = used_bytes + _SMALL_BYTES > self._limit_bytes + share_bytes
         else:
             is_allowed = not isinstance(operation, _NEVER_GROW) and source not in _KEEPING_SCRIPTS
         if isinstance(operation, ops.Cancel) and operation.request:
@@ -409,6 +431,15 @@ def _source_of(operation: ops.Operation) -> bytes:
     if not isinstance(operation, ops.Eval):
         return b""
     return strings.SCRIPTS.get(operation.script, operation.script)
+
+
+def _is_inner_release(table: LockTable, operation: ops.Operation) -> bool:
+    """Return whether a command is a release with REQUEST that leaves a reentrant lock held."""
+    if not (isinstance(operation, ops.Release) and operation.request):
+        return False
+    lock = table.locks.get(operation.name)
+    hold = None if lock is None else lock.hold_of(operation.owner)
+    return hold is not None and hold.reentry_count > 1
 
 
 def _is_new_data(table: LockTable, operation: ops.Operation) -> bool:

@@ -1,8 +1,9 @@
 """A client whose unlock script shares a log entry with a flood of single-use and slow scripts (I46, I47).
 
-Later, one user floods the cache with SCRIPT LOAD while another user's script is idle (I46).
+Later, one user floods the cache with SCRIPT LOAD while another user's script is idle (I46). In some runs,
+the unlock script finally follows scripts with large replies (I47).
 
-The flood has the real sizes, so a run has only three bursts, and no other workload that uses scripts.
+The flood has the real sizes, so a run has only a few bursts, and no other workload that uses scripts.
 """
 
 from __future__ import annotations
@@ -26,6 +27,8 @@ _IDLE = b"return 'idle'"
 _PADDING = b" " * 16_000
 _SINGLE_USE_COUNT = limits.SCRIPTS_BYTES_MAX // len(_PADDING) + 1
 _SLOW_COUNT = limits.SCRIPT_STEPS_PER_ENTRY // limits.SCRIPT_STEPS_MAX + 1
+_LARGE_REPLY_BYTES = 60_000
+_LARGE_REPLY_COUNT = limits.ANSWER_BYTES_PER_ENTRY // _LARGE_REPLY_BYTES + 1
 
 
 class ScriptFloodClient:
@@ -39,6 +42,8 @@ class ScriptFloodClient:
         self._simulation.world.after(3 * S, self._send_burst, 0)
         self._simulation.world.after(6 * S, self._send_burst, _SLOW_COUNT)
         self._simulation.world.after(4 * S, self._load_idle_script)
+        if self._simulation.knobs.has_reply_flood:
+            self._simulation.world.after(7 * S, self._flood_with_replies)
 
     def stop(self) -> None:
         """Do nothing: the bursts end by themselves."""
@@ -55,6 +60,15 @@ class ScriptFloodClient:
         ]
         process = self._rng.choice(processes)
         process.call(process.node.submit, _Burst(len(operations)), operations)
+
+    def _flood_with_replies(self) -> None:
+        processes = self._simulation.processes()
+        if any(each.node.table.feature_level >= levels.RELEASE_0_9 for each in processes):
+            large = Eval(b"return string.rep('x', %d)" % _LARGE_REPLY_BYTES)
+            unlock = Eval(_UNLOCK, (_KEY,), (b"me",))
+            operations = [ScriptLoad(_UNLOCK), *[large] * _LARGE_REPLY_COUNT, unlock]
+            process = self._rng.choice(processes)
+            process.call(process.node.submit, _Burst(len(operations)), operations)
 
     def _load_idle_script(self) -> None:
         # Below this level, the cache does not know the script's user.
@@ -130,6 +144,8 @@ class _Burst:
             raise Violation("I46: single-use scripts have evicted a script that was just loaded")
         if isinstance(unlocked, Busy) and unlocked.reason.startswith("scripts take"):
             raise Violation("I47: slow scripts have made a native unlock script fail with -BUSY")
+        if isinstance(unlocked, Busy) and "bytes of values" in unlocked.reason:
+            raise Violation("I47: large replies have made a native unlock script fail with -BUSY")
 
     def abort(self) -> None:
         """Ignore the lost connection."""
