@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import sys
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
@@ -200,7 +201,7 @@ class Servers:
         for server in self._running.values():
             server.stop()
         if self.has_failed or error_type is not None:
-            print(f"The servers' logs are in {self._directory}")
+            sys.stdout.write(f"The servers' logs are in {self._directory}\n")
         else:
             shutil.rmtree(self._directory)
 
