@@ -14,11 +14,13 @@ import platform
 import resource
 import sys
 from collections.abc import Callable
+from functools import partial
 from statistics import fmean
 from typing import TypeAlias
 
 from resplock import __version__, build
 from resplock.limits import SLOTS
+from resplock.server.clients.connection import Connection
 from resplock.server.clients.traffic import Traffic
 from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.disk import ballast
@@ -42,7 +44,7 @@ _EXACT_CONNECTIONS_MAX = 200
 _CONNECTIONS_PER_CACHED_MS = 10
 
 
-def info(context: ServerContext, sections: tuple[bytes, ...]) -> str:
+def info(context: ServerContext, connection: Connection, sections: tuple[bytes, ...]) -> str:
     """Return the text of INFO with the named sections, or with the default ones if none is named.
 
     As in Redis, `default` stands for the default sections, `all` and `everything` for all.
@@ -57,7 +59,10 @@ def info(context: ServerContext, sections: tuple[bytes, ...]) -> str:
             if title.lower() in requested
             or ("default" in requested and title not in _NON_DEFAULT_SECTIONS)
         ]
-    return "\r\n".join(f"# {title}\r\n" + _lines(SECTIONS[title](context)) for title in shown)
+    builders = dict(SECTIONS)
+    # Clients connect to the addresses in this section, so they depend on whether the client uses TLS.
+    builders["Replication"] = partial(_replication, connection=connection)
+    return "\r\n".join(f"# {title}\r\n" + _lines(builders[title](context)) for title in shown)
 
 
 def _lines(fields: Fields) -> str:
@@ -270,9 +275,9 @@ def _traffic(traffic: Traffic) -> Fields:
     }
 
 
-def _replication(context: ServerContext) -> Fields:
+def _replication(context: ServerContext, connection: Connection | None = None) -> Fields:
     """Return the Replication section. A replica's offset is the last log index known to be durable there."""
-    view = context.view()
+    view = context.view(connection)
     offset = context.engine.node.core.applied_index
     if view.is_leader:
         reports = context.reports(view)

@@ -21,8 +21,8 @@ def introspect(_: ServerContext, __: Connection, call: LocalCall) -> Any:
     return introspection.handle(call)
 
 
-def info(context: ServerContext, _: Connection, call: LocalCall) -> Any:
-    return VerbatimString(info_text(context, call.values["sections"]))
+def info(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
+    return VerbatimString(info_text(context, connection, call.values["sections"]))
 
 
 def time_(context: ServerContext, _: Connection, __: LocalCall) -> Any:

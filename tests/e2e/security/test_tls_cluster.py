@@ -65,7 +65,7 @@ def complete_slots(client: redis.Redis) -> list[Any]:
 def test_tls_clients_discover_tls_ports(
     make_cluster: MakeCluster, tls_ports: dict[str, int], client: Connect
 ) -> None:
-    """Covers CLUSTER SLOTS and NODES, Sentinel's replies and events, and -MOVED."""
+    """Covers CLUSTER SLOTS and NODES, INFO, Sentinel's replies and events, and -MOVED."""
     cluster = with_tls(make_cluster(3, "--on-follower=redirect"), tls_ports).start()
     leader = cluster.leader()
     follower = next(node for node in cluster if node is not leader)
@@ -77,6 +77,9 @@ def test_tls_clients_discover_tls_ports(
     assert {endpoint[1] for endpoint in slots[2:]} == everybody
     lines = str(encrypted.execute_command("CLUSTER NODES"))
     assert all(f"127.0.0.1:{port}" in lines for port in everybody)
+    assert encrypted.info("replication")["master_port"] == tls_ports[leader.id]
+    assert client(tls_ports[leader.id]).info()["slave0"]["port"] in everybody
+    assert f"master_port:{leader.port}\r".encode() in follower.call("INFO")
     with pytest.raises(redis.ResponseError, match=f"127.0.0.1:{tls_ports[leader.id]}$"):
         encrypted.set("a", "b")
     assert follower.call("SET", "a", "b").endswith(f" 127.0.0.1:{leader.port}")
