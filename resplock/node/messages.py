@@ -82,7 +82,7 @@ class PackedError(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=30
 
 _Packed: TypeAlias = Answer | NodeFailure | PackedError
 
-_QUERY_RESULTS_BYTES_MAX = PEER_COMMANDS_BYTES_MAX - 16  # the rest of a `Results`
+_QUERY_RESULTS_BYTES_MAX = PEER_COMMANDS_BYTES_MAX - 24  # the rest of a `Results`
 _TOO_LARGE = PackedError(
     "ERR",
     f"the reply is too large: a follower relays at most {PEER_COMMANDS_BYTES_MAX} bytes at a time; "
@@ -96,7 +96,7 @@ class Results(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4):
     serial: Natural
     packed: Annotated[list[_Packed], Meta(min_length=1, max_length=BATCH_COMMANDS_MAX)]
     applied_index: Natural = 0
-    """A log index that includes the effects of the commands; 0 for queries, and before 0.8.0."""
+    """The sender's applied index, which covers the results; 0 before 0.8.0, and for queries before 0.9.0."""
 
 
 class NotProposed(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=5):

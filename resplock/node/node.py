@@ -363,6 +363,7 @@ class Node:
         match message:
             case Results(serial, packed, leader_index):
                 self._reply_lag.add(leader_index, self.resolved, self.core.applied_index)
+                self.connection_lease.on_leader_index(leader_index)
                 self._forwarder.on_results(serial, unpack(packed))
             # A reachability probe is a query that every node rejects, so its reply is a `NotProposed`. Probes
             # use a range of serial numbers that real requests never reach.

@@ -6,9 +6,12 @@ import pytest
 
 from resplock import limits
 from resplock.node.admin_requests import TransferLeadership
+from resplock.node.cluster.peers import PeerLink
 from resplock.operations import AcquireOptions, NodeGone
+from resplock.raft.messages import Message
 from resplock.types import NodeId
 from tests.node.servers import Caller, Server, Trio, acquire, led_by_n1
+from tests.node.test_poison_entries import POISON, Bug, trio_with
 from tests.node.test_waiting import Waiter, do, holder_of
 
 LONG_MS = 3 * limits.NODE_GONE_MS
@@ -19,6 +22,13 @@ def hold(server: Server) -> list[str]:
     reasons: list[str] = []
     holder = Waiter(server, "holder").wait(on_close=True, ttl_ms=0)
     server.node.connection_lease.add(holder.id, reasons.append)
+    return reasons
+
+
+def watch(server: Server) -> list[str]:
+    """Like `hold`, for CLIENT ALIVE with an owner."""
+    reasons: list[str] = []
+    server.node.connection_lease.add(object(), reasons.append)
     return reasons
 
 
@@ -46,6 +56,57 @@ def test_connection_survives_failover(trio: Trio) -> None:
     trio.isolated = {"n1"}
     trio.pass_time(LONG_MS)
     assert (reasons, holder_of(trio["n2"])) == ([], b"holder")
+
+
+def test_watchers_survive_writes_and_failover(trio: Trio) -> None:
+    on_leader, on_follower = watch(trio["n1"]), watch(trio["n3"])
+    for number in range(LONG_MS // 100):
+        trio["n1"].do(acquire(f"{number}"))
+        trio.pass_time(100)
+    assert not on_leader
+    trio.isolated = {"n1"}
+    trio.pass_time(LONG_MS)
+    assert not on_follower
+
+
+@pytest.mark.parametrize("source", ["replies", "heartbeats"])
+def test_lagging_follower_closes_only_watchers(
+    trio: Trio, monkeypatch: pytest.MonkeyPatch, source: str
+) -> None:
+    """source: what reveals the lag. Slow links delay heartbeats, and 0.8.0 replies have no index."""
+    follower = trio["n3"]
+    holder, watcher = hold(follower), watch(follower)
+    trio.pass_time(1_000)
+    if source == "replies":
+        step, index = follower.node.step, follower.node.core.leader_commit_index
+
+        def step_with_old_index(message: Message) -> None:
+            step(message)
+            follower.node.core.leader_commit_index = index
+
+        monkeypatch.setattr(follower.node, "step", step_with_old_index)
+    else:
+        monkeypatch.setattr(PeerLink, "applied_index", 0)
+    trio.drops_entries_to = {"n3"}
+    trio["n1"].do(acquire("missed"))
+    trio.pass_time(2_000)
+    assert not watcher
+    trio.pass_time(limits.NODE_GONE_MS - 2_000)
+    assert len(watcher) == 1
+    trio.pass_time(LONG_MS)
+    assert not holder
+
+
+def test_stuck_follower_closes_watcher(monkeypatch: pytest.MonkeyPatch) -> None:
+    bug = Bug(monkeypatch)
+    trio = trio_with(bug)
+    monkeypatch.setattr(trio, "send_snapshot", lambda server, to: None)
+    bug.strikes = {"n3"}
+    watcher = watch(trio["n3"])
+    trio["n1"].do(POISON)
+    trio.pass_time(limits.NODE_GONE_MS)
+    assert trio["n3"].node.core.is_suspended
+    assert len(watcher) == 1
 
 
 def test_former_leader_renews_lease_although_it_redirects_clients() -> None:

@@ -247,6 +247,7 @@ class FakeEngine:
 
     def __init__(self) -> None:
         self.table = LockTable()
+        self.now_ms = 0
         self.waiting: deque[tuple[Client, Operation | Query, bool]] = deque()
         core = SimpleNamespace(
             is_leader=True,
@@ -334,6 +335,9 @@ class FakeEngine:
         core = self.node.core
         core.configuration = replace(core.configuration, level=level)
         self.on_users_changed()
+
+    def read_clock_ms(self) -> int:
+        return self.now_ms
 
     def schedule(self) -> None:
         pass

@@ -9,6 +9,10 @@ proves that the leader has heard from this node since, and that no later leader 
 Heartbeats prove neither: they also arrive over a one-way link, and from a deposed leader that is still
 waiting for a slow follower. A node without such connections submits no reads.
 
+A *watcher* (CLIENT ALIVE with an owner) also relies on this node to apply any other loss of its lock, such as
+an expiry. For watchers, a renewal therefore counts only once this node has applied as much as the leader had
+when it replied. So a stuck or lagging follower closes them within one lease of the loss.
+
 Invariant (H14): a running node closes a connection before `NodeGone` ends its holds. This assumes equal
 election timeouts, and clock rates within `limits.CLOCK_DRIFT_PERCENT`. Without those, or under a 0.8.0
 leader, it closes the connection at the latest when it applies that command.
@@ -16,6 +20,7 @@ leader, it closes the connection at the latest when it applies that command.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, TypeAlias, final
 
@@ -48,6 +53,7 @@ _RENEWAL_QUERY: Final = Exists((LockName(b"\0"),))
 """A read of the empty key, which cannot exist, and so never waits for an expiry."""
 
 _EXPIRED: Final = "no contact with a quorum, so its locks may be released"
+_BEHIND: Final = "this node is behind the leader, so the CLIENT ALIVE owner may have lost a lock"
 _DECLARED_GONE: Final = "the leader has released the ONCLOSE locks of this node's clients"
 _SUPERSEDED: Final = "its ONCLOSE lock was acquired again on a connection that has closed"
 
@@ -74,11 +80,18 @@ class ConnectionLease:
         self._outage_ms = outage_ms
         self.holders: dict[object, _Holder] = {}
         """The connections, oldest first."""
+        self._watchers: dict[object, _Holder] = {}
+        """The watchers among them."""
         self._added: dict[object, Close] = {}
         """The new connections. Their time starts with the next turn, which sends their acquires."""
         self._closing: list[tuple[Close, str]] = []
         self._renewed_ms = 0
         """When the latest successful renewal was submitted."""
+        self._applied_ms = 0
+        """Like `_renewed_ms`, for the renewals whose index this node has applied."""
+        self._unapplied: deque[tuple[int, int]] = deque(maxlen=outage_ms // _RENEWAL_INTERVAL_MS)
+        """The index and time of the later renewals. One that drops out is too old to extend the lease."""
+        self._leader_index = 0
         self._renewals_in_flight = 0
         self._submitted_ms = 0
         """When the latest renewal was submitted."""
@@ -98,7 +111,7 @@ class ConnectionLease:
 
         A grant proves as much as a renewal, so the connection starts with a full lease.
 
-        key: the connection's `ClientId` if it has ONCLOSE holds, or else any unique object.
+        key: the connection's `ClientId` if it has ONCLOSE holds, or any unique object for a watcher.
         """
         if key not in self.holders:
             self._added[key] = close
@@ -107,6 +120,7 @@ class ConnectionLease:
         """Forget a connection, if it is under the lease."""
         self._added.pop(key, None)
         self.holders.pop(key, None)
+        self._watchers.pop(key, None)
 
     def tick(self, now_ms: int, table: LockTable) -> None:
         """Renew the lease, and find the connections that the state machine wants closed."""
@@ -129,31 +143,49 @@ class ConnectionLease:
             self._submitted_ms = now_ms
             self._submit_query(LeaseRenewal(self, now_ms), _RENEWAL_QUERY)
 
+    def on_leader_index(self, index: int) -> None:
+        """Record the leader's applied index from a reply, before its results are delivered."""
+        self._leader_index = max(self._leader_index, index)
+
     def on_renewal(self, submitted_ms: int, result: Result) -> None:
         """Extend the lease, unless the renewal's result is an error."""
         self._renewals_in_flight -= 1
         if isinstance(result, Number):
             self._renewed_ms = max(self._renewed_ms, submitted_ms)
+            # A 0.8.0 leader's replies to reads have no index. Its heartbeats do, but queue behind entries.
+            index = max(self._leader_index, self._core.leader_commit_index)
+            self._unapplied.append((index, self._renewed_ms))
 
     def start_turn(self, now_ms: int) -> None:
         """End the expired connections, before the turn delivers a late renewal that would revive them."""
         while self._added:
             key, close = self._added.popitem()
             self.holders[key] = _Holder(now_ms, close)
-        if not self.holders:
-            return
+            if not isinstance(key, ClientId):
+                self._watchers[key] = self.holders[key]
+        if self.holders:
+            self.expire(now_ms)
+
+    def expire(self, now_ms: int) -> None:
+        """End the connections whose lease has expired. `close_ended` closes them."""
+        while self._unapplied and self._unapplied[0][0] <= self._core.applied_index:
+            self._applied_ms = max(self._applied_ms, self._unapplied.popleft()[1])
         if self._core.is_sole_voter:  # no other node can become the leader
-            self._renewed_ms = now_ms
+            self._renewed_ms = self._applied_ms = now_ms
         limit_ms = now_ms - self._duration_ms
-        if self._renewed_ms > limit_ms:
-            return
+        if self._renewed_ms <= limit_ms:
+            self._end_added_by(limit_ms, self.holders, _EXPIRED)
+        elif self._applied_ms <= limit_ms:
+            self._end_added_by(limit_ms, self._watchers, _BEHIND)
+
+    def _end_added_by(self, limit_ms: int, holders: dict[object, _Holder], reason: str) -> None:
         expired = []
-        for key, holder in self.holders.items():
+        for key, holder in holders.items():
             if holder.added_ms > limit_ms:
                 break
             expired.append(key)
         for key in expired:
-            self._end(key, _EXPIRED)
+            self._end(key, reason)
 
     def on_applied(self, operations: Sequence[Operation]) -> None:
         """End the connections with ONCLOSE holds if an applied entry declares this process gone."""
@@ -183,7 +215,8 @@ class ConnectionLease:
             close(reason)
 
     def _end(self, key: object, reason: str) -> None:
-        self._closing.append((self.holders.pop(key).close, reason))
+        self._closing.append((self.holders[key].close, reason))
+        self.remove(key)
 
     def _client_ids(self) -> list[ClientId]:
         return [key for key in self.holders if isinstance(key, ClientId)]

@@ -264,7 +264,8 @@ class RemoteReads(RemoteClient):
         self._results += results
         while self._expected and len(self._results) >= self._expected[0][1]:
             serial, count = self._expected.popleft()
-            self._link.send(Results(serial, pack_query_results(self._results[:count])))
+            packed = pack_query_results(self._results[:count])
+            self._link.send(Results(serial, packed, self._link.applied_index))
             del self._results[:count]
 
     def reject(self) -> None:

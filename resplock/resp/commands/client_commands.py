@@ -72,7 +72,7 @@ COMMANDS = (
         * silence: The idle timeout, or 0 for none. The connection is closed within two seconds after it
           expires.
         * owner: Also close the connection if this owner loses a lock without releasing it, or if the node
-          loses contact with a quorum.
+          loses contact with a quorum or falls behind the leader.
         -> simple string: OK.
     """),
     _command()("""

@@ -26,7 +26,12 @@ _HELLO_NOAUTH = (
 )
 
 
-def ping(_: ServerContext, connection: Connection, call: LocalCall) -> Any:
+def ping(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
+    # PONG confirms a connection-scoped lock. After a long sync, sockets are read before the next turn.
+    lease = context.engine.node.connection_lease
+    if lease.holders:
+        lease.expire(context.engine.read_clock_ms())
+        lease.close_ended()
     message = call.values["message"]
     if connection.in_subscriber_mode:  # as in Redis, the reply has the shape of a message
         return [b"pong", message or b""]

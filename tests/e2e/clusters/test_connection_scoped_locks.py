@@ -105,11 +105,24 @@ def test_leader_that_waits_for_slow_follower_closes_holder_before_rival_is_grant
 
 
 @pytest.mark.slow
+def test_ping_during_disk_stall_gets_no_reply_after_rival_is_granted(
+    deployment: Deployment,
+) -> None:
+    leader, (follower, _) = deployment.cluster.leader(), deployment.cluster.followers()
+    with holding(follower) as holder:
+        deployment.disks[follower.id].stall(8)
+        leader.call("SET", "written", "slowly")
+        await_rival_grant(leader)
+        assert not is_open(holder)
+
+
+@pytest.mark.slow
 @pytest.mark.timing
 @pytest.mark.parametrize("fault", ["silent leader", "slow disks"])
 def test_holder_keeps_lock_while_its_node_has_a_quorum(deployment: Deployment, fault: str) -> None:
     leader, (follower, other) = deployment.cluster.leader(), deployment.cluster.followers()
     with holding(follower) as holder:
+        assert holder.call("CLIENT", "ALIVE", 0, "holder") == "OK"
         if fault == "silent leader":
             deployment.cut_off(leader)
         else:

@@ -67,7 +67,8 @@ def awaited_reply_bytes(n: int) -> bool:
 @probe("node.messages._QUERY_RESULTS_BYTES_MAX")
 def relayed_reply_bytes(n: int) -> bool:
     overhead = len(encode(ops.Bulk(bytes(100_000)))) - 100_000
-    message = Results(limits.INTEGER_MAX, pack_query_results([ops.Bulk(bytes(n - overhead))]))
+    packed = pack_query_results([ops.Bulk(bytes(n - overhead))])
+    message = Results(limits.INTEGER_MAX, packed, limits.INTEGER_MAX)
     return isinstance(decode(encode(message)).packed[0], ops.Bulk)
 
 

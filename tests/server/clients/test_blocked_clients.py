@@ -485,6 +485,19 @@ def test_expired_lease_closes_connections_that_stand_for_a_lock(
     assert client.open is stays_open
 
 
+def test_ping_gets_no_reply_if_lease_has_expired_since_last_turn(
+    server: FakeServer, client: FakeClient
+) -> None:
+    client.send(array(b"CLIENT", b"ALIVE", b"0", b"me"))
+    server.loop.run()
+    server.engine.node.connection_lease.start_turn(0)
+    client.send(PING)
+    assert client.take() == [b"OK", b"PONG"]
+    server.engine.now_ms = limits.NODE_GONE_MS
+    client.send(PING)
+    assert (client.take(), client.open) == ([], False)
+
+
 @pytest.mark.parametrize("command", [WAIT, ONCLOSE])
 def test_wait_and_onclose_get_busy_when_disconnect_queue_is_full(
     server: FakeServer, client: FakeClient, command: bytes

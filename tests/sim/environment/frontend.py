@@ -79,6 +79,7 @@ class Frontend(Clients):
         engine: Any = SimpleNamespace(
             node=node,
             observer=Observer(),
+            read_clock_ms=process.read_clock_ms,
             submit=node.submit,
             submit_waiting=node.submit_waiting,
             submit_query=node.submit_query,

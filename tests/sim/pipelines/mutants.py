@@ -77,7 +77,7 @@ def transaction_is_resubmitted_after_disconnect(patch: Patch) -> None:
 @mutant("H14", seed=28)
 def leader_keeps_holders_until_it_steps_down(patch: Patch) -> None:
     """As in 0.8.0, a leader never counts as cut off, although it waits long for a slow follower."""
-    edit_source(patch, ConnectionLease.start_turn, "is_sole_voter", "is_leader")
+    edit_source(patch, ConnectionLease.expire, "is_sole_voter", "is_leader")
 
 
 @mutant("H14", seed=4)

@@ -59,7 +59,7 @@ class LivenessWatches:
         watch = LivenessWatch(client, timeout_ms)
         if owner is not None:
             self._lock_events.watch_owners(watch, [owner])
-            # A node that is cut off would not learn of the loss.
+            # A node that is cut off or behind would not learn of the loss.
             self._lease.add(watch, watch.disconnect)
         # Only now, so that BUSY leaves the earlier registration in place.
         self.unregister(client)
