@@ -84,6 +84,7 @@ class TestErrors:
             ('port = 1\nhost = "a\n\n', 2, "Illegal character"),
             ("port = 1\ndata-dir = 'a'\ndata_dir = 'b'", 3, "data_dir is already set on line 2"),
             ("port = 1\nprot = 1", 2, "unknown setting: prot. Did you mean 'port'?"),
+            ("bind = 'a'", 1, "unknown setting: bind. Did you mean 'host'?"),
             ("\n[server]\nport = 1", 2, "not in a table like [server]"),
             ("port = 1.5", 1, "port must be a string, an integer, true or false"),
             ("host = ['a']", 1, "host must be a string, an integer, true or false"),

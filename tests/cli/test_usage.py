@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
+from resplock import build
 from resplock.cli import main
 from resplock.cli.common.usage import resolve_dash_h
 from resplock.cli.run import run
@@ -71,3 +72,23 @@ def test_mistyped_command_gets_a_suggestion(typo: str, name: str) -> None:
     result = invoke(typo)
     assert result.exit_code == 2
     assert f"Did you mean '{name}'?" in result.output
+
+
+@pytest.mark.parametrize(
+    ("command", "option", "equivalent"),
+    [
+        ("serve", "--bind", "--host"),
+        ("serve", "--dir", "--data-dir"),
+        ("status", "--pass", "--password"),
+    ],
+)
+def test_redis_option_suggests_its_equivalent(command: str, option: str, equivalent: str) -> None:
+    result = invoke(f"{command} {option} x")
+    assert result.exit_code == 2
+    assert f"Did you mean '{equivalent}'?" in result.output
+
+
+def test_only_directory_with_git_is_called_a_checkout(tmp_path: Path) -> None:
+    assert build.source_kind(tmp_path) == "source tree"
+    (tmp_path / ".git").touch()  # a file, as in a worktree
+    assert build.source_kind(tmp_path) == "Git checkout"

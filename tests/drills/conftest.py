@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from resplock import compiled
+from resplock.build import source_kind
 from tests.drills import machines
 from tests.drills.production import ProductionSite
 from tests.drills.site import Site
@@ -101,7 +102,7 @@ def nodes(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster]:
     try:
         made.start().wait_for_newest_level()
         builds = {status["build"] for status in made.statuses().values()}
-        assert builds == {f"Git checkout, {BUILD}"}
+        assert builds == {f"{source_kind()}, {BUILD}"}
         yield made
     finally:
         made.discard()

@@ -316,7 +316,7 @@ def test_non_standalone_data_is_accepted_with_cluster_or_join(
 def test_changed_own_address_is_rejected(initial: tuple[Member, ...]) -> None:
     found = ClusterFile("c", initial, ME)
     for moved in (replace(ME, client_address="z:1"), replace(ME, peer_address="z:11")):
-        with pytest.raises(ConfigError, match="the cluster knows n1 at a:1"):
+        with pytest.raises(ConfigError, match=r"the cluster knows n1 at a:1.*resplock restore"):
             bootstrap.check_address_unchanged(found, moved)
 
 

@@ -11,6 +11,10 @@ _STRICT_ERRORS = re.compile(
     r"key usage extension|missing \w+ key identifier|not marked critical", re.IGNORECASE
 )
 """OpenSSL's messages for the extensions that VERIFY_X509_STRICT requires."""
+_PLAINTEXT_REPLY = re.compile(
+    r"\[ssl[^]]*] (wrong version number|record layer failure).*", re.IGNORECASE
+)
+"""OpenSSL's messages, which depend on its version, for a reply that is not a TLS record."""
 
 
 @dataclass(frozen=True)
@@ -84,12 +88,17 @@ class Target:
             return "the node has no password and accepts only local clients; see --protected-mode"
         cause = error.__cause__ or error.__context__
         if isinstance(cause, OSError) and cause.strerror:
-            return with_certificate_advice(cause.strerror.lower())
-        return with_certificate_advice(str(error).replace("\n", " "))
+            return with_tls_advice(cause.strerror.lower())
+        return with_tls_advice(str(error).replace("\n", " "))
 
 
-def with_certificate_advice(reason: str) -> str:
-    """Add the remedy to an error that only Python's strict verification of certificates causes."""
+def with_tls_advice(reason: str) -> str:
+    """Add the remedy to a TLS error whose message does not suggest one."""
+    if found := _PLAINTEXT_REPLY.search(reason):
+        return (
+            f"{reason[: found.start()]}the port does not use TLS ({found[1]}); connect to the node's "
+            "--tls-port, or without --tls, RESPLOCK_TLS and rediss://"
+        )
     if not _STRICT_ERRORS.search(reason):
         return reason
     return (

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection
 from difflib import get_close_matches
 from typing import Any
 
 import click
+
+_REDIS_NAMES = {"bind": "host", "dir": "data-dir", "pass": "password"}
+"""Options of redis-server and redis-cli whose equivalents have names that are not similar."""
 
 
 class SectionOption(click.Option):
@@ -23,6 +26,17 @@ class SectionedCommand(click.Command):
     sections: tuple[str, ...] = ("Options",)
     """The leading sections; the others follow in order of appearance. Plain options go into the first."""
 
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Parse the arguments. For an option of Redis, suggest its equivalent instead of a similar name."""
+        try:
+            return super().parse_args(ctx, args)
+        except click.NoSuchOption as error:
+            name = _REDIS_NAMES.get(error.option_name.removeprefix("--"))
+            if name is None or not any(f"--{name}" in each.opts for each in self.params):
+                raise
+            message = f"No such option {error.option_name!r}. Did you mean '--{name}'?"
+            raise click.UsageError(message, ctx) from error
+
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         rows: dict[str, list[tuple[str, str]]] = {section: [] for section in self.sections}
         for option in self.get_params(ctx):
@@ -34,8 +48,10 @@ class SectionedCommand(click.Command):
                     formatter.write_dl(section_rows)
 
 
-def did_you_mean(word: str, candidates: Iterable[str]) -> str:
+def did_you_mean(word: str, candidates: Collection[str]) -> str:
     """Return a question that suggests the candidate closest to `word`, or "" if none is close."""
+    if (name := _REDIS_NAMES.get(word.lower())) and name in candidates:
+        return f"Did you mean {name!r}?"
     matches = get_close_matches(word.lower(), candidates, n=1, cutoff=0.7)
     return f"Did you mean {matches[0]!r}?" if matches else ""
 

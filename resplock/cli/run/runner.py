@@ -36,7 +36,7 @@ from redis import AuthenticationError, RedisError
 from redis.exceptions import LockNotOwnedError
 
 from resplock.cli.common.messages import flush_streams, print_line
-from resplock.cli.common.target import with_certificate_advice
+from resplock.cli.common.target import with_tls_advice
 from resplock.cli.run import launch
 from resplock.cli.run.once_marker import OnceMarker
 from resplock.cli.run.process_tree import ProcessTree
@@ -400,7 +400,7 @@ def _describe(error: Exception) -> str:
     """Return the reason for a failed request, with advice where the server's message has none."""
     if isinstance(error, AuthenticationError) and _WRONG_PASSWORD not in str(error):
         return "the server requires a password; set RESPLOCK_PASSWORD, or use --requirepass-file"
-    return with_certificate_advice(str(error))
+    return with_tls_advice(str(error))
 
 
 def _report(text: str) -> None:

@@ -260,8 +260,11 @@ def check_address_unchanged(found: ClusterFile, me: Member) -> None:
         raise ConfigError(
             f"the cluster knows {me.id} at {known.client_address} (peer address {known.peer_address}), "
             f"but it was started at {me.client_address} (peer address {me.peer_address}). Start it at "
-            "the address that its peers know. To move it, start it at the new address with an empty "
-            f"directory and --join, then call {add_command(me)}."
+            "the address that its peers know. If half or more of the nodes have new addresses, keep their "
+            "data, and rebuild the cluster with `resplock restore`; see "
+            "docs/cluster.md#changing-all-addresses. Only if the other nodes still have a quorum, move this "
+            "one: start it at the new address with an empty directory and --join, then call "
+            f"{add_command(me)}."
         )
 
 

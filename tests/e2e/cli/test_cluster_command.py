@@ -19,6 +19,7 @@ import redis
 from redis.cluster import RedisCluster
 from redis.sentinel import Sentinel
 
+from resplock.build import source_kind
 from resplock.cli.common.target import Target
 from resplock.cli.node_query import query_status
 from resplock.cluster_status import StatusUnavailable
@@ -404,7 +405,7 @@ class TestStatus:
         done = eventually(all_linked)
         assert done.status == 0
         text, _, after = done.output.partition("\n\nbuild: ")
-        assert after.startswith("Git checkout, ")
+        assert after.startswith(f"{source_kind()}, ")
         headline, blank, header, *rows = text.splitlines()
         assert headline.startswith(f"3 nodes, 3 up; {cluster.leader} leads term ")
         assert blank == ""

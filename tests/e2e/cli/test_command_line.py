@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from resplock import __version__
+from resplock.build import source_kind
 from tests.framework.console import console
 from tests.framework.fixtures import MakeServer
 from tests.framework.process import COMMAND, START_LINE, ProcessResult, ServerProcess, run
@@ -23,7 +24,7 @@ SERVE = (*COMMAND, "serve")
 
 
 VERSION = re.compile(
-    rf"resplock, version {re.escape(__version__)}\nbuild: Git checkout, (pure Python|compiled)\n"
+    rf"resplock, version {re.escape(__version__)}\nbuild: {source_kind()}, (pure Python|compiled)\n"
 )
 
 
@@ -162,7 +163,7 @@ class TestStartLine:
         ]
         assert all(event["level"] == "info" and event["timestamp"] for event in events)
         assert events[0]["version"] == __version__
-        assert events[0]["build"].startswith("Git checkout, ")
+        assert events[0]["build"].startswith(f"{source_kind()}, ")
 
     @pytest.mark.parametrize(
         ("flags", "reason"),

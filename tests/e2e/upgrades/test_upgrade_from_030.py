@@ -18,6 +18,7 @@ from pathlib import Path
 import pytest
 
 from resplock import __version__
+from resplock.build import source_kind
 from tests.drills import workload
 from tests.drills.outages import Outages, snapshot_and_kill
 from tests.framework import pages
@@ -148,7 +149,7 @@ def test_upgrade_under_load_keeps_lists_intact(
             load.run_until_replies(WARM_UP)
             terminal.type(UPDATE, rng.choice(nodes), {"ssh n1": f"ssh {node.id}"})
         load.run_until_replies(WARM_UP)
-    assert runs(cluster) == {(__version__, "Git checkout, compiled")}
+    assert runs(cluster) == {(__version__, f"{source_kind()}, compiled")}
     if size > 1:
         terminal.type(EQUAL, cluster["n1"])
     for node in nodes:  # restart from their own snapshots
@@ -239,7 +240,7 @@ def test_upgrade_recovers_nodes_in_crash_loop(make_cluster: MakeCluster, size: i
         node.log_file.unlink()  # the log contains a traceback
         node.settings = None
     cluster.start()
-    assert runs(cluster) == {(__version__, "Git checkout, compiled")}
+    assert runs(cluster) == {(__version__, f"{source_kind()}, compiled")}
     assert cluster["n1"].call("LRANGE", "jobs", 0, -1) == [b"a", b"b"]
     assert int(cluster["n1"].call("GET", TOKEN)) < cluster["n1"].call("INCR", TOKEN)
 

@@ -11,7 +11,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from resplock.addresses import parse_cluster
-from resplock.cli.common.target import with_certificate_advice
+from resplock.cli.common.target import with_tls_advice
 from resplock.config import Settings
 from resplock.errors import ConfigError
 from resplock.server.tls import TlsReloader
@@ -204,7 +204,7 @@ def test_ca_without_key_usage_causes_warning_until_documented_remedy(tmp_path: P
     assert "Python 3.13" in plain.strict_warning
     assert "key usage extension" in plain.strict_warning
     assert plain.warning == ""  # other clients accept it, so it still loads
-    assert "#issuing-certificates" in with_certificate_advice(plain.current.strict_error)
+    assert "#issuing-certificates" in with_tls_advice(plain.current.strict_error)
     assert after(f"{repair}\nmv fixed-ca.crt ca.crt").strict_warning == ""
 
 
