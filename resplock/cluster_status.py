@@ -5,7 +5,7 @@ Pure. Used by `resplock status` and the web console.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any, TypeAlias
 
 import msgspec
@@ -88,6 +88,45 @@ class ClusterStatus:
         up = len(self._denied.intersection(voters))
         up += sum(status["id"] in voters for status in self._up)
         return self.leader_id is not None and up > len(voters) // 2
+
+    @property
+    def spare_voters(self) -> int | None:
+        """How many more voters can stop without an outage; None if there is no quorum."""
+        if not self.has_quorum:
+            return None
+        voters = [member["id"] for member in self._members if member["is_voter"]]
+        return max(sum(map(self._is_voting, voters)) - (len(voters) // 2 + 1), 0)
+
+    def _is_voting(self, id: str) -> bool:
+        """Return whether the leader can count on a voter, which this client may be unable to reach."""
+        status, peer = self._statuses[id], self._leader_peers().get(id)
+        if peer is not None and not peer["connected"]:
+            return False
+        if isinstance(status, StatusUnavailable):
+            return bool(peer.get("is_active")) if peer else status.is_denied or id == self.leader_id
+        return status["role"] in ("leader", "follower") and not status["removed"]
+
+    def _leader_peers(self) -> dict[str, NodeStatus]:
+        """Return the leader's view of each other node, by ID; empty if the leader did not reply."""
+        leader = self._statuses.get(self.leader_id or "")
+        return {peer["id"]: peer for peer in leader["peers"]} if isinstance(leader, dict) else {}
+
+    @property
+    def quorum_warning(self) -> str:
+        """A warning if stopping a voter would cause an outage; empty otherwise, and for a single node."""
+        if self.spare_voters != 0 or len(self._members) == 1:
+            return ""
+        missing = [
+            member["id"]
+            for member in self._members
+            if not (member["is_voter"] and self._is_voting(member["id"]))
+        ]
+        remedy = (
+            f"wait until {' or '.join(missing)} is a connected follower"
+            if missing
+            else "start a third node and add it with RAFT.ADD"
+        )
+        return f"no node may stop: the quorum has no voter to spare\n    before a restart, {remedy}"
 
     @property
     def headline(self) -> str:
@@ -208,8 +247,7 @@ class ClusterStatus:
 
     def rows(self) -> list[NodeRow]:
         """Return one row per member, in order of node ID."""
-        leader = self._statuses.get(self.leader_id or "")
-        peers = {peer["id"]: peer for peer in leader["peers"]} if isinstance(leader, dict) else {}
+        peers = self._leader_peers()
         return [
             _build_row(
                 member,
@@ -219,6 +257,19 @@ class ClusterStatus:
             )
             for member in self._members
         ]
+
+
+def separate_clusters(replies: Mapping[str, NodeStatus | StatusUnavailable]) -> list[list[str]]:
+    """Group the addresses in `replies` by cluster. Return no groups unless there are several clusters.
+
+    Node IDs and member lists cannot tell: every single node is n1, and one node can have several addresses.
+    """
+    groups: dict[str, list[str]] = {}
+    for address, reply in replies.items():
+        # The ID is missing up to 0.8, and None on a node that has not joined a cluster.
+        if isinstance(reply, dict) and reply.get("cluster_id"):
+            groups.setdefault(reply["cluster_id"], []).append(address)
+    return list(groups.values()) if len(groups) > 1 else []
 
 
 def _format_key(database: int, key: str | bytes) -> str:

@@ -7,7 +7,12 @@ from typing import Any
 import pytest
 
 from resplock.cli.status import table
-from resplock.cluster_status import ClusterStatus, NodeStatuses, StatusUnavailable
+from resplock.cluster_status import (
+    ClusterStatus,
+    NodeStatuses,
+    StatusUnavailable,
+    separate_clusters,
+)
 
 pytestmark = pytest.mark.fast
 
@@ -324,3 +329,45 @@ class TestUnhealthy:
     def test_removed_node_has_role_removed(self) -> None:
         cluster = cluster_of({"n1": status_of("n1", removed=1)}, MEMBERS[:1])
         assert lines(cluster)[1].split()[1] == "removed"
+
+
+class TestSpareVoters:
+    @pytest.mark.parametrize(("size", "spare"), [(1, 0), (2, 0), (3, 1), (4, 1), (5, 2)])
+    def test_healthy_cluster_warns_only_with_two_nodes(self, size: int, spare: int) -> None:
+        ids = [f"n{number + 1}" for number in range(size)]
+        leader = status_of("n1", "leader", peers=[peer(id) for id in ids[1:]])
+        members = [{"id": id, "is_voter": 1} for id in ids]
+        cluster = cluster_of({id: status_of(id) for id in ids} | {"n1": leader}, members)
+        assert cluster.spare_voters == spare
+        assert ("RAFT.ADD" in cluster.quorum_warning) == bool(cluster.quorum_warning) == (size == 2)
+
+    @pytest.mark.parametrize(
+        ("reply", "seen", "spare"),
+        [
+            pytest.param(StatusUnavailable("refused"), {"connected": 0}, 0, id="down"),
+            pytest.param(StatusUnavailable("timed out"), {"is_active": 0}, 0, id="silent"),
+            pytest.param(StatusUnavailable("timed out"), {"is_active": 1}, 1, id="firewalled"),
+            pytest.param(status_of("n3"), {"connected": 0}, 0, id="partitioned"),
+            pytest.param(status_of("n3", "learner"), {}, 0, id="resyncing"),
+        ],
+    )
+    def test_third_node_counts_only_if_it_votes(
+        self, reply: Any, seen: dict[str, int], spare: int
+    ) -> None:
+        leader = status_of("n1", "leader", peers=[peer("n2"), peer("n3", **seen)])
+        cluster = cluster_of({"n1": leader, "n2": status_of("n2"), "n3": reply})
+        assert cluster.spare_voters == spare
+        assert ("wait until n3" in cluster.quorum_warning) == (spare == 0)
+
+
+def test_only_different_cluster_ids_mean_separate_clusters() -> None:
+    replies: NodeStatuses = {
+        "a": status_of("n1", cluster_id="x"),
+        "b": status_of("n2", cluster_id="x"),
+        "joining": status_of("n3", cluster_id=None),
+        "0.8.0": status_of("n4"),
+        "down": StatusUnavailable("timed out"),
+    }
+    assert separate_clusters(replies) == []
+    replies["c"] = status_of("n1", cluster_id="y")
+    assert separate_clusters(replies) == [["a", "b"], ["c"]]

@@ -6,13 +6,13 @@ import json
 import sys
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
+from typing import Any, NoReturn
 
 import click
 
 from resplock.addresses import split_host
 from resplock.cli import options
-from resplock.cli.common.connection import connection_options
+from resplock.cli.common.connection import node_list_options
 from resplock.cli.common.target import Target
 from resplock.cli.common.usage import SectionedCommand
 from resplock.cli.node_query import query_status
@@ -22,6 +22,7 @@ from resplock.cluster_status import (
     NodeStatus,
     NodeStatuses,
     StatusUnavailable,
+    separate_clusters,
 )
 from resplock.limits import LEADER_PRIORITY_DEFAULT
 
@@ -30,7 +31,7 @@ _HEADER = ("NODE", "ROLE", "ADDRESS", *_NUMERIC_COLUMNS, "VERSION", "LINK")
 
 
 @click.command(cls=SectionedCommand, context_settings=options.SETTINGS_CONTEXT)
-@connection_options
+@node_list_options
 @click.option(
     "--json",
     "as_json",
@@ -38,39 +39,62 @@ _HEADER = ("NODE", "ROLE", "ADDRESS", *_NUMERIC_COLUMNS, "VERSION", "LINK")
     allow_from_autoenv=False,
     help="Print JSON instead of a table.",
 )
-def status(target: Target, as_json: bool) -> None:
+def status(targets: Sequence[Target], as_json: bool) -> None:
     """Show the status of a cluster's nodes.
 
     Finds the members through any one node, and queries each of them. LAG and LINK are the leader's view.
     ROLE is ? if a node does not reply, but may be running. PRIORITY is shown if any node has a
     --leader-priority other than 1.
     Below the table are the build, the size of the data, broken links between followers, unhealthy nodes with
-    suggested actions, diverged nodes, and the progress of a rolling upgrade.
+    suggested actions, diverged nodes, the progress of a rolling upgrade, and a warning if no node may stop.
 
-    The exit status is 0 if the cluster has a leader and a quorum, and 1 otherwise.
+    The exit status is 0 if the cluster has a leader and a quorum, and 1 otherwise. It is also 1 if the
+    nodes in --url belong to separate clusters.
     """
-    try:
-        entry = query_status(target)
-    except StatusUnavailable as error:
-        reason = f"cannot query {target}: {error}"
-        if as_json:
-            _print_json(report(ClusterStatus({"members": []}, {}), {}) | {"summary": reason})
-        click.echo(f"resplock: {reason}", err=True)
-        sys.exit(1)
-    answers = _query_members(entry, target)
+    with ThreadPoolExecutor(len(targets)) as pool:
+        queries = [(target, pool.submit(_query, target)) for target in targets]
+        for target, query in queries:
+            if isinstance(entry := query.result(), dict):
+                # The other queries are still running, so a silent node costs only one timeout.
+                answers = _query_members(entry, target)
+                break
+        else:
+            reasons = (f"cannot query {target}: {query.result()}" for target, query in queries)
+            _exit_unavailable("; ".join(reasons), as_json=as_json)
     cluster = ClusterStatus(entry, answers)
+    separate = separate_clusters({str(target): query.result() for target, query in queries})
     if as_json:
-        _print_json(report(cluster, answers))
+        _print_json(report(cluster, answers, separate))
     else:
         _print_table(cluster)
-    sys.exit(0 if cluster.has_quorum else 1)
+    if separate:
+        _print_separate_clusters(separate)
+    sys.exit(0 if cluster.has_quorum and not separate else 1)
+
+
+def _exit_unavailable(reason: str, *, as_json: bool) -> NoReturn:
+    if as_json:
+        _print_json(report(ClusterStatus({"members": []}, {}), {}) | {"summary": reason})
+    click.echo(f"resplock: {reason}", err=True)
+    sys.exit(1)
+
+
+def _print_separate_clusters(groups: Sequence[Sequence[str]]) -> None:
+    lines = (
+        f"\nresplock: the URLs lead to {len(groups)} separate clusters, which can each grant the same lock",
+        *(f"cluster {number}: {', '.join(group)}" for number, group in enumerate(groups, 1)),
+        "give clients the nodes of only one cluster; see docs/cluster.md#separate-clusters",
+    )
+    click.secho("\n    ".join(lines), fg="red", err=True)
 
 
 def _print_json(value: object) -> None:
     click.echo(json.dumps(value, indent=2))
 
 
-def report(cluster: ClusterStatus, answers: NodeStatuses) -> dict[str, Any]:
+def report(
+    cluster: ClusterStatus, answers: NodeStatuses, separate: Sequence[Sequence[str]] = ()
+) -> dict[str, Any]:
     """Return the output of --json. Every field is always present, and null if it is unknown."""
     return {
         "available": cluster.has_quorum,
@@ -80,6 +104,8 @@ def report(cluster: ClusterStatus, answers: NodeStatuses) -> dict[str, Any]:
         "upgrade": cluster.upgrade or None,
         "handover": cluster.handover or None,
         "broken_links": cluster.broken_links(),
+        "spare_voters": cluster.spare_voters,
+        "separate_clusters": separate,
         "nodes": [_node_report(row, answers[row.id]) for row in cluster.rows()],
     }
 
@@ -112,6 +138,8 @@ def _print_table(cluster: ClusterStatus) -> None:
         click.echo(line if number else f"\n{line}")
     if cluster.memory:
         click.echo(cluster.memory)
+    if cluster.quorum_warning:
+        click.secho(f"\n{cluster.quorum_warning}", fg="yellow")
     for line in (*cluster.broken_links(), *cluster.advice()):
         click.echo(f"\n{line}")
     if cluster.divergence:
@@ -122,17 +150,20 @@ def _print_table(cluster: ClusterStatus) -> None:
         click.echo(f"\n{cluster.handover}")
 
 
+def _query(target: Target) -> NodeStatus | StatusUnavailable:
+    try:
+        return query_status(target)
+    except StatusUnavailable as error:
+        return error
+
+
 def _query_members(entry: NodeStatus, target: Target) -> NodeStatuses:
     """Query all members for their status concurrently."""
 
     def query(member: NodeStatus) -> NodeStatus | StatusUnavailable:
         if member["id"] == entry["id"]:
             return entry
-        try:
-            host, port = split_host(member["address"])
-            return query_status(target.at(host, port))
-        except StatusUnavailable as error:
-            return error
+        return _query(target.at(*split_host(member["address"])))
 
     members = entry["members"]
     with ThreadPoolExecutor(max_workers=max(len(members), 1)) as pool:

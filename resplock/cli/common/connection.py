@@ -141,6 +141,16 @@ def _tls_options(*, certificate_from_environment: bool = True) -> tuple[Option, 
 def connection_options(command: Command) -> Command:
     """Add the connection options to an administrative command, which receives one node as `target`."""
 
+    @wraps(command)
+    def with_target(*args: Any, targets: Sequence[Target], **values: Any) -> None:
+        command(*args, target=_first_reachable(targets), **values)
+
+    return node_list_options(with_target)
+
+
+def node_list_options(command: Command) -> Command:
+    """Add the connection options to an administrative command, which receives all nodes as `targets`."""
+
     @with_options(
         _URL,
         *_address_options(from_environment=True),
@@ -151,11 +161,11 @@ def connection_options(command: Command) -> Command:
         *_tls_options(),
     )
     @wraps(command)
-    def with_target(*args: Any, **values: Any) -> None:
+    def with_targets(*args: Any, **values: Any) -> None:
         targets = _Values(values).targets(is_administrative=True)
-        command(*args, target=_first_reachable(_over_tcp(targets)), **values)
+        command(*args, targets=_over_tcp(targets), **values)
 
-    return with_target
+    return with_targets
 
 
 def lock_connection_options(command: Command) -> Command:

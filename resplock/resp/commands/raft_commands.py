@@ -93,6 +93,7 @@ COMMANDS = (
         - blocked_ids (array): The IDs of removed nodes that `--auto-join` does not add again, because they
           have not been off the `--cluster` list of all members since their removal.
         - links (array): A map for this node's link to each other node: `id`, `connected` and `last_error`.
+        - cluster_id (bulk string or nil): The ID of this node's cluster, or nil if it has not joined one.
     """),
     _status_command("""
         RAFT.PROPOSALS

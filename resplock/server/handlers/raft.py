@@ -78,6 +78,7 @@ def raft_status(context: ServerContext, connection: Connection, _: LocalCall) ->
         "memory_state": memory_state(context.engine.node),
         "blocked_ids": list(blocked_ids(context.engine.node.applier.applied_configuration)),
         "links": [_link_status(context, node.id) for node in view.others],
+        "cluster_id": (context.peers.identity.cluster_id or None) if context.peers else None,
     }
 
 
