@@ -9,6 +9,7 @@ see tests/framework/browser.py.
 from __future__ import annotations
 
 import random
+import secrets
 import sys
 import tempfile
 import threading
@@ -20,13 +21,15 @@ from urllib.parse import quote
 import redis
 from playwright.sync_api import Browser
 
+import resplock
 from tests.framework.browser import INSTALL_HINT, chromium
 from tests.framework.cluster import Cluster
 from tests.framework.console import console
 
 IMAGES = Path(__file__).parents[1] / "docs" / "images"
-DESKTOP = {"width": 1100, "height": 720}
-TALL = {"width": 1100, "height": 960}
+DESKTOP = {"width": 1360, "height": 800}
+TALL = {"width": 1360, "height": 960}
+README = {"width": 940, "height": 960}
 PHONE = {"width": 390, "height": 720}
 QUEUES = {
     "invoices/nightly": ("billing", 9),
@@ -34,9 +37,9 @@ QUEUES = {
     "stock/warehouse-2": ("stock", 3),
     "reports/daily": ("report", 2),
 }
-"""The contended locks, each with the owner prefix and the number of its clients."""
+"""The contended locks, each with the service name and the number of its clients."""
 HOLD_S_MAX = 1.5
-SETTLE_MS = 1000
+SETTLE_MS = 3000
 INCIDENT = "imports/catalog"
 BUSY_S = 45
 """How long the clients run before the incident, so that the charts have data."""
@@ -44,20 +47,19 @@ BUSY_S = 45
 
 def acquire_order_locks(port: int, rng: random.Random) -> None:
     """Acquire locks that stay held during the screenshots."""
-    client = redis.Redis(port=port)
+    clients = [redis.Redis(port=port, client_name=f"checkout@web-{each}") for each in range(3)]
     for number in range(18):
-        words = ("LOCK.ACQUIRE", f"orders/{1042 + 7 * number}", f"worker-{number % 5}")
-        ttl_ms = rng.randrange(60_000, 3_600_000)
-        client.execute_command(*words, "TTL", ttl_ms, "META", 1, "host", f"web-{number % 3}")
+        words = ("LOCK.ACQUIRE", f"orders/{1042 + 7 * number}", secrets.token_hex(16))
+        ttl_ms = rng.randrange(600_000, 3_600_000)
+        rng.choice(clients).execute_command(*words, "TTL", ttl_ms, "META", 1, "region", "eu")
 
 
-def work(port: int, name: str, owner: str, ended: threading.Event, rng: random.Random) -> None:
+def work(port: int, name: str, service: str, ended: threading.Event, rng: random.Random) -> None:
     """Repeatedly wait for a lock, hold it for a random time, and release it, until `ended` is set."""
-    client = redis.Redis(port=port, socket_timeout=None, client_name=owner.replace("-", "@web-"))
+    lock = resplock.Lock(redis.Redis(port=port, client_name=service), name, ttl=30)
     while not ended.is_set():
-        client.execute_command("LOCK.ACQUIRE", name, owner, "WAIT", 60_000)
-        ended.wait(HOLD_S_MAX * rng.random())
-        client.execute_command("LOCK.RELEASE", name, owner)
+        with lock:
+            ended.wait(HOLD_S_MAX * rng.random())
 
 
 def play_incidents(port: int) -> None:
@@ -101,6 +103,14 @@ def take_screenshots(browser: Browser, address: str) -> None:
         page.locator(".queues li, .nodes tbody tr, .records td, .ranking a").first.wait_for()
         page.wait_for_timeout(SETTLE_MS)
         page.screenshot(path=IMAGES / f"{name}.png")
+        if (
+            name == "console-timeline"
+        ):  # the README shows only the chart, narrow enough to be legible
+            page.set_viewport_size(README)
+            page.wait_for_timeout(SETTLE_MS)
+            page.get_by_role("region", name="Timeline").screenshot(
+                path=IMAGES / "console-overlap.png"
+            )
         page.close()
 
 
@@ -111,15 +121,17 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as directory, chromium() as browser:
         if browser is None:
             sys.exit(INSTALL_HINT)
-        cluster = Cluster(Path(directory), 3, "--maxmemory=256mb")
+        cluster = Cluster(Path(directory), 3, "--maxmemory=256mb", "--initial-token=clock")
         for node, priority in zip(cluster, (100, 50, 10), strict=True):
             node.options += (f"--leader-priority={priority}",)
         try:
             port = cluster.start().leader().port
             acquire_order_locks(port, rng)
             clients = [
-                threading.Thread(target=work, args=(port, name, f"{owner}-{each}", ended, rng))
-                for name, (owner, number) in QUEUES.items()
+                threading.Thread(
+                    target=work, args=(port, name, f"{service}@web-{each}", ended, rng)
+                )
+                for name, (service, number) in QUEUES.items()
                 for each in range(number)
             ]
             with console(f"redis://127.0.0.1:{port}", Path(directory)) as address:

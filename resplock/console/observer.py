@@ -66,6 +66,8 @@ class Overview(msgspec.Struct):
     locks_held: int | None = None
     """The leader's `active_locks` without Redisson's token keys; None if its INFO does not report them."""
     contended: list[Lock] = []
+    is_contended_known: bool = False
+    """Whether `contended` was loaded since a page was opened."""
     last_overlap_at: int = 0
     """The latest overlap that any node has counted in the last day; 0 if there was none."""
     refusals: dict[str, str] = {}
@@ -139,7 +141,7 @@ class Observer:
     async def _take_sample(self) -> None:
         now_ms = _now_ms()
         sample = Sample(now_ms, {}, {}, {})
-        view = Overview(problem="", contended=self.overview.contended)
+        view = Overview(problem="")
         entry = await self._execute_if_permitted("RAFT.STATUS")
         # If the user may not run RAFT.STATUS, assume a leader, so that LOCK.STATS is still tried.
         has_leader = entry is None or await self._poll_nodes(_decode(entry), view, sample)
@@ -147,6 +149,9 @@ class Observer:
         sample.waiters = view.stats.get("waiters")
         view.refusals = self._denials
         self.samples.add(sample, view.stats)
+        # Copied last, because the other task may have updated them meanwhile.
+        view.contended = self.overview.contended
+        view.is_contended_known = self.overview.is_contended_known
         self.overview = view
 
     async def _stats(self) -> dict[str, int]:
@@ -182,6 +187,7 @@ class Observer:
         view.advice = [
             line
             for line in (
+                cluster.quorum_warning,
                 *cluster.broken_links(),
                 *cluster.advice(),
                 cluster.divergence,
@@ -219,11 +225,13 @@ class Observer:
     async def _find_contended(self) -> None:
         """Wait until a page is open, refresh the locks with the longest queues, then pause."""
         if time.monotonic() - self._last_request_at > _PAGE_OPEN_S:
+            self.overview.is_contended_known = False
             self._page_open.clear()
             await self._page_open.wait()
         started = time.monotonic()
         try:
             self.overview.contended = await most_contended(self._client)
+            self.overview.is_contended_known = True
         except Rejected as error:
             self._denials["LOCK.LIST"] = str(error)
             await asyncio.sleep(_SAMPLE_EVERY_S * _VERIFY_EVERY)

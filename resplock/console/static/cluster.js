@@ -22,7 +22,7 @@ export function showCluster(main, { signal }) {
   const charts = [
     chart("Locks per second", (sample) => labelRates(sample.rates), signal),
     chart("Commands per second, by node", (sample) => sample.commands, signal),
-    chart("Replication lag, in log entries", (sample) => sample.lags, signal),
+    chart("Replication lag, in log entries", lagsOfAllNodes, signal),
   ];
 
   main.replaceChildren(
@@ -55,6 +55,11 @@ export function showCluster(main, { signal }) {
     for (const each of charts) each.show(samples);
   };
   subscribe(show, signal);
+}
+
+/** Include the leader, which has no lag, so that each node has the same color as in the chart of commands. */
+function lagsOfAllNodes({ commands, lags }) {
+  return { ...Object.fromEntries(Object.keys(commands).map((id) => [id, null])), ...lags };
 }
 
 function labelRates(rates) {

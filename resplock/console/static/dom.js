@@ -28,12 +28,6 @@ export function truncated(tag, text, className = "") {
   return el(tag, { class: `truncate ${className}`, title: text }, text);
 }
 
-/** Set the text and the tooltip of an element that has the class `truncate`. */
-export function setTruncatedText(element, text) {
-  setText(element, text);
-  element.title = text;
-}
-
 /** Create a text input for a search, or a checkbox if there is no hint. query has its initial value. */
 export function searchInput({ name, hint }, query, oninput = null) {
   const text = { type: "search", placeholder: hint, autocapitalize: "none", spellcheck: "false" };

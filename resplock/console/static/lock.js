@@ -13,6 +13,7 @@ import {
   truncated,
 } from "./dom.js";
 import { lockHistory } from "./lock_history.js";
+import { holderName } from "./lock_table.js";
 import { lastSearch } from "./locks.js";
 
 export function showLock(main, { argument, query, signal }) {
@@ -70,31 +71,28 @@ export function showLock(main, { argument, query, signal }) {
   }, signal);
 
   function holderItem(holder, lockName, done) {
-    const remaining = el("span", { class: "number" });
+    const remaining = el("span", { class: "number", title: "Expires in" });
     const open = () => breakLock({ id, lockName, holder, done });
     const details = [
       `fencing token ${holder.version}`,
       holder.acquired_at ? `since ${formatTime(holder.acquired_at)}` : "",
       holder.permits > 1 ? pluralize(holder.permits, "permit") : "",
       holder.slot === null ? "" : `slot ${holder.slot}`,
+      holder.client_name && `owner ${holder.owner}`,
       holder.client && `client ${holder.client}`,
       ...Object.entries(holder.metadata).map(([field, value]) => `${field}=${value}`),
     ];
     const item = el(
       "li",
       {},
-      el(
-        "div",
-        {},
-        el("span", { class: "name scroll" }, holder.owner),
-        el("small", { class: "scroll" }, details.filter(Boolean).join(" · ")),
-      ),
+      el("div", { class: "name scroll" }, holderName(holder)),
       remaining,
       el(
         "button",
         { type: "button", class: "danger", onclick: open, "aria-label": `Break the lock held by ${holder.owner}` },
         "Break…",
       ),
+      el("small", { class: "scroll" }, details.filter(Boolean).join(" · ")),
     );
     return [item, ({ ttl_ms }) => startCountdown(remaining, ttl_ms)];
   }
@@ -151,7 +149,7 @@ function breakLock({ id, lockName, holder, done }) {
       el(
         "p",
         {},
-        truncated("span", holder.owner, "name"),
+        truncated("span", holder.client_name ? `${holder.client_name} (owner ${holder.owner})` : holder.owner, "name"),
         " will lose the lock, and the next waiter will acquire it. ",
         "The application may keep working until it detects the loss.",
       ),

@@ -1,6 +1,6 @@
 // A sortable, paginated table of locks. It sorts the whole list, so that all pages follow one order.
 
-import { el, formatCount, formatDuration, formatRemaining, renderList, setText, setTruncatedText } from "./dom.js";
+import { el, formatCount, formatDuration, formatRemaining, renderList, setText } from "./dom.js";
 
 const PAGE_SIZE = 50;
 const TICK_MS = 500;
@@ -9,7 +9,7 @@ const TICK_MS = 500;
 // The first click on a column's header sorts in ascending order, unless the column has `descending`.
 const COLUMNS = {
   name: { label: "Lock", sortKey: (lock) => lock.name },
-  holder: { label: "Holder", sortKey: (lock) => lock.holders[0]?.owner },
+  holder: { label: "Holder", sortKey: (lock) => holderName(lock.holders[0]) },
   held: { label: "Held for", sortKey: (lock) => -lock.holders[0]?.acquired_at || undefined, descending: true },
   expires: { label: "Expires in", sortKey: (lock) => lock.deadline },
   token: { label: "Fencing token", sortKey: (lock) => lock.version || undefined, descending: true },
@@ -109,13 +109,18 @@ function compare(a, b) {
   return typeof a === "string" ? collator.compare(a, b) : (a > b) - (a < b);
 }
 
+/** Name a holder by its service if its connection has a name, because most clients generate random owners. */
+export function holderName(holder) {
+  return holder?.client_name || holder?.owner;
+}
+
 function lockRow(lock) {
   const link = el("a", { href: `#/lock/${lock.id}`, class: "truncate", title: lock.name }, lock.name);
   const modeTag = el("span", { class: "tag" });
-  const owner = el("span", { class: "name truncate" });
-  const service = el("small", { class: "truncate" });
-  const others = el("small");
-  const metadata = el("small", { class: "truncate" });
+  const service = el("span", { class: "name" });
+  const others = el("small", { class: "others" });
+  const metadata = el("small", { class: "metadata" });
+  const holder = el("div", {}, service, others, metadata);
   const [held, expires, token, waiters] = ["held", "expires", "token", "waiters"].map((name) =>
     el("td", { "data-label": COLUMNS[name].label, class: "number" }),
   );
@@ -123,7 +128,7 @@ function lockRow(lock) {
     "tr",
     {},
     el("th", { scope: "row" }, link, modeTag),
-    el("td", { "data-label": COLUMNS.holder.label }, el("div", {}, owner, service, others, metadata)),
+    el("td", { "data-label": COLUMNS.holder.label, class: "holder" }, holder),
     held,
     expires,
     token,
@@ -132,14 +137,15 @@ function lockRow(lock) {
   const update = ({ mode, holder_count, holders: [oldest], deadline, version, waiter_count }) => {
     const pairs = Object.entries(oldest?.metadata ?? {}).map((pair) => pair.join("="));
     setText(modeTag, mode === "exclusive" ? "" : mode);
-    setTruncatedText(owner, oldest?.owner ?? "–");
-    setTruncatedText(service, oldest?.client_name ?? "");
+    setText(service, holderName(oldest) ?? "–");
     setText(others, holder_count > 1 ? `and ${formatCount(holder_count - 1)} more` : "");
-    setTruncatedText(metadata, pairs.join("  "));
+    setText(metadata, pairs.join(" "));
+    holder.title = oldest ? [oldest.client, `owner ${oldest.owner}`, ...pairs].filter(Boolean).join("\n") : "";
     setText(held, oldest?.acquired_at ? formatDuration(Date.now() - oldest.acquired_at) : "–");
     setText(expires, oldest ? formatRemaining(deadline) : "–");
     setText(token, version || "–");
     setText(waiters, waiter_count || "–");
+    waiters.classList.toggle("none", !waiter_count);
   };
   return [row, update];
 }

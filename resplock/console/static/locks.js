@@ -42,6 +42,9 @@ export function showLocks(main, { query, signal }) {
   // The current search. It is replaced, never modified, so that a load in progress can tell that it is obsolete.
   let search = { filter: readFilter(), limit: query.has("all") ? Infinity : LOAD_MAX };
   let loadedSearch = null; // the search whose complete results are in the table
+  // The cluster's own count includes plain data, so a complete, unfiltered list takes precedence.
+  let listedCount = null;
+  let isListPartial = false;
 
   const saveToUrl = () => {
     const all = search.limit === Infinity ? [["all", "1"]] : [];
@@ -75,8 +78,8 @@ export function showLocks(main, { query, signal }) {
   );
   const past = pastLocks(signal);
   const queues = el("ol", { class: "queues" });
-  const noQueues = el("p", { class: "hint" }, "No waiters.");
-  const tiles = el("dl", { class: "tiles" });
+  const noQueues = el("p", { class: "hint" }, "Loading…");
+  const tiles = el("dl", { class: "tiles compact" });
   const overlapTime = el("span");
   const overlapNotice = el(
     "p",
@@ -86,6 +89,8 @@ export function showLocks(main, { query, signal }) {
     ". ",
     el("a", { href: "#/incidents" }, "Show the overlaps"),
   );
+  const [nameField, ...otherFields] = FIELDS.map(({ label }, index) => labeled(label, inputs[index]));
+  const moreFilters = filterToggle(readSearch(inputs.slice(1)).length > 0);
   saveToUrl();
 
   main.replaceChildren(
@@ -95,7 +100,9 @@ export function showLocks(main, { query, signal }) {
     el(
       "form",
       { class: "search card", role: "search", oninput: onInput, onsubmit: (event) => event.preventDefault() },
-      ...FIELDS.map(({ label }, index) => labeled(label, inputs[index])),
+      nameField,
+      moreFilters,
+      ...otherFields,
     ),
     el(
       "div",
@@ -138,6 +145,8 @@ export function showLocks(main, { query, signal }) {
       }
     } while (cursor && locks.length < current.limit);
     loadedSearch = current;
+    listedCount = locks.filter((lock) => lock.holder_count).length;
+    isListPartial = Boolean(cursor || String(current.filter));
     table.show(locks);
     past.setHeld(locks);
     incomplete.hidden = !cursor;
@@ -151,19 +160,21 @@ export function showLocks(main, { query, signal }) {
     } catch (error) {
       if (!(error instanceof RequestError)) throw error;
       table.show([]);
+      isListPartial = true;
       incomplete.hidden = true;
       setText(summary, error.message);
       return REFRESH_MS;
     }
   }, signal);
 
-  const showOverview = ({ contended, stats, locks_held, last_overlap_at }) => {
+  const showOverview = ({ contended, is_contended_known, refusals, stats, locks_held, last_overlap_at }) => {
     overlapNotice.hidden = !last_overlap_at;
     setText(overlapTime, formatMoment(last_overlap_at));
     renderList(queues, contended, (lock) => lock.id, queueRow);
+    setText(noQueues, refusals["LOCK.LIST"] ?? (is_contended_known ? "No waiters." : "Loading…"));
     noQueues.hidden = contended.length > 0;
     const numbers = [
-      ["Locks held", locks_held ?? stats.active_locks],
+      isListPartial ? ["Locks and data keys", locks_held ?? stats.active_locks] : ["Locks held", listedCount],
       ["Waiters", stats.waiters],
       ["Grants per second", stats.acquisitions_per_s],
       ["Average hold time", stats.average_hold_ms === undefined ? null : `${formatCount(stats.average_hold_ms)} ms`],
@@ -171,6 +182,13 @@ export function showLocks(main, { query, signal }) {
     renderList(tiles, numbers, ([name]) => name, tile);
   };
   subscribe(showOverview, signal);
+}
+
+/** Create the button that reveals the filters after it. Only the phone layout has it, to make room for locks. */
+function filterToggle(isExpanded) {
+  const onclick = () => button.setAttribute("aria-expanded", button.getAttribute("aria-expanded") === "false");
+  const button = el("button", { type: "button", "aria-expanded": String(isExpanded), onclick }, "Filters");
+  return button;
 }
 
 /** Create a tile that shows a labeled number. For use with renderList. */

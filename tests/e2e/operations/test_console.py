@@ -14,6 +14,7 @@ import pytest
 import redis
 from playwright.sync_api import Browser, Locator, Page, expect
 
+import resplock
 from tests.framework import certificates
 from tests.framework.browser import INSTALL_HINT, chromium
 from tests.framework.cluster import Cluster
@@ -171,6 +172,7 @@ def test_search_of_100_000_locks_fits_phone_and_escapes_html(
     with console(f"redis://127.0.0.1:{server.port}", tmp_path) as address:
         page.goto(address)
         found = page.get_by_role("region", name="Matching locks")
+        page.get_by_role("button", name="Filters").click()
         page.get_by_label("Owner").fill(owner)
         expect(found.get_by_role("link")).to_have_text([name])
         assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
@@ -230,6 +232,38 @@ def test_column_sort_spans_all_pages(make_server: MakeServer, tmp_path: Path, pa
         server.call("DEL", *names[:15])
         page.reload()
         expect(links).to_have_text(names[:14:-1])
+
+
+@pytest.mark.timeout(180)
+def test_lock_list_is_compact_with_production_data(
+    make_server: MakeServer, tmp_path: Path, page: Page
+) -> None:
+    server = make_server("--initial-token=clock").start()
+    service = "shipping.worker@shipping-worker-7d9f8b6c54-x2lqp"
+    page.set_viewport_size({"width": 1360, "height": 800})
+    with (
+        redis.Redis("127.0.0.1", server.port, client_name=service) as client,
+        resplock.Lock(client, "orders/42", ttl=600) as lock,
+        console(f"redis://127.0.0.1:{server.port}", tmp_path) as address,
+    ):
+        client.rpush("jobs", "not a lock")
+        page.route("**/api/overview*", lambda route: route.abort())
+        page.goto(address)
+        row = page.locator(".locks tbody tr")
+        expect(row.locator("[data-label=Holder]")).to_have_text(service)
+        expect(page.get_by_text("No waiters.")).to_be_hidden()
+        page.unroute("**/api/overview*")
+        expect(page.get_by_text("No waiters.")).to_be_visible()
+        expect(page.locator(".tiles > div").first).to_have_text("Locks held1")
+
+        token = row.get_by_text(str(lock.version))
+        assert token.evaluate("cell => cell.scrollWidth <= cell.clientWidth")
+        assert row.evaluate("row => row.offsetHeight") < 45, "the row has several lines"
+        page.set_viewport_size({"width": 360, "height": 640})
+        expect(row).to_be_in_viewport(ratio=1)
+
+        page.get_by_label("Name").fill("orders")
+        expect(page.locator(".tiles > div").first).to_have_text("Locks and data keys2")
 
 
 def _wait_for_a_later_timestamp(server: ServerProcess, key: str) -> None:
