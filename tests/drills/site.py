@@ -8,7 +8,8 @@ from __future__ import annotations
 import json
 import random
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ from tests.framework import pages
 from tests.framework.certificates import CLIENT, CertificateAuthority
 from tests.framework.cluster import VOTERS
 from tests.framework.network import Network
+from tests.framework.outage_watch import Contender, watch_for_outage
 from tests.framework.pages import ROOT, Example
 from tests.framework.terminal_session import matches_documented
 from tests.framework.waiting import DEADLINE_S, eventually
@@ -56,6 +58,17 @@ def block(page: str, part: str) -> str:
     )
     [found] = [each for each in blocks if part in each]
     return found
+
+
+class _CurrentLogin(redis.CredentialProvider):
+    """Gives each new connection the current credentials, so that a holder outlasts their rotation."""
+
+    def __init__(self, access: Callable[[], Access]) -> None:
+        self._access = access
+
+    def get_credentials(self) -> tuple[str, str]:
+        access = self._access()
+        return access.user, access.password
 
 
 class Site:
@@ -216,11 +229,17 @@ class Site:
             found = [self.status(id, user, password) for id in self.nodes]
             raise AssertionError(f"{error}: {found}") from None
 
-    def restart_nodes(self) -> None:
+    def restart(self, id: str, contender: Contender, meanwhile: str = "") -> None:
+        """Restart a node, and check that locks are granted without it. `meanwhile` runs while it is down."""
+        self[id].do(f"set -e; systemctl stop resplock; {meanwhile}")
+        contender.wait_for_grant()
+        self[id].do("systemctl start resplock")
+        self.wait_until_healthy()
+
+    def restart_nodes(self, contender: Contender) -> None:
         """Do a rolling restart, as documented."""
         for id in self.nodes:
-            self[id].do("systemctl restart resplock")
-            self.wait_until_healthy()
+            self.restart(id, contender)
 
     def wait_for_log(self, id: str, text: str) -> None:
         """Wait until a node's log contains `text`, ignoring the spaces that align the log's columns."""
@@ -274,6 +293,15 @@ class Site:
     def load(self, rng: random.Random) -> Load:
         """Return a load of two teams, each with its own user."""
         return Load({team: self.access(team) for team in USERS}, rng)
+
+    def no_outage(self, load: Load | None = None) -> AbstractContextManager[Contender]:
+        """Return a holder and a contender. They follow changes of the credentials of `load`."""
+        team = "shipping"
+        login = _CurrentLogin(lambda: load.access[team] if load else self.access(team))
+        options = {"credential_provider": login, **self._redis_py(team)}
+        return watch_for_outage(
+            lambda: [redis.Redis(self.host(id), PORT, **options) for id in self.nodes], f"{team}:"
+        )
 
     # --- the operator ---
 

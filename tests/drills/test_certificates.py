@@ -29,7 +29,7 @@ def test_certificate_renewal_causes_no_client_errors(site: Site, rng: random.Ran
     """One node detects the new certificate by itself, and the others are told to reload."""
     site.configure("n1", tls_auto_reload_interval=1)
     site.type("n1", RELOAD)
-    with site.load(rng) as load:
+    with site.load(rng) as load, site.no_outage(load):
         for id in site.nodes:
             site.issue_certificates(id)
             assert not uses_new_certificate(site, id)
@@ -48,7 +48,7 @@ def test_ca_rotation_causes_no_errors(site: Site, rng: random.Random, tmp_path: 
     for id in site.nodes:
         site[id].path("/root/old-ca.crt").write_bytes(old.file.read_bytes())
         site[id].path("/root/new-ca.crt").write_bytes(new.file.read_bytes())
-    with site.load(rng) as load:
+    with site.load(rng) as load, site.no_outage(load):
         site.trust(old, new)
         for id in site.nodes:
             site.type(id, TRUST_BOTH)
@@ -72,4 +72,5 @@ def test_ca_rotation_causes_no_errors(site: Site, rng: random.Random, tmp_path: 
             load.change(team)
         load.wait_for_progress()
     assert load.errors == []
-    site.restart_nodes()
+    with site.no_outage() as contender:
+        site.restart_nodes(contender)

@@ -12,7 +12,7 @@ from tests.drills.site import Site, step
 
 @pytest.mark.drills
 def test_password_rotation_causes_no_client_errors(site: Site, rng: random.Random) -> None:
-    with site.load(rng) as load:
+    with site.load(rng) as load, site.no_outage(load):
         site.type("n1", step("users.md", "ACL SETUSER shipping '>a-new-password'"))
         load.wait_for_progress()
         load.change("shipping", password="a-new-password")

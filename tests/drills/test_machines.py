@@ -46,7 +46,7 @@ def test_a_lost_machine_is_replaced_with_its_name_and_address(
 ) -> None:
     leader = site.status("n1")["leader_id"]
     lost = leader if is_leader else next(id for id in site.nodes if id != leader)
-    with site.load(rng) as load:
+    with site.load(rng) as load, site.no_outage(load):
         lose(site, load, lost)
         assert load.unexpected_errors(LOST_REPLY) == []
         site.provision(lost)
@@ -59,7 +59,7 @@ def test_a_lost_machine_is_replaced_with_its_name_and_address(
 def test_a_lost_machine_is_replaced_at_another_address(
     site: Site, rng: random.Random, name: str
 ) -> None:
-    with site.load(rng) as load:
+    with site.load(rng) as load, site.no_outage(load):
         lose(site, load, "n3")
         assert load.unexpected_errors(LOST_REPLY) == []
         site.type("n2", REMOVE)

@@ -20,7 +20,7 @@ ADD, REMOVE = (step("users.md", f"ACL SETUSER shipping '{sign}") for sign in "><
 def test_operator_password_rotation_causes_no_client_errors(site: Site, rng: random.Random) -> None:
     status = Example("resplock status --host n3.example.com", ["3 nodes, 3 up; ...", "..."])
     words = {"shipping": OPERATOR, "a-password": OPERATORS_PASSWORD}
-    with site.load(rng) as load:
+    with site.load(rng) as load, site.no_outage(load):
         site.type("n1", ADD, instead=words)
         site.type("n2", status)
         site.passwords[OPERATOR] = NEW
@@ -35,7 +35,8 @@ def test_operator_password_rotation_causes_no_client_errors(site: Site, rng: ran
 
 def test_move_from_requirepass_to_users_has_no_errors(new_site: Site, rng: random.Random) -> None:
     site, words = new_site, {"shipping": "default", "a-password": FIRST_PASSWORD}
-    with Load({team: site.access(team, "default") for team in USERS}, rng) as load:
+    load = Load({team: site.access(team, "default") for team in USERS}, rng)
+    with load, site.no_outage(load):
         site.type("n1", ADD, "default", FIRST_PASSWORD, words)
         for team in USERS:
             load.change(team, password=NEW)

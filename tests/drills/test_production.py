@@ -157,12 +157,10 @@ def test_routine_work_raises_no_critical_alert_and_counts_no_old_event(
     for histogram in ("lock_hold_seconds", "lock_wait_seconds"):
         assert prometheus.increase(f"resplock_{histogram}_count") == 0, histogram
 
-    with site.load(rng) as load:
-        site.restart_nodes()
+    with site.load(rng) as load, site.no_outage(load) as contender:
+        site.restart_nodes(contender)
         leader = site.status("n1")["leader_id"]
-        site[leader].do(
-            "systemctl stop resplock; rm -r /var/lib/resplock; systemctl start resplock"
-        )
+        site.restart(leader, contender, meanwhile="rm -r /var/lib/resplock")
         settle()
         site.issue_node_certificates()
         changed = site.passwords | {team: f"new-{team}" for team in USERS}
@@ -192,7 +190,7 @@ def test_rehearsal_has_documented_results(production: ProductionSite, rng: rando
     site = production
     site.start()
     prometheus = Prometheus(site, site["n4"])
-    with site.load(rng) as load:  # fails if a client loses its lock
+    with site.load(rng) as load, site.no_outage(load):
         site[site.status("n1")["leader_id"]].do("systemctl kill --signal KILL resplock")
         load.wait_for_progress()
         site.wait_until_healthy()
@@ -227,22 +225,39 @@ def test_rehearsal_has_documented_results(production: ProductionSite, rng: rando
     assert acquire("after", "you")[1] > token
 
 
-def test_lost_machine_is_replaced_under_another_name(production: ProductionSite) -> None:
-    site = production
+def replace_lost_machine(site: ProductionSite, *, adds_before_restarts: bool) -> None:
+    """Lose n3, and replace it with n4 as in docs/cluster.md."""
     site.start()
-    site["n3"].lose()
-    site.nodes.remove("n3")
-    eventually(lambda: site.status("n1").get("leader_id") in site.nodes, "a leader", deadline_s=100)
-    site.wait_until_healthy()
-    site.type("n2", step("cluster.md", "RAFT.REMOVE n3"))
-    listed = ",".join(f"{id}={id}.{DOMAIN}:{PORT}" for id in ("n1", "n2", "n4"))
-    site.provision("n4")
-    site.configure("n4", cluster=listed)
-    site["n4"].do(inline(PAGE, "systemctl enable"))
-    for id in site.nodes:
-        site.configure(id, cluster=listed)
-        site[id].do("systemctl restart resplock")
+    with site.no_outage() as contender:
+        site["n3"].lose()
+        site.nodes.remove("n3")
+        contender.wait_for_grant()
         site.wait_until_healthy()
-    site.nodes.append("n4")
-    site.wait_until_healthy()
-    site.type("n4", Example("resplock status", ["3 nodes, 3 up; ...", "..."]))
+        site.type("n2", step("cluster.md", "RAFT.REMOVE n3"))
+        assert "no node may stop" in site.type("n1", Example("resplock status", []))
+        listed = ",".join(f"{id}={id}.{DOMAIN}:{PORT}" for id in ("n1", "n2", "n4"))
+        site.provision("n4")
+        site.configure("n4", cluster=listed)
+        site["n4"].do(inline(PAGE, "systemctl enable"))
+        site.wait_for_log("n4", " ready on ")
+        if adds_before_restarts:
+            site.type(
+                "n2", step("cluster.md", "RAFT.ADD n4"), instead={"10.0.0.4": site.host("n4")}
+            )
+            site.nodes.append("n4")
+            site.wait_until_healthy()
+        for id in ("n1", "n2"):
+            site.configure(id, cluster=listed)
+            site.restart(id, contender)
+
+
+def test_lost_machine_is_replaced_under_another_name(production: ProductionSite) -> None:
+    replace_lost_machine(production, adds_before_restarts=True)
+    shown = production.type("n4", Example("resplock status", ["3 nodes, 3 up; ...", "..."]))
+    assert "no node may stop" not in shown
+
+
+def test_drill_detects_restart_before_new_node_is_added(production: ProductionSite) -> None:
+    with pytest.raises(AssertionError, match="outage"):
+        replace_lost_machine(production, adds_before_restarts=False)
+    assert production["n1"].do("systemctl is-active resplock", any).strip() == "inactive"

@@ -43,6 +43,7 @@ Checks:
     platforms         what differs between Linux and macOS
     waiting           polls for a condition with a deadline
     histories         records histories of commands under load, and checks their linearizability
+    outage_watch      a holder and a contender, for procedures that promise no outage
     beliefs           checks that no two clients believe that they hold conflicting locks
     belief_reader     derives those beliefs from commands and replies
 

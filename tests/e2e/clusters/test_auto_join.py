@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import time
 from collections.abc import Iterable
 from pathlib import Path
@@ -14,6 +15,7 @@ from tests.framework import certificates
 from tests.framework.cluster import ClusterNode
 from tests.framework.fixtures import MakeCluster, MakeServer
 from tests.framework.monitoring import fetch
+from tests.framework.outage_watch import no_outage
 from tests.framework.ports import Ports
 from tests.framework.process import COMMAND, ProcessResult, run
 from tests.framework.waiting import eventually
@@ -41,42 +43,71 @@ def test_scales_3_5_3_5_with_password_and_tls(make_cluster: MakeCluster) -> None
     site.wait_for_voters(3)
     token = site.acquire(n2, "held")
     assert CLOCK_TOKEN_MIN < token <= time.time() * 1e6
+    remove = (*COMMAND, "remove", f"--port={n1.port}", "--password=secret")
+    remove += ("--unlisted", "n4", "n5")
 
-    site.list_first(5)
-    spawn(n4, n5)
-    site.wait_for_voters(5)
+    with no_outage(site.nodes, site.password):
+        site.list_first(5)
+        spawn(n4, n5)
+        site.wait_for_voters(5)
 
-    for node in (n5, n4):
-        assert site.call(n1, "RAFT.REMOVE", node.id) == "OK"
-    site.wait_for(n4, "removed")
-    destroy(n5)
-    n5.spawn()
-    assert f"RAFT.ADD n5 {n5.address}" in site.wait_for(n5, "joining", "was removed")["advice"]
-    site.assert_stays(n5, "joining")
-    site.assert_stays(n4, "removed")
-    assert site.status()["blocked_ids"] == [b"n4", b"n5"]
+        for node in (n5, n4):
+            assert site.call(n1, "RAFT.REMOVE", node.id) == "OK"
+        site.wait_for(n4, "removed")
+        destroy(n5)
+        n5.spawn()
+        assert f"RAFT.ADD n5 {n5.address}" in site.wait_for(n5, "joining", "was removed")["advice"]
+        site.assert_stays(n5, "joining")
+        site.assert_stays(n4, "removed")
+        assert site.status()["blocked_ids"] == [b"n4", b"n5"]
 
-    assert n4.terminate() == 0
-    destroy(n5)
-    remove = (
-        *COMMAND,
-        "remove",
-        f"--port={n1.port}",
-        "--password=secret",
-        "--unlisted",
-        "n4",
-        "n5",
-    )
-    assert "still lists n4 or n5" in run(*remove, "--wait=0").errors
-    site.list_first(3)
-    assert run(*remove).status == 0
-    assert not site.status()["blocked_ids"]
-    site.list_first(5)
-    spawn(n4, n5)
-    site.wait_for_voters(5)
+        assert n4.terminate() == 0
+        destroy(n5)
+        assert "still lists n4 or n5" in run(*remove, "--wait=0").errors
+        site.list_first(3)
+        assert run(*remove).status == 0
+        assert not site.status()["blocked_ids"]
+        site.list_first(5)
+        spawn(n4, n5)
+        site.wait_for_voters(5)
     assert "discarding its old data" in n4.log()
     assert site.call(n4, "LOCK.CHECK", "held", token) == 1
     assert site.acquire(n5, "next") > token
+
+
+def test_single_node_with_list_file_grows_without_outage(make_cluster: MakeCluster) -> None:
+    site = Site(make_cluster(3), listed=1)
+    n1, n2, n3 = site.nodes
+    spawn(n1)
+    site.wait_for_voters(1)
+    with no_outage([n1]) as contender:
+        site.list_first(3)
+        for count, node in enumerate((n2, n3), 2):
+            contender.wait_for_grant()
+            spawn(node)
+            site.wait_for_voters(count)
+
+
+@pytest.mark.slow
+def test_cluster_is_restored_after_all_addresses_change(make_cluster: MakeCluster) -> None:
+    old, new = (Site(make_cluster(3), listed=3) for _ in range(2))
+    spawn(*old.nodes)
+    old.wait_for_voters(3)
+    token = old.acquire(old.nodes[0], "held")
+    old.cluster.wait_until_healthy()
+    for node in old.nodes:
+        node.kill9()
+    source, moved = old.nodes[0].data_dir, new.nodes[0]
+    shutil.copytree(source, moved.data_dir)
+    moved.spawn()
+    assert moved.wait() != 0
+    assert "`resplock restore`" in moved.log()
+
+    moved.wipe()
+    restore(moved, source)
+    spawn(*new.nodes)
+    new.wait_for_voters(3)
+    assert new.call(new.nodes[2], "LOCK.CHECK", "held", token) == 1
 
 
 def test_removed_node_closes_connection_after_rejecting_command(make_cluster: MakeCluster) -> None:
@@ -304,6 +335,7 @@ def test_upgraded_cluster_scales_by_rolling_restarts_and_rolls_back(
     def roll(nodes: Iterable[ClusterNode], listed: int, voters: int, **more: str) -> None:
         for node in nodes:
             assert node.terminate() == 0
+            contender.wait_for_grant()
             node.settings = {**SETTINGS, "RESPLOCK_CLUSTER": list_of(site.nodes[:listed]), **more}
             node.start()
             if voters:
@@ -316,28 +348,29 @@ def test_upgraded_cluster_scales_by_rolling_restarts_and_rolls_back(
     eventually(lambda: site.status()["feature_level"] == levels.RELEASE_0_5)
     token = site.acquire(n1, "held")
 
-    n4.settings = {**SETTINGS, "RESPLOCK_CLUSTER": list_of(site.nodes)}
-    n4.start()
-    site.wait_for(n4, "joining")
-    roll([n1], listed=4, voters=0)
-    site.cluster.move_leadership("n1")
-    site.wait_for_voters(4)  # beside two 0.5.0 nodes
+    with no_outage(site.nodes) as contender:
+        n4.settings = {**SETTINGS, "RESPLOCK_CLUSTER": list_of(site.nodes)}
+        n4.start()
+        site.wait_for(n4, "joining")
+        roll([n1], listed=4, voters=0)
+        site.cluster.move_leadership("n1")
+        site.wait_for_voters(4)  # beside two 0.5.0 nodes
 
-    assert site.call(n1, "RAFT.REMOVE", "n4") == "OK"
-    n4.discard()
-    roll([n1, n2, n3], listed=3, voters=3)
-    eventually(lambda: not site.status()["blocked_ids"], "no blocked IDs")
+        assert site.call(n1, "RAFT.REMOVE", "n4") == "OK"
+        n4.discard()
+        roll([n1, n2, n3], listed=3, voters=3)
+        eventually(lambda: not site.status()["blocked_ids"], "no blocked IDs")
 
-    roll([n1, n2, n3], listed=3, voters=3, **released)
-    assert site.status()["version"] == b"0.5.0"
-    assert site.call(n2, "LOCK.CHECK", "held", token) == 1
-    assert site.acquire(n3, "next") < 1000
+        roll([n1, n2, n3], listed=3, voters=3, **released)
+        assert site.status()["version"] == b"0.5.0"
+        assert site.call(n2, "LOCK.CHECK", "held", token) == 1
+        assert site.acquire(n3, "next") < CLOCK_TOKEN_MIN
 
-    roll([n1], listed=4, voters=3)
-    n4.spawn()  # with its old volume
-    eventually(lambda: "discarding its old data" in n4.log(), "n4 starts over")
-    site.cluster.move_leadership("n1")
-    site.wait_for_voters(4)
+        roll([n1], listed=4, voters=3)
+        n4.spawn()  # with its old volume
+        eventually(lambda: "discarding its old data" in n4.log(), "n4 starts over")
+        site.cluster.move_leadership("n1")
+        site.wait_for_voters(4)
     assert site.status()["feature_level"] == levels.RELEASE_0_5
 
 

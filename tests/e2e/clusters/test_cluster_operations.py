@@ -12,6 +12,7 @@ from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.corruption import write_ahead_log
 from tests.framework.fixtures import MakeCluster
 from tests.framework.histories.cluster_load import ClusterLoad, Trial
+from tests.framework.outage_watch import no_outage
 from tests.framework.waiting import eventually
 from tests.framework.wire import ErrorReply
 from tests.framework.write_ahead_log import flip_bit
@@ -44,10 +45,11 @@ def assert_no_failure_codes(load: ClusterLoad) -> None:
 class TestLeadershipTransfer:
     def test_rolling_restart_causes_no_error_replies(self, cluster: Cluster, trial: Trial) -> None:
         """Clients only see their connections close."""
-        with trial.load() as load:
+        with trial.load() as load, no_outage(cluster) as contender:
             for node in cluster:
                 load.run_until_replies(WARM_UP)
                 assert node.terminate() == 0
+                contender.wait_for_grant()
                 load.run_until_replies(WARM_UP)
                 node.start()
                 cluster.wait_until_healthy()
@@ -72,7 +74,7 @@ class TestLeadershipTransfer:
     def test_any_node_accepts_transfer(self, cluster: Cluster, trial: Trial, asked: str) -> None:
         leader, (heir, third) = cluster.leader(), cluster.followers()
         node = {"the leader": leader, "the target": heir, "the other follower": third}[asked]
-        with trial.load() as load:
+        with trial.load() as load, no_outage(cluster):
             load.run_until_replies(WARM_UP)
             assert node.call("RAFT.TRANSFER", heir.id) == "OK"
             load.wait_for_grant()
@@ -136,14 +138,14 @@ class TestMembership:
     def test_cluster_grows_and_shrinks_under_load(self, make_cluster: MakeCluster) -> None:
         cluster = make_cluster(1, *LONG_ELECTION_TIMEOUT).start()
         first, rng, trial = cluster["n1"], random.Random(1), Trial(cluster, random.Random(1))
-        with trial.load() as load:
+        with trial.load() as load, no_outage(cluster):
             for id in ("n2", "n3"):
                 load.run_until_replies(WARM_UP)
                 join(cluster, id, asked=rng.choice(list(cluster)))
             assert members(cluster) == {"n1", "n2", "n3"}
             load.run_until_replies(WARM_UP)
             assert_no_failure_codes(load)
-        with trial.load([first]) as load:
+        with trial.load([first]) as load, no_outage(cluster):
             for id in ("n3", "n2"):
                 load.run_until_replies(WARM_UP)
                 leaving = cluster[id]
@@ -214,7 +216,7 @@ class TestMembership:
         cluster = make_cluster(3, *LONG_ELECTION_TIMEOUT).start()
         trial, leader = Trial(cluster, random.Random(1)), cluster.leader()
         others = cluster.followers()
-        with trial.load(others) as load:
+        with trial.load(others) as load, no_outage(cluster):
             load.run_until_replies(WARM_UP)
             assert others[0].call("RAFT.REMOVE", leader.id) == "OK"
             load.wait_for_grant()
@@ -245,7 +247,7 @@ class TestMembership:
 
     def test_dead_node_is_replaced_by_new_node_id(self, cluster: Cluster, trial: Trial) -> None:
         dead = cluster.followers()[0]
-        with trial.load() as load:
+        with trial.load() as load, no_outage(cluster):
             load.run_until_replies(WARM_UP)
             dead.kill9()
             join(cluster, f"{dead.id}b", asked=cluster.leader())
@@ -256,10 +258,11 @@ class TestMembership:
 
     def test_wiped_node_rejoins_at_new_address_with_same_id(self, cluster: Cluster) -> None:
         old = cluster.followers()[0]
-        old.kill9()
-        old.wipe()
-        cluster.forget(old)
-        new = join(cluster, old.id, asked=cluster.leader())
+        with no_outage(cluster):
+            old.kill9()
+            old.wipe()
+            cluster.forget(old)
+            new = join(cluster, old.id, asked=cluster.leader())
         assert new.address != old.address
         assert members(cluster) == {node.id for node in cluster}
 

@@ -10,6 +10,7 @@ from tests.e2e.clusters.sites import Site, spawn
 from tests.framework import certificates
 from tests.framework.cluster import ClusterNode
 from tests.framework.fixtures import MakeCluster
+from tests.framework.outage_watch import no_outage
 from tests.framework.waiting import eventually
 from tests.framework.wire import by_field
 
@@ -38,13 +39,14 @@ def wait_for_exit(node: ClusterNode) -> None:
 @pytest.mark.slow
 def test_sigterm_waits_for_repair_and_sigint_does_not(site: Site) -> None:
     n1, n2, n3 = site.nodes
-    n1.kill9()
-    n3.signal(signal.SIGTERM)
-    wait_for_message(site, n3, "the quorum needs it without n1")
-    assert site.acquire(n2, "while-waiting")
-    spawn(n1)
-    n1.wait_for_start_line(deadline_s=120)
-    wait_for_exit(n3)
+    with no_outage(site.nodes, site.password):
+        n1.kill9()
+        n3.signal(signal.SIGTERM)
+        wait_for_message(site, n3, "the quorum needs it without n1")
+        assert site.acquire(n2, "while-waiting")
+        spawn(n1)
+        n1.wait_for_start_line(deadline_s=120)
+        wait_for_exit(n3)
 
     n2.signal(signal.SIGTERM)
     wait_for_message(site, n2, "the quorum needs it without n3")
@@ -56,13 +58,14 @@ def test_sigterm_waits_for_repair_and_sigint_does_not(site: Site) -> None:
 def test_shrinks_to_one_node_if_others_are_stopped_before_list_changes(site: Site) -> None:
     n1, n2, n3 = site.nodes
     token = site.acquire(n1, "held")
-    n2.signal(signal.SIGTERM)
-    wait_for_exit(n2)
-    n3.signal(signal.SIGTERM)
-    wait_for_message(site, n3, "the quorum needs it without n2")
-    site.list_first(1)
-    wait_for_exit(n3)
-    site.wait_for_voters(1)
+    with no_outage(site.nodes, site.password):
+        n2.signal(signal.SIGTERM)
+        wait_for_exit(n2)
+        n3.signal(signal.SIGTERM)
+        wait_for_message(site, n3, "the quorum needs it without n2")
+        site.list_first(1)
+        wait_for_exit(n3)
+        site.wait_for_voters(1)
     wait_for_message(site, n1, "unavailable whenever a node restarts")
     assert by_field(site.call(n1, "LOCK.ACQUIRE", "held", "me", "TTL", 0))["version"] == token
 

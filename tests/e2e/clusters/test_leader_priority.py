@@ -16,6 +16,7 @@ from tests.framework import network
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.fixtures import MakeCluster, MakeServer
 from tests.framework.histories.cluster_load import ClusterLoad
+from tests.framework.outage_watch import no_outage
 from tests.framework.process import ServerProcess, environment
 from tests.framework.waiting import eventually, now_ms
 from tests.framework.wire import ErrorReply
@@ -94,9 +95,10 @@ def test_leadership_moves_under_load_without_errors(
     # node tests check on a simulated clock that no transfer causes an error.
     cluster = make_cluster(3, "--election-timeout-ms=2000").start()
     problems = []
-    while problem := transfer_under_load(cluster, priorities):
-        problems.append(problem)
-        assert len(problems) < 4, problems
+    with no_outage(cluster):
+        while problem := transfer_under_load(cluster, priorities):
+            problems.append(problem)
+            assert len(problems) < 4, problems
 
     found = {node.id: priority_of(node) for node in cluster}
     assert sorted(found.values()) == sorted(priorities)

@@ -20,6 +20,7 @@ import resplock
 from tests.framework import certificates
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.fixtures import MakeCluster, MakeServer
+from tests.framework.outage_watch import no_outage
 from tests.framework.ports import Ports
 from tests.framework.process import COMMAND, run
 from tests.framework.waiting import eventually
@@ -124,13 +125,15 @@ def test_running_cluster_switches_to_tls_node_by_node(
         node.options = (*kept, f"--tls-port={tls_ports[node.id]}", *FILES.flags)
         node.options += (f"--tls-cluster={mode}",)
         assert node.terminate() == 0
+        contender.wait_for_grant()
         node.start()
         cluster.wait_until_healthy()
         assert all(each.call("GET", "lock") == b"me" for each in cluster)
 
-    for mode in ("optional", "yes"):
-        for node in cluster:
-            restart(node, mode)
+    with no_outage(cluster) as contender:
+        for mode in ("optional", "yes"):
+            for node in cluster:
+                restart(node, mode)
     assert "falling back to plaintext" in cluster["n1"].log()
     status = cluster.leader().status()
     assert status is not None

@@ -18,6 +18,7 @@ from tests.framework import calls, pages
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.fixtures import MakeCluster
 from tests.framework.histories.cluster_load import ClusterLoad, Trial
+from tests.framework.outage_watch import Contender, no_outage
 from tests.framework.process import environment
 from tests.framework.terminal_session import SETTINGS, matches_documented
 from tests.framework.waiting import eventually
@@ -108,11 +109,16 @@ def in_any_order(cluster: Cluster, rng: random.Random) -> list[ClusterNode]:
 
 
 def install(
-    cluster: Cluster, node: ClusterNode, load: ClusterLoad, settings: dict[str, str]
+    cluster: Cluster,
+    node: ClusterNode,
+    load: ClusterLoad,
+    contender: Contender,
+    settings: dict[str, str],
 ) -> None:
     """Stop a node in good order, and start it with another release, while clients go on."""
     load.run_until_replies(WARM_UP)
     assert node.terminate() == 0
+    contender.wait_for_grant()
     load.run_until_replies(WARM_UP)
     node.settings = settings
     node.start()
@@ -141,9 +147,9 @@ def test_rolling_upgrade_then_raft_upgrade_raises_feature_level(
 ) -> None:
     rng = random.Random(3)
     trial = Trial(cluster, rng)
-    with trial.load() as load:
+    with trial.load() as load, no_outage(cluster) as contender:
         for number, node in enumerate(in_any_order(cluster, rng), 1):
-            install(cluster, node, load, {})
+            install(cluster, node, load, contender, {})
             assert version_of(node) == __version__
             if number < 3:
                 refused = node.call_when_available("RAFT.UPGRADE")
@@ -182,15 +188,15 @@ def test_upgrade_can_be_rolled_back_before_level_rises(
     """The old release continues from the log, the snapshots and the files that the new one wrote."""
     rng = random.Random(4)
     trial = Trial(cluster, rng)
-    with trial.load() as load:
+    with trial.load() as load, no_outage(cluster) as contender:
         for node in in_any_order(cluster, rng):
-            install(cluster, node, load, {})
+            install(cluster, node, load, contender, {})
         load.run_until_replies(WARM_UP)
         for node in cluster:
             assert version_of(node) == __version__
             assert isinstance(node.call("RAFT.SNAPSHOT"), dict)
         for node in in_any_order(cluster, rng):
-            install(cluster, node, load, released)
+            install(cluster, node, load, contender, released)
             assert version_of(node) == old
         assert levels_of(cluster) == {LEVELS[old]}
         load.run_until_replies(WARM_UP)
