@@ -44,6 +44,22 @@ class Ports:
         self._locks.clear()
 
 
+def free_ports(count: int) -> int:
+    """Return the first of `count` consecutive free ports whose peer ports (+10000) are also free.
+
+    They are not reserved, but are below the ephemeral range, so that no outgoing connection takes one.
+    """
+    for first in random.Random().sample(range(PORTS.stop, 22_768 - count), 200):
+        try:
+            for port in range(first, first + count):
+                _bind(port)
+                _bind(port + 10_000)
+        except OSError:
+            continue
+        return first
+    raise AssertionError("no ports are free")
+
+
 def _bind(port: int) -> None:
     """Raise OSError if the port is in use."""
     with socket.socket() as probe:

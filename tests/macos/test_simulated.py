@@ -10,8 +10,7 @@ from urllib.request import urlopen
 import pytest
 import redis
 
-from tests.e2e.cli.test_cluster_command import free_ports
-from tests.framework.ports import Ports
+from tests.framework.ports import Ports, free_ports
 from tests.framework.process import COMMAND, ServerProcess, environment, run
 from tests.framework.waiting import DEADLINE_S, eventually
 

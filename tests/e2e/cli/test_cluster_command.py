@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import random
 import re
 import signal
 import socket
@@ -23,6 +22,7 @@ from resplock.build import source_kind
 from resplock.cli.common.target import Target
 from resplock.cli.node_query import query_status
 from resplock.cluster_status import StatusUnavailable
+from tests.framework.ports import free_ports
 from tests.framework.process import COMMAND, ProcessResult, environment, run
 from tests.framework.redis_process import RedisProcess
 from tests.framework.tools import find_tool
@@ -32,29 +32,6 @@ from tests.framework.wire import Wire
 NODE_LINE = re.compile(
     r"(?P<id>n\d)  127\.0\.0\.1:(?P<port>\d+)@(?P<peer_port>\d+)  data (?P<data>\S+)  pid (?P<pid>\d+)"
 )
-
-
-def free_ports(count: int) -> int:
-    """Return the first of `count` consecutive free ports whose peer ports (+10000) are also free.
-
-    All are below the ephemeral range, so that no outgoing connection takes one in the meantime.
-    """
-    rng = random.Random()
-    for _ in range(200):
-        first = rng.randrange(20_000, 22_768 - count)
-        wanted = [*range(first, first + count), *range(first + 10_000, first + 10_000 + count)]
-        sockets = [socket.socket() for _ in wanted]
-        try:
-            for each, port in zip(sockets, wanted, strict=True):
-                each.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                each.bind(("127.0.0.1", port))
-        except OSError:
-            continue
-        finally:
-            for each in sockets:
-                each.close()
-        return first
-    raise AssertionError("no free ports")
 
 
 def replies_to_ping(port: int) -> bool:

@@ -12,9 +12,9 @@ import pytest
 
 from resplock.server.disk.datadir import DataDirectory
 from resplock.types import NodeId
-from tests.e2e.cli.test_cluster_command import free_ports
 from tests.framework import certificates
 from tests.framework.fixtures import MakeCluster
+from tests.framework.ports import free_ports
 from tests.framework.process import COMMAND, environment, run
 
 
