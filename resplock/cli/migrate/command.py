@@ -70,6 +70,10 @@ def migrate(patterns: tuple[str, ...], source: Target, target: Target, dry_run: 
 
     if "" in patterns:
         raise click.UsageError("PATTERN must not be empty; use '*' for all keys.")
+    # Locks in a database that the applications do not select would exclude no client.
+    databases = [side.arguments.get("db") for side in (source, target)]
+    if None in databases and any(databases):
+        raise click.UsageError("Only one URL has a database number; add it to the other, as in /3.")
     try:
         with (
             closing(Server("source", source)) as source_server,

@@ -81,7 +81,10 @@ class Migration:
         return source.keys, target.keys
 
     def _report_scope(self, source: Reading) -> None:
-        _report(f"selected {_count(len(source.keys))}; not selected: {_count(source.unselected)}")
+        _report(f"selected {_count(len(source.keys))}")
+        if source.unselected:
+            example = quote(source.unselected_example)
+            _report(f"warning: the patterns omit {_count(source.unselected)}, such as {example}")
         others = [
             field[2:]
             for field in self._source.info

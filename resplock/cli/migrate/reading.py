@@ -63,6 +63,7 @@ class Reading:
         self.problems: Problems = {}
         """The keys that cannot be copied."""
         self.unselected = 0
+        self.unselected_example = b""
         for page in _scan(server):
             names = []
             for name in page:
@@ -72,6 +73,7 @@ class Reading:
                     self.problems[name] = "part of a selected Redisson lock, but matches no pattern"
                 else:
                     self.unselected += 1
+                    self.unselected_example = name
             self._read(names)
             on_progress(len(self.keys))
 

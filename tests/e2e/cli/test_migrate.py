@@ -195,7 +195,7 @@ def test_copies_only_matching_keys_and_reports_the_rest(pair: Pair) -> None:
     result = migrate(source.url, target.url, "a:*", "a:?", os.fsdecode(b"\xff*"))
     assert_succeeded(result)
     assert set(target.keys()) == {b"a:1", b"\xff1", b"unrelated"}
-    assert "not selected: 1 key\n" in result.output
+    assert re.search("omit 1 key, such as .cache", result.output)
     assert "own runs: 5\n" in result.output
 
 
@@ -490,7 +490,7 @@ def test_rejects_a_user_that_cannot_read_all_keys(pair: Pair) -> None:
     assert_failed(result, "hides some keys|permission")
 
 
-@pytest.mark.parametrize("form", ["{}/three", "{0},{0}", "{}?nonsense=1", "x{}"])
+@pytest.mark.parametrize("form", ["{}/three", "{}/3", "{0},{0}", "{}?nonsense=1", "x{}"])
 def test_rejects_bad_urls_without_quoting_them(form: str, ports: Ports) -> None:
     address = f"redis://ops:s3cret@127.0.0.1:{ports.take()}"
     result = migrate(form.format(address), address)
