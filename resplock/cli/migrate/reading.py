@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import re
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
@@ -12,7 +13,12 @@ from resplock.cli.migrate.keys import Key, Keys, Problems, now_ms
 from resplock.cli.migrate.servers import Command, Server
 
 _SCAN_COUNT = 1000
-_MGET_KEYS = 100
+_GROUP_KEYS = 100
+_FOR_EACH_KEY = """
+local replies = {}
+for i = 1, #KEYS do replies[i] = redis.call(ARGV[1], KEYS[i], unpack(ARGV, 2)) end
+return replies
+"""
 _NO_TTL, _NO_KEY = -1, -2
 """The special replies of PTTL."""
 _LENGTH_COMMANDS = {"hash": "HLEN", "set": "SCARD", "zset": "ZCARD", "list": "LLEN"}
@@ -81,16 +87,16 @@ class Reading:
         values = self._read_strings(names)
         values |= self._read_by_type([name for name in names if name not in values])
         sent_ms = now_ms()
-        ttls = self._server.pipeline([(b"PTTL", name) for name in values])
+        ttls = self._query(("PTTL",), list(values))
         received_ms = now_ms() + 1  # PTTL rounds down
-        for (name, (kind, value)), ttl in zip(values.items(), ttls, strict=True):
-            if ttl != _NO_KEY:
+        for name, (kind, value) in values.items():
+            if (ttl := ttls[name]) != _NO_KEY:
                 ttl_ms = math.inf if ttl == _NO_TTL else ttl
                 self.keys[name] = Key(kind, value, sent_ms + ttl_ms, received_ms + ttl_ms)
 
     def _read_strings(self, names: list[bytes]) -> dict[bytes, Any]:
         """Read the keys that MGET can return, which saves two commands for each."""
-        groups = [names[start : start + _MGET_KEYS] for start in range(0, len(names), _MGET_KEYS)]
+        groups = _groups(names)
         # resplock rejects a large reply. `_read_by_type` then reads those keys, or reports the error.
         replies = self._server.pipeline([("MGET", *group) for group in groups], tolerate="")
         return {
@@ -102,40 +108,44 @@ class Reading:
         }
 
     def _read_by_type(self, names: list[bytes]) -> dict[bytes, Any]:
-        kinds = self._readable_types(names)
-        commands = [
-            (_READ_COMMANDS[kind][0], name, *_READ_COMMANDS[kind][1:])
-            for name, kind in kinds.items()
-        ]
-        values = {
-            name: (kind, _decode(kind, reply))
-            for (name, kind), reply in zip(
-                kinds.items(), self._server.pipeline(commands), strict=True
-            )
-            if reply not in (None, [])  # else it has just expired
-        }
+        by_type = defaultdict(list)
+        for name, reply in self._query(("TYPE",), names).items():
+            by_type[reply.decode()].append(name)
+        by_type.pop("none", None)
+        values = {}
+        for kind, group in by_type.items():
+            if kind not in _READ_COMMANDS:
+                self.problems |= dict.fromkeys(group, f"unsupported type ({kind})")
+                continue
+            replies = self._query(_READ_COMMANDS[kind], self._without_long_keys(kind, group))
+            for name, reply in replies.items():
+                if reply not in (None, []):  # else it has just expired
+                    values[name] = (kind, _decode(kind, reply))
         self._check_field_ttls(
             {name: value for name, (kind, value) in values.items() if kind == "hash"}
         )
         return values
 
-    def _readable_types(self, names: list[bytes]) -> dict[bytes, str]:
-        """Return the type of each key, except those that are unsupported or too long to read."""
-        kinds = {}
-        replies = self._server.pipeline([("TYPE", name) for name in names])
-        for name, kind in zip(names, map(bytes.decode, replies), strict=True):
-            if kind in _READ_COMMANDS:
-                kinds[name] = kind
-            elif kind != "none":
-                self.problems[name] = f"unsupported type ({kind})"
-        commands = [
-            (_LENGTH_COMMANDS[kind], name) for name, kind in kinds.items() if kind != "string"
+    def _without_long_keys(self, kind: str, names: list[bytes]) -> list[bytes]:
+        if kind != "string":
+            for name, length in self._query((_LENGTH_COMMANDS[kind],), names).items():
+                if length > limits.ELEMENTS_MAX:
+                    self.problems[name] = f"more than {limits.ELEMENTS_MAX:,} elements"
+        return [name for name in names if name not in self.problems]
+
+    def _query(self, command: Command, names: list[bytes]) -> dict[bytes, Any]:
+        """Run a read command on each key. For PTTL on resplock, a script saves 80% of the CPU time."""
+        groups = _groups(names)
+        scripts: list[Command] = [
+            ("EVAL_RO", _FOR_EACH_KEY, len(group), *group, *command) for group in groups
         ]
-        for (_, name), length in zip(commands, self._server.pipeline(commands), strict=True):
-            if length > limits.ELEMENTS_MAX:
-                self.problems[name] = f"more than {limits.ELEMENTS_MAX:,} elements"
-                del kinds[name]
-        return kinds
+        replies: list[Any] = []
+        for group, reply in zip(groups, self._server.pipeline(scripts, tolerate=""), strict=True):
+            # A script can be forbidden or reach a limit. Any other error recurs with plain commands.
+            replies += reply or self._server.pipeline(
+                [(command[0], name, *command[1:]) for name in group]
+            )
+        return dict(zip(names, replies, strict=True))
 
     def _check_field_ttls(self, hashes: dict[bytes, dict[bytes, bytes]]) -> None:
         if not self._has_field_ttls:
@@ -149,6 +159,10 @@ class Reading:
                 self._has_field_ttls = False
             elif any(ttl >= 0 for ttl in ttls):
                 self.problems[name] = "hash fields with their own TTLs"
+
+
+def _groups(names: list[bytes]) -> list[list[bytes]]:
+    return [names[start : start + _GROUP_KEYS] for start in range(0, len(names), _GROUP_KEYS)]
 
 
 def _scan(server: Server) -> Iterator[list[bytes]]:
