@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from itertools import chain
 
 from resplock.cli.migrate.keys import Key, Keys, now_ms
 from resplock.cli.migrate.servers import Command, Server
@@ -16,6 +17,13 @@ from resplock.state.components import token_keys
 _BATCH_KEYS = 1000
 _MARGIN_MS = 100
 """Added to each TTL, to cover the drift of this machine's clock during the copy."""
+_SCRIPT_ELEMENTS_MAX = 100
+_CREATE = b"""
+if redis.call('EXISTS', KEYS[1]) == 1 then return end
+redis.call(ARGV[2], KEYS[1], unpack(ARGV, 3))
+if ARGV[1] ~= '0' then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end
+"""
+"""Creates a small collection. In resplock, RESTORE of a collection is far slower than a script."""
 
 
 def write(target: Server, keys: Keys, copies: Keys, on_progress: Callable[[int], None]) -> None:
@@ -36,9 +44,25 @@ def _command(name: bytes, key: Key, copy: Key | None, sent_ms: float) -> Command
     if key.has_ttl:
         ttl_ms = math.ceil(key.latest_ms + _MARGIN_MS - sent_ms)
         if ttl_ms <= 0:
-            return None  # it has expired, and RESTORE would take 0 to mean no expiry
+            return None  # it has expired, and 0 would mean no expiry
     if copy is not None:
         return (b"PEXPIRE", name, ttl_ms, b"GT") if copy.earliest_ms < key.latest_ms else None
-    if key.type != "string":
+    if key.type == "string":
+        return (b"SET", name, key.value, b"NX", *((b"PX", ttl_ms) if ttl_ms else ()))
+    if len(key.value) > _SCRIPT_ELEMENTS_MAX:
         return (b"RESTORE", name, ttl_ms, key.payload())
-    return (b"SET", name, key.value, b"NX", *((b"PX", ttl_ms) if ttl_ms else ()))
+    return (b"EVAL", _CREATE, 1, name, ttl_ms, *_add_command(key))
+
+
+def _add_command(key: Key) -> Command:
+    """Return the command that adds a collection's elements, without the key's name."""
+    match key.type:
+        case "hash":
+            return (b"HSET", *chain.from_iterable(key.value.items()))
+        case "zset":
+            pairs = ((repr(score), member) for member, score in key.value.items())
+            return (b"ZADD", *chain.from_iterable(pairs))
+        case "set":
+            return (b"SADD", *key.value)
+        case _:
+            return (b"RPUSH", *key.value)

@@ -159,11 +159,12 @@ def test_copies_every_type_without_shortening_ttls(pair: Pair) -> None:
     binary = b"\xff\x00 \r\n*"
     source.mset({binary: binary, "empty": "", "counter": 7})
     source.hset("hash", mapping={binary: 1, "mode": "read"})
-    source.fill("HSET wide f# #", 2000)
+    for template in ("HSET wide f# #", "ZADD scores #.5 m#", "SADD members #", "RPUSH items #"):
+        source.fill(template, 150)
     source.sadd("set", 3, 1, 2)
     source.zadd("zset", {"a": 0.1, "b": float("inf"), "c": 1798919314500.25})
     source.rpush("list", "b", "a", "b")
-    for name in (binary, "hash", "zset"):
+    for name in (binary, "hash", "zset", "wide"):
         source.pexpire(name, 48 * HOUR_MS)
     before = {name: (source.dump(name), source.pexpiretime(name)) for name in source.scan_iter()}
 
@@ -252,7 +253,7 @@ def test_can_be_repeated_after_a_kill(pair: Pair) -> None:
     source.fill(f"SET k# me PX {HOUR_MS}", 1500)
     source.hset("redisson_lock_token:written last", "a", 1)
     with Proxy([target.port]) as proxy:
-        rule = proxy.inject("RESTORE", Fault.DROP_COMMAND)
+        rule = proxy.inject("EVAL", Fault.DROP_COMMAND)
         migrate(
             source.url,
             url(proxy.port),
@@ -346,6 +347,13 @@ def test_fails_if_the_target_is_written(pair: Pair, write: str, reason: str) -> 
     for side in pair:
         side.set("copied", 1)
     assert_failed(migrate_stalled(pair, "SET", lambda: target.do(write)), reason)
+
+
+def test_does_not_join_a_rivals_hash(pair: Pair) -> None:
+    source, target = pair
+    source.hset("job", "me", 1)
+    assert_failed(migrate_stalled(pair, "EVAL", lambda: target.hset("job", "rival", 1)), "differs")
+    assert target.hkeys("job") == [b"rival"]
 
 
 # --- what does not fit ---
