@@ -70,6 +70,7 @@
 #   make bench-slow-disks  Lost locks and grant latency with slow and stalled disks.
 #   make bench-stability   Spurious elections under full load.
 #   make bench-waiting     Cost of waiters, mass expiry and subscribers.
+#   make bench-migrate     Time that `resplock migrate` takes for 100,000 locks.
 #   make bench-extras      Cost of TLS and its handshakes, users and monitoring.
 #   make bench-history     CPU cost of the lock history, and queries over a full store.
 #   make bench-client      Client-side cost of resplock.Lock, compared with redis-py's Lock.
@@ -302,11 +303,11 @@ test-packages: packages
 	$(SERIAL_PYTEST) --tier=all tests/packages
 	@scripts/test-packages
 
-BENCHMARKS := $(addprefix bench-,figures deployed endurance contention release scaling far layouts failover slow-disks stability waiting extras history)
+BENCHMARKS := $(addprefix bench-,figures deployed endurance contention release scaling far layouts failover slow-disks stability waiting extras history migrate)
 $(BENCHMARKS): $(COMPILED)
 	$(BIN)/python -m bench.$(subst -,_,$(@:bench-%=%)) $(ARGS)
 
-bench bench-cluster bench-figures bench-deployed bench-contention bench-extras: fetch-redis
+bench bench-cluster bench-figures bench-deployed bench-contention bench-extras bench-migrate: fetch-redis
 bench bench-cluster bench-figures bench-release bench-scaling bench-far bench-stability bench-waiting: fetch-gcc
 bench-slow-disks drills: fetch-gcc
 fetch-redis fetch-gcc:

@@ -1,0 +1,87 @@
+"""Time `resplock migrate` from Redis to a new three-node cluster and back, including its startup."""
+
+from __future__ import annotations
+
+import argparse
+import resource
+import statistics
+import subprocess
+import sys
+import time
+import uuid
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import redis
+
+from bench.systems.cluster import Cluster
+from bench.systems.servers import CHECKOUT, BenchError, Redis, Server, data_parent, stop_on_sigterm
+
+_TTL_MS = 3_600_000
+
+
+class Cost(NamedTuple):
+    elapsed_s: float
+    command_cpu_s: float
+    servers_cpu_s: float
+
+
+def _cost_so_far(servers: Sequence[Server]) -> Cost:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    servers_cpu_s = sum(server.cpu_s() for server in servers)
+    return Cost(time.monotonic(), usage.ru_utime + usage.ru_stime, servers_cpu_s)
+
+
+def _migrate(source: Server, target: Server, servers: Sequence[Server], locks: int) -> Cost:
+    command = [sys.executable, "-m", "resplock", "migrate", "lock:*"]
+    for flag, server in (("--from", source), ("--to", target)):
+        command += [flag, f"redis://{server.host}:{server.port}"]
+    before = _cost_so_far(servers)
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    after = _cost_so_far(servers)
+    with redis.Redis(target.host, target.port) as client:
+        if done.returncode or client.dbsize() != locks:
+            raise BenchError(f"the migration is incomplete: {done.stderr}")
+    return Cost(*(end - start for start, end in zip(before, after, strict=True)))
+
+
+def measure(locks: int, *, as_hashes: bool) -> tuple[Cost, Cost]:
+    """Return the costs of the copy to resplock and of the copy back."""
+    with (
+        Redis(data_parent()) as old,
+        Cluster(data_parent(), 3) as cluster,
+        redis.Redis(old.host, old.port, socket_timeout=60) as client,
+    ):
+        pipeline = client.pipeline(transaction=False)
+        for number in range(locks):
+            name, owner = f"lock:{number}", uuid.uuid4().hex
+            if as_hashes:
+                pipeline.hset(name, owner, "1")
+                pipeline.pexpire(name, _TTL_MS)
+            else:
+                pipeline.set(name, owner, px=_TTL_MS)
+        pipeline.execute()
+        servers = [old, *cluster.nodes]
+        there = _migrate(old, cluster.leader(), servers, locks)
+        client.flushall()
+        return there, _migrate(cluster.leader(), old, servers, locks)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--locks", type=int, default=100_000)
+    parser.add_argument("--runs", type=int, default=3)
+    options = parser.parse_args()
+    stop_on_sigterm()
+    print(f"{CHECKOUT.version()}; {options.locks:,} locks; medians of {options.runs} runs\n")
+    print("| Locks | Target | Elapsed | CPU time of the command | CPU time of all servers |")
+    print("| --- | --- | ---: | ---: | ---: |")
+    for label, as_hashes in (("Strings (redis-py)", False), ("Hashes (Redisson)", True)):
+        runs = [measure(options.locks, as_hashes=as_hashes) for _ in range(options.runs)]
+        for target, costs in zip(("resplock", "Redis"), zip(*runs, strict=True), strict=True):
+            cells = [f"{statistics.median(column):.1f} s" for column in zip(*costs, strict=True)]
+            print(f"| {label} | {target} | {' | '.join(cells)} |", flush=True)
+
+
+if __name__ == "__main__":
+    main()
