@@ -54,6 +54,7 @@ class TestHelp:
             "compare Check whether the nodes of a cluster have diverged.",
             "console Serve a web console for a cluster's locks and nodes.",
             "history Show who held a lock, and why each hold ended.",
+            "migrate Copy locks from Redis to resplock, or back.",
             "remove Remove nodes from a cluster, before you stop them.",
             "restart Restart a node while client writes are paused.",
             "restore Create a new cluster from a backup or one node's data.",
