@@ -152,5 +152,7 @@ class LegacyRules:
         """The cached reply to the inner release of a reentrant lock cannot use the release reserve."""
         self.reply_budget_stops_native_scripts = before_0_9
         """A native script, such as an unlock, gets BUSY once its entry's reply budget is spent."""
+        self.repeats_copied_token = before_0_9
+        """A Redisson counter from Redis repeats a token when the cluster's tokens catch up with it."""
         self.keeps_token_keys = before_0_9
         """Redisson's token keys are not reclaimed near the memory limit."""

@@ -434,6 +434,14 @@ def reply_budget_stops_native_scripts(log: LogBuilder) -> None:
 
 
 @scenario
+def repeats_copied_token(log: LogBuilder) -> None:
+    # Each INCR brings the cluster's tokens one closer to the counter.
+    log.send("SET redisson_lock_token:{x} 12")
+    for number in range(12):
+        log.send("INCR redisson_lock_token:{x}", f"SET y {number}")
+
+
+@scenario
 def keeps_token_keys(log: LogBuilder) -> None:
     log.send("SET redisson_lock_token:{x} 1")
     log.limit_memory(500)

@@ -32,6 +32,9 @@ def is_short_token_key(name: LockName) -> bool:
 def next_token(store: Store, name: LockName, token: int, index: int) -> int:
     """Return the result of INCR on a token key whose current value is `token`."""
     version = _token_for_lock(store, name, index)
+    is_reentry = version <= store.last_version
+    if version == token and not is_reentry and not store.legacy.repeats_copied_token:
+        return token + 1  # the cluster has just caught up, and the previous holder had this token
     # A counter that was migrated from Redis may be ahead of this cluster's fencing tokens.
     return version if version >= token else token + 1
 

@@ -207,6 +207,12 @@ def token_keys_are_kept_at_memory_limit(patch: Patch) -> None:
     patch.setattr(token_keys.TokenKeys, "oldest_reclaimable", lambda *_: None)
 
 
+@mutant_with(**_FENCED | _ONE_NODE)
+def imported_token_counter_repeats_token(patch: Patch) -> None:
+    """I62: two holders get the same token when the cluster's tokens catch up with the counter."""
+    force_legacy_rule(patch, "repeats_copied_token", is_set=True)
+
+
 @mutant_with(**_FENCED | _ONE_NODE | {"starts_at_0_8": True})
 def token_keys_are_reclaimed_below_their_level(patch: Patch) -> None:
     """I57: upgraded nodes delete keys that a 0.8.0 node would keep."""

@@ -1,4 +1,4 @@
-"""Redisson's fenced locks, whose token keys are reclaimed near the memory limit, and I57."""
+"""Redisson's fenced locks, whose token keys are reclaimed near the memory limit, and I57 and I62."""
 
 from __future__ import annotations
 
@@ -17,6 +17,16 @@ _LOCKS = [lock_name(0, b"filler/fenced/%d" % number) for number in range(20)]
 _TOKENS = {name: lock_name(0, b"redisson_lock_token:{%b}" % key_of(name)) for name in _LOCKS}
 _ACQUIRE = b"redis.call('incr', KEYS[2]) redis.call('hincrby', KEYS[1], 'me', 1)"
 """It sets no TTL: the reference model does not see the flood, so an expiry would take its budget unseen."""
+_CATCH_UP = (
+    b"""
+redis.call('del', KEYS[1]) redis.call('incr', KEYS[2]) redis.call('incrby', KEYS[2], ARGV[1])
+local imported = redis.call('get', KEYS[2])
+%b
+return {imported, redis.call('get', KEYS[2])}
+"""
+    % _ACQUIRE
+)
+"""Imports a counter that is barely ahead of the cluster, acquires the free lock, and returns both tokens."""
 
 
 def draw(rng: random.Random) -> ops.Operation:
@@ -24,7 +34,18 @@ def draw(rng: random.Random) -> ops.Operation:
     name, roll = rng.choice(_LOCKS), rng.random()
     if roll < 0.05:
         return ops.SetString(_TOKENS[name], b"%d" % (1 << 60))
+    if roll < 0.1:
+        return ops.Eval(_CATCH_UP, (name, _TOKENS[name]), (b"2" if roll < 0.08 else b"3",))
     return ops.Eval(_ACQUIRE, (name, _TOKENS[name])) if roll < 0.6 else ops.Del(name)
+
+
+def check_token(operation: ops.Operation, outcome: object, level: int) -> None:
+    """I62: check that a new holder's token exceeds the imported counter."""
+    match operation, outcome:
+        case ops.Eval(source), ops.ScriptReply(reply) if source == _CATCH_UP:
+            imported, token = map(int, reply.split()[2::2])
+            if token <= imported and level >= levels.RELEASE_0_9:
+                raise Violation(f"I62: a new holder got token {token} after {imported}")
 
 
 @contextmanager

@@ -227,6 +227,7 @@ class MemoryLimitScenario:
             results = outcome.results if isinstance(outcome, ops.ExecResult) else None
             if results and OUT_OF_MEMORY in results and shadow.feature_level >= levels.RELEASE_0_9:
                 raise Violation(f"I43: a step got -OOM, but the others took effect: {operation}")
+            fenced_locks.check_token(operation, outcome, shadow.feature_level)
             is_new = _is_new_data(shadow, operation)
             shadow._apply_operation(operation, index)
             if isinstance(operation, ops.SetMemoryLimits):

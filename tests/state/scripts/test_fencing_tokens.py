@@ -88,6 +88,16 @@ def test_token_copied_from_redis_keeps_increasing(locks) -> None:
     assert [locks.take(), locks.take()] == [5001, 5002]
 
 
+@pytest.mark.parametrize("counter", [110, 111])
+def test_token_increases_while_cluster_overtakes_copied_counter(locks, counter: int) -> None:
+    locks.apply(SetString(locks.token, b"%d" % counter, 0))
+    for _ in range(16):
+        locks.apply(Del(locks.lock))
+        previous, counter = counter, locks.take()
+        assert counter > previous
+    assert counter == locks.version
+
+
 def test_other_keys_and_increments_are_plain_counters(locks) -> None:
     count = IncrBy(lock_name(0, b"lock_token:{orders}"), 1)
     assert locks.apply(count, count) == [Number(1), Number(2)]
