@@ -21,11 +21,14 @@ from tests.drills.migration.fleet import (
     wait_for_jobs,
 )
 from tests.drills.migration.site import MigrationSite
+from tests.framework.ports import Ports
+from tests.framework.redis_process import RedisProcess
 from tests.framework.waiting import eventually
 
 pytestmark = [pytest.mark.drills, pytest.mark.timeout(600)]
 
 CHECK, LOCK_REDIS, COPY, OPEN_RESPLOCK = page.blocks("Cutover")
+(CANCEL,) = page.blocks("Canceling a cutover")
 CLEAR, LOCK_RESPLOCK, COPY_BACK, OPEN_REDIS = page.blocks("Rolling back a cutover")
 RAISE_REDISSON, RAISE_REDIS_PY = page.blocks("Raising the counters")
 
@@ -184,6 +187,67 @@ def test_both_locks_and_rollback(site: MigrationSite, fleet: Fleet) -> None:
     run_once(workers, "rare")
     assert_safe(fleet)
     assert not fleet.referee.errors
+
+
+@pytest.mark.parametrize("library", LIBRARIES)
+def test_worker_that_lost_the_resplock_lock_takes_no_token(
+    site: MigrationSite, fleet: Fleet, library: str
+) -> None:
+    """Otherwise, the counter can overtake resplock's tokens, and a phase 3 worker gets a lower one."""
+    site.run(OPEN_RESPLOCK)
+    (worker,) = fleet.start("2", [library])
+    name = worker.key("short")
+    site.redis.hset(name, "a phase 0 worker", 1)
+    site.redis.expire(name, 60)  # as a real holder does
+    with ThreadPoolExecutor() as pool, site.redis.monitor() as monitor:
+        attempt = pool.submit(worker.acquire, "short")
+        eventually(lambda: name in monitor.next_command()["command"], "the worker waits for Redis")
+        assert (site.resplock.delete(name), site.redis.delete(name)) == (1, 1)
+        channel = f"redisson_lock__channel:{{{name}}}"
+        eventually(lambda: (site.redis.publish(channel, 0), attempt.done())[1])
+    assert not attempt.result()
+    assert not site.redis.exists(f"{name}:token", f"redisson_lock_token:{{{name}}}")
+
+
+def test_canceled_cutover_can_be_repeated(site: MigrationSite) -> None:
+    names = ["shipping:it's a job", "redisson_lock_token:{shipping:job}"]
+    site.redis.mset(dict.fromkeys(names, 1))
+    site.run(LOCK_REDIS, COPY, CANCEL)
+    assert site.redis.acl_getuser("shipping")["enabled"]
+    site.redis.mset(dict.fromkeys(names, 2))
+    site.run(LOCK_REDIS, COPY)
+    assert site.resplock.mget(names) == [b"2", b"2"]
+
+
+def test_unset_password_creates_no_user(site: MigrationSite) -> None:
+    with pytest.raises(AssertionError, match="PASSWORD"):
+        site.run("set +u; unset PASSWORD", OPEN_RESPLOCK)
+    assert site.resplock.acl_getuser("shipping") is None
+
+
+def test_rollback_deletes_nothing_from_an_open_redis(site: MigrationSite) -> None:
+    site.redis.set("shipping:held", "me")
+    with pytest.raises(AssertionError, match="not locked"):
+        site.run(CLEAR)
+    assert site.redis.exists("shipping:held")
+
+
+def test_raises_counters_on_redis_cluster(site: MigrationSite) -> None:
+    ports = Ports()
+    site.stack.callback(ports.release)
+    first, second = [(ports.take(), ports.take()) for _ in range(2)]
+    shards = []
+    for (port, bus_port), slots in ((first, (0, 8191)), (second, (8192, 16383))):
+        process = RedisProcess("cluster-enabled yes", f"cluster-port {bus_port}", port=port)
+        site.stack.callback(process.stop)
+        shards.append(site.stack.enter_context(redis.Redis("127.0.0.1", port)))
+        shards[-1].execute_command("CLUSTER", "ADDSLOTSRANGE", *slots)
+    shards[0].execute_command("CLUSTER", "MEET", "127.0.0.1", *second)
+    eventually(lambda: all(shard.cluster("INFO")["cluster_state"] == "ok" for shard in shards))
+    site.run(f"seq 20 | REDIS=redis://127.0.0.1:{first[0]} python raise_counters.py")
+    counters = [int(shard.get(name)) for shard in shards for name in shard.scan_iter()]
+    assert len(counters) == 20
+    assert min(counters) > 10**15
 
 
 def test_control_rolling_address_change_overlaps(site: MigrationSite, fleet: Fleet) -> None:

@@ -7,6 +7,7 @@ import org.redisson.Redisson;
 import org.redisson.RedissonObject;
 import org.redisson.api.RAtomicLong;
 import org.redisson.api.RFencedLock;
+import org.redisson.api.RLock;
 import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
 

@@ -44,5 +44,5 @@ def run(route: str, name: str) -> str:
 for line in sys.stdin:
     try:
         print(run(*line.split()))
-    except redis.RedisError as error:
+    except (redis.RedisError, RuntimeError) as error:
         print("failed", repr(error))
