@@ -136,7 +136,7 @@ def test_cached_totals_of_info_expire_and_are_reset(
 
     def commands_at(stamp_ms: int) -> int:
         monkeypatch.setattr(info, "now_ms", lambda: stamp_ms)
-        text = info.info(server.fake.context, (b"stats",))
+        text = info.info(server.fake.context, next(iter(server.fake.clients)), (b"stats",))
         return int(text.partition("total_commands_processed:")[2].split()[0])
 
     first = commands_at(1_000)
