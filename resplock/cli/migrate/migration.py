@@ -84,6 +84,11 @@ class Migration:
         _report(f"selected {_count(len(source.keys))}")
         if source.unselected:
             example = quote(source.unselected_example)
+            if not source.keys and not source.problems:
+                raise MigrationError(
+                    f"no key matches the patterns, but the source has others, such as {example}; "
+                    "check the patterns, or skip the copy if the applications hold no locks"
+                )
             _report(f"warning: the patterns omit {_count(source.unselected)}, such as {example}")
         others = [
             field[2:]

@@ -200,6 +200,15 @@ def test_copies_only_matching_keys_and_reports_the_rest(pair: Pair) -> None:
     assert "own runs: 5\n" in result.output
 
 
+def test_mistyped_pattern_fails_unless_source_is_empty(pair: Pair) -> None:
+    source, target = pair
+    assert_succeeded(migrate(source.url, target.url, "shiping:*"))
+    source.set("shipping:1", "owner")
+    result = migrate(source.url, target.url, "shiping:*")
+    assert result.status == 1
+    assert re.search("no key matches.*shipping:1", result.output)
+
+
 def test_holder_keeps_its_lock_there_and_back_through_a_follower(
     start_redis: StartRedis, make_cluster: MakeCluster, stack: ExitStack
 ) -> None:
