@@ -7,6 +7,7 @@ import pytest
 from resplock import limits
 from resplock.errors import CommandError
 from resplock.node.admin_requests import CheckConsistency, TransferLeadership
+from resplock.node.messages import CheckVerdict
 from resplock.operations import (
     AcquireOptions,
     Bulk,
@@ -196,6 +197,24 @@ def test_copy_of_diverged_state_does_not_form_majority() -> None:
     trio["n1"].node.submit_admin(Caller(), CheckConsistency(NodeId("n3")))
     pass_until(trio, lambda: set(values(trio).values()) == {b"right"})
     pass_until(trio, lambda: not trio["n2"].node.recovery.health.is_unverified_copy)
+
+
+def test_late_verdict_does_not_verify_newer_copy() -> None:
+    """The leader diverges, and sends n2 a snapshot, between n2's digest and the verdict on it."""
+    trio = trio_of()
+    pass_until(trio, lambda: trio["n1"].node.recovery.checker.last is not None)
+    trio.isolated = {"n2"}
+    change(trio["n1"], "a", b"wrong")
+    trio["n1"].do(SetString(name("b"), b"new"))
+    trio.pass_time(100)
+    trio["n1"].snapshot()
+    trio.isolated = set()
+    trio.send_snapshot(trio["n1"], trio["n2"])
+    pass_until(trio, lambda: values(trio)["n2"] == b"wrong")
+    verdict = CheckVerdict(trio["n1"].node.core.term, has_diverged=False)
+    trio["n2"].node.receive(NodeId("n1"), verdict)
+    trio.pass_time(2 * EVERY_MS)
+    assert values(trio)["n3"] == b"right"
 
 
 # --- while a node is diverged ---------------------------------------------------------------------

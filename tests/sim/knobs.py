@@ -291,6 +291,8 @@ class Knobs:
 
     compare_every_ms: int = 0
     """The interval between consistency checks, or 0 for none."""
+    leader_hash_pause: int = 1 * MS
+    """The time between two slices of the leader's digest. A long one delays the verdicts."""
 
     # phases
     faulty: int = 40 * S

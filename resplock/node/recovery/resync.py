@@ -152,7 +152,7 @@ class ResyncScheduler:
             self._state_health.mark_diverged("its state has diverged from the majority")
             return
         # The check has verified this leader's own state.
-        self._state_health.is_unverified_copy = False
+        self._state_health.mark_verified()
         for group in result.groups:
             for id in group:
                 self._send_verdict(id, result, clock_ms)

@@ -78,6 +78,7 @@ class StateHasher:
         if index:
             assert self._state_health.is_intact, "a partially modified state must not be hashed"
             self._index, self._digest = index, TableDigest(self.table, self._request.buckets)
+            self._state_health.was_hashed = True
         else:
             self.abort()
 

@@ -82,6 +82,7 @@ class StateHealth:
         "taint_reason",
         "unapplied_from",
         "unlogged",
+        "was_hashed",
     )
 
     def __init__(
@@ -121,6 +122,8 @@ class StateHealth:
         """Whether the state was copied from a peer and no consistency check has verified it since. The
         runtime persists this flag.
         """
+        self.was_hashed = False
+        """Whether a consistency check has started to hash the state since it was loaded or copied."""
         self.resynced_ms: int | None = None
         """The local time of the last resync of a diverged state; None if there was none."""
         self.failure: ApplyFailure | None = None
@@ -183,12 +186,21 @@ class StateHealth:
             return
         if not message.has_diverged:
             self.clear_diverged()
-            self.is_unverified_copy = False
+            self.mark_verified()
             return
         self.mark_diverged("its state has diverged from the majority")
         if message.barrier_ms:
             self._suspended_by = leader.peer, self._core.term
             self._barriers.schedule(_BARRIER, message.barrier_ms, self._suspend)
+
+    def mark_copied(self) -> None:
+        """Record that a peer's snapshot has replaced the state, or is about to."""
+        self.is_unverified_copy, self.was_hashed = True, False
+
+    def mark_verified(self) -> None:
+        """Record that a check has confirmed this node's last digest. A later copy stays unverified."""
+        if self.was_hashed:
+            self.is_unverified_copy = False
 
     def mark_diverged(self, reason: str) -> None:
         """Mark the state as diverged, and stop serving results from it."""
@@ -347,7 +359,8 @@ class StateHealth:
 
     def on_resynced(self) -> None:
         """Record that a peer's snapshot has replaced the local state."""
-        self.is_unverified_copy = self.is_intact = True
+        self.mark_copied()
+        self.is_intact = True
         if self.divergence_reason:
             self.resynced_ms = self._now_ms
         self.unapplied_from = 0

@@ -99,7 +99,7 @@ class ResyncJob:
 
     def mark_unverified_copy(self) -> None:
         """Persist that the state is about to be copied from a peer's snapshot. Raises StorageError."""
-        self._node.recovery.health.is_unverified_copy = True
+        self._node.recovery.health.mark_copied()
         if not self._has_copy_marker:
             snapshot_files.create_copy_marker(self._log.snapshot_directory)
             self._has_copy_marker = True

@@ -139,6 +139,8 @@ class SafetyChecker:
         self.coverage: Counter[str] = Counter()
         """Coverage counts for each type of operation, result, wait outcome and event."""
         self._long_list = LongListChecker(self.coverage) if knobs.has_long_list else None
+        self._compared_index = 0
+        """The highest index at which a consistency check has compared the states."""
         self.degraded_until = 0
         """The last time at which any server's state machine was unusable."""
         self._blocked: dict[int, int | None] = {}
@@ -223,6 +225,17 @@ class SafetyChecker:
         if applied:
             self._check_applied(process, applied)
         self.committed(process)
+
+    def check_verification(self, process: Process, copied_index: int) -> None:
+        """I91: a copied state counts as verified only after a check at its index or a later one."""
+        recovery = process.node.recovery
+        if results := recovery.checker.unlogged:
+            self._compared_index = max(self._compared_index, results[-1].index)
+        if copied_index > self._compared_index and not recovery.health.is_unverified_copy:
+            raise Violation(
+                f"I91: {process.id} considers its copy at {copied_index} verified, "
+                f"but the last check was at {self._compared_index}"
+            )
 
     def committed(self, process: Process) -> None:
         """Check a process's health, consistency check results, leadership and commit index."""

@@ -266,6 +266,8 @@ class Process(TurnIO):
         self.node = Node(core, table, settings, meta, self.incarnation)
         self.node.recovery.health.is_unverified_copy = disk.has_unverified_state
         self.node.recovery.health.load_unapplied_from(disk.unapplied_from)
+        self._copied_index = 0
+        """The index of the last snapshot that this process has installed."""
         self.frontend = Frontend(self)
         self.gate = AccessControl(self)
         self.gate.start()
@@ -511,7 +513,8 @@ class Process(TurnIO):
             self._driver.send_snapshot(to_id)
         if node.recovery.hasher.is_working and not self._is_hashing:
             self._is_hashing = True
-            self.world.after(1 * MS, self.call, self._hash_slice)
+            pause = self.simulation.knobs.leader_hash_pause if node.core.is_leader else 1 * MS
+            self.world.after(pause, self.call, self._hash_slice)
         if self.simulation.knobs.piece_pause and node.applier.has_long_entry:
             self._pause_after_piece()
         if node.has_pending_work and not self._is_turn_scheduled:
@@ -619,6 +622,7 @@ class Process(TurnIO):
         return False
 
     def install_snapshot(self, meta: SnapshotMeta) -> None:
+        self._copied_index = meta.index
         self.host.disk.install(meta)
         self._crash_point()
         self.simulation.safety.installed(self, meta)
@@ -633,6 +637,7 @@ class Process(TurnIO):
 
     def persist_health(self) -> None:
         health = self.node.recovery.health
+        self.simulation.safety.check_verification(self, self._copied_index)
         self.host.disk.has_unverified_state = health.is_unverified_copy
         self.host.disk.unapplied_from = health.unapplied_from
 
@@ -707,7 +712,8 @@ class Process(TurnIO):
         """Store and load a complete snapshot from the leader."""
         disk, state_health = self.host.disk, self.node.recovery.health
         disk.level = max(disk.level, file.meta.configuration.level)
-        disk.has_unverified_state = state_health.is_unverified_copy = True
+        disk.has_unverified_state = True
+        state_health.mark_copied()
         self._store(file)
         self._crash_point()
         table = snapshots.restore(iter(file.chunks))

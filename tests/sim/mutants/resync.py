@@ -12,6 +12,7 @@ from resplock.node.recovery.consistency_check import CheckResult, ConsistencyChe
 from resplock.node.recovery.coordinator import Recovery
 from resplock.node.recovery.resync import ResyncScheduler
 from resplock.node.recovery.state_hasher import StateHasher
+from resplock.node.recovery.state_health import StateHealth
 from resplock.raft.entries import SnapshotMeta
 from resplock.raft.replica import NO_VOTE
 from resplock.state.table import LockTable
@@ -51,6 +52,16 @@ def replica_is_resynced_without_majority(patch: Patch) -> None:
         return replace(real(self, *arguments), is_conclusive=True)
 
     patch.setattr(ConsistencyChecker, "_evaluate", judge)
+
+
+@mutant_with(
+    **WORLD
+    | {"snapshot_entries": 8, "behind_max": 0, "clients": 4, "operations_per_s": 20}
+    | {"compare_every_ms": 100, "leader_hash_pause": 1500 * MS, "faults": {"kill": 3 * S}}
+)
+def late_verdict_verifies_newer_copy(patch: Patch) -> None:
+    """I91: a node hashes its own state, installs the leader's snapshot, and is then found consistent."""
+    edit_source(patch, StateHealth.mark_verified, "self.was_hashed", "True")
 
 
 @mutant_with(**WORLD | {"snapshot_entries": 8, "faults": {"corrupt": 1 * S, "kill": 1 * S}})
