@@ -56,8 +56,8 @@ def replica_is_resynced_without_majority(patch: Patch) -> None:
 
 @mutant_with(
     **WORLD
-    | {"snapshot_entries": 8, "behind_max": 0, "clients": 4, "operations_per_s": 20}
-    | {"compare_every_ms": 100, "leader_hash_pause": 1500 * MS, "faults": {"kill": 3 * S}}
+    | {"servers": 5, "snapshot_entries": 8, "behind_max": 0, "operations_per_s": 60}
+    | {"compare_every_ms": 100, "leader_hash_pause": 1 * S, "faults": {"kill": 3 * S}}
 )
 def late_verdict_verifies_newer_copy(patch: Patch) -> None:
     """I91: a node hashes its own state, installs the leader's snapshot, and is then found consistent."""
