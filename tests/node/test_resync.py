@@ -178,9 +178,7 @@ def test_second_divergence_within_cooldown_is_only_reported() -> None:
     assert values(trio)["n3"] == b"right"
 
 
-def test_copy_of_diverged_state_does_not_form_majority() -> None:
-    """The leader diverged before it sent n2 a snapshot, so only n3 has the correct state."""
-    trio = trio_of()
+def send_diverged_snapshot_to_n2(trio: Trio) -> None:
     trio.isolated = {"n2"}
     change(trio["n1"], "a", b"wrong")
     trio["n1"].do(SetString(name("b"), b"new"))
@@ -188,6 +186,12 @@ def test_copy_of_diverged_state_does_not_form_majority() -> None:
     trio["n1"].snapshot()
     trio.isolated = set()
     trio.send_snapshot(trio["n1"], trio["n2"])
+
+
+def test_copy_of_diverged_state_does_not_form_majority() -> None:
+    """The leader diverged before it sent n2 a snapshot, so only n3 has the correct state."""
+    trio = trio_of()
+    send_diverged_snapshot_to_n2(trio)
     trio.pass_time(2 * EVERY_MS)
     assert values(trio) == {"n1": b"wrong", "n2": b"wrong", "n3": b"right"}
     found = trio["n1"].node.recovery.checker.last
@@ -203,13 +207,7 @@ def test_late_verdict_does_not_verify_newer_copy() -> None:
     """The leader diverges, and sends n2 a snapshot, between n2's digest and the verdict on it."""
     trio = trio_of()
     pass_until(trio, lambda: trio["n1"].node.recovery.checker.last is not None)
-    trio.isolated = {"n2"}
-    change(trio["n1"], "a", b"wrong")
-    trio["n1"].do(SetString(name("b"), b"new"))
-    trio.pass_time(100)
-    trio["n1"].snapshot()
-    trio.isolated = set()
-    trio.send_snapshot(trio["n1"], trio["n2"])
+    send_diverged_snapshot_to_n2(trio)
     pass_until(trio, lambda: values(trio)["n2"] == b"wrong")
     verdict = CheckVerdict(trio["n1"].node.core.term, has_diverged=False)
     trio["n2"].node.receive(NodeId("n1"), verdict)
