@@ -61,7 +61,8 @@ class SlowLinks(Phase):
                 raise Violation(f"I96: {follower.id} needs a second snapshot on a slow link")
             committed = leader.core.commit_index
             world.run(world.now + S // 2)
-            return follower.core.applied_index >= committed
+            current = follower.host.process  # a rolling restart may still have been in progress
+            return current is not None and current.core.applied_index >= committed
 
         self._await(has_caught_up, _CATCH_UP, "I96: a follower does not catch up on a slow link")
         del network.bytes_per_s[link]
