@@ -19,6 +19,15 @@ from resplock.errors import ResplockError
 Command: TypeAlias = tuple[bytes | str | int, ...]
 
 _TIMEOUT_S = 30.0
+_FIXED_ARGUMENTS = {
+    "protocol": 2,
+    "encoding": "utf-8",
+    "decode_responses": False,
+    "health_check_interval": 0,
+    "socket_timeout": _TIMEOUT_S,
+    "socket_connect_timeout": _TIMEOUT_S,
+}
+"""These override a URL's parameters, which are often copied from an application's settings."""
 _BUSY_DELAY_S = 0.02
 _REDIS_MAJOR_MIN = 7
 """Older releases reject the RDB version of the payloads that `keys.Key.payload` builds."""
@@ -36,8 +45,7 @@ class Server:
         self.side = side
         self.address = address
         self.db: int = address.arguments.get("db", 0)
-        arguments = {"socket_timeout": _TIMEOUT_S, **address.pool_arguments(redis)}
-        arguments.update(protocol=2, decode_responses=False, health_check_interval=0)
+        arguments = address.pool_arguments(redis) | _FIXED_ARGUMENTS
         self._connection: Any = redis.ConnectionPool(**arguments).make_connection()
 
     def __str__(self) -> str:

@@ -507,6 +507,14 @@ def test_rejects_a_user_that_cannot_read_all_keys(pair: Pair) -> None:
     assert_failed(result, "hides some keys|permission")
 
 
+def test_ignores_timeouts_and_encoding_in_urls(pair: Pair) -> None:
+    source, target = pair
+    source.do("SET a owner")
+    query = "?socket_timeout=-1&socket_connect_timeout=-1&encoding=zz"
+    assert_succeeded(migrate(source.url + query, target.url + query))
+    assert target.do("GET a") == b"owner"
+
+
 @pytest.mark.parametrize("form", ["{}/three", "{}/3", "{0},{0}", "{}?nonsense=1", "x{}"])
 def test_rejects_bad_urls_without_quoting_them(form: str, ports: Ports) -> None:
     address = f"redis://ops:s3cret@127.0.0.1:{ports.take()}"
