@@ -3,7 +3,7 @@
 Pure. A follower is in one of three states:
 
 - PROBE: the leader does not know where the follower's log matches its own. It sends one AppendRequest, then
-  waits for its reply or for a heartbeat reply.
+  waits for its reply. In case it was lost, each heartbeat reply triggers a copy without the entries.
 - REPLICATE: the logs match. AppendRequests are pipelined (thesis 10.2.1) until the in-flight window is full,
   and `next_index` advances as each one is sent.
 - SNAPSHOT: the entries that the follower needs were compacted. Replication pauses until the runtime has sent

@@ -316,14 +316,14 @@ def confirm_reads(replica: Replica) -> None:
 
 
 def _recover_lost_messages(replica: Replica, progress: Progress, match_index: Index) -> None:
-    """Recover from possible message loss: resend the probe, or check a stalled pipeline.
+    """Check with an empty append whether an unanswered probe or a stalled pipeline has lost a message.
 
     match_index: the match index in the follower's heartbeat reply.
     """
     match progress.state:
         case PeerState.PROBE:
-            progress.probe_sent = False
-            if progress.is_verifying_match:
+            # The probe may still be in transit on a slow link, so do not repeat its entries.
+            if progress.probe_sent:
                 _send_empty_append(replica, progress)
             schedule_appends(replica, progress)
         case PeerState.REPLICATE:

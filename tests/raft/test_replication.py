@@ -402,6 +402,22 @@ def test_leader_sends_one_probe_until_follower_replies() -> None:
     assert cluster.core("n3").last_index == leader.last_index
 
 
+def test_heartbeat_replies_repeat_probe_without_its_entries() -> None:
+    """On a slow link, replies to earlier heartbeats keep arriving while the probe is in transit."""
+    cluster = Cluster(3)
+    leader = cluster.elect("n1")
+    sent = len(cluster.sent_messages(AppendRequest, "n1", "n3"))
+    cluster.should_drop = lambda message: isinstance(message, AppendRequest) and message.to_id == N3
+    leader.report_link_down(N3)
+    cluster.commit("n1")
+    cluster.tick(count=3)
+    probes = cluster.sent_messages(AppendRequest, "n1", "n3")[sent:]
+    assert [len(probe.entries) for probe in probes] == [1, 0, 0, 0]
+    cluster.should_drop = lambda _: False
+    cluster.tick()
+    assert leader.progress[N3].match_index == leader.last_index
+
+
 def test_heartbeats_detect_lost_append_and_trigger_resend() -> None:
     """Two heartbeats that find no progress reveal the loss. The leader retries indefinitely (section 5.3)."""
     cluster = Cluster(3)

@@ -35,6 +35,7 @@ from tests.sim.checkers import sizes
 from tests.sim.checkers.linearizable import NEVER
 from tests.sim.checkers.observer import Observer
 from tests.sim.checkers.pending_replies import PendingReplies
+from tests.sim.checkers.resends import ResendChecker
 from tests.sim.environment import canary
 from tests.sim.environment.access_control import AccessControl
 from tests.sim.environment.disk import CorruptDisk, Disk, DiskFull, SnapshotFile
@@ -195,6 +196,7 @@ class Process(TurnIO):
         self._inbox: list[tuple[Callable[..., None], tuple[Any, ...]]] = []
         self._rounds = 0
         """The number of `Ready`s that were processed since virtual time last passed."""
+        self.resends = ResendChecker()
         self.sessions: dict[NodeId, Session] = {}
         """The open peer sessions, by peer ID."""
         self.incoming = Incoming()
@@ -301,6 +303,11 @@ class Process(TurnIO):
         else:
             run_with_turn(self, action, arguments)
 
+    def step(self, message: Message) -> None:
+        """Handle a Raft message."""
+        self.resends.received(message)
+        self.node.step(message)
+
     def link_up(self, session: Session) -> None:
         """Handle a new peer session."""
         peer = session.peer_of(self)
@@ -316,6 +323,7 @@ class Process(TurnIO):
         # A real 0.3.0 leader rejects nothing and would crash immediately. The simulated one treats all peers
         # as 0.3.0 nodes, so it rejects the commands that crash that release.
         version = peer.version if self.version else ""
+        self.resends.allow_resend(peer.id)
         self.node.link_up(peer.id, peer.incarnation, peer.release, version)
 
     def link_down(self, session: Session) -> None:
@@ -323,6 +331,7 @@ class Process(TurnIO):
         peer = session.peer_of(self)
         if self.sessions.get(peer.id) is session:
             del self.sessions[peer.id]
+            self.resends.allow_resend(peer.id)
             self.node.link_down(peer.id)
 
     def flap(self, session: Session) -> None:
@@ -582,6 +591,7 @@ class Process(TurnIO):
     def send(self, messages: tuple[Message, ...]) -> None:
         for message in messages:
             self.simulation.safety.sent(self, message)
+            self.resends.sent(message)
             self.simulation.network.send(self, message)
         self._crash_point()
 

@@ -226,7 +226,7 @@ class Network:
             return
         if self.uses_codec:
             message = messages.decode(data)
-        receiver.call(receiver.node.step, message)
+        receiver.call(receiver.step, message)
 
     # --- node messages ----------------------------------------------------------------------------
 

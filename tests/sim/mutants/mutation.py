@@ -131,14 +131,14 @@ def knobs_for(name: str, seed: int) -> Knobs:
 
 
 def edit_source(patch: Patch, method: Callable[..., Any], old: str, new: str) -> None:
-    """Replace a method with one whose source has `new` instead of `old`, which must occur exactly once."""
+    """Replace `old`, which must occur exactly once, with `new` in the source of a method or function."""
     source = textwrap.dedent(inspect.getsource(method))
     assert source.count(old) == 1, f"{method.__qualname__} has changed: update the mutant's {old!r}"
     module = sys.modules[method.__module__]
-    class_name, name = method.__qualname__.split(".")
+    class_name, _, name = method.__qualname__.rpartition(".")
     defined: dict[str, Any] = {}
     exec(source.replace(old, new), vars(module), defined)
-    patch.setattr(getattr(module, class_name), name, defined[name])
+    patch.setattr(getattr(module, class_name) if class_name else module, name, defined[name])
 
 
 def force_legacy_rule(patch: Patch, flag: str, *, is_set: bool) -> None:

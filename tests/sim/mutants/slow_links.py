@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from resplock.node.log_retention import LogRetention
-from resplock.raft import elections
-from tests.sim.environment.world import S
+from resplock.raft import elections, replication
+from tests.sim.environment.world import MS, S
 from tests.sim.mutants.mutation import Patch, edit_source, mutant_with
 
 SLOW_LINK = {
@@ -42,3 +42,10 @@ def log_is_retained_only_during_snapshot_transfer(patch: Patch) -> None:
 def crossing_pre_votes_both_succeed(patch: Patch) -> None:
     """I97: distant followers grant each other's pre-vote, and split the vote."""
     patch.setattr(elections, "should_yield_to", lambda replica, request: False)
+
+
+@mutant_with(delay=25 * MS, loss=0.2)
+def heartbeat_reply_resends_probe_entries(patch: Patch) -> None:
+    """I98: each heartbeat reply adds a copy of a probe that is still in transit."""
+    resend = "progress.probe_sent = False\n            if progress.is_verifying_match:"
+    edit_source(patch, replication._recover_lost_messages, "if progress.probe_sent:", resend)

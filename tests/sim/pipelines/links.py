@@ -100,6 +100,7 @@ class _Transport:
         process, peer = self.process, self._network.transports[incarnation].process
         process.world.note(process.id, f"has a link to {peer_id} #{incarnation}")
         process.sessions[peer_id] = Session(process, peer, _TIMEOUT)  # for snapshot transfers
+        process.resends.allow_resend(peer_id)
         process.node.link_up(peer_id, incarnation, level, release)
         self._check_exited(peer_id)
 
@@ -108,12 +109,13 @@ class _Transport:
         process.world.note(process.id, f"loses its link to {peer_id}: {reason}")
         process.simulation.safety.coverage[reason] += 1
         process.sessions.pop(peer_id).is_closed = True
+        process.resends.allow_resend(peer_id)
         process.node.link_down(peer_id)
         if self._network.rng.random() < 0.5:  # old bytes are hardest to recognize between two links
             self._network.end_stalls(process.id)
 
     def raft_message(self, message: Message) -> None:
-        self.process.node.step(message)
+        self.process.step(message)
         self.process.simulation.safety.committed(self.process)
         self._check_exited(message.from_id)
 
