@@ -3,6 +3,7 @@
 observer         reports each applied entry to the checks
 entry            the record of one applied entry
 safety           Raft's safety properties, and the state machine invariants
+replicas         the same without the reference model, for runs with RESP clients
 model_check      compares the state machine with the reference model
 elements         a model of locks stored in hashes and sorted sets (I17, I18)
 attribution      the client that each hold is attributed to (I22)

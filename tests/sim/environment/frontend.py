@@ -113,4 +113,4 @@ class Frontend(Clients):
         self._process.world.note(self._process.id, kind)
 
     def _set_event_collection(self, enabled: bool) -> None:
-        """Do nothing: the simulator's `Observer` collects all events, and `Cluster` publishes them."""
+        """Do nothing: the simulator's `Observer` collects all events; see `PublishingReplicaChecker`."""

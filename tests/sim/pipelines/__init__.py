@@ -9,6 +9,7 @@ The nodes, disks and faults are those of the main simulator. Its model of a link
     scenario   one run, and the command line
     clients    RESP clients with ASYNCWAIT pipelines, which check their replies
     holders    RESP clients with connection-scoped locks, which check their beliefs
+    watchers   the same for locks that expire, with CLIENT ALIVE
     links      the real links of each process, their faults, and their checks
     tcp        TCP connections in virtual time
     mutants    the controls: bugs that these runs must find

@@ -246,6 +246,14 @@ class TcpNetwork(Network):
             reset = partial(end.remote.reset, loses_writes=kind == "is reset")
             self.world.after(min(stall // 3, 50 * MS), reset)
 
+    def slow_down_raft(self, receiver: Process, factor: int) -> None:
+        """Slow down the Raft connections to a process. The replies to its reads use other connections."""
+        self.world.note("net", f"Raft messages to {receiver.id} are {factor} times slower")
+        for sender in receiver.simulation.processes():
+            if receiver.id in sender.sessions:
+                session = self.transports[sender.incarnation].peers.link(receiver.id).sending
+                session.streams[ConnectionKind.RAFT].transport.remote.slow_down(factor)
+
     def _restart_during_handshake(self, dialer: Process, far: Endpoint) -> None:
         """Restart a process, and deliver its handshake once its successor has had time to connect."""
         far.pause_reading()
@@ -277,3 +285,5 @@ class TcpNetwork(Network):
         super().heal()
         self.slow_handshakes = self.disturbed_messages = 0.0
         self.end_stalls()
+        for end in self._ends():
+            end.restore_speed()

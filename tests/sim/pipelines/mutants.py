@@ -13,8 +13,10 @@ from resplock.node.blocking.connection_lease import ConnectionLease
 from resplock.node.cluster.failure_detector import FailureDetector
 from resplock.node.forwarder import Forwarder
 from resplock.node.requests import backlog, forwarded_outcomes
+from resplock.server import handlers
 from resplock.server.clients import scheduler
 from resplock.server.clients.write_window import WriteWindow
+from resplock.server.handlers import connection as connection_handlers
 from resplock.server.peers.links import Link
 from tests.framework.mutation import Registry
 from tests.sim.mutants.mutation import Mutation, Patch, edit_source
@@ -104,6 +106,25 @@ def rejected_read_renews_lease(patch: Patch) -> None:
 def lease_is_never_renewed(patch: Patch) -> None:
     """A healthy node disconnects its holders."""
     patch.setattr(ConnectionLease, "_renew", lambda lease, now_ms: None)
+
+
+@mutant("H15", seed=19)
+def lagging_follower_keeps_watchers(patch: Patch) -> None:
+    """As in 0.8.0, contact with the leader is enough, although the node has not applied an expiry."""
+    edit_source(patch, ConnectionLease.expire, "self._applied_ms <= limit_ms", "False")
+
+
+@mutant("H15", seed=27)
+def lag_is_measured_by_heartbeats(patch: Patch) -> None:
+    """A follower ignores the index in the replies to its reads, and the heartbeats are late too."""
+    patch.setattr(ConnectionLease, "on_leader_index", lambda lease, index: None)
+
+
+@mutant("H15", seed=35)
+def ping_overtakes_lease_check(patch: Patch) -> None:
+    """As in 0.8.0, a resumed node replies to PING before its next turn closes the connection."""
+    edit_source(patch, connection_handlers.ping, "if lease.holders:", "if False:")
+    patch.setitem(handlers.HANDLERS, "PING", connection_handlers.ping)
 
 
 @mutant("H13", seed=5)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import secrets
 import sys
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
@@ -18,11 +18,9 @@ from resplock import limits
 from resplock.operations import AclSetUser, User, UserQuotas
 from resplock.server.clients import connection as connection_module
 from resplock.server.clients.access_control.access import default_user
-from resplock.state.table import LockTable
 from tests.sim import knobs as knobs_module
-from tests.sim.checkers.entry import AppliedEntry
 from tests.sim.checkers.linearizable import NEVER
-from tests.sim.checkers.safety import SafetyChecker
+from tests.sim.checkers.replicas import PublishingReplicaChecker, ReplicaChecker
 from tests.sim.environment.frontend import simulated_server
 from tests.sim.environment.host import Process
 from tests.sim.environment.world import MS, S, Violation, World, exponential_delay
@@ -33,6 +31,7 @@ from tests.sim.pipelines.holders import Holder
 from tests.sim.pipelines.links import TcpNetwork
 from tests.sim.pipelines.mutants import MUTANTS
 from tests.sim.pipelines.tcp import Endpoint
+from tests.sim.pipelines.watchers import Watcher
 from tests.sim.simulation import Report, Simulation
 
 _FAULTS = ("kill", "power", "pause", "partition", "one-way", "sever", "transfer", "election")
@@ -79,22 +78,16 @@ class LinkSimulation(Simulation):
             self.world.after(exponential_delay(self.rng, mean_us), self._repeat, action, mean_us)
 
 
-class _ReplicaChecker(SafetyChecker):
-    """Keeps the checks of Raft and of the replicas. The clients' own checks replace the reference model."""
-
-    def _apply_first(self, process: Process, table: LockTable, entry: AppliedEntry) -> None:
-        self.applied_first = entry.first
-
-
 class _RespSimulation(LinkSimulation):
     """Clients of one type on the server's own connection layer."""
 
     client_type: Callable[[Any, str], Any]
+    checker_type = ReplicaChecker
     requirepass = ""
 
     def __init__(self, seed: int, log: Callable[[str], None] | None, knobs: Knobs) -> None:
         super().__init__(seed, log, knobs)
-        self.safety = _ReplicaChecker(self)
+        self.safety = self.checker_type(self)
         self._resp_clients: dict[Any, Process] = {}
 
     def start_client(self) -> None:
@@ -226,9 +219,47 @@ class HolderSimulation(_RespSimulation):
         self._expect_no_attachments()
 
 
+class WatcherSimulation(_RespSimulation):
+    """Clients with CLIENT ALIVE whose locks expire, while one node lags or is paused."""
+
+    client_type = Watcher
+    checker_type = PublishingReplicaChecker
+
+    def _start(self) -> None:
+        self.grants: defaultdict[str, dict[int, int]] = defaultdict(dict)
+        """For each lock, when a client received each fencing token."""
+        super()._start()
+        for _ in range(9):
+            self.start_client()
+
+    def _disturb_links(self) -> None:
+        self.world.after(self.rng.randrange(2 * S, _CALM), self._delay_node)
+
+    def _delay_node(self) -> None:
+        if self.rng.random() < 0.3:
+            process = self.rng.choice(self.processes())
+            self.world.note(process.id, "is paused")
+            process.suspend()
+            self.world.after(self.rng.randrange(2 * S, 8 * S), process.resume)
+        else:
+            followers = [each for each in self.processes() if not each.core.is_leader]
+            self.network.slow_down_raft(self.rng.choice(followers), self.rng.choice((2, 4)))
+        if self.rng.random() < 0.2:
+            super()._disturb_links()
+
+    def _finish(self) -> None:
+        self._heal()
+        self._expect_none(
+            self._connected, 3 * _RECOVERY_MAX, "H15: connections outlive their locks"
+        )
+
+    def _connected(self) -> list[object]:
+        return [each.name for each in self._resp_clients if not each.transport.is_closing()]
+
+
 def scenario_of(seed: int) -> type[LinkSimulation]:
     """Return the scenario that a seed runs."""
-    special = {0: LinkSimulation, 4: HolderSimulation, 5: ThrottledSimulation}
+    special = {0: LinkSimulation, 3: WatcherSimulation, 4: HolderSimulation, 5: ThrottledSimulation}
     return special.get(seed % 8, PipelineSimulation)
 
 
@@ -252,7 +283,7 @@ def simulate(
         snapshot_entries=drawn.snapshot_entries,
         tail_bytes_max=drawn.tail_bytes_max,
     )
-    if scenario is HolderSimulation:
+    if scenario in (HolderSimulation, WatcherSimulation):
         knobs = replace(knobs, servers=rng.choice((3, 3, 5)), faults={}, faulty=_CALM + 8 * S)
     with pytest.MonkeyPatch.context() as patch:
         if mutant is not None:

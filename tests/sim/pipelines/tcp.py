@@ -33,6 +33,7 @@ class Endpoint(asyncio.Transport):
         self.host = host
         self.stalled_until = 0
         """The time before which this end receives nothing."""
+        self._slow_since, self._slowdown = 0, 1
         self._network, self._world = network, network.world
         self._protocol = protocol
         self._call = call
@@ -58,6 +59,16 @@ class Endpoint(asyncio.Transport):
     def vanish(self) -> None:
         """Close this end silently, as in a power failure."""
         self._is_closing = True
+
+    def slow_down(self, factor: int) -> None:
+        """Stretch the gaps between later arrivals by `factor`, as a saturated link does."""
+        self._slow_since, self._slowdown = self._world.now, factor
+
+    def restore_speed(self) -> None:
+        """Undo `slow_down`, and deliver the queued writes."""
+        if self._slowdown > 1:
+            self._slowdown = 1
+            self._inbound = deque((self._world.now, data) for _, data in self._inbound)
 
     def _schedule(self, delay_us: int = 0) -> None:
         if self._inbound and not (self._is_scheduled or self._is_paused or self._is_closing):
@@ -86,8 +97,10 @@ class Endpoint(asyncio.Transport):
         self._schedule()
 
     def _transmit(self, data: bytes) -> None:
-        self.remote._inbound.append((self._world.now + self._network.delay_us(), data))
-        self.remote._schedule()
+        now, remote = self._world.now, self.remote
+        queued_us = (now - remote._slow_since) * (remote._slowdown - 1)
+        remote._inbound.append((now + queued_us + self._network.delay_us(), data))
+        remote._schedule()
 
     # --- asyncio.Transport ------------------------------------------------------------------------
 

@@ -7,13 +7,12 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from resplock.raft.entries import SnapshotMeta
 from resplock.state.table import LockTable
 from resplock.types import NodeId, key_of
 from tests.framework import beliefs
 from tests.framework.beliefs import Beliefs, Hold
 from tests.sim.checkers.entry import AppliedEntry
-from tests.sim.checkers.safety import SafetyChecker
+from tests.sim.checkers.replicas import PublishingReplicaChecker
 from tests.sim.environment.frontend import simulated_server
 from tests.sim.environment.host import Process
 from tests.sim.environment.world import MS, S, Violation
@@ -32,23 +31,15 @@ _IDLE_MAX = 660 * S
 """How long a client may keep working in the background. It retries a cancellation for ten minutes."""
 
 
-class _ReplicaChecker(SafetyChecker):
-    """Keeps the checks of Raft and of the replicas. The belief oracles replace the reference model."""
+class _ReplicaChecker(PublishingReplicaChecker):
+    """Runs the belief oracles on each new state."""
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
         self._cluster = cluster
 
-    def applied(self, process: Process, table: LockTable, entry: AppliedEntry) -> None:
-        super().applied(process, table, entry)
-        self._cluster.on_applied(process, entry)
-
-    def installed(self, process: Process, meta: SnapshotMeta) -> None:
-        super().installed(process, meta)
-        self._cluster.on_installed(process)
-
     def _apply_first(self, process: Process, table: LockTable, entry: AppliedEntry) -> None:
-        self.applied_first = entry.first
+        super()._apply_first(process, table, entry)
         self._cluster.on_new_state(table, entry)
 
 
@@ -89,17 +80,6 @@ class Cluster(Simulation):
         for socket in self.sockets:
             if socket.process is process:
                 self.world.after(5 * S if power else 0, socket.reset_client)
-
-    def on_applied(self, process: Process, entry: AppliedEntry) -> None:
-        """Publish the events of an entry to the process's clients."""
-        if entry.events and (frontend := process.frontend).connections_received:
-            self.world.after(0, process.call, frontend.lock_events.publish, entry.events)
-
-    def on_installed(self, process: Process) -> None:
-        """Disconnect the subscribers of a process that has skipped entries."""
-        # A starting process loads its snapshot before it has a frontend.
-        if process.host.process is process and (frontend := process.frontend).connections_received:
-            self.world.after(0, process.call, frontend.lock_events.disconnect_subscribers)
 
     def on_new_state(self, table: LockTable, entry: AppliedEntry) -> None:
         """Check the beliefs against an entry that no replica has applied before."""
