@@ -19,6 +19,7 @@ from resplock.redis.data_types import required_level_for_command
 from resplock.redis.unsupported import IN_SCRIPTS_SINCE_0_5, NOT_ALLOWED_IN_SCRIPTS, REFERENCE_PATH
 from resplock.resp.commands import Command
 from resplock.script.extended import ADDED_FIELDS
+from resplock.server.clients.parts.transaction import Transaction
 from resplock.server.engine import Engine
 
 _REJECTED_IN_SCRIPT: Final = re.compile(
@@ -62,6 +63,18 @@ def check_level(engine: Engine, feature: str, level: int) -> None:
     """Raise CommandError if the cluster is below the feature level that `feature` requires."""
     if level > engine.node.core.configuration.level:
         raise _unavailable(engine, feature, level)
+
+
+def check_transaction(engine: Engine, transaction: Transaction) -> None:
+    """Below level 19, fail only a transaction's scripts with an empty key, as earlier releases do.
+
+    Otherwise, the leader would reject the whole transaction. A node that has just started leaves the
+    decision to the leader, because the cluster may have reached that level.
+    """
+    if engine.node.core.configuration.level < levels.RELEASE_0_9 and engine.node.is_caught_up:
+        transaction.fail_empty_key_scripts(
+            lambda: _unavailable(engine, "a script with an empty key", levels.RELEASE_0_9)
+        )
 
 
 def _unavailable(engine: Engine, feature: str, level: int) -> CommandError:

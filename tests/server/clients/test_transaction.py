@@ -371,3 +371,27 @@ def test_too_new_command_gets_clusterdown_until_node_catches_up() -> None:
     assert str(call(server, client, "HSET h f v")).startswith("CLUSTERDOWN this node has just")
     server.engine.raise_level(levels.NEWEST)
     assert call(server, client, "HSET h f v") == 1
+
+
+@pytest.mark.parametrize(
+    ("level", "script_reply"),
+    [
+        (levels.RELEASE_0_8, b"-ERR a script with an empty key needs feature level 19"),
+        (levels.RELEASE_0_9, b":7\r\n"),
+    ],
+)
+def test_script_with_empty_key_does_not_fail_other_commands(
+    level: int, script_reply: bytes
+) -> None:
+    server = FakeServer()
+    server.engine.raise_level(level)
+    client = server.connect()
+    for words in (
+        [b"MULTI"],
+        [b"SET", b"a", b"1"],
+        [b"EVAL", b"return 7", b"1", b""],
+        [b"EXEC"],
+    ):
+        client.send(array(*words))
+        server.settle()
+    assert b"*2\r\n+OK\r\n" + script_reply in client.received

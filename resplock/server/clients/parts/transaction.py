@@ -23,6 +23,8 @@ from resplock.operations import (
     Del,
     DelEx,
     DelMany,
+    Eval,
+    FCall,
     FunctionRestore,
     LoggedQuery,
     Operation,
@@ -120,6 +122,13 @@ class Transaction:
         self._items.clear()
         self.commands.clear()
         self.bytes = self._argument_bytes = self._restored_bytes = 0
+
+    def fail_empty_key_scripts(self, make_error: Callable[[], CommandError]) -> None:
+        """Replace each script that declares an empty key with an error in EXEC's reply."""
+        self._items = [
+            make_error() if isinstance(item, Eval | FCall) and item.has_empty_key else item
+            for item in self._items
+        ]
 
     def _admit(self, command: Command, argv: list[bytes]) -> BoundCommand | CommandError:
         if not command.matches_arity(argv):
