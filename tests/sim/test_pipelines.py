@@ -21,6 +21,10 @@ def test_seeds_pass_under_connection_faults() -> None:
     assert {"wait", "script", "UNBLOCKED", "AclOutdated", "the peer reconnected"} <= coverage.keys()
 
 
+def test_snapshot_may_end_logins_of_changed_user() -> None:
+    assert simulate(9703011317).violation == ""
+
+
 def test_run_is_deterministic() -> None:
     assert simulate(1).digest == simulate(1).digest
 

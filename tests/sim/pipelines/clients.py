@@ -35,7 +35,7 @@ _COMMANDS = {
     "cancel": "LOCK.CANCEL {key}/held me",
 }
 _MIX = ("wait", "wait", "try", "release", "get", "script", "ping", *["wait for another"] * 3)
-_REJECTIONS = ("BUSY", "CLUSTERDOWN", "LOADING")
+_REJECTIONS = ("BUSY", "CLUSTERDOWN", "LOADING", "NOPERM")
 _PENDING: Any = "PENDING"
 
 
@@ -125,6 +125,8 @@ class PipelineClient(asyncio.Protocol):
             self._world.now,
         )
         self._simulation.safety.coverage[call.result if is_error else call.kind] += 1
+        if call.result == "NOPERM" and not self._simulation.may_end_login(self):
+            raise Violation(f"{self.name} has all permissions, but gets {reply}")
 
     def _check(self, calls: list[_Call]) -> None:
         executed = [call for call in calls if call.result not in _REJECTIONS]

@@ -138,6 +138,10 @@ class PipelineSimulation(_RespSimulation):
         if self.rng.random() < 0.5:
             self._repeat(self._change_user, 60 * MS)
 
+    def may_end_login(self, client: PipelineClient) -> bool:
+        """Return whether a client's node may treat its user as deleted."""
+        return False
+
     def _next_user(self) -> User:
         return User(b"other")
 
@@ -166,6 +170,10 @@ class ThrottledSimulation(PipelineSimulation):
             patch.setattr(limits, "WRITE_WINDOW_COMMANDS", 2)
             patch.setattr(connection_module, "_SHORT_READ_BYTES", 60)
             return super().run(until_us)
+
+    def may_end_login(self, client: PipelineClient) -> bool:
+        """Allow it once a snapshot may have changed the user; see docs/users.md#passwords."""
+        return self.transfers.delivered[self._resp_clients[client].id] > 0
 
     def _next_user(self) -> User:
         quotas = UserQuotas(connections=self.rng.randrange(1000, 9000))
