@@ -92,8 +92,9 @@ COMMANDS = (
         CLUSTER SLOTS
         Returns the nodes that serve the hash slots.
 
-        The leader owns all slots. While there is no leader, the last known leader is reported. The other
-        voters are its replicas, except for those that CLUSTER NODES flags as `fail`.
+        The leader owns all slots. While there is no leader, the last known leader is reported, but an
+        isolated node or a leader that has stepped down reports another voter. The other voters are its
+        replicas, except for those that CLUSTER NODES flags as `fail`.
         -> array: One range of slots, as in Redis. Empty until this node has heard from a leader.
         O(N) where N is the number of nodes
         Tips: nondeterministic_output

@@ -34,6 +34,8 @@ COMMANDS = (
         SENTINEL GET-MASTER-ADDR-BY-NAME master-name
         Returns the leader's address or, while there is no leader, the last known leader's address.
 
+        An isolated node, or a leader that has stepped down, returns another voter's address instead.
+
         When the leader changes, every node publishes `resplock old-host old-port new-host new-port` to the
         channel `+switch-master`, to which Sentinel clients subscribe.
         -> array: Two bulk strings: the host and the port.
