@@ -179,6 +179,11 @@ def test_restarted_leader_may_yield_when_all_disks_slow_down() -> None:
     assert simulate(25824987).violation == ""
 
 
+@pytest.mark.slow
+def test_leader_that_syncs_continuously_has_recovered_from_stall() -> None:
+    assert simulate(9704000521).violation == ""
+
+
 def test_deposed_leader_keeps_reply_order_for_acl_user() -> None:
     """An overwritten batch is returned together with a later one that was rejected for lack of a leader."""
     simulation = Simulation(121738618748)

@@ -168,13 +168,16 @@ class SlowDisks(Phase):
         self._world.run(self._world.now + S)
         self._speed_up()
         self._world.run(self._world.now + _STALL - S)
+        last_index = max(each.core.last_index for each in self._simulation.processes())
+
+        def has_recovered() -> bool:
+            """A node that applies a new entry has finished its stalled sync. A busy node is never idle."""
+            return self._is_whole() and all(
+                each.core.applied_index > last_index for each in self._simulation.processes()
+            )
+
         self._await(
-            lambda: (
-                self._is_whole()
-                and not any(each.is_syncing for each in self._simulation.processes())
-            ),
-            self._knobs.healed,
-            "I85: the cluster does not recover from a stall",
+            has_recovered, self._knobs.healed, "I85: the cluster does not recover from a stall"
         )
         leader = self._leader()
         assert leader is not None
