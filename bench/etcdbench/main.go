@@ -1,7 +1,8 @@
 // etcdbench is the etcd counterpart of lockbench.c: a closed-loop load generator that uses etcd's official client.
 //
 // A cycle acquires a uniquely named lock with a transaction that creates the key if it does not exist, and
-// releases it with a delete. All keys share one lease, which is the cheapest way to get locks that expire.
+// releases it with a delete. Each client has its own lease, as with a concurrency.Session. A lease that all clients
+// share would be unfair to etcd, which checks the user's permission for every key of a lease on each put.
 //
 // Each of the -c clients has its own connection to one of the endpoints, and keeps -P cycles in flight. The output
 // is that of lockbench.c.
@@ -34,6 +35,7 @@ const (
 	leaseSeconds = 3600
 	setupTimeout = 30 * time.Second
 	retryDelay   = 2 * time.Millisecond
+	dialers      = 16 // a login and a lease each wait for a commit, so clients connect concurrently
 	// A request that a follower has forwarded to a failed leader gets no reply for several seconds. With -grants,
 	// a client retries after one to two times this long, so that the outage is not overestimated.
 	attemptTimeout = 50 * time.Millisecond
@@ -58,7 +60,13 @@ func check(err error) {
 	}
 }
 
-func connect(endpoint string) *clientv3.Client {
+// A session is a connected client, and the lease of its locks.
+type session struct {
+	*clientv3.Client
+	lease clientv3.LeaseID
+}
+
+func connect(endpoint string) session {
 	config := clientv3.Config{Endpoints: []string{endpoint}, Username: *user, Password: *password, Logger: zap.NewNop()}
 	if *caFile != "" {
 		var err error
@@ -69,15 +77,30 @@ func connect(endpoint string) *clientv3.Client {
 	check(err)
 	ctx, cancel := context.WithTimeout(context.Background(), setupTimeout)
 	defer cancel()
-	_, err = client.Get(ctx, *prefix, clientv3.WithSerializable()) // the client connects lazily
+	lease, err := client.Grant(ctx, leaseSeconds)
 	check(err)
-	return client
+	return session{client, lease.ID}
 }
 
-func acquire(ctx context.Context, client *clientv3.Client, key string, lease clientv3.LeaseID) error {
+// connectAll spreads the -c clients over the endpoints.
+func connectAll(endpoints []string) []session {
+	clients := make([]session, *conns)
+	var group sync.WaitGroup
+	for first := range dialers {
+		group.Go(func() {
+			for i := first; i < len(clients); i += dialers {
+				clients[i] = connect(endpoints[i%len(endpoints)])
+			}
+		})
+	}
+	group.Wait()
+	return clients
+}
+
+func acquire(ctx context.Context, client session, key string) error {
 	reply, err := client.Txn(ctx).
 		If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).
-		Then(clientv3.OpPut(key, "owner", clientv3.WithLease(lease))).
+		Then(clientv3.OpPut(key, "owner", clientv3.WithLease(client.lease))).
 		Commit()
 	if err == nil && !reply.Succeeded {
 		return errors.New(key + " is already held")
@@ -86,11 +109,8 @@ func acquire(ctx context.Context, client *clientv3.Client, key string, lease cli
 }
 
 // measure runs the closed loop and prints its result. Any error ends the program.
-func measure(endpoints []string, lease clientv3.LeaseID) {
-	clients := make([]*clientv3.Client, *conns)
-	for i := range clients {
-		clients[i] = connect(endpoints[i%len(endpoints)])
-	}
+func measure(endpoints []string) {
+	clients := connectAll(endpoints)
 	fmt.Println()
 	from := time.Now().Add(time.Duration(*warmup * float64(time.Second)))
 	until := from.Add(time.Duration(*seconds * float64(time.Second)))
@@ -109,7 +129,7 @@ func measure(endpoints []string, lease clientv3.LeaseID) {
 			client := clients[worker%*conns]
 			for serial := 0; time.Now().Before(until); serial++ {
 				key, sent := fmt.Sprintf("%s:%d:%d", *prefix, worker, serial), time.Now()
-				check(acquire(ctx, client, key, lease))
+				check(acquire(ctx, client, key))
 				latency := time.Since(sent)
 				_, err := client.Delete(ctx, key)
 				check(err)
@@ -138,11 +158,11 @@ func measure(endpoints []string, lease clientv3.LeaseID) {
 }
 
 // printGrants acquires and releases locks on one endpoint forever.
-func printGrants(position int, client *clientv3.Client, keyPrefix string, lease clientv3.LeaseID) {
+func printGrants(position int, client session, keyPrefix string) {
 	for serial := 0; ; serial++ {
 		key, sent := fmt.Sprintf("%s:%d", keyPrefix, serial), time.Now()
 		ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout+rand.N(attemptTimeout))
-		if acquire(ctx, client, key, lease) == nil {
+		if acquire(ctx, client, key) == nil {
 			fmt.Println(position, sent.UnixNano())
 			client.Delete(ctx, key) // if this fails, the key remains, but it is never requested again
 		} else {
@@ -160,17 +180,13 @@ func main() {
 		os.Exit(2)
 	}
 	all := strings.Split(*endpoints, ",")
-	ctx, cancel := context.WithTimeout(context.Background(), setupTimeout)
-	defer cancel()
-	lease, err := connect(all[0]).Grant(ctx, leaseSeconds)
-	check(err)
 	if !*grants {
-		measure(all, lease.ID)
+		measure(all)
 		return
 	}
 	for position, endpoint := range all {
 		for i := range *conns {
-			go printGrants(position, connect(endpoint), fmt.Sprintf("%s:%d:%d", *prefix, position, i), lease.ID)
+			go printGrants(position, connect(endpoint), fmt.Sprintf("%s:%d:%d", *prefix, position, i))
 		}
 	}
 	io.Copy(io.Discard, os.Stdin)
