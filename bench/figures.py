@@ -1,6 +1,6 @@
 """Measure resplock, Redis, RedisRaft and etcd in one run, and update the figures in the docs.
 
-`make bench-figures` runs this benchmark, which takes about a quarter of an hour. Run it on an idle machine.
+`make bench-figures` runs this benchmark, which takes about 20 minutes. Run it on an idle machine.
 
 It measures both builds of resplock with one and three nodes, Redis with `appendfsync always`, and
 three-node RedisRaft and etcd clusters. All servers run throughout, and take turns under the load of
