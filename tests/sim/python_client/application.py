@@ -14,6 +14,7 @@ from redis.exceptions import LockNotOwnedError
 
 from resplock import client as sdk
 from resplock.client.protocol.retries import is_node_error
+from resplock.client.runtime.clients import _POOL_STATE
 from tests.framework.beliefs import Asked, Hold, Mode, Terms
 from tests.sim.environment.frontend import PORT
 from tests.sim.environment.world import MS, S, Violation
@@ -153,8 +154,13 @@ class Application:
             self.loop.create_task(in_thread(each.close) if self.has_threads else each.aclose())
 
     def close_pooled_connections(self) -> None:
-        """Close only the pools' connections, by bypassing the wrapper that also closes those of the locks."""
-        for pool in (each.connection_pool for each in self.clients):
+        """Close only the connections of the pools and of their copies for fallback nodes.
+
+        This bypasses the wrapper of `disconnect`, which also closes the locks' own connections.
+        """
+        pools = [each.connection_pool for each in self.clients]
+        states = [vars(pool)[_POOL_STATE] for pool in pools if _POOL_STATE in vars(pool)]
+        for pool in (*pools, *(copy for state in states for copy in state.copies.values())):
             close = partial(type(pool).disconnect, pool)
             self.loop.create_task(in_thread(close) if self.has_threads else close())
 
