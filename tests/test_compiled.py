@@ -25,6 +25,7 @@ for part in (resplock.raft.core, resplock.resp.parser, resplock.script.compiler,
 sys.exit(pytest.main(["-q", "-p", "no:cacheprovider", *sys.argv[1:]]))
 """
 NODE_TESTS_WITH_MOCKS = (
+    "connection_lease",
     "consistency_check",
     "forwarded_outcomes",
     "idempotent_set",
