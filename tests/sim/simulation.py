@@ -326,7 +326,8 @@ class Simulation:
         """Return whether it is acceptable that the call got no definite reply.
 
         The client may have left. For a waiting call, its node may also have timed out early because of clock
-        drift, or be falling behind because it gets the log in very small pieces.
+        drift, be falling behind because it gets the log in very small pieces, or have installed a snapshot
+        that skips the end of the wait.
         """
         if call.is_abandoned or self.clients[call.client].is_watcher:
             return True
@@ -337,7 +338,17 @@ class Simulation:
         is_told_early = drift_ms > self.knobs.election_timeout_ms or lacks_much
         if wait_us(call.command) == 0:
             return False
-        return is_told_early if isinstance(call.result, InDoubt) else lacks_much
+        if isinstance(call.result, InDoubt):
+            return is_told_early or self._overlaps_snapshot(call)
+        return lacks_much
+
+    def _overlaps_snapshot(self, call: Call) -> bool:
+        """Return whether the call's node received a snapshot before it replied to the call."""
+        client = options_of(call.command).client
+        if client is None:
+            return False
+        process = self.connections[client].process
+        return any(call.invoked <= at <= call.returned for at in process.snapshots_received_at)
 
     def _is_slowed_by_small_window(self, call: Call) -> bool:
         """Return whether the call's node is still far behind because its replication window is tiny.

@@ -157,6 +157,17 @@ def test_liveness_check_allows_late_wait_only_if_reordering_causes_lag(reorders,
     assert simulation._is_excused(call) is is_excused
 
 
+@pytest.mark.parametrize(("received_at", "is_excused"), [(9, False), (15, True), (21, False)])
+def test_liveness_check_allows_in_doubt_wait_only_if_snapshot_overlaps_it(received_at, is_excused):
+    simulation = Simulation(1, knobs=Knobs(waits=1.0))
+    assert simulation.run(2 * S).violation == ""
+    call = next(call for call in simulation.history.calls if wait_us(call.command))
+    call.invoked, call.returned, call.result = 10, 20, InDoubt()
+    process = simulation.connections[call.command.options.client].process
+    process.snapshots_received_at = [received_at]
+    assert simulation._is_excused(call) is is_excused
+
+
 @pytest.mark.parametrize(
     ("reorders", "append_bytes_max", "lag", "is_excused"),
     [

@@ -159,8 +159,8 @@ def test_evicted_request_id_may_be_granted_again() -> None:
 
 
 @pytest.mark.slow
-def test_follower_catches_up_if_retained_log_outlasts_snapshot_transfer() -> None:
-    """The leader retains 750 bytes of log, and a snapshot takes over 3 s through the run's 64-byte window."""
+def test_wait_may_be_in_doubt_if_snapshot_skips_its_end() -> None:
+    """The leader retains only 750 bytes of log, so followers need snapshots even in the healed cluster."""
     assert simulate(144951461).violation == ""
 
 

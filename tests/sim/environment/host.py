@@ -200,6 +200,7 @@ class Process(TurnIO):
         self.sessions: dict[NodeId, Session] = {}
         """The open peer sessions, by peer ID."""
         self.incoming = Incoming()
+        self.snapshots_received_at: list[int] = []
         self.wants_snapshot = False
         """Whether to take a snapshot as soon as possible, as after RAFT.SNAPSHOT."""
         self._is_snapshotting = False
@@ -729,6 +730,7 @@ class Process(TurnIO):
         table = snapshots.restore(iter(file.chunks))
         self.simulation.safety.watch(self, table, file.meta)
         self.world.note(self.id, f"received the snapshot at {file.meta.index}")
+        self.snapshots_received_at.append(self.world.now)
         self.node.snapshots.on_received(file.meta, table)
 
 
