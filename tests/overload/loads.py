@@ -61,9 +61,11 @@ class Load(NamedTuple):
     def requests(self) -> int:
         """The commands for each node: at least one full pipeline from every connection."""
         pipelines = self.connections * self.depth
-        if self.kind == "default":  # for each of its 20 tests
-            return max(pipelines, 500)
-        return max(pipelines, min(500 * pipelines, 10 * self.keys))
+        # The `default` kind sends this many for each of its 20 tests.
+        wanted = 500 if self.kind == "default" else min(500 * pipelines, 10 * self.keys)
+        # redis-benchmark sends whole pipelines. If it overshoots, and its progress timer fires just after the
+        # last reply, it fails with "All clients disconnected".
+        return max(pipelines, wanted - wanted % self.depth)
 
 
 SLICE = (

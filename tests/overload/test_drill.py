@@ -41,6 +41,11 @@ def test_loads_stay_within_cap_and_cover_every_dimension() -> None:
     assert {1, 4096} <= {load.depth for load in loads.FIXED}
 
 
+def test_requests_are_whole_pipelines() -> None:
+    for load in (*loads.FIXED, *islice(loads.sample(1), 300)):
+        assert load.requests % load.depth == 0, load
+
+
 def test_only_key_budget_of_large_default_load_is_tolerated() -> None:
     error = "BUSY commands name more than 10000 keys at once"
     assert drill.is_documented(Load("default", "leader", 1001, 1), error)
