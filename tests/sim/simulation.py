@@ -343,7 +343,7 @@ class Simulation:
         return lacks_much
 
     def _overlaps_snapshot(self, call: Call) -> bool:
-        """Return whether the call's node received a snapshot before it replied to the call."""
+        """Return whether the call's node received a snapshot while the call was pending."""
         client = options_of(call.command).client
         if client is None:
             return False
