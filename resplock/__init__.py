@@ -70,7 +70,7 @@ if TYPE_CHECKING:
         locked,
     )
 
-__version__ = "0.9.0"
+__version__ = "0.10.0"
 __all__ = [
     "AsyncElection",
     "AsyncLock",

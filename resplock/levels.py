@@ -37,7 +37,9 @@ RELEASE_0_8: Final = 18
 """The rules of release 0.8.0."""
 RELEASE_0_9: Final = 19
 """The rules of release 0.9.0."""
-NEWEST: Final = RELEASE_0_9
+RELEASE_0_10: Final = 20
+"""The rules of release 0.10.0."""
+NEWEST: Final = RELEASE_0_10
 """The highest level that this release supports."""
 KNOWN: Final = (
     FIRST,
@@ -48,6 +50,7 @@ KNOWN: Final = (
     RELEASE_0_7,
     RELEASE_0_8,
     RELEASE_0_9,
+    RELEASE_0_10,
 )
 """The levels of all releases, in ascending order."""
 

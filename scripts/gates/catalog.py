@@ -20,7 +20,7 @@ class Gate(NamedTuple):
     """Whether a failure is only reported. This is for third parties' tests that depend on timing."""
 
 
-LAST_RELEASE = "0.8.0"
+LAST_RELEASE = "0.9.0"
 
 _PYTHON = ".venv/bin/python -m"
 _OLDEST_PYTHON_TESTS = " ".join(

@@ -25,10 +25,12 @@ _SINCE_0_6 = """abandoned cancellation clock cluster congestion contention decor
 fenced_write forks frameworks import keys like_redis_py lock_types naming options ownership
 pool_replacement run run_transparency shared_locks threads waiting loss_listener"""
 _SINCE_0_7 = f"{_SINCE_0_6} connections late_commands uwsgi wrappers"
+_SINCE_0_8 = f"{_SINCE_0_7} applications borrowing custom_pools failover"
 FILES = {
     "0.6.0": [*_SINCE_0_6.split(), "connectors"],
     "0.7.0": [*_SINCE_0_7.split(), "connectors"],
-    "0.8.0": [*_SINCE_0_7.split(), "applications", "borrowing", "custom_pools", "failover"],
+    "0.8.0": _SINCE_0_8.split(),
+    "0.9.0": [*_SINCE_0_8.split(), "observation", "slow_networks"],
 }
 """The test files to run, without `test_` and `.py`."""
 
@@ -51,6 +53,18 @@ EXCLUDED = {
     "test_cancellation.py::test_cancelable": "tests an internal function",
 }
 """The reason for each file or test ID prefix that does not run."""
+_EXCLUDED_SINCE_0_8 = {
+    f"test_{name}.py": _RULES
+    for name in (
+        "acquisition",
+        "hold",
+        "limits",
+        "malformed_replies",
+        "nodes",
+        "pipeline",
+        "renewal",
+    )
+}
 EXCLUDED_IN = {
     "0.6.0": {
         **EXCLUDED,
@@ -59,18 +73,8 @@ EXCLUDED_IN = {
         "test_uwsgi.py": "its mock of uWSGI lacks `opt`, which the real module has",
     },
     "0.7.0": EXCLUDED,
-    "0.8.0": {
-        f"test_{name}.py": _RULES
-        for name in [
-            "acquisition",
-            "hold",
-            "limits",
-            "malformed_replies",
-            "nodes",
-            "pipeline",
-            "renewal",
-        ]
-    },
+    "0.8.0": _EXCLUDED_SINCE_0_8,
+    "0.9.0": _EXCLUDED_SINCE_0_8,
 }
 
 _HELPERS = {

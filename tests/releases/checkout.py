@@ -13,9 +13,19 @@ COMMITS = {
     "0.6.0": "97e1c4b",
     "0.7.0": "1dca64e",
     "0.8.0": "d5cd7be",
+    "0.9.0": "6df00fc5",
 }
 """The commit of each release that can still run in a cluster with the current one."""
-LEVELS = {"0.1.0": 1, "0.3.0": 13, "0.4.0": 14, "0.5.0": 15, "0.6.0": 16, "0.7.0": 17, "0.8.0": 18}
+LEVELS = {
+    "0.1.0": 1,
+    "0.3.0": 13,
+    "0.4.0": 14,
+    "0.5.0": 15,
+    "0.6.0": 16,
+    "0.7.0": 17,
+    "0.8.0": 18,
+    "0.9.0": 19,
+}
 """The feature level of each release."""
 _ROOT = Path(__file__).parents[2]
 

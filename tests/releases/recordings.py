@@ -55,7 +55,7 @@ def load(kind: str) -> list[Recording]:
 
 def as_answered_by(version: str, outcome: Any) -> Any:
     """Return a reply as that release gave it. Releases before 0.3.0 did not report the hold count."""
-    if version >= "0.3":
+    if LEVELS[version] >= levels.RELEASE_0_3:
         return outcome
     match outcome:
         case LockInfo():

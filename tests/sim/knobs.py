@@ -245,6 +245,8 @@ class Knobs:
     """The same for release 0.7.0."""
     starts_at_0_8: bool = False
     """The same for release 0.8.0."""
+    starts_at_0_9: bool = False
+    """The same for release 0.9.0."""
     is_mixed: bool = False
     """Whether only one server starts with that release, in a new cluster (see `mixed_clusters`)."""
 
@@ -318,6 +320,7 @@ class Knobs:
             levels.RELEASE_0_6: self.starts_at_0_6,
             levels.RELEASE_0_7: self.starts_at_0_7,
             levels.RELEASE_0_8: self.starts_at_0_8,
+            levels.RELEASE_0_9: self.starts_at_0_9,
         }
         return next((level for level, is_start in starts.items() if is_start), levels.NEWEST)
 
@@ -531,8 +534,9 @@ def draw_recent_upgrade(rng: random.Random, knobs: Knobs, *, may_mix: bool) -> K
         starts_at_0_4=share < 0.3,
         starts_at_0_5=0.3 <= share < 0.6,
         starts_at_0_6=0.6 <= share < 0.7,
-        starts_at_0_7=0.7 <= share < 0.8,
-        starts_at_0_8=share >= 0.8,
+        starts_at_0_7=0.7 <= share < 0.78,
+        starts_at_0_8=0.78 <= share < 0.86,
+        starts_at_0_9=share >= 0.86,
         faults=faults,
     )
 

@@ -57,6 +57,7 @@ VERSIONS = {
     levels.RELEASE_0_6: "0.6.0",
     levels.RELEASE_0_7: "0.7.0",
     levels.RELEASE_0_8: "0.8.0",
+    levels.RELEASE_0_9: "0.9.0",
     levels.NEWEST: __version__,
 }
 """The version that a release reports to its peers, by its newest feature level."""
