@@ -10,53 +10,57 @@
 #   make bench             Throughput of one node, compared with Redis with `appendfsync always`.
 #   make release-check     Run the gates of a release: about two hours, after compiling. Needs root.
 #   make help              Show this list.
-#   make help-all          Also list the targets for long test campaigns, the SDKs, packages and benchmarks.
+#   make help-all          Also list the checks, the long test suites and the packaging targets.
 #
-# ARGS is passed to the underlying command, as in: make test ARGS="tests/resp -k inline"
+# ARGS is passed to the underlying command, as in: make test ARGS="tests/unit/resp -k inline"
 # Every target creates .venv if it is missing, and updates it when pyproject.toml changes. Targets that need the
 # compiled build recompile first, if a source has changed and a C compiler is available.
 
-# Check
+# Checks
 #   make check-console     Format check and lint of the console's JavaScript and CSS (ARGS=--write fixes).
 #   make check-typescript  Format check, lint, type check and unit tests of the TypeScript SDK.
 #   make check-go          Format check, lint and race-detector tests of the Go SDK.
 #   make check-java        Format check, lint and unit tests of the Java SDK.
 #   make check-chart       Lint and render the Helm chart, and check that deploy/kubernetes.yaml is current.
 #   make check-workflows   Lint the GitHub workflows with actionlint.
-#   make nightly           Run all long suites, or the gates in ARGS. Takes most of a day. Needs root.
 #   make test-slow         Run the tests that are too slow for CI.
-#   make test-rare         The same as `make test-slow`.
-#   make test-checkers     Test the checkers: every simulator mutant, and a cross-check with porcupine.
-#   make test-update       Upgrade and roll back clusters of earlier releases, as docs/upgrading.md describes.
-#   make test-access       Revoke access on real nodes in every state, with every login method and source of users.
-#   make test-history      Compare the lock history with the journals of real clients, while nodes fail.
-#   make test-deployments  Run the Python client inside uWSGI, gunicorn, uvicorn, Celery and multiprocessing.
-#   make test-pythons      Run the Python client's tests on Python 3.9, 3.10 and 3.14.
-#   make test-macos        Run the fast tests without the parts of Python that macOS lacks.
-#   make test-old-clients  Run earlier releases' public-API client tests against today's clients.
-#   make test-kubernetes   Follow docs/kubernetes.md on a real, private Kubernetes, with clients. Needs root.
-#   make sim-client        Run the Python client in the simulator, with each fault at each point of short scripts.
-#   make explore           Check every short sequence of commands and faults on the real state machine and Raft core.
-#   make spec              Check the models in spec/ with Spin at full bounds, and replay them on the real classes.
-#   make safety            Check real nodes under faults for ten minutes, with Redis as a control.
-#   make overload          Overload real nodes with redis-benchmark and redis-cli --pipe for eight minutes.
 #   make fuzz              Run the property tests with many more examples.
-#   make drills            Run the documented operator procedures and crash drills. Needs root.
-#   make compat            Test Redis clients and lock libraries, and write docs/compatibility.md.
-#   make compat-production Run lock libraries on the production setup, under faults. Needs root.
-#   make recipes           Run the recipes of docs/recipes.md under host failures. Part of `make compat`.
-#   make conformance       Run the same failure scenarios against all lock clients. Part of `make compat`.
-#   make redis-suites      Run Redis's own tests of data types, ACLs, scripts and functions.
+#   make nightly           Run all suites, or the gates in ARGS. Takes most of a day. Needs root.
 #
-# Package
+# Suites, each named after its folder in tests/
+#   make macos             The fast tests, without the parts of Python that macOS lacks.
+#   make sim-client        The Python client in the simulator, with each fault at each point of short scripts.
+#   make sim-joining       Simulated clusters that form, scale, lose volumes and are restored.
+#   make sim-pipelines     The simulator with the server's own peer links and client connections.
+#   make explore           Every short sequence of commands and faults, on the real state machine and Raft core.
+#   make spec              The models in spec/, checked by Spin and replayed on the real classes.
+#   make safety            Real nodes under faults for ten minutes, with Redis as a control.
+#   make overload          Real nodes under redis-benchmark and redis-cli --pipe for eight minutes.
+#   make drills            The documented operator procedures, and outages under load. Needs root.
+#   make access            Revoked access on real nodes in every state, with every login method.
+#   make history           The lock history, compared with the journals of real clients while nodes fail.
+#   make kubernetes        docs/kubernetes.md on a real, private Kubernetes. Needs root.
+#   make conformance       The same failure scenarios for all official clients.
+#   make deployments       The Python client inside uWSGI, gunicorn, uvicorn, Celery and multiprocessing.
+#   make python-versions   The Python client's tests on Python 3.9, 3.10 and 3.14.
+#   make recipes           The recipes of docs/recipes.md, while hosts fail.
+#   make compat            Redis clients and lock libraries, for docs/compatibility.md; then recipes and conformance.
+#   make compat-production Lock libraries on the production setup, under faults. Needs root.
+#   make redis-suites      Redis's own tests of data types, ACLs, scripts and functions.
+#   make upgrades          Upgrades and rollbacks of every earlier release.
+#   make old-clients       Earlier releases' client tests, against today's clients.
+#   make installs          Installs of the packages, and from source with pip, pipx and uv.
+#   make checkers          The checkers themselves: every simulator mutant, and a cross-check with porcupine.
+#
+# Packages and benchmarks
 #   make constraints       Pin the newest versions of the development dependencies in constraints.txt.
+#   make chart             Generate deploy/kubernetes.yaml from the Helm chart, and copy the alerts into the chart.
 #   make compile-release   Compile twice, with profile-guided optimization, as for the packages and the image.
 #   make packages          Build the sdist, wheels, the Java SDK's jar and a Debian package in dist/.
-#   make chart             Generate deploy/kubernetes.yaml from the Helm chart, and copy the alerts into the chart.
 #   make smoke-packages    Build the packages, install them, and acquire a lock with each server.
-#   make test-packages     Install and test the packages, and test installs from source with pip, pipx and uv.
-#
-# Measure
+#   make bench-NAME        Run a special benchmark. `make bench-list` describes them.
+
+# Special benchmarks
 #   make bench-cluster     `make bench` with three nodes.
 #   make bench-figures     Compare with Redis, RedisRaft and etcd, and update docs/figures.md and the README's chart.
 #   make bench-deployed    The same systems with TLS, a password and the commands that real clients send.
@@ -80,9 +84,9 @@
 #   make bench-tasks       Connections, CPU time and memory of each client, with 10,000 waiting tasks in one process.
 #   make bench-complexity  Each command's cost, compared with its documented complexity.
 #   make bench-memory      The memory estimate, compared with resident memory.
-#   make scale             Memory, pauses, restart time and idle connections at scale.
+#   make bench-scale       Memory, pauses, restart time and idle connections at scale.
 
-.PHONY: test-tools fetch-redis fetch-gcc fetch-openssl $(shell sed -n 's/^.   make \([a-z-]*\) .*/\1/p' Makefile) # the targets in the header
+.PHONY: bench-list test-tools fetch-redis fetch-gcc fetch-openssl $(shell sed -n 's/^.   make \([a-z-]*\) .*/\1/p' Makefile) # the targets in the header
 .DEFAULT_GOAL := run
 
 BIN := .venv/bin
@@ -129,7 +133,10 @@ help:
 	@sed -n '/^$$/q; s/^# \{0,1\}//p' Makefile
 
 help-all:
-	@sed '/^\.PHONY/,$$d; s/^# \{0,1\}//' Makefile
+	@sed '/^# Special benchmarks/,$$d; s/^# \{0,1\}//' Makefile
+
+bench-list:
+	@sed -n '/^# Special benchmarks/,/^$$/s/^# //p' Makefile
 
 constraints: $(RUN_READY)
 	scripts/pin-dependencies
@@ -157,53 +164,52 @@ console: $(CONSOLE_READY)
 # Tests start hundreds of processes, so enable the bytecode cache even if the environment disables it.
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n auto --dist worksteal
 SERIAL_PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n 0
+# Selects every test in the folder that is named after the target, unless ARGS names other paths or tiers.
+SUITE = --tier=all -o testpaths=$(wildcard tests/*/$(subst -,_,$@))
 
 test: $(if $(ARGS),test-tools,$(TEST_READY))
 	@$(PYTEST) $(or $(ARGS),--tier=fast)
 
-test-macos: $(TEST_READY)
-	PYTHONPATH="$$PWD/tests/macos/simulation" $(PYTEST) --tier=fast $(ARGS)
+macos: $(TEST_READY)
+	PYTHONPATH="$$PWD/tests/integration/macos/simulation" $(PYTEST) --tier=fast $(ARGS)
 
 test-all: test-tools $(COMPILED)
 	$(PYTEST) --tier=fast,standard $(ARGS)
 
 test-tools: $(DEV_READY)
 	@scripts/fetch-redis || echo "make: the tests that need these tools will fail"
+	@scripts/fetch-kubernetes >/dev/null || echo "make: the tests of the Helm chart will be skipped"
 	@{ command -v strace && command -v ip; } >/dev/null || scripts/apt-install strace iproute2 || true
 	@{ command -v spin && command -v gcc; } >/dev/null || scripts/apt-install spin gcc libc6-dev || true
 
-test-slow test-rare: test-tools $(COMPILED)
+test-slow: test-tools $(COMPILED)
 	$(PYTEST) --tier=slow $(ARGS)
 
-test-checkers: $(DEV_READY) $(COMPILED)
-	$(PYTEST) --tier=all tests/sim/test_mutants.py \
-		tests/e2e/checkers/test_checker_agreement.py tests/safety/test_mutants.py tests/safety/test_workload_histories.py $(ARGS)
+checkers access: $(DEV_READY) $(COMPILED)
+	$(PYTEST) $(SUITE) $(ARGS)
 
-test-update: $(DEV_READY) $(COMPILED)
+conformance old-clients recipes: $(DEV_READY) $(COMPILED)
+	$(SERIAL_PYTEST) $(SUITE) $(ARGS)
+
+upgrades: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis
-	$(BIN)/python -m tests.releases.compiled_release 0.3.0
-	$(SERIAL_PYTEST) --tier=upgrade $(ARGS)
+	$(BIN)/python -m tests.release.upgrades.compiled_release 0.3.0
+	$(SERIAL_PYTEST) $(SUITE) $(ARGS)
 
-test-access: $(DEV_READY) $(COMPILED)
-	$(PYTEST) --tier=all tests/e2e/security/matrix $(ARGS)
+history: $(DEV_READY) $(COMPILED)
+	$(SERIAL_PYTEST) -rP $(SUITE) $(ARGS)
 
-test-history: $(DEV_READY) $(COMPILED)
-	$(SERIAL_PYTEST) -rP --tier=history $(ARGS)
-
-test-deployments: $(DEV_READY)
+deployments: $(DEV_READY)
 	@command -v python3-config >/dev/null || scripts/apt-install gcc libc6-dev python3-dev || true
-	$(SERIAL_PYTEST) --tier=all tests/deployments $(ARGS)
+	$(SERIAL_PYTEST) $(SUITE) $(ARGS)
 
-test-old-clients: $(DEV_READY) $(COMPILED)
-	$(SERIAL_PYTEST) --tier=old_clients $(ARGS)
-
-test-pythons: $(DEV_READY)
-	$(BIN)/python -m tests.deployments.python_versions -n 3 $(ARGS)
+python-versions: $(DEV_READY)
+	$(BIN)/python -m tests.clients.python_versions -n 3 $(ARGS)
 
 drills: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis
 	@{ command -v systemd && command -v ip && command -v mkfs.ext4; } >/dev/null || scripts/apt-install systemd iproute2 e2fsprogs
-	$(SERIAL_PYTEST) --tier=all tests/drills $(ARGS)
+	$(SERIAL_PYTEST) $(SUITE) $(ARGS)
 
 check: $(DEV_READY)
 	$(BIN)/ruff format --check .
@@ -229,17 +235,18 @@ check-java: $(DEV_READY)
 	sdk/java/check $(ARGS)
 
 check-chart: $(DEV_READY)
-	helm=$$(scripts/fetch-kubernetes) && PATH=$$helm:$$PATH $(PYTEST) --tier=chart $(ARGS)
+	@scripts/fetch-kubernetes >/dev/null
+	$(PYTEST) -o testpaths=tests/campaigns/kubernetes/test_chart.py $(ARGS)
 
 chart: $(RUN_READY)
-	helm=$$(scripts/fetch-kubernetes) && PATH=$$helm:$$PATH $(BIN)/python -m tests.kubernetes.chart
+	helm=$$(scripts/fetch-kubernetes) && PATH=$$helm:$$PATH $(BIN)/python -m tests.campaigns.kubernetes.chart
 
 KUBERNETES_PACKAGES := buildah containerd containernetworking-plugins conntrack debootstrap git iproute2 nftables \
 	openssl redis-tools runc aardvark-dns iptables netavark podman podman-compose
-test-kubernetes: $(DEV_READY)
-	@[ "$$(id -u)" = 0 ] || { echo "make: test-kubernetes needs root, to create namespaces" >&2; exit 1; }
+kubernetes: $(DEV_READY)
+	@[ "$$(id -u)" = 0 ] || { echo "make: the kubernetes suite needs root, to create namespaces" >&2; exit 1; }
 	@dpkg --status $(KUBERNETES_PACKAGES) >/dev/null 2>&1 || scripts/apt-install $(KUBERNETES_PACKAGES)
-	tools=$$(scripts/fetch-kubernetes --cluster) && PATH=$$tools:$$PATH exec $(BIN)/python -m tests.kubernetes $(ARGS)
+	tools=$$(scripts/fetch-kubernetes --cluster) && PATH=$$tools:$$PATH exec $(BIN)/python -m tests.campaigns.kubernetes $(ARGS)
 
 format: $(DEV_READY)
 	$(BIN)/ruff check --fix .
@@ -249,46 +256,43 @@ fuzz: $(DEV_READY)
 	$(BIN)/python -m pytest -n auto -m hypothesis --hypothesis-profile thorough --timeout 3600 $(ARGS)
 
 sim: $(DEV_READY) $(COMPILED)
-	$(BIN)/python -m tests.sim --seeds 200 $(ARGS)
-	$(if $(ARGS),,$(BIN)/python -m tests.sim.python_client --seeds 100)
-	$(if $(ARGS),,$(BIN)/python -m tests.sim.pipelines --seeds 100)
+	$(BIN)/python -m tests.simulation.sim --seeds 200 $(ARGS)
+	$(if $(ARGS),,$(BIN)/python -m tests.simulation.sim.client --seeds 100)
+	$(if $(ARGS),,$(BIN)/python -m tests.simulation.sim.pipelines --seeds 100)
 
 sim-client: $(DEV_READY)
-	$(BIN)/python -m tests.sim.python_client $(or $(ARGS),--sweep)
+	$(BIN)/python -m tests.simulation.sim.client $(or $(ARGS),--sweep)
+
+sim-joining sim-pipelines: $(DEV_READY)
+	$(BIN)/python -m tests.simulation.$(subst -,.,$@) $(or $(ARGS),--seeds 100)
 
 explore: $(DEV_READY) $(COMPILED)
-	$(BIN)/python -m tests.explore $(ARGS)
+	$(BIN)/python -m tests.simulation.explore $(ARGS)
 
 spec: $(DEV_READY)
 	@{ command -v spin && command -v gcc; } >/dev/null || scripts/apt-install spin gcc libc6-dev
-	RESPLOCK_THOROUGH=1 $(SERIAL_PYTEST) -q -s --timeout 0 --tier=all tests/spec $(ARGS)
+	RESPLOCK_THOROUGH=1 $(SERIAL_PYTEST) -q -s --timeout 0 $(SUITE) $(ARGS)
 
 safety: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis || true
-	@exec $(BIN)/python -m tests.safety $(ARGS)
+	@exec $(BIN)/python -m tests.campaigns.safety $(ARGS)
 
 overload: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis
-	@exec $(BIN)/python -m tests.overload $(ARGS)
+	@exec $(BIN)/python -m tests.campaigns.overload $(ARGS)
 
 compat: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis
-	$(BIN)/python -m tests.compat $(ARGS)
+	$(BIN)/python -m tests.clients.compat $(ARGS)
 	$(if $(ARGS),,$(MAKE) recipes conformance)
 
 compat-production: $(DEV_READY) $(COMPILED)
 	@PATH=$$PATH:/usr/sbin; { command -v haproxy && command -v ip; } >/dev/null || scripts/apt-install haproxy iproute2
 	tools=$$(scripts/fetch-node) && tools=$$tools:$$(scripts/fetch-go) && \
-		PATH=$$tools:$$PATH exec $(BIN)/python -m tests.compat.production $(ARGS)
-
-recipes: $(DEV_READY) $(COMPILED)
-	$(SERIAL_PYTEST) --tier=recipes $(ARGS)
-
-conformance: $(DEV_READY) $(COMPILED)
-	$(SERIAL_PYTEST) --tier=conformance $(ARGS)
+		PATH=$$tools:$$PATH exec $(BIN)/python -m tests.clients.compat.production $(ARGS)
 
 redis-suites: $(DEV_READY)
-	$(BIN)/python -m tests.compat.redis_suites $(ARGS)
+	$(BIN)/python -m tests.clients.redis_suites $(ARGS)
 
 packages: $(DEV_READY) $(OPTIMIZED)
 	@scripts/make-packages
@@ -297,13 +301,13 @@ smoke-packages: packages
 	@scripts/fetch-redis
 	@scripts/test-packages --smoke
 
-test-packages: packages
+installs: packages
 	@scripts/fetch-redis
-	$(PYTEST) tests/differential tests/test_compiled.py
-	$(SERIAL_PYTEST) --tier=all tests/packages
+	$(PYTEST) tests/integration/differential tests/repository/test_compiled.py
+	$(SERIAL_PYTEST) $(SUITE) $(ARGS)
 	@scripts/test-packages
 
-BENCHMARKS := $(addprefix bench-,figures deployed endurance contention release scaling far layouts failover slow-disks stability waiting extras history migrate)
+BENCHMARKS := $(addprefix bench-,figures deployed endurance contention release scaling far layouts failover slow-disks stability waiting extras history migrate scale)
 $(BENCHMARKS): $(COMPILED)
 	$(BIN)/python -m bench.$(subst -,_,$(@:bench-%=%)) $(ARGS)
 
@@ -334,13 +338,20 @@ bench-java: $(COMPILED)
 	$(BIN)/python -m bench.java_client $(ARGS)
 
 bench-tasks: $(DEV_READY) $(COMPILED)
-	$(BIN)/python -m tests.conformance.benchmark $(ARGS)
+	$(BIN)/python -m tests.clients.conformance.benchmark $(ARGS)
 
 bench-complexity: $(DEV_READY)
-	$(BIN)/python -m tests.complexity.measure $(ARGS)
+	$(BIN)/python -m tests.repository.complexity.measure $(ARGS)
 
 bench-memory: $(RUN_READY)
 	$(BIN)/python -m bench.memory $(ARGS)
 
-scale: $(COMPILED)
-	$(BIN)/python -m bench.scale $(ARGS)
+# The names that earlier releases gave to targets.
+.PHONY: scale test-access test-checkers test-deployments test-history test-kubernetes test-macos
+.PHONY: test-old-clients test-packages test-pythons test-rare test-update
+scale: bench-scale
+test-access test-checkers test-deployments test-history test-kubernetes test-macos test-old-clients: test-%: %
+test-packages: installs
+test-pythons: python-versions
+test-rare: test-slow
+test-update: upgrades

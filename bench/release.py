@@ -62,7 +62,7 @@ def find_release(name: str) -> Build:
     """Return the build in a directory, or the compiled build of a released version."""
     if Path(name, "resplock").is_dir():
         return Build(Path(name).resolve())
-    command = [sys.executable, "-m", "tests.releases.compiled_release", name]
+    command = [sys.executable, "-m", "tests.release.upgrades.compiled_release", name]
     done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
     if done.returncode:
         raise BenchError(f"{name} is neither a checkout nor a release that can be compiled")

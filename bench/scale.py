@@ -6,7 +6,7 @@
     connections  memory per idle connection, without and with TLS, on separate servers
     costs        CPU time and bytes written; see bench.measurements.costs
 
-Requires the repository's .venv. `make scale` runs this benchmark.
+Requires the repository's .venv. `make bench-scale` runs this benchmark.
 """
 
 from __future__ import annotations

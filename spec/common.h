@@ -1,4 +1,4 @@
-/* The macros that all models share. tests/spec/spin.py reads what they print. */
+/* The macros that all models share. tests/simulation/spec/spin.py reads what they print. */
 
 #define QUOTE(text) #text
 #define MAX(a, b) ((a) > (b) -> (a) : (b))

@@ -17,7 +17,7 @@
  * No member is removed.
  * Bounds: CHANGES (stops, new lists and new volumes), LISTS (2: itself or all; 4: also pairs), and SLOW (1: other
  * steps may interleave with one round at a time). A BUG_ switch that is 1 removes a rule, and a WITHOUT_ switch an
- * assumption. tests/spec/test_formation.py sets all of them. */
+ * assumption. tests/simulation/spec/test_formation.py sets all of them. */
 #include "common.h"
 
 #define BIT(n) (1 << (n))

@@ -15,7 +15,7 @@
  * A log is the decimal number of its entries' terms: 112 has three entries.
  *
  * Bounds: TERMS, COMMANDS, IMAGES (how many nodes), RESTARTS and WIPE (0 or 1). A BUG_ switch that is 1 removes
- * a rule, and a WITHOUT_ switch an assumption. tests/spec/test_stale_disk.py sets all of them. */
+ * a rule, and a WITHOUT_ switch an assumption. tests/simulation/spec/test_stale_disk.py sets all of them. */
 #include "common.h"
 
 #if TERMS + COMMANDS > 5

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests.framework.redis_process import RedisProcess
-from tests.resp.real_redis import RealRedis
+from tests.unit.resp.real_redis import RealRedis
 
 # No deadline, because the machine may be busy. Print failing examples so that they can be reproduced.
 settings.register_profile(

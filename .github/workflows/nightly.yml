@@ -10,15 +10,15 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # tests/tooling/test_catalog.py checks that each gate is in one job, and that no job is too long.
+        # tests/repository/tooling/test_catalog.py checks that each gate is in one job, and that no job is too long.
         gates:
-          - seeds client-seeds joining-seeds pipeline-seeds mutants exploration models
-          - slow macos faults overload endurance upgrade history access
-          - conformance old-clients deployments pythons
-          - production compatibility redis-suites recipes
-          - redisson
+          - sim sim-client sim-joining sim-pipelines checkers explore spec
+          - slow macos safety overload bench-endurance upgrades history access
+          - conformance old-clients deployments python-versions
+          - compat-production compat redis-suites recipes
+          - compat-redisson
           - drills kubernetes
-          - packages
+          - installs
     uses: ./.github/workflows/gates.yml
     with:
       command: make nightly ARGS='${{ matrix.gates }}'

@@ -10,5 +10,5 @@ jobs:
   packages:
     uses: ./.github/workflows/gates.yml
     with:
-      command: make release-check ARGS='release-build smoke-packages'
+      command: make release-check ARGS='compile-release smoke-packages'
       artifact: packages

@@ -10,7 +10,7 @@ turns with this code, and differ only in their `TurnIO`.
 On a slow disk, a turn also replies before its first `Ready`. Forwarded commands and the leader's results do
 not depend on this node's sync, and would otherwise each wait for it.
 
-Invariants, each with a mutant in `tests/sim/mutants/turn.py`:
+Invariants, each with a mutant in `tests/simulation/sim/mutants/turn.py`:
 
 - No vote or acknowledgment is sent, and no entry is applied, before the `Ready`'s write is as durable as
   `Ready.sync` requires (Raft paper, figure 2). The core learns of a sync only after it has completed.

@@ -11,7 +11,8 @@ state would diverge. Each addition therefore declares its level where it is defi
 
 A request needs the highest level of its type, of its fields that differ from their defaults, and of the
 structs nested in it. `resplock.node.cluster.admission` keeps it out of the log until the cluster has that
-level. The declarations do not affect the encoding. tests/releases/test_log_format.py fails if one is missing.
+level. The declarations do not affect the encoding. tests/release/formats/test_log_format.py fails if one
+is missing.
 """
 
 from __future__ import annotations

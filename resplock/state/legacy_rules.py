@@ -7,7 +7,7 @@ than a few lines are in the `legacy` package.
 The level rises in the middle of a log, so today's rules must also handle the records that old ones have left.
 
 Invariant: removing any check of a flag fails the replay of a release, unless the check cannot affect `apply`
-(tests/releases/test_legacy_rules.py).
+(tests/release/formats/test_legacy_rules.py).
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """The gates of CI, the release check and the nightly set.
 
-tests/tooling/test_catalog.py checks that they run every test, and that they fit their time budgets.
+A gate is named after the tier or the make target that it runs, with a suffix if it runs only a part.
+tests/repository/tooling/test_catalog.py checks that they run every test, and fit their time budgets.
 """
 
 from __future__ import annotations
@@ -20,11 +21,16 @@ class Gate(NamedTuple):
     """Whether a failure is only reported. This is for third parties' tests that depend on timing."""
 
 
+def _nightly_tier(suite: str, budget_minutes: int) -> Gate:
+    """Return the gate of a suite whose other tiers run in the gates `standard` and `slow`."""
+    return Gate(suite, budget_minutes, f"make {suite} ARGS=--tier=nightly")
+
+
 LAST_RELEASE = "0.9.0"
 
-_PYTHON = ".venv/bin/python -m"
 _OLDEST_PYTHON_TESTS = " ".join(
-    f"tests/client/test_{name}.py" for name in ("cancellation", "forks", "decorators", "keys")
+    f"tests/clients/python/test_{name}.py"
+    for name in ("cancellation", "forks", "decorators", "keys")
 )
 
 # As for a new contributor: pure Python, and only the `test` extra.
@@ -39,104 +45,122 @@ _CI_WITH_BUILD = (
         8,
         "make test-tools && make -j 2 -k --output-sync compile check check-console check-workflows",
     ),
-    Gate("standard", 17, "make test-all ARGS=--tier=standard"),
-    Gate("typescript", 1, "make check-typescript"),
-    Gate("go", 3, "make check-go"),
-    Gate("java", 2, "make check-java"),
-    Gate("chart", 1, "make check-chart"),
+    Gate("standard", 18, "make test-all ARGS=--tier=standard"),
+    Gate("check-typescript", 1, "make check-typescript"),
+    Gate("check-go", 3, "make check-go"),
+    Gate("check-java", 2, "make check-java"),
     Gate(
-        "oldest-python",
+        "python-versions-slice",
         2,
-        f"make test-pythons ARGS='--python 3.9 --tier=fast,standard {_OLDEST_PYTHON_TESTS}'",
+        f"make python-versions ARGS='--python 3.9 --tier=fast,standard {_OLDEST_PYTHON_TESTS}'",
     ),
-    Gate("redis-py", 1, "make compat ARGS=\"--only redis-py --mode 'one node'\""),
-    Gate("production-slice", 2, "make compat-production ARGS=--slice"),
+    Gate("compat-slice", 1, "make compat ARGS=\"--only redis-py --mode 'one node'\""),
+    Gate("compat-production-slice", 2, "make compat-production ARGS=--slice"),
     Gate("safety-slice", 2, "make safety ARGS='--minutes 0.5 --seed 1'"),
     Gate("overload-slice", 1, "make overload ARGS=--slice"),
 )
 CI = (*_CI_BEFORE_BUILD, *_CI_WITH_BUILD)
 
 _RELEASE_AND_NIGHTLY = (
-    Gate(
-        "joining-seeds",
-        2,
-        f"make test-tools && {_PYTHON} tests.sim.joining --seeds 100 --start {{seed}}",
-    ),
-    Gate(
-        "pipeline-seeds",
-        2,
-        f"make test-tools && {_PYTHON} tests.sim.pipelines --seeds 100 --start {{seed}}",
-    ),
-    Gate("faults", 16, "make safety ARGS='--seed {seed}'"),
+    Gate("sim-joining", 2, "make sim-joining ARGS='--seeds 100 --start {seed}'"),
+    Gate("sim-pipelines", 2, "make sim-pipelines ARGS='--seeds 100 --start {seed}'"),
+    Gate("safety", 16, "make safety ARGS='--seed {seed}'"),
     Gate("overload", 9, "make overload ARGS='--seed {seed}'"),
-    Gate("upgrade", 16, "make test-update"),
+    _nightly_tier("upgrades", 16),
 )
 
 RELEASE = (
     *_CI_BEFORE_BUILD,
     # This leaves `make compile` nothing to do, so the later gates test the modules that are shipped.
-    Gate("release-build", 40, "make compile-release"),
+    Gate("compile-release", 40, "make compile-release"),
     *_CI_WITH_BUILD,
     Gate(
-        "short-seeds",
+        "sim-slice",
         12,
         "make sim ARGS='--seeds 40 --start {seed}' && make sim-client ARGS='--seeds 20 --start {seed}'",
     ),
     *_RELEASE_AND_NIGHTLY,
-    Gate("last-clients", 13, f"make test-old-clients ARGS='-k {LAST_RELEASE}'"),
+    Gate("old-clients-slice", 13, f"make old-clients ARGS='-k {LAST_RELEASE}'"),
     Gate("smoke-packages", 5, "make smoke-packages"),
 )
 
 NIGHTLY = (
-    Gate("seeds", 60, "make sim ARGS='--seeds 300 --start {seed}'"),
-    Gate(
-        "client-seeds", 35, "make sim-client ARGS='--seeds 100 --start {seed}' && make sim-client"
-    ),
+    Gate("sim", 60, "make sim ARGS='--seeds 300 --start {seed}'"),
+    Gate("sim-client", 35, "make sim-client ARGS='--seeds 100 --start {seed}' && make sim-client"),
     *_RELEASE_AND_NIGHTLY,
     Gate("slow", 25, "make test-slow"),
-    Gate("macos", 10, "make test-macos"),
-    Gate("conformance", 100, "make conformance"),
-    Gate("production", 60, "make compat-production"),
-    Gate("old-clients", 40, "make test-old-clients"),
-    Gate("mutants", 20, "make test-checkers ARGS=--tier=checkers"),
-    Gate("exploration", 30, "make explore"),
-    Gate("endurance", 40, "make bench-endurance"),
-    Gate("drills", 80, "make drills ARGS=--tier=drills"),
-    Gate("deployments", 25, "make test-deployments ARGS=--tier=deployments"),
-    Gate("pythons", 15, "make test-pythons"),
+    Gate("macos", 10, "make macos"),
+    _nightly_tier("conformance", 100),
+    Gate("compat-production", 60, "make compat-production"),
+    _nightly_tier("old-clients", 40),
+    _nightly_tier("checkers", 20),
+    Gate("explore", 30, "make explore"),
+    Gate("bench-endurance", 40, "make bench-endurance"),
+    _nightly_tier("drills", 80),
+    _nightly_tier("deployments", 25),
+    Gate("python-versions", 15, "make python-versions"),
     Gate(
-        "compatibility",
+        "compat",
         50,
         "make compat ARGS='--page --except Redisson' && "
         "make compat ARGS='--page --only Redisson --suite program'",
     ),
     Gate(
-        "redisson",
+        "compat-redisson",
         90,
         "make compat ARGS='--page --only Redisson --suite tests'",
         is_informational=True,
     ),
     Gate("redis-suites", 10, "make redis-suites"),
-    Gate("history", 10, "make test-history"),
-    Gate("access", 5, "make test-access ARGS=--tier=access"),
-    Gate("recipes", 10, "make recipes"),
-    Gate("kubernetes", 70, "make test-kubernetes"),
-    Gate("models", 25, "make spec"),
-    Gate("packages", 170, "make test-packages"),
+    _nightly_tier("history", 10),
+    _nightly_tier("access", 5),
+    _nightly_tier("recipes", 10),
+    _nightly_tier("kubernetes", 70),
+    Gate("spec", 25, "make spec"),
+    Gate("installs", 170, "make installs"),
 )
 
 CHECKS = {"ci": CI, "release": RELEASE, "nightly": NIGHTLY}
 
+ALIASES = {
+    "chart": "standard",
+    "client-seeds": "sim-client",
+    "compatibility": "compat",
+    "endurance": "bench-endurance",
+    "exploration": "explore",
+    "faults": "safety",
+    "go": "check-go",
+    "java": "check-java",
+    "joining-seeds": "sim-joining",
+    "last-clients": "old-clients-slice",
+    "models": "spec",
+    "mutants": "checkers",
+    "oldest-python": "python-versions-slice",
+    "packages": "installs",
+    "pipeline-seeds": "sim-pipelines",
+    "production": "compat-production",
+    "production-slice": "compat-production-slice",
+    "pythons": "python-versions",
+    "redis-py": "compat-slice",
+    "redisson": "compat-redisson",
+    "release-build": "compile-release",
+    "seeds": "sim",
+    "short-seeds": "sim-slice",
+    "typescript": "check-typescript",
+    "upgrade": "upgrades",
+}
+"""The gates that 0.9.0 named differently. The command line still accepts these names."""
+
 GENERATED_FILES = (
     "docs/compatibility.json",
     "docs/compatibility.md",
-    "tests/compat/skipped_redis_tests.md",
+    "tests/clients/redis_suites/skipped_redis_tests.md",
 )
 """What the gates write. Changes to these files do not count as uncommitted."""
 
 EXPECTED_SKIPS = (
     "the kernel has no I/O accounting",  # a kernel option, which no package provides
-    "could not import 'tests.framework.certificates'",  # `make test-pythons` has only the client
-    "needs the Linux kernel",  # `make test-macos`
+    "could not import 'tests.framework.certificates'",  # `make python-versions` has only the client
+    "needs the Linux kernel",  # `make macos`
 )
 """The reasons for which a test may be skipped. Any other skip fails its gate."""

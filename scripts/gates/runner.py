@@ -134,4 +134,4 @@ def summary(results: Mapping[Gate, Result]) -> str:
         budget = _minutes(60 * gate.budget_minutes)
         rows.append((gate.name, budget, _minutes(each.duration_s), each.commit, each.status))
     rows.append(("total", _minutes(budget_s), _minutes(total_s), "", total))
-    return "\n".join("{:16}{:>8}{:>8}  {:16}{}".format(*row) for row in rows)
+    return "\n".join("{:24}{:>8}{:>8}  {:16}{}".format(*row) for row in rows)

@@ -11,6 +11,7 @@ Servers:
     console           a `resplock console` process
     redis_process     redis-server processes, as a reference or a control
     ports             reserves TCP ports
+    releases          extracts an earlier release's source from the Git history
     certificates      TLS certificates
     tools             locates redis-cli, redis-server and strace
     fetching          downloads libraries and programs into .tools/compat with their package managers

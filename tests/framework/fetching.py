@@ -10,6 +10,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from tests import ROOT
 from tests.framework.origins import (
     Conda,
     Debian,
@@ -24,7 +25,6 @@ from tests.framework.origins import (
     Replayed,
 )
 
-ROOT = Path(__file__).parents[2]
 CACHE = ROOT / ".tools" / "compat"
 _DEADLINE_S = 300.0
 

@@ -9,11 +9,10 @@ from __future__ import annotations
 import pkgutil
 import sys
 from collections.abc import Callable
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-_ROOT = Path(__file__).parents[2]
+from tests import ROOT
 
 
 class Registry(dict[str, SimpleNamespace]):
@@ -35,7 +34,7 @@ def with_patches(*patches: Callable[[], None]) -> tuple[str, ...]:
     Without patches the prefix is empty, so the server runs the build that a user would get.
     """
     names = [f"{each.__module__}:{each.__name__}" for each in patches]
-    code = f"import sys; sys.path.insert(0, {str(_ROOT)!r}); from {__name__} import serve; serve({names})"
+    code = f"import sys; sys.path.insert(0, {str(ROOT)!r}); from {__name__} import serve; serve({names})"
     return (sys.executable, "-c", code) if patches else ()
 
 

@@ -13,11 +13,10 @@ from __future__ import annotations
 import ast
 import re
 import shlex
-from pathlib import Path
 from textwrap import dedent
 from typing import NamedTuple
 
-ROOT = Path(__file__).parents[2]
+from tests import ROOT
 
 _BLOCK = re.compile(r"^(?: {4}.*\n+)+|^```\w*\n(?:.*\n)*?```\n", re.MULTILINE)
 PROGRAMS = "apt|docker|git|kubectl|make|pip|podman|redis-benchmark|redis-cli|resplock|systemctl"

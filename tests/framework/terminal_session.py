@@ -14,7 +14,8 @@ import subprocess
 import threading
 from pathlib import Path
 
-from tests.framework.pages import ROOT, Example
+from tests import ROOT
+from tests.framework.pages import Example
 from tests.framework.process import environment
 from tests.framework.waiting import eventually
 

@@ -1,18 +1,17 @@
 """A pytest plugin that puts each test in exactly one tier, and selects tiers with `--tier`.
 
 A test's tier is its closest tier marker: on its parameters, function, class or module. Without one, it is
-`fast` in the directories of unit tests, and `standard` elsewhere.
+`fast` in tests/unit, and `standard` elsewhere.
 
 Importing every test module takes longer than most tiers should, so a file is collected only if its text or
 its directory allows a selected tier. A tier marker must therefore be written in the file that it applies to.
 
-This module also runs on Python 3.9, for `make test-pythons`.
+This module also runs on Python 3.9, for `make python-versions`.
 """
 
 from __future__ import annotations
 
 import argparse
-import os
 import re
 from collections.abc import Iterable
 from pathlib import Path
@@ -20,39 +19,15 @@ from pathlib import Path
 import pytest
 
 TIERS = {
-    "fast": "test",
-    "standard": "test-all",
-    "slow": "test-slow",
-    "access": "test-access",
-    "chart": "check-chart",
-    "checkers": "test-checkers",
-    "conformance": "conformance",
-    "deployments": "test-deployments",
-    "drills": "drills",
-    "history": "test-history",
-    "kubernetes": "test-kubernetes",
-    "models": "spec",
-    "old_clients": "test-old-clients",
-    "packages": "test-packages",
-    "recipes": "recipes",
-    "upgrade": "test-update",
+    "fast": "under about 0.5 s, without a compiler, root or system packages: `make test`",
+    "standard": "up to about 5 s: `make test-all` and CI",
+    "slow": "too slow for CI: `make test-slow`",
+    "nightly": "very slow, or needs the setup of its suite: the target that is named after its folder",
 }
-"""Each tier's marker, and the make target that runs it."""
+"""Each tier's marker, and what it is for."""
 DEFAULT_TIERS = frozenset({"fast", "standard", "slow"})
-"""What runs without `--tier`. The other tiers take very long, or need the setup of their target."""
-THOROUGH_TIERS = frozenset({"access", "checkers", "models", "packages"})
-"""What RESPLOCK_THOROUGH adds to the default."""
+"""What runs without `--tier`."""
 
-_UNIT_TEST_DIRECTORIES = (
-    *("cli", "console", "limits", "node", "raft", "resp", "script", "state"),
-    *(
-        "server/clients",
-        "server/handlers",
-        "server/history",
-        "server/monitoring",
-        "server/reporting",
-    ),
-)
 _REDIS_FIXTURES = {"redis", "real_redis", "redis_with_keys", "oracle"}
 _MARKER = re.compile(rf"\bmark\.({'|'.join(TIERS)})\b")
 _DESELECTED = pytest.StashKey[set]()
@@ -78,8 +53,7 @@ def parse_tiers(text: str) -> frozenset[str]:
 
 def default_tier(path: Path, root: Path) -> str:
     """Return the tier of the tests in this file that have no tier marker."""
-    prefixes = tuple(f"{root}/tests/{name}/" for name in _UNIT_TEST_DIRECTORIES)
-    return "fast" if str(path).startswith(prefixes) else "standard"
+    return "fast" if path.is_relative_to(root / "tests" / "unit") else "standard"
 
 
 def possible_tiers(path: Path, root: Path) -> set[str]:
@@ -97,18 +71,17 @@ def tier_of(item: pytest.Item) -> str:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    is_thorough = bool(os.environ.get("RESPLOCK_THOROUGH"))
     parser.addoption(
         "--tier",
         type=lambda text: sorted(parse_tiers(text)),
-        default=sorted(DEFAULT_TIERS | THOROUGH_TIERS if is_thorough else DEFAULT_TIERS),
+        default=sorted(DEFAULT_TIERS),
         help=f"the tiers to run: `all`, or some of {', '.join(TIERS)} (default: fast,standard,slow)",
     )
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    for tier, target in TIERS.items():
-        config.addinivalue_line("markers", f"{tier}: the tier that `make {target}` runs")
+    for tier, purpose in TIERS.items():
+        config.addinivalue_line("markers", f"{tier}: {purpose}")
     config.addinivalue_line("markers", "needs_redis: uses redis-server, so it is never `fast`")
 
 

@@ -2,11 +2,12 @@
 
 import os
 import shutil
-from pathlib import Path
 
 import pytest
 
-TOOLS = Path(__file__).parents[2] / ".tools" / "bin"
+from tests import ROOT
+
+TOOLS = ROOT / ".tools" / "bin"
 """The directory in which scripts/fetch-redis installs missing programs."""
 
 

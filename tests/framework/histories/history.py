@@ -25,8 +25,8 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import Any, NamedTuple
 
-from tests.sim.checkers import linearizable
-from tests.sim.checkers.linearizable import NEVER, Kind, Step
+from tests.simulation.sim.checkers import linearizable
+from tests.simulation.sim.checkers.linearizable import NEVER, Kind, Step
 
 
 class Violation(AssertionError):
@@ -70,7 +70,7 @@ class Command:
         EXTEND, LOOK     ("there",), ("nothing",)
 
     An acquire that waits takes effect when it is granted. `check` takes each command as a new one, so merge
-    the copies of a `request` first, with `tests.safety.retries`.
+    the copies of a `request` first, with `tests.campaigns.safety.retries`.
     """
 
     connection: int

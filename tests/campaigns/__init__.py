@@ -1,0 +1,1 @@
+"""Real clusters under faults, load and operator procedures, judged by what their clients saw."""

@@ -1,0 +1,158 @@
+"""Build the drill's container images with buildah, and cache them by the content of their sources.
+
+No registry is contacted: a tree from debootstrap stands in for the Containerfile's Debian image.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import shutil
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+
+from tests import ROOT
+from tests.framework.releases import COMMITS
+
+REPOSITORY = "localhost/resplock"
+CURRENT_TAG = "current"
+PREVIOUS_TAG = "0.9.0"
+
+_CACHE = ROOT / ".tools" / "kubernetes-images"
+_CONTAINERFILE = "deploy/Containerfile"
+_SOURCES = ("resplock", "scripts", "Makefile", "pyproject.toml", _CONTAINERFILE)
+"""The files that determine what the image does."""
+_SITE_PACKAGES = "/usr/lib/resplock/lib/python3.11/site-packages"
+_COMPILATION = (
+    r"gcc git libc6-dev make python3-dev "
+    r"|make compile-release \\\s+&& "
+    r"|RESPLOCK_MACHINE_CODE=.*\\\s+"
+)
+"""The parts of the Containerfile that only the compiled build needs."""
+
+
+class Builder:
+    """Builds image archives. `directory` is for temporary files."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+
+    def base(self) -> Path:
+        """Return a minimal Debian, which also serves as the pods' sandbox image."""
+
+        def build(name: str) -> None:
+            tree = self._directory / "debian"
+            _run("unshare", "--mount", "debootstrap", "--variant=minbase", "bookworm", tree)
+            # A package mirror may need this machine's apt settings and CA certificates.
+            for each in ("etc/apt/apt.conf.d", "usr/local/share/ca-certificates"):
+                if Path("/", each).is_dir():
+                    shutil.copytree(Path("/", each), tree / each, dirs_exist_ok=True)
+            for package in tree.glob("var/cache/apt/archives/*.deb"):
+                package.unlink()
+            path = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+            steps = f'FROM scratch\nADD . /\nENV {path}\nCMD ["sleep", "infinity"]\n'
+            self._build(name, tree, steps)
+
+        return self._cached("base", "bookworm", "localhost/pause:1", build)
+
+    def previous(self) -> Path:
+        """Return the image of the previous release, built from its own Containerfile, but not compiled."""
+        commit = COMMITS[PREVIOUS_TAG]
+
+        def build(name: str) -> None:
+            context = self._directory / "previous"
+            _run("git", "clone", "--quiet", "--no-checkout", ROOT, context)
+            _run("git", "-C", context, "checkout", "--quiet", commit)
+            file = context / _CONTAINERFILE
+            steps, count = re.subn(_COMPILATION, "", file.read_text())
+            assert count == 3, f"the Containerfile of {PREVIOUS_TAG} compiles in other steps"
+            file.write_text(steps)
+            self._build_containerfile(name, context)
+
+        return self._cached("previous", commit, f"{REPOSITORY}:{PREVIOUS_TAG}", build)
+
+    def current(self) -> Path:
+        """Return the image of the working tree."""
+        name = f"{REPOSITORY}:{CURRENT_TAG}"
+        return self._cached(
+            "current", _digest(), name, lambda name: self._build_containerfile(name, self._copy())
+        )
+
+    def pure_python(self) -> Path:
+        """Return the previous image with the working tree's uncompiled package, which is quick to build."""
+
+        def build(name: str) -> None:
+            steps = (
+                f"FROM {self._load(self.previous())}\nUSER 0\n"
+                f"RUN rm -r {_SITE_PACKAGES}/resplock\nCOPY resplock {_SITE_PACKAGES}/resplock\n"
+                f"RUN python3 -m compileall -q {_SITE_PACKAGES}/resplock\nUSER 7379\n"
+            )
+            self._build(name, self._copy(), steps)
+
+        return self._cached("pure", _digest(), f"{REPOSITORY}:{CURRENT_TAG}", build)
+
+    def _cached(self, kind: str, key: str, name: str, build: Callable[[str], None]) -> Path:
+        """Return the archive of an image. Only the newest archive of each kind is kept."""
+        archive = _CACHE / f"{kind}-{key}.tar"
+        if not archive.exists():
+            print(f"building the {kind} image", flush=True)
+            build(name)
+            _CACHE.mkdir(parents=True, exist_ok=True)
+            for outdated in _CACHE.glob(f"{kind}-*"):
+                outdated.unlink()
+            partial = archive.with_suffix(".partial")
+            self._buildah("push", "--quiet", name, f"docker-archive:{partial}:{name}")
+            partial.rename(archive)
+        return archive
+
+    def _copy(self) -> Path:
+        """Copy the working tree without its ignored files, as a clean clone would have it."""
+        context = self._directory / "current"
+        for name in _files():
+            (context / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, context / name, follow_symlinks=False)
+        return context
+
+    def _build_containerfile(self, name: str, context: Path) -> None:
+        steps = (context / _CONTAINERFILE).read_text()
+        (debian,) = set(re.findall(r"^FROM (\S+)", steps, re.MULTILINE))
+        self._buildah("tag", self._load(self.base()), debian)
+        self._build(name, context, steps)
+
+    def _build(self, name: str, context: Path, steps: str) -> None:
+        file = self._directory / "Containerfile"
+        file.write_text(steps)
+        flags = ("--pull-never", "--isolation=chroot", "--format=docker")
+        self._buildah("build", *flags, f"--file={file}", f"--tag={name}", context)
+
+    def _load(self, archive: Path) -> str:
+        """Load an archive, and return the image's ID."""
+        return self._buildah("pull", "--quiet", f"docker-archive:{archive}").split()[-1]
+
+    def _buildah(self, *words: str | Path) -> str:
+        """Run buildah with private storage, in a mount namespace so that it leaves no mounts behind."""
+        storage = (f"--root={self._directory}/storage", f"--runroot={self._directory}/run")
+        return _run("unshare", "--mount", "buildah", *storage, "--storage-driver=overlay", *words)
+
+
+def _run(*words: str | Path) -> str:
+    done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+    if done.returncode:
+        command = " ".join(map(str, words))
+        raise SystemExit(f"{done.stdout[-3000:]}{done.stderr[-3000:]}\nfailed: {command}")
+    return done.stdout
+
+
+def _files(*paths: str) -> list[str]:
+    """Return the working tree's files that Git does not ignore."""
+    flags = ("-z", "--cached", "--others", "--exclude-standard")
+    names = _run("git", "-C", ROOT, "ls-files", *flags, *paths).split("\0")
+    return sorted(name for name in names if (ROOT / name).is_file() or (ROOT / name).is_symlink())
+
+
+def _digest() -> str:
+    digest = hashlib.sha256()
+    for name in _files(*_SOURCES):
+        digest.update(name.encode() + hashlib.sha256((ROOT / name).read_bytes()).digest())
+    return digest.hexdigest()[:16]

@@ -1,0 +1,427 @@
+"""What the chart renders and rejects. Needs Helm, but no Kubernetes."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from resplock import __version__
+from resplock.cli import main
+from tests import ROOT
+from tests.campaigns.kubernetes import chart
+from tests.campaigns.kubernetes.chart import CHART, Rejected, helm
+from tests.framework.releases import COMMITS
+
+Objects = dict[str, Any]
+"""Kubernetes objects by KIND/NAME."""
+
+EVERYTHING = """
+replicas: 5
+image: {repository: registry.example.com/resplock, tag: 20261228, pullPolicy: Always}
+imagePullSecrets: [{name: registry}]
+auth: {existingSecret: logins, usersKey: users, user: ops}
+tls: {enabled: true, issuerRef: {name: ca}, clientCertificates: required, clientSecret: client}
+maxmemory: 300Mi
+resources: {limits: {memory: 2Gi, cpu: 2}}
+storage: {size: 5Gi, className: fast}
+settings: {log-format: json, snapshot-entries: 10000000, leader-lease: true}
+spread: {zones: required, hosts: required}
+nodeSelector: {pool: a}
+tolerations: [{key: a, operator: Exists}]
+priorityClassName: high
+podAnnotations: {a: b}
+podLabels: {team: c}
+podSecurityContext: {runAsUser: null, runAsGroup: null, fsGroup: null}
+service:
+  {annotations: {a: b}, ipFamilyPolicy: SingleStack, type: LoadBalancer, loadBalancerSourceRanges: ["::/0"]}
+commonLabels: {tier: storage}
+clusterDomain: example.internal
+serviceAccount: {create: true, annotations: {a: b}}
+extraEnv: [{name: TZ, value: UTC}]
+updateStrategy: {rollingUpdate: {partition: 2}}
+safeguards: {stopWaitSeconds: 2000000}
+affinity:
+  nodeAffinity: {preferredDuringSchedulingIgnoredDuringExecution: [{weight: 1, preference: {}}]}
+  podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: rack}]}
+networkPolicy: {clients: [{podSelector: {matchLabels: {locks: "yes"}}}]}
+console: {enabled: true}
+backup: {existingClaim: backups}
+metrics: {serviceMonitor: true, labels: {release: prometheus}}
+"""
+VALID = {
+    "defaults": "",
+    "everything": EVERYTHING,
+    "manifest": chart.MANIFEST_VALUES.read_text(),
+    "production": chart.PRODUCTION_VALUES.read_text(),
+    "values of 0.6.0, as with --reuse-values": "{safeguards: null, serviceAccount: null, affinity: null, "
+    "updateStrategy: null, commonLabels: null, clusterDomain: null, extraEnv: null, service: {type: null}}",
+    "one node": "{replicas: 1, auth: {password: 'a: \"b\"'}, console: {enabled: true}}",
+    "nine nodes": "{replicas: 9, spread: {zones: none, hosts: none}}",
+    "enabling TLS": "tls: {enabled: true, allowPlaintext: true, peers: optional}",
+    "no memory limit": "{resources: null, maxmemory: 64Mi}",
+    "decimal sizes": "{resources: {limits: {memory: 1.5G}}, storage: {size: 10000000000}}",
+    "nothing optional": "{networkPolicy: {enabled: false}, podDisruptionBudget: {enabled: false}}",
+    "restore": "{restore: true, backup: {existingClaim: backups}}",
+}
+REJECTED = {
+    "replicas: 0": "replicas",
+    "replicas: 10": "replicas",
+    "replicas: three": "replicas",
+    "replicaCount: 5": "replicaCount",
+    "tls: {enable: true}": "enable",
+    "image: {tag: 0.10}": "tag",
+    "spread: {zones: true}": "zones",
+    "backup: {schedule: daily}": "schedule",
+    "backup: {keep: 0}": "keep",
+    "auth: {password: 1234}": "password",
+    "fullnameOverride: 1st": "must start with a letter",
+    f"fullnameOverride: {'a' * 46}": "at most 45",
+    "storage: {size: 1GB}": "storage.size .* expected a size",
+    "storage: {size: 512Mi}": "at least 1Gi",
+    "storage: {size: 10}": "at least 1Gi",
+    "resources: {limits: {memory: 768m}}": "resources.limits.memory .* expected a size",
+    "resources: {limits: {memory: 256Mi}}": "at least 384Mi",
+    "resources: {limits: {memory: 512Mi}}": "requests.memory .* exceeds",
+    "resources: {limits: null}": "set resources.limits.memory or maxmemory",
+    "maxmemory: 64mb": "maxmemory .* expected a size",
+    "maxmemory: 0": "at least 1Mi",
+    "maxmemory: 82Mi": "storage.size of at least 1036Mi",
+    "{maxmemory: 103Mi, storage: {size: 9Gi}}": "limits.memory of at least 771Mi",
+    "auth: {password: a, existingSecret: b}": "only one",
+    "auth: {password: a, usersKey: b}": "your own Secret",
+    "tls: {existingSecret: a}": "tls.enabled is false",
+    "tls: {enabled: true, issuerRef: {kind: Issuer}}": "needs a name",
+    "tls: {enabled: true, issuerRef: {name: a}, existingSecret: b}": "only one",
+    "tls: {enabled: true, clientCertificates: required}": "tls.clientSecret",
+    "settings: {cluster: a}": "settings.cluster is not allowed",
+    "settings: {log-fromat: json}": "settings.log-fromat is not a setting",
+    "resources: {limits: {cpu: 250m}}": "requests.cpu .* exceeds",
+    "resources: {limits: {cpu: 0.4}}": "requests.cpu .* exceeds",
+    "resources: {limits: {cpu: two}}": "limits.cpu .* expected a number",
+    "extraEnv: [{name: RESPLOCK_DATA_DIR, value: /tmp}]": "cannot set RESPLOCK_DATA_DIR",
+    "updateStrategy: {rollingUpdate: {maxUnavailable: 2}}": "maxUnavailable",
+    "updateStrategy: {type: OnDelete, rollingUpdate: {partition: 1}}": "OnDelete",
+    "commonLabels: {app: a}": "commonLabels.app is not allowed",
+    "podLabels: {app: a}": "podLabels.app is not allowed",
+}
+
+
+class UniqueKeys(yaml.SafeLoader):
+    """Rejects duplicate keys, as Kubernetes does."""
+
+    def construct_mapping(self, node: Any, deep: bool = False) -> Any:
+        mapping = super().construct_mapping(node, deep)
+        assert len(mapping) == len(node.value), f"duplicate key {node.start_mark}"
+        return mapping
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _helm_on_path() -> Iterator[None]:
+    fetched = subprocess.run([ROOT / "scripts/fetch-kubernetes"], capture_output=True, text=True)
+    if fetched.returncode:
+        pytest.skip(fetched.stderr)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PATH", fetched.stdout.strip(), prepend=":")
+        yield
+
+
+def parse(text: str) -> Objects:
+    objects = filter(None, yaml.load_all(text, UniqueKeys))
+    return {f"{each['kind']}/{each['metadata']['name']}": each for each in objects}
+
+
+def render(values: str = "", *flags: str, release: str = "resplock") -> Objects:
+    return parse(helm("template", release, CHART, "-n", "locks", "-f", "-", *flags, stdin=values))
+
+
+def pods(objects: Objects) -> Iterator[Any]:
+    """Yield all pods and pod templates."""
+    for each in objects.values():
+        template = each.get("spec", {}).get("jobTemplate", each).get("spec", {}).get("template")
+        if template or each["kind"] == "Pod":
+            yield template or each
+
+
+def variables(objects: Objects) -> dict[str, str]:
+    """Return the nodes' environment. Like Kubernetes, expand only variables that were defined earlier."""
+    found = {"POD_NAMESPACE": "locks", "RESPLOCK_NODE_ID": "resplock-0"}
+    for each in objects["StatefulSet/resplock"]["spec"]["template"]["spec"]["containers"][0]["env"]:
+        if "value" in each:
+            found[each["name"]] = re.sub(r"\$\((\w+)\)", lambda m: found[m[1]], each["value"])
+    return found
+
+
+def test_generated_manifest_is_current() -> None:
+    assert chart.MANIFEST.read_text() == chart.manifest(), "run `make chart`"
+
+
+def test_list_of_settings_is_current() -> None:
+    assert chart.SETTINGS.read_text() == chart.settings(), "run `make chart`"
+
+
+def test_chart_has_version_of_server() -> None:
+    described = yaml.safe_load((CHART / "Chart.yaml").read_text())
+    assert described["version"] == described["appVersion"] == __version__
+
+
+@pytest.mark.parametrize("name", VALID)
+def test_valid_values_give_restricted_pods(name: str, tmp_path: Path) -> None:
+    """https://kubernetes.io/docs/concepts/security/pod-security-standards/#restricted"""
+    (tmp_path / "values.yaml").write_text(VALID[name])
+    helm("lint", "--strict", CHART, "--values", tmp_path / "values.yaml")
+    objects = render(VALID[name])
+    nodes = [pod for pod in pods(objects) if pod["metadata"]["labels"]["app"] == "resplock"]
+    assert len(nodes) == 1  # the Service and the budget must not count jobs or the console
+    for spec in (pod["spec"] for pod in pods(objects)):
+        assert spec["securityContext"]["runAsNonRoot"]
+        assert spec["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}
+        (container,) = spec["containers"]
+        assert container["securityContext"]["allowPrivilegeEscalation"] is False
+        assert container["securityContext"]["capabilities"] == {"drop": ["ALL"]}
+        mounted = {each["name"] for each in container["volumeMounts"]}
+        assert mounted - {"data"} == {each["name"] for each in spec["volumes"]} - {"data"}
+        assert all(isinstance(each.get("value", ""), str) for each in container.get("env", []))
+
+
+@pytest.mark.parametrize("values", REJECTED)
+def test_invalid_values_are_rejected(values: str) -> None:
+    with pytest.raises(Rejected, match=REJECTED[values]):
+        render(values)
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        "storage: {size: 512Mi}",
+        "resources: {limits: {memory: 320Mi}, requests: null}",
+        "maxmemory: 82Mi",
+        "maxmemory: 103Mi",
+    ],
+)
+def test_size_checks_have_override(values: str) -> None:
+    override = "safeguards.checkSizes=false"
+    with pytest.raises(Rejected, match=override):
+        render(values)
+    assert "StatefulSet/resplock" in render(values, "--set", override)
+
+
+def test_upgrade_rejects_restore() -> None:
+    with pytest.raises(Rejected, match="only with `helm template"):
+        render("restore: true", "--is-upgrade")
+
+
+def test_variables_are_settings_of_server() -> None:
+    """The server ignores a misspelled variable."""
+    serve = main.get_command(None, "serve")
+    settings = {f"RESPLOCK_{each.name.upper()}" for each in serve.params}
+    for_clients = {"RESPLOCK_URL", "RESPLOCK_USER", "RESPLOCK_CERT", "RESPLOCK_KEY"}
+    found = variables(render(EVERYTHING))
+    assert set(found) - settings - for_clients == {"POD_NAMESPACE", "NODES_DOMAIN", "TZ"}
+    assert found["RESPLOCK_STOP_WAIT"] == "2000000"
+    assert found["RESPLOCK_SNAPSHOT_ENTRIES"] == "10000000"
+    assert (found["RESPLOCK_MAXMEMORY"], found["RESPLOCK_DISK_SIZE"]) == ("300mb", "4864mb")
+
+
+@pytest.mark.parametrize("version", ["0.5.0", "0.6.0"])
+def test_manifest_can_replace_that_of_release(version: str) -> None:
+    shown = ["git", "show", f"{COMMITS[version]}:deploy/kubernetes.yaml"]
+    old = parse(subprocess.check_output(shown, cwd=ROOT, text=True))
+    new = parse(chart.MANIFEST.read_text())
+    assert set(old) <= set(new)
+    assert not any("namespace" in each["metadata"] for each in new.values())
+    for name, each in old.items():
+        if "spec" not in each:
+            continue  # the member list
+        for field in (
+            "selector",
+            "podSelector",
+            "serviceName",
+            "podManagementPolicy",
+            "clusterIP",
+            "volumeClaimTemplates",
+        ):
+            assert new[name]["spec"].get(field) == each["spec"].get(field)
+        ports = [
+            {(port["name"], port["port"]) for port in it["spec"].get("ports", [])}
+            for it in (each, new[name])
+        ]
+        assert ports[0] <= ports[1]
+    assert variables(old).items() <= variables(new).items()
+    (old_spec,), (new_spec,) = ([pod["spec"] for pod in pods(each)] for each in (old, new))
+    assert old_spec["containers"][0]["envFrom"] == new_spec["containers"][0]["envFrom"]
+    assert all(each in new_spec["volumes"] for each in old_spec["volumes"])
+
+
+def test_values_do_not_change_immutable_fields() -> None:
+    specs = [
+        render(each)["StatefulSet/resplock"]["spec"]
+        for each in ("storage: {size: 5Gi, className: fast}", EVERYTHING)
+    ]
+    for field in ("selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"):
+        assert specs[0][field] == specs[1][field]
+    assert __version__ not in json.dumps([specs[0]["selector"], specs[0]["volumeClaimTemplates"]])
+
+
+def test_two_releases_share_no_name_or_selector() -> None:
+    first, second = (render(EVERYTHING, release=each) for each in ("a", "b"))
+    assert not set(first) & set(second)
+    assert "a-resplock" not in json.dumps(second)
+
+
+@pytest.mark.parametrize("replicas", range(1, 10))
+def test_replicas_determine_lists_budget_and_removals(replicas: int) -> None:
+    objects = render(f"{{replicas: {replicas}, image: {{tag: 0.7.0}}}}", "--is-upgrade")
+    listed = [f"resplock-{n}=resplock-{n}.resplock-nodes.locks.svc:7379" for n in range(replicas)]
+    assert objects["ConfigMap/resplock-members"]["data"]["variable"].split(",") == listed
+    file = objects["ConfigMap/resplock-members"]["data"]["members"]
+    assert file.replace("${NODES_DOMAIN}", "resplock-nodes.locks.svc").split() == listed
+    available = objects["PodDisruptionBudget/resplock"]["spec"]["minAvailable"]
+    assert available == (replicas if replicas < 3 else replicas - 1)
+    for name, phase in (("scale-down", "pre"), ("scaled-down", "post")) * (replicas < 9):
+        job = objects[f"Job/resplock-{name}"]
+        assert job["metadata"]["annotations"]["helm.sh/hook"] == f"{phase}-upgrade"
+        args = job["spec"]["template"]["spec"]["containers"][0]["args"]
+        removed = sorted(each for each in args if each.startswith("resplock"))
+        assert removed == [f"resplock-{n}" for n in range(replicas, 9)]
+        assert ("--unlisted" in args) == (phase == "post")
+
+
+def test_scaling_restarts_no_pod() -> None:
+    three, five = (render(f"replicas: {n}")["StatefulSet/resplock"]["spec"] for n in (3, 5))
+    assert three["template"] == five["template"]
+
+
+@pytest.mark.parametrize(
+    ("tag", "hooks"), [("0.5.0", []), ("0.6.0", ["pre-rollback"]), ("0.7.0", [])]
+)
+def test_only_0_6_images_have_rollback_hook(tag: str, hooks: list[str]) -> None:
+    jobs = [each for each in render(f"image: {{tag: {tag}}}").values() if each["kind"] == "Job"]
+    assert [job["metadata"]["annotations"]["helm.sh/hook"] for job in jobs] == hooks
+
+
+def test_values_reach_every_object_and_pod() -> None:
+    profile = {"type": "Localhost", "localhostProfile": "locks.json"}
+    flag = f"--set-json=podSecurityContext.seccompProfile={json.dumps(profile)}"
+    objects = render(EVERYTHING, flag, "--is-upgrade")
+    objects["restore"] = render(EVERYTHING, flag, "--set=restore=true")["Pod/resplock-restore"]
+    for each in objects.values():
+        assert each["metadata"]["namespace"] == "locks"
+        assert each["metadata"]["labels"]["tier"] == "storage"
+        spec = each.get("spec", {})
+        fixed = [spec.get(key) for key in ("selector", "podSelector", "volumeClaimTemplates")]
+        assert "tier" not in json.dumps(fixed)
+    assert len(list(pods(objects))) == 7
+    for pod in pods(objects):
+        assert pod["metadata"]["labels"].items() >= {"team": "c", "tier": "storage"}.items()
+        assert pod["metadata"]["annotations"]["a"] == "b"
+        assert pod["spec"]["securityContext"]["seccompProfile"] == profile
+        assert pod["spec"]["containers"][0]["image"].endswith("/resplock:20261228")
+        assert "nodeAffinity" in pod["spec"]["affinity"]
+    nodes = objects["StatefulSet/resplock"]["spec"]
+    assert nodes["updateStrategy"] == {"type": "RollingUpdate", "rollingUpdate": {"partition": 2}}
+    assert nodes["template"]["spec"]["serviceAccountName"] == "resplock"
+    (rules,) = nodes["template"]["spec"]["affinity"]["podAntiAffinity"].values()
+    assert [each["topologyKey"] for each in rules] == ["rack", "kubernetes.io/hostname"]
+    assert objects["Service/resplock"]["spec"]["type"] == "LoadBalancer"
+    names = objects["Certificate/resplock"]["spec"]["dnsNames"]
+    assert "resplock.locks.svc.example.internal" in names
+
+
+def test_tls_closes_plaintext_port_and_keeps_node_key_from_clients() -> None:
+    objects = render("{tls: {enabled: true}, console: {enabled: true}, backup: {existingClaim: a}}")
+    assert not re.search(r'containerPort": 7379|redis://', json.dumps(objects))
+    # The Service's plaintext port reaches only pods that declare it, and so have not restarted yet.
+    assert objects["Service/resplock"]["spec"]["ports"][0]["targetPort"] == "redis"
+    for pod in pods(objects):
+        (secret,) = (each["secret"] for each in pod["spec"]["volumes"] if each["name"] == "tls")
+        if pod["metadata"]["labels"]["app"] == "resplock":
+            assert "--port=0" in pod["spec"]["containers"][0]["args"]
+        else:
+            assert [each["key"] for each in secret["items"]] == ["ca.crt"]
+
+
+def test_certificate_covers_service_and_nodes() -> None:
+    spec = render("tls: {enabled: true, issuerRef: {name: ca}}")["Certificate/resplock"]["spec"]
+    assert spec["secretName"] == "resplock-tls"
+    assert {"resplock", "resplock.locks.svc", "*.resplock-nodes.locks.svc"} <= set(spec["dnsNames"])
+    assert {"server auth", "client auth"} <= set(spec["usages"])
+
+
+def test_chart_generates_no_password() -> None:
+    assert "Secret/resplock" not in render()
+    assert render("auth: {password: a}")["Secret/resplock"]["data"] == {"password": "YQ=="}
+
+
+def test_alerts_are_ours_and_select_only_their_release(tmp_path: Path) -> None:
+    objects = render("metrics: {serviceMonitor: true}")
+    (endpoint,) = objects["ServiceMonitor/resplock"]["spec"]["endpoints"]
+    assert endpoint["relabelings"][0]["replacement"] == "locks/resplock"
+    spec = objects["PrometheusRule/resplock"]["spec"]
+    (tmp_path / "rules.json").write_text(json.dumps(spec))
+    if promtool := shutil.which("promtool"):
+        subprocess.run([promtool, "check", "rules", tmp_path / "rules.json"], check=True)
+    (ours,) = yaml.safe_load(chart.ALERTS.read_text())["groups"]
+    for rule, original in zip(spec["groups"][0]["rules"], ours["rules"], strict=True):
+        assert rule | {"expr": ""} == original | {"expr": ""}
+        metrics = re.findall(r"\b(?:up|\w+_\w+)\b(?!\()(\{.*?\})?", rule["expr"])
+        assert set(metrics) == {'{job="locks/resplock"}'}, rule["expr"]
+        assert re.sub(r"\{.*?\}", "", rule["expr"]) == re.sub(r"\{.*?\}", "", original["expr"])
+
+
+@pytest.mark.skipif(not shutil.which("promtool"), reason="needs Prometheus")
+@pytest.mark.parametrize(("earlier_release", "fires"), [("resplock", True), ("unrelated", False)])
+def test_alert_fires_if_release_is_renamed(
+    earlier_release: str, fires: bool, tmp_path: Path
+) -> None:
+    def series(name: str, release: str, values: str) -> dict[str, str]:
+        objects = render(
+            f"{{metrics: {{serviceMonitor: true}}, fullnameOverride: {name}}}", release=release
+        )
+        (tmp_path / f"{name}.json").write_text(
+            json.dumps(objects[f"PrometheusRule/{name}"]["spec"])
+        )
+        (endpoint,) = objects[f"ServiceMonitor/{name}"]["spec"]["endpoints"]
+        labels = (
+            f'{each["targetLabel"]}="{each["replacement"]}"' for each in endpoint["relabelings"]
+        )
+        return {"series": f"up{{{','.join(labels)}}}", "values": values}
+
+    test = {
+        "interval": "1m",
+        "input_series": [
+            series("old", earlier_release, "1 1 stale"),
+            series("new", "resplock", "_x9 1 1 1"),
+        ],
+        "promql_expr_test": [
+            {
+                "expr": 'count(ALERTS{alertname="ResplockClusterRenamed", alertstate="firing"})',
+                "eval_time": "11m",
+                "exp_samples": [{"labels": "{}", "value": 1}] if fires else [],
+            }
+        ],
+    }
+    (tmp_path / "test.json").write_text(json.dumps({"rule_files": ["new.json"], "tests": [test]}))
+    subprocess.run(["promtool", "test", "rules", "test.json"], cwd=tmp_path, check=True)
+
+
+def test_documented_values_render() -> None:
+    page = (ROOT / "docs" / "kubernetes.md").read_text()
+    blocks = re.findall(r"^```yaml\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
+    assert {"CronJob/resplock-backup", "Certificate/resplock"} <= set(render("".join(blocks)))
+
+
+def test_compose_builds_image_once() -> None:
+    """Services that build one tag concurrently race, and the others must not look for it in a registry."""
+    services = yaml.safe_load((ROOT / "deploy" / "compose.yaml").read_text())["services"]
+    (builder,) = (name for name, each in services.items() if "build" in each)
+    for name, each in services.items():
+        assert each["image"] == "resplock"
+        assert name == builder or (each["pull_policy"], each["depends_on"]) == ("never", [builder])

@@ -1,0 +1,1 @@
+"""The official clients, and the Redis clients and lock libraries of third parties."""

@@ -1,0 +1,52 @@
+"""Locks never block other greenlets, whenever gevent or eventlet patches the standard library."""
+
+from __future__ import annotations
+
+import itertools
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.clients.deployments.servers import GREENLETS
+from tests.framework.fetching import fetch
+from tests.framework.process import ServerProcess, environment
+
+pytestmark = [
+    pytest.mark.nightly,
+    pytest.mark.e2e,
+    pytest.mark.timeout(600),  # the first run downloads the libraries
+]
+
+
+@pytest.mark.parametrize(
+    ("library", "moment"),
+    [
+        *itertools.product(["gevent", "eventlet"], ["before_import", "after_import"]),
+        pytest.param("gevent", "after_use", marks=pytest.mark.standard),
+        ("eventlet", "after_use"),
+        ("gevent", "while_held"),  # eventlet's primitives cannot be shared with a native thread
+    ],
+)
+def test_locks_work_after_patch(server: ServerProcess, library: str, moment: str) -> None:
+    run_program(server, library, moment)
+
+
+@pytest.mark.parametrize("library", ["gevent", "eventlet"])
+def test_locks_work_if_select_is_not_patched(server: ServerProcess, library: str) -> None:
+    run_program(server, library, "before_import", "--keep-select")
+
+
+def run_program(server: ServerProcess, library: str, moment: str, *flags: str) -> None:
+    program = Path(__file__).parent / "app" / "greenlets.py"
+    result = subprocess.run(
+        [sys.executable, program, library, moment, str(server.port), *flags],
+        env=environment({"PYTHONPATH": str(fetch(GREENLETS).packages)}),
+        capture_output=True,
+        text=True,
+        timeout=90,
+    )
+    sys.stderr.write(result.stderr)  # pytest shows it if the test fails
+    assert result.returncode == 0
+    assert "Traceback" not in result.stderr

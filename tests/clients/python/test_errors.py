@@ -1,0 +1,121 @@
+"""Errors name their cause, and a failed command leaves no lock or connection behind."""
+
+from __future__ import annotations
+
+import signal
+import socket
+import socketserver
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import hiredis
+import pytest
+import redis
+from redis.backoff import ConstantBackoff
+
+import resplock
+from tests.clients.python.fakes import DISCONNECTED, NO_REPLY, After, FakeLock, FakeRuntime, granted
+from tests.clients.python.programs import Program
+from tests.framework.waiting import DEADLINE_S
+
+OOM = "command not allowed when used memory > 'maxmemory'."
+
+
+@contextmanager
+def stub_server(lock_reply: str, on_hello: Any = lambda: None) -> Iterator[tuple[int, list[bytes]]]:
+    """Run a server that gives `lock_reply` to every LOCK command. Yield its port and those commands."""
+    received: list[bytes] = []
+
+    class Handler(socketserver.BaseRequestHandler):
+        def handle(self) -> None:
+            reader = hiredis.Reader()
+            while data := self.request.recv(4096):
+                reader.feed(data)
+                while command := reader.gets():
+                    self.request.sendall(self.reply(command[0]).encode() + b"\r\n")
+
+        def reply(self, name: bytes) -> str:
+            if name == b"HELLO":
+                on_hello()
+            if name.startswith(b"LOCK."):
+                received.append(name)
+                return lock_reply
+            return "%1\r\n+proto\r\n:3" if name == b"HELLO" else "+OK"
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler) as server:
+        server.daemon_threads = True
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        try:
+            yield server.server_address[1], received
+        finally:
+            server.shutdown()
+
+
+async def test_refused_connection_error_names_address_despite_retries(program: Program) -> None:
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        port = closed.getsockname()[1]
+        retry = program.module.retry.Retry(ConstantBackoff(1.0), 3)
+        lock = program.lock(program.client(port, retry=retry), "a", retry_timeout=0)
+        with pytest.raises(redis.ConnectionError, match=rf"Error 111 .*127\.0\.0\.1:{port}"):
+            await lock.acquire(blocking=False)
+
+
+async def test_timeout_error_names_silent_server(program: Program) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        port = silent.getsockname()[1]
+        lock = program.lock(program.client(port), "a", retry_timeout=0)
+        with pytest.raises(redis.TimeoutError, match=f"no reply to HELLO from 127.0.0.1:{port} "):
+            await lock.locked()
+
+
+async def test_unknown_command_is_reported_as_not_resplock(program: Program) -> None:
+    reply = "-ERR unknown command 'LOCK.ACQUIRE', with args beginning with: 'a' "
+    with stub_server(reply) as (port, _):
+        lock = program.lock(program.client(port), "a")
+        with pytest.raises(redis.ResponseError, match=f":{port} is not a resplock server: unknown"):
+            await lock.acquire()
+
+
+async def test_memory_limit_is_reported_without_retry(program: Program) -> None:
+    with stub_server(f"-OOM {OOM}") as (port, received):
+        lock = program.lock(program.client(port), "a")
+        with pytest.raises(redis.OutOfMemoryError, match="has reached its memory limit") as raised:
+            await lock.acquire()
+    assert f"OOM {OOM}" in str(raised.value)
+    assert received == [b"LOCK.ACQUIRE"]
+
+
+@pytest.mark.parametrize(
+    "earlier", [DISCONNECTED, NO_REPLY, After(10.0, granted())], ids=["lost", "waiting", "granted"]
+)
+def test_rejected_retry_cancels_earlier_in_doubt_request(earlier: Any) -> None:
+    runtime = FakeRuntime(earlier, redis.OutOfMemoryError(OOM), otherwise=1)
+    with pytest.raises(redis.OutOfMemoryError):
+        FakeLock(runtime).acquire()
+    assert runtime.sent[2:] == ["LOCK.CANCEL lock me REQUEST r1"]
+
+
+def test_ctrl_c_while_connecting_leaves_client_usable() -> None:
+    interrupted, greeted = threading.Event(), threading.Event()
+
+    def interrupt(*_: Any) -> None:
+        interrupted.set()
+        raise KeyboardInterrupt
+
+    def on_hello() -> None:
+        if not greeted.is_set():
+            greeted.set()
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+            interrupted.wait(DEADLINE_S)
+
+    previous = signal.signal(signal.SIGUSR1, interrupt)
+    try:
+        with stub_server("_", on_hello) as (port, _), redis.Redis("127.0.0.1", port) as client:
+            with pytest.raises(KeyboardInterrupt):
+                resplock.Lock(client, "a").locked()
+            assert not resplock.Lock(client, "a", retry_timeout=0).locked()
+    finally:
+        signal.signal(signal.SIGUSR1, previous)

@@ -1,0 +1,1 @@
+"""Runs the tests of the Python client on other versions of Python."""

@@ -1,1 +1,0 @@
-"""End-to-end tests, by area. Their harnesses are in `tests.framework`."""

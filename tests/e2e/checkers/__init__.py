@@ -1,1 +1,0 @@
-"""The linearizability checkers, on scripted, forged and real histories."""

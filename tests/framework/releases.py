@@ -1,0 +1,48 @@
+"""Extract a release's source from the Git history."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+from tests import ROOT
+
+COMMITS = {
+    "0.1.0": "eb5a9a4",
+    "0.3.0": "3bedaaf",
+    "0.4.0": "8f96a43",
+    "0.5.0": "254b313",
+    "0.6.0": "97e1c4b",
+    "0.7.0": "1dca64e",
+    "0.8.0": "d5cd7be",
+    "0.9.0": "6df00fc5",
+}
+"""The commit of each release that can still run in a cluster with the current one."""
+LEVELS = {
+    "0.1.0": 1,
+    "0.3.0": 13,
+    "0.4.0": 14,
+    "0.5.0": 15,
+    "0.6.0": 16,
+    "0.7.0": 17,
+    "0.8.0": 18,
+    "0.9.0": 19,
+}
+"""The feature level of each release."""
+
+
+def check_out(version: str, into: Path, *parts: str) -> Path:
+    """Extract a release's files, or only `parts` of them, into a directory, and return the directory."""
+    commit = COMMITS[version]
+    made = subprocess.run(
+        ["git", "-C", str(ROOT), "archive", "--format=tar", commit, *parts],
+        capture_output=True,
+        check=False,
+    )
+    if made.returncode:
+        raise RuntimeError(
+            f"release {version} is commit {commit}, which this clone does not have: "
+            f"`git fetch --unshallow` brings the whole history ({made.stderr.decode().strip()})"
+        )
+    subprocess.run(["tar", "-x", "-C", str(into)], input=made.stdout, check=True)
+    return into

@@ -1,0 +1,523 @@
+"""`resplock migrate`, between real servers. The migration drill runs the procedures around it."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pytest
+import redis
+
+from tests.framework import certificates
+from tests.framework.fetching import fetch
+from tests.framework.fixtures import MakeCluster, MakeServer
+from tests.framework.origins import Conda
+from tests.framework.ports import Ports
+from tests.framework.process import COMMAND, ServerProcess, spawn
+from tests.framework.proxy import Fault, Proxy
+from tests.framework.redis_process import RedisServer
+from tests.framework.waiting import eventually
+
+HOUR_MS = 3_600_000
+NEWER = [
+    pytest.param(package, marks=[pytest.mark.slow, pytest.mark.timeout(400)])
+    for package in ("redis-server=8.8.0", "valkey-server=9.1.0")
+]
+each_release = pytest.mark.parametrize("release", ["installed", *NEWER])
+both_directions = pytest.mark.parametrize("direction", ["forward", "back"])
+
+
+class Client(redis.Redis):
+    """A client that knows its server's port and URL."""
+
+    def __init__(self, port: int, **options: Any) -> None:
+        super().__init__("127.0.0.1", port, protocol=2, socket_timeout=30, **options)
+        self.port, self.url = port, url(port)
+
+    def do(self, line: str) -> Any:
+        return self.execute_command(*line.split())
+
+    def fill(self, template: str, count: int) -> None:
+        pipeline = self.pipeline(transaction=False)
+        for number in range(count):
+            pipeline.execute_command(*template.replace("#", str(number)).split())
+        pipeline.execute()
+
+
+class Result(NamedTuple):
+    status: int
+    output: str
+
+
+Pair = tuple[Client, Client]
+StartRedis = Callable[..., Client]
+
+
+def url(port: int) -> str:
+    return f"redis://127.0.0.1:{port}"
+
+
+def migrate(
+    source: str, target: str, *words: str, meanwhile: Callable[[Any], object] | None = None
+) -> Result:
+    """Run the command. `meanwhile` gets its process."""
+    with tempfile.NamedTemporaryFile("a+") as output:
+        process = spawn(
+            [*COMMAND, "migrate", "--from", source, *(words or ["*"])],
+            cwd="/",
+            settings={"RESPLOCK_TO": target},
+            stdout=output,
+            stderr=output,
+        )
+        try:
+            if meanwhile:
+                meanwhile(process)
+        finally:
+            status = process.wait(50)
+        text = Path(output.name).read_text()
+    assert "Traceback" not in text, text
+    return Result(status, text)
+
+
+def migrate_stalled(pair: Pair, command: str, action: Callable[[], object], *words: str) -> Result:
+    """Run the command, and call `action` just before the target receives `command`."""
+    with Proxy([pair[1].port]) as proxy:
+        rule = proxy.inject(command, Fault.DELAY_COMMAND, once=True)
+
+        def meanwhile(_: object) -> None:
+            eventually(rule.fired.is_set)
+            action()
+            rule.resumed.set()
+
+        return migrate(pair[0].url, url(proxy.port), *words, meanwhile=meanwhile)
+
+
+def assert_succeeded(result: Result) -> None:
+    assert result.status == 0, result.output
+
+
+def assert_failed(result: Result, *patterns: str) -> None:
+    assert result.status == 1, result.output
+    for pattern in patterns:
+        assert re.search(pattern, result.output), result.output
+
+
+@pytest.fixture
+def release() -> str:
+    return "installed"
+
+
+@pytest.fixture
+def direction() -> str:
+    return "forward"
+
+
+@pytest.fixture
+def stack() -> Iterator[ExitStack]:
+    with ExitStack() as opened:
+        yield opened
+
+
+@pytest.fixture
+def start_redis(release: str, tmp_path: Path, ports: Ports, stack: ExitStack) -> StartRedis:
+    origin = Conda(release)
+    program = None if release == "installed" else fetch(origin).packages / origin.pinned[0]
+
+    def start(*settings: str) -> Client:
+        port = ports.take()
+        made = RedisServer(tmp_path / str(port), 'save ""', *settings, port=port, program=program)
+        made.spawn()
+        stack.callback(made.terminate)
+        made.wait_until(lambda: "ready to accept connections" in made.log().lower())
+        return stack.enter_context(Client(port))
+
+    return start
+
+
+@pytest.fixture
+def pair(direction: str, start_redis: StartRedis, server: ServerProcess, stack: ExitStack) -> Pair:
+    """An empty source and an empty target."""
+    node = stack.enter_context(Client(server.port))
+    node.flushall()
+    return (start_redis(), node) if direction == "forward" else (node, start_redis())
+
+
+# --- copying ---
+
+
+@each_release
+@both_directions
+def test_copies_every_type_without_shortening_ttls(pair: Pair) -> None:
+    source, target = pair
+    binary = b"\xff\x00 \r\n*"
+    source.mset({binary: binary, "empty": "", "counter": 7})
+    source.hset("hash", mapping={binary: 1, "mode": "read"})
+    for template in ("HSET wide f# #", "ZADD scores #.5 m#", "SADD members #", "RPUSH items #"):
+        source.fill(template, 150)
+    source.sadd("set", 3, 1, 2)
+    source.zadd("zset", {"a": 0.1, "b": float("inf"), "c": 1798919314500.25})
+    source.rpush("list", "b", "a", "b")
+    for name in (binary, "hash", "zset", "wide"):
+        source.pexpire(name, 48 * HOUR_MS)
+    before = {name: (source.dump(name), source.pexpiretime(name)) for name in source.scan_iter()}
+
+    assert_succeeded(migrate(source.url, target.url))
+
+    assert target.mget(binary, "empty", "counter") == [binary, b"", b"7"]
+    for query in ("HGETALL hash", "HGETALL wide", "SMEMBERS set", "LRANGE list 0 -1"):
+        assert target.do(query) == source.do(query)
+    assert target.zmscore("zset", ["a", "b", "c"]) == [0.1, float("inf"), 1798919314500.25]
+    for name, (dump, expiry) in before.items():
+        assert len(source.dump(name)) == len(dump)
+        assert source.pexpiretime(name) == pytest.approx(expiry, abs=20)
+        assert expiry <= target.pexpiretime(name) <= expiry + 5000
+
+
+@both_directions
+def test_copies_values_that_exceed_one_reply(pair: Pair) -> None:
+    source, target = pair
+    source.fill("SET k# " + "x" * 65536, 150)
+    assert_succeeded(migrate(source.url, target.url))
+    assert target.dbsize() == 150
+
+
+def test_copies_only_matching_keys_and_reports_the_rest(pair: Pair) -> None:
+    source, target = pair
+    source.mset({"a:1": 1, b"\xff1": 1, "cache": 1, "moved": 1})
+    source.move("moved", 5)
+    target.set("unrelated", 1)
+    result = migrate(source.url, target.url, "a:*", "a:?", os.fsdecode(b"\xff*"))
+    assert_succeeded(result)
+    assert set(target.keys()) == {b"a:1", b"\xff1", b"unrelated"}
+    assert re.search("omit 1 key, such as .cache", result.output)
+    assert "own runs: 5\n" in result.output
+
+
+def test_mistyped_pattern_fails_unless_source_is_empty(pair: Pair) -> None:
+    source, target = pair
+    assert_succeeded(migrate(source.url, target.url, "shiping:*"))
+    source.set("shipping:1", "owner")
+    result = migrate(source.url, target.url, "shiping:*")
+    assert result.status == 1
+    assert re.search("no key matches.*shipping:1", result.output)
+
+
+def test_holder_keeps_its_lock_there_and_back_through_a_follower(
+    start_redis: StartRedis, make_cluster: MakeCluster, stack: ExitStack
+) -> None:
+    nodes = [stack.enter_context(Client(node.port)) for node in make_cluster().start()]
+    old, new = start_redis(), next(node for node in nodes if node.info()["role"] != "master")
+    old.fill(f"SET k# me PX {HOUR_MS}", 2500)
+    lock = old.lock("job", timeout=600)
+    assert lock.acquire()
+    for source, target in ((old, new), (new, old)):
+        target.flushall()
+        assert_succeeded(migrate(source.url, target.url))
+        assert target.dbsize() == 2501
+        assert not target.lock("job").acquire(blocking=False)
+        lock.redis = target
+        lock.extend(10)
+    lock.release()
+
+
+@each_release
+def test_tls_users_and_databases(
+    start_redis: StartRedis, make_server: MakeServer, ports: Ports, stack: ExitStack
+) -> None:
+    files, tls_ports = certificates.shared(), (ports.take(), ports.take())
+    settings = [flag[2:].replace("=", " ") for flag in files.flags]
+    plain_ports = (
+        start_redis(f"tls-port {tls_ports[0]}", *settings).port,
+        make_server(f"--tls-port={tls_ports[1]}", *files.flags, port=ports.take()).start().port,
+    )
+    old, new = (stack.enter_context(Client(port, db=3)) for port in plain_ports)
+    query = "ssl_ca_certs={}&ssl_certfile={}&ssl_keyfile={}".format(*files.client_files)
+    old.url, new.url = (f"rediss://ops:s3cret%40@localhost:{port}/3?{query}" for port in tls_ports)
+    old.set("job", "me")
+    for source, target in ((old, new), (new, old)):
+        source.do("ACL SETUSER ops on >s3cret@ ~* &* +@all -@write -config")
+        target.do("ACL SETUSER ops on >s3cret@ ~* &* +@all -config")
+        target.flushall()
+        denied = migrate(source.url.replace("%40", ""), target.url)
+        assert_failed(denied, "the source .*password")
+        result = migrate(source.url, target.url)
+        assert_succeeded(result)
+        assert target.get("job") == b"me"
+        assert "s3cret" not in denied.output + result.output
+
+
+# --- interruption and expiry ---
+
+
+@both_directions
+def test_can_be_repeated_after_a_kill(pair: Pair) -> None:
+    source, target = pair
+    source.fill(f"SET k# me PX {HOUR_MS}", 1500)
+    source.hset("redisson_lock_token:written last", "a", 1)
+    with Proxy([target.port]) as proxy:
+        rule = proxy.inject("EVAL", Fault.DROP_COMMAND)
+        migrate(
+            source.url,
+            url(proxy.port),
+            meanwhile=lambda process: (
+                eventually(rule.fired.is_set),
+                process.send_signal(signal.SIGKILL),
+            ),
+        )
+    assert 1000 <= target.dbsize() <= 1500
+    assert_succeeded(migrate(source.url, target.url))
+    assert target.dbsize() == 1501
+
+
+@both_directions
+def test_repeat_extends_short_copies_and_outwaits_expired_ones(pair: Pair) -> None:
+    source, target = pair
+    source.fill(f"SET k# me PX {HOUR_MS}", 2)
+    target.set("k0", "me", px=60_000)
+    target.set("k1", "me", px=2 * HOUR_MS)
+    target.set("expired in the source", "me", px=2900)
+    assert_succeeded(migrate(source.url, target.url))
+    assert target.pexpiretime("k0") >= source.pexpiretime("k0")
+    assert target.pttl("k1") > HOUR_MS
+    assert target.dbsize() == 2
+
+
+@each_release
+@both_directions
+def test_expiry_is_not_a_write(pair: Pair) -> None:
+    source, target = pair
+    source.set("kept", "me")
+    source.fill("HSET h# me 1", 300)
+    source.fill("PEXPIRE h# 2#", 300)
+    source.fill("SET k#x me PX 1#", 1000)
+    assert_succeeded(migrate(source.url, target.url))
+    eventually(lambda: target.keys() == [b"kept"])
+
+
+# --- concurrent writes ---
+
+
+@each_release
+@both_directions
+@pytest.mark.parametrize(
+    "writes",
+    ["SET new me", "DEL job", f"PEXPIRE job {HOUR_MS}", "SET brief me; DEL brief", "FLUSHALL"],
+)
+def test_fails_if_the_source_is_written(pair: Pair, writes: str) -> None:
+    source, _ = pair
+    source.set("job", "me", px=HOUR_MS)
+    result = migrate_stalled(pair, "SET", lambda: list(map(source.do, writes.split(";"))))
+    assert_failed(result, "still being written|was flushed")
+
+
+def test_early_write_leaves_the_target_empty(pair: Pair) -> None:
+    source, target = pair
+    source.set("job", "me", px=HOUR_MS)
+    result = migrate_stalled(pair, "SCAN", lambda: source.pexpire("job", HOUR_MS))
+    assert_failed(result, "still being written")
+    assert target.dbsize() == 0
+
+
+@both_directions
+def test_ignores_writes_to_other_keys(pair: Pair) -> None:
+    source, _ = pair
+    source.set("job", "me")
+    assert_succeeded(
+        migrate_stalled(pair, "SET", lambda: (source.incr("hits"), source.incr("hits")), "job*")
+    )
+
+
+def test_fails_if_its_subscription_is_lost(pair: Pair) -> None:
+    source, _ = pair
+    source.set("job", "me")
+    result = migrate_stalled(pair, "SET", lambda: source.client_kill_filter(_type="pubsub"))
+    assert_failed(result, "failed: the source")
+
+
+@pytest.mark.parametrize(
+    ("write", "reason"),
+    [
+        ("SET job rival", "differs"),
+        ("SET job me PX 60000", "expires earlier"),
+        ("SET other rival", "only in the target"),
+        ("DEL copied", "missing"),
+    ],
+)
+def test_fails_if_the_target_is_written(pair: Pair, write: str, reason: str) -> None:
+    source, target = pair
+    source.set("job", "me", px=HOUR_MS)
+    for side in pair:
+        side.set("copied", 1)
+    assert_failed(migrate_stalled(pair, "SET", lambda: target.do(write)), reason)
+
+
+def test_does_not_join_a_rivals_hash(pair: Pair) -> None:
+    source, target = pair
+    source.hset("job", "me", 1)
+    assert_failed(migrate_stalled(pair, "EVAL", lambda: target.hset("job", "rival", 1)), "differs")
+    assert target.hkeys("job") == [b"rival"]
+
+
+# --- what does not fit ---
+
+
+@both_directions
+def test_rejects_conflicting_and_extra_keys(pair: Pair) -> None:
+    source, target = pair
+    source.mset({"job": "me", "fine": "me"})
+    target.set("job", "rival")
+    target.set("extra\x1b", "rival", px=HOUR_MS)
+    assert_failed(migrate(source.url, target.url), "differs.*job", r"only in.*extra\\x1b")
+    assert target.mget("job", "fine") == [b"rival", None]
+
+
+def test_dry_run_estimates_memory_and_writes_nothing(pair: Pair) -> None:
+    source, target = pair
+    for template in ("SET k# me", "HSET h# me 1", "ZADD z # m#", "SADD s m#", "RPUSH l #"):
+        source.fill(template, 100)
+    result = migrate(source.url, target.url, "--dry-run", "*")
+    assert_succeeded(result)
+    assert target.dbsize() == 0
+    assert_succeeded(migrate(source.url, target.url))
+    estimate = int(re.search(r"about (\S+) bytes", result.output)[1].replace(",", ""))
+    assert 1 <= estimate / target.info()["used_memory_estimate"] < 1.05
+
+
+def test_dry_run_reports_types_sizes_and_memory(
+    start_redis: StartRedis, make_server: MakeServer
+) -> None:
+    source, target = start_redis(), make_server("--maxmemory=1mb").start()
+    source.fill("SET k# me", 2000)
+    source.fill("SADD many #", 10_001)
+    source.mset({"n" * 1025: 1, "large": "x" * 65537})
+    source.xadd("events", {"a": 1})
+    assert_failed(
+        migrate(source.url, url(target.port), "--dry-run", "*"),
+        *("stream.*events", "elements.*many", "name is not.*nnn", "larger.*large"),
+        "not enough memory",
+    )
+
+
+@pytest.mark.parametrize("release", NEWER)
+def test_rejects_hash_field_ttls(pair: Pair) -> None:
+    source, target = pair
+    source.hset("job", mapping={"a": 1, "b": 1})
+    source.hpexpire("job", HOUR_MS, "b")
+    assert_failed(migrate(source.url, target.url), "own TTLs.*job")
+
+
+def test_rejects_locks_that_redis_cannot_represent(
+    start_redis: StartRedis, own_server: ServerProcess, stack: ExitStack
+) -> None:
+    source, target = stack.enter_context(Client(own_server.port)), start_redis()
+    options = [
+        *("SHARED", "LIMIT 2", "REENTRANT", "REENTRANT", "ONCLOSE RELEASE", "META 1 a b"),
+        *("DELAY 60000", "ATLEAST 60000"),
+    ]
+    names = [option.split()[0] for option in options]
+    for name, option in zip(names, options, strict=True):
+        source.do(f"LOCK.ACQUIRE {name} me TTL {HOUR_MS} {option}")
+    source.fill(f"LOCK.ACQUIRE plain# me TTL {HOUR_MS}", 2)
+    source.do("LOCK.ACQUIRE delayed me TTL 1 DELAY 60000")
+    waiter = redis.Connection("127.0.0.1", source.port)
+    stack.callback(waiter.disconnect)
+    waiter.send_command("LOCK.ACQUIRE", "plain1", "you", "WAIT", 60000)
+    eventually(lambda: source.do("LOCK.LIST CONTESTED")[1] and not source.exists("delayed"))
+    assert_failed(
+        migrate(source.url, target.url),
+        *(f"cannot represent .*: .*{name}" for name in [*names, "delayed", "plain1"]),
+    )
+    assert_succeeded(migrate(source.url, target.url, "plain0"))
+    assert target.keys() == [b"plain0"]
+
+
+def test_rejects_deadlines_on_a_lagging_clock(
+    start_redis: StartRedis, own_server: ServerProcess, stack: ExitStack
+) -> None:
+    own_server.call("EVAL", "redis.call('ZADD', 'job', redis.call('TIME')[1] + 60, 'me')", 0)
+    own_server.call("SET", "plain", "me", "PX", HOUR_MS)
+    while time.time() - int(own_server.call("TIME")[0]) < 2:  # each outage adds to the lag
+        own_server.kill9()
+        own_server.start()
+        own_server.call("INCR", "restarts")
+    source, target = stack.enter_context(Client(own_server.port)), start_redis()
+    assert_failed(migrate(source.url, target.url), "TIME is .* ahead.*job")
+    assert_succeeded(migrate(source.url, target.url, "plain"))
+    assert target.pexpiretime("plain") >= source.pexpiretime("plain")
+
+
+# --- Redisson's keys ---
+
+
+def test_rejects_patterns_that_split_a_redisson_lock(pair: Pair) -> None:
+    source, target = pair
+    parts = ["redisson_lock_token:{app:1}", "{app:2}:id:52:rwlock_timeout:1", "{app:3}:timeout"]
+    source.mset(dict.fromkeys([*parts, "redisson_lock_token:{other}"], 1))
+    assert_failed(migrate(source.url, target.url, "app:*"), *map(re.escape, parts))
+    assert_succeeded(migrate(source.url, target.url, "app:*", "*{app:*"))
+
+
+def test_tokens_rise_although_counters_are_reclaimed_during_the_copy(
+    start_redis: StartRedis, make_server: MakeServer, stack: ExitStack
+) -> None:
+    node = make_server("--maxmemory=1mb", "--initial-token=clock").start()
+    source, target = start_redis(), stack.enter_context(Client(node.port))
+    target.delete("waits for the initial token")
+    source.fill("SET redisson_lock_token:{#} 1#", 3000)
+    source.hset("1", "holder", 1)
+    source.set("redisson_lock_token:{ahead}", 2**62)
+    assert_succeeded(migrate(source.url, target.url))
+    assert target.mget("redisson_lock_token:{0}", "redisson_lock_token:{1}") == [None, b"11"]
+    assert target.do("INCR redisson_lock_token:{0}") > 10
+    assert target.do("INCR redisson_lock_token:{ahead}") == 2**62 + 1
+
+
+# --- servers, users and arguments ---
+
+
+@each_release
+def test_rejects_shards_and_replicas(pair: Pair, start_redis: StartRedis, ports: Ports) -> None:
+    primary, node = pair
+    shard = start_redis("cluster-enabled yes", f"cluster-port {ports.take()}")
+    replica = start_redis(f"replicaof 127.0.0.1 {primary.port}")
+    assert_failed(migrate(shard.url, node.url), "source .* sharded")
+    assert_failed(migrate(replica.url, node.url), "source .* replica")
+    assert_failed(migrate(node.url, replica.url), "target .* replica")
+
+
+@both_directions
+def test_rejects_the_same_server(pair: Pair) -> None:
+    assert_failed(migrate(pair[0].url, f"redis://localhost:{pair[0].port}"), "are both")
+
+
+@each_release
+@both_directions
+def test_rejects_a_user_that_cannot_read_all_keys(pair: Pair) -> None:
+    source, target = pair
+    source.mset({"a:1": "me", "b:1": "me"})
+    source.do("ACL SETUSER narrow on >pw ~a:* &* +@all")
+    result = migrate(source.url.replace("//", "//narrow:pw@"), target.url)
+    assert_failed(result, "hides some keys|permission")
+
+
+def test_ignores_timeouts_and_encoding_in_urls(pair: Pair) -> None:
+    source, target = pair
+    source.do("SET a owner")
+    query = "?socket_timeout=-1&socket_connect_timeout=-1&encoding=zz"
+    assert_succeeded(migrate(source.url + query, target.url + query))
+    assert target.do("GET a") == b"owner"
+
+
+@pytest.mark.parametrize("form", ["{}/three", "{}/3", "{0},{0}", "{}?nonsense=1", "x{}"])
+def test_rejects_bad_urls_without_quoting_them(form: str, ports: Ports) -> None:
+    address = f"redis://ops:s3cret@127.0.0.1:{ports.take()}"
+    result = migrate(form.format(address), address)
+    assert result.status == 2
+    assert "s3cret" not in result.output

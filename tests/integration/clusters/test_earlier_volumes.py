@@ -1,0 +1,202 @@
+"""Volumes from an earlier cluster do not revive it, and one stray node does not stop the real cluster."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from resplock.server.membership.bootstrap import read_cluster
+from tests.framework import certificates
+from tests.framework.cluster import ClusterNode
+from tests.framework.fixtures import MakeCluster
+from tests.framework.process import COMMAND, run
+from tests.framework.releases import check_out
+from tests.integration.clusters.sites import SETTINGS, Site, destroy, list_of, spawn
+
+pytestmark = pytest.mark.timeout(240)
+
+
+def make_site(make_cluster: MakeCluster, *, is_secured: bool) -> Site:
+    """Return a running cluster of three nodes, optionally with a password and TLS."""
+    flags = ("--tls-cluster=yes", *certificates.shared().flags) if is_secured else ()
+    site = Site(make_cluster(3, *flags), listed=3, password="secret" if is_secured else "")
+    spawn(*site.nodes)
+    site.wait_for_voters(3)
+    return site
+
+
+def cluster_of(node: ClusterNode) -> str:
+    cluster = read_cluster(node.data_dir)
+    assert cluster is not None
+    return cluster.cluster_id
+
+
+def run_0_6_0(node: ClusterNode, tmp_path: Path) -> None:
+    node.settings["PYTHONPATH"] = str(check_out("0.6.0", tmp_path, "resplock"))
+
+
+def restart(*nodes: ClusterNode) -> None:
+    for node in nodes:
+        node.discard()
+    spawn(*nodes)
+
+
+def reinstall_with_one_node(site: Site) -> int:
+    """Keep the volumes of n2 and n3, and give n1 a new one. Return the token of a lock that n1 grants."""
+    n1 = site.nodes[0]
+    site.acquire(n1, "old")
+    for node in site.nodes:
+        node.discard()
+    n1.wipe()
+    site.list_first(1)
+    return site.acquire(n1.start(), "held")
+
+
+@pytest.mark.parametrize("variant", ["secured", "successor on 0.6.0"])
+def test_earlier_volumes_wait_beside_new_cluster(
+    make_cluster: MakeCluster, tmp_path: Path, variant: str
+) -> None:
+    site = make_site(make_cluster, is_secured=variant == "secured")
+    n1, n2, n3 = site.nodes
+    if variant != "secured":
+        run_0_6_0(n1, tmp_path)
+        # 0.6.0 stops serving once it lists a node of another cluster, so it gets the longer list last.
+        n1.settings = {**n1.settings, "RESPLOCK_CLUSTER": list_of([n1])}
+        del n1.settings["RESPLOCK_CLUSTER_FILE"]
+    token = reinstall_with_one_node(site)
+    old, new = cluster_of(n2), cluster_of(n1)
+
+    site.list_first(3)
+    spawn(n2, n3)
+    for node in (n2, n3):
+        health = site.wait_for(node, "conflict", f"{old}, and another cluster, {new}, includes n1")
+        assert f"--ignore-cluster {new}" in health["advice"]
+    site.assert_stays(n3, "conflict")
+    with n2.wire(password=site.password) as wire:
+        assert wire.call("LOCK.ACQUIRE", "held", "you").code == "CLUSTERDOWN"
+    assert site.call(n1, "LOCK.CHECK", "held", token) == 1
+
+    n1.discard()
+    restart(n2, n3)
+    for node in (n2, n3):
+        site.wait_for(node, "conflict", f"{new}, was found earlier")
+
+    destroy(n2, n3)
+    n1.settings = {**n1.settings, "RESPLOCK_CLUSTER": list_of(site.nodes)}
+    spawn(n1, n2, n3)
+    site.wait_for_voters(3)
+    assert site.call(n3, "LOCK.CHECK", "held", token) == 1
+
+
+@pytest.mark.slow
+def test_ignore_cluster_on_all_nodes_keeps_earlier_cluster(make_cluster: MakeCluster) -> None:
+    """n1 restarts for the longer list, so it does not serve when the others find it."""
+    site = make_site(make_cluster, is_secured=False)
+    n1, n2, n3 = site.nodes
+    token = reinstall_with_one_node(site)
+    n1.discard()
+    site.list_first(3)
+    n1.spawn()
+    site.wait_for(n1, "verifying")
+    spawn(n2, n3)
+    for node in (n2, n3):
+        site.wait_for(node, "conflict", "includes n1")
+    site.wait_for(n1, "conflict", f"includes n2 and n3 ({cluster_of(n2)})")
+
+    for node in site.nodes:
+        node.settings["RESPLOCK_IGNORE_CLUSTER"] = cluster_of(n1)
+    restart(n1, n2, n3)
+    site.wait_for(n1, "conflict", "which --ignore-cluster names")
+    site.wait_until_serving(n2)
+    assert site.call(n2, "LOCK.GET", "old") is not None
+    assert site.acquire(n2, "new") > token
+    destroy(n1)
+    n1.spawn()
+    site.wait_for_voters(3)
+
+
+@pytest.mark.slow
+def test_earlier_cluster_waits_until_ignored_cluster_stops(make_cluster: MakeCluster) -> None:
+    """A StatefulSet restarts the highest IDs first."""
+    site = make_site(make_cluster, is_secured=True)
+    n1, n2, n3 = site.nodes
+    reinstall_with_one_node(site)
+    for node in site.nodes:
+        node.settings["RESPLOCK_IGNORE_CLUSTER"] = cluster_of(n1)
+    site.list_first(3)
+    spawn(n3, n2)
+    for node in (n2, n3):
+        site.wait_for(node, "conflict", "the ignored cluster")
+    site.assert_stays(n3, "conflict")
+    token = site.acquire(n1, "last")
+
+    restart(n1)
+    site.wait_until_serving(n2)
+    assert site.acquire(n2, "old") > token, "the holder of a revived lock gets a new token"
+    assert site.acquire(n2, "new") > token
+
+
+@pytest.mark.slow
+def test_cluster_restarts_beside_stray_nodes(make_cluster: MakeCluster, tmp_path: Path) -> None:
+    """Each restart costs the cluster its quorum, because the stray node has replaced a member."""
+    site = make_site(make_cluster, is_secured=True)
+    n1, n2, n3 = site.nodes
+    token = site.acquire(n1, "held")
+
+    def assert_survives(*nodes: ClusterNode) -> None:
+        restart(*nodes)
+        for node in nodes:
+            site.wait_until_serving(node)
+            assert site.call(node, "LOCK.CHECK", "held", token) == 1
+
+    destroy(n3)
+    flags = (f"--data-dir={n3.data_dir}", "--node-id=n3")
+    assert run(*COMMAND, "restore", "--empty", *flags).status == 0
+    n1.discard()
+    n2.discard()
+    n3.spawn()
+    site.wait_for(n3, "verifying")
+    assert_survives(n1, n2)  # it was restored by mistake
+
+    destroy(n3)
+    n3.settings = {**SETTINGS, "RESPLOCK_CLUSTER": list_of([n3]), "RESPLOCK_REQUIREPASS": "secret"}
+    n3.spawn()
+    site.wait_for(n3, "claimed")
+    assert_survives(n1, n2)  # it has formed its own cluster
+
+    n3.settings["RESPLOCK_ALONE"] = "true"
+    restart(n3)
+    site.wait_for(n3, "leading")
+    for node in (n1, n2):
+        assert_survives(node)  # it even serves
+
+
+@pytest.mark.slow
+def test_cluster_upgrades_from_0_6_0_beside_stray_node(
+    make_cluster: MakeCluster, tmp_path: Path
+) -> None:
+    site = Site(make_cluster(3), listed=3)
+    n1, n2, n3 = site.nodes
+    for node in site.nodes:
+        run_0_6_0(node, tmp_path)
+    spawn(n1, n2, n3)
+    site.wait_for_voters(3)
+    token = site.acquire(n1, "held")
+    destroy(n3)
+    listed = n3.settings
+    n3.settings = {**listed, "RESPLOCK_CLUSTER": list_of([n3]), "RESPLOCK_ALONE": "true"}
+    del n3.settings["RESPLOCK_CLUSTER_FILE"]
+    n3.spawn()
+    site.wait_for(n3, "leading")
+
+    for node in (n1, n2):
+        del node.settings["PYTHONPATH"]
+        restart(node)
+        site.wait_until_serving(node)
+    n3.settings = {**listed, "RESPLOCK_ALONE": "true"}
+    restart(n3)
+    site.wait_for(n3, "conflict")
+    restart(n1, n2)
+    site.wait_until_serving(n1)
+    assert site.call(n1, "LOCK.CHECK", "held", token) == 1

@@ -1,0 +1,13 @@
+"""The simulator. Its report includes a digest of every message, entry, outcome and event."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from tests.simulation.sim.simulation import simulate
+
+
+def run(seed: int) -> Iterator[object]:
+    report = simulate(seed)
+    yield report
+    assert not report.violation, report.violation

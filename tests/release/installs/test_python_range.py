@@ -1,0 +1,93 @@
+"""`make` and the build hooks use only a Python that can run the server, or say why they cannot."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from tests import ROOT
+from tests.release.installs.test_real_builds import VERSIONS
+
+UNSUPPORTED = {
+    "too old": "sys.version_info = (3, 10, 0)",
+    "too new": "sys.version_info = (3, 15, 0)",
+    "free-threaded": "sysconfig.get_config_vars()['Py_GIL_DISABLED'] = 1",
+    "pypy is not supported": "sysconfig.get_config_vars(); sys.implementation.name = 'pypy'",
+    "without the ssl module": "sys.modules['_ssl'] = None",
+}
+"""Code that makes this Python look unsupported, by the expected message."""
+
+
+def fake_python(program: Path, setup: str = "") -> None:
+    """Write a program that runs this Python after `setup`, but only records `-m` commands."""
+    site = program.with_name(f"{program.name}-site")
+    site.mkdir(parents=True)
+    (site / "sitecustomize.py").write_text(f"import sys, sysconfig\n{setup}")
+    program.write_text(
+        f"""#!/bin/sh
+[ "$1" != -m ] || {{ echo "$0 $*" >>commands; exit; }}
+PYTHONPATH={site} exec {sys.executable} "$@"
+"""
+    )
+    program.chmod(0o755)
+
+
+@pytest.fixture
+def checkout(tmp_path: Path) -> Path:
+    shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
+    for name in ("Makefile", "pyproject.toml"):
+        shutil.copy(ROOT / name, tmp_path)
+    return tmp_path
+
+
+def make(checkout: Path, *words: str) -> subprocess.CompletedProcess[str]:
+    env = {"PATH": f"{checkout}/bin:{os.environ['PATH']}"}
+    return subprocess.run(["make", *words], cwd=checkout, env=env, capture_output=True, text=True)
+
+
+@pytest.mark.parametrize("reason", UNSUPPORTED)
+def test_make_names_reason_for_rejecting_python(reason: str, checkout: Path) -> None:
+    fake_python(checkout / "bin" / "python3", UNSUPPORTED[reason])
+    done = make(checkout, "PYTHON=python3")
+    assert done.returncode != 0
+    assert reason in done.stderr
+    assert "CPython {} to {}".format(*VERSIONS) in done.stderr
+
+
+def test_make_replaces_unsupported_venv_using_supported_python(checkout: Path) -> None:
+    for program in ("bin/python3", ".venv/bin/python"):
+        fake_python(checkout / program, UNSUPPORTED["too new"])
+    fake_python(checkout / "bin" / "python3.14", "sys.base_prefix = '/usr'")
+    (checkout / ".venv" / ".ready-to-run").touch()
+    done = make(checkout, ".venv/.ready-to-run")
+    assert re.search("replacing .venv: .* too new", done.stderr)
+    assert "python3.14 -m venv --clear .venv" in (checkout / "commands").read_text()
+
+
+def test_metadata_and_messages_have_same_python_range() -> None:
+    oldest, newest = VERSIONS
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    assert project["requires-python"] == f">={oldest},<3.{int(newest[2:]) + 1}"
+    for name in (
+        "docs/installing.md",
+        "resplock/installation.py",
+        "resplock/testing/server_package.py",
+    ):
+        assert f"Python {oldest} to {newest}" in (ROOT / name).read_text(), name
+
+
+def test_make_help_lists_targets_that_have_recipes(checkout: Path) -> None:
+    targets = re.findall(r"^  make (\S+)", make(checkout, "help-all").stdout, re.MULTILINE)
+    assert {"run", "test", "bench-complexity"} <= set(targets)
+    rules = make(checkout, "--print-data-base", "help-all").stdout
+    for target in targets:
+        rule = re.search(rf"^{target}:.*?\n\n", rules, re.MULTILINE | re.DOTALL)
+        assert rule
+        assert "\n\t" in rule[0] or f"{target}: build/." in rule[0], target

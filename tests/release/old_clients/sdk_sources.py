@@ -1,0 +1,39 @@
+"""Combine the current source of an SDK with the tests of a release.
+
+An exclusion or a patch that matches nothing is an error, so that the lists cannot go stale.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+from collections.abc import Iterable
+from pathlib import Path
+
+from tests import ROOT
+from tests.framework.releases import COMMITS, LEVELS, check_out
+
+RELEASES = [release for release in COMMITS if LEVELS[release] >= LEVELS["0.6.0"]]
+"""The releases that have SDKs."""
+
+
+def combine(sdk: str, tests: str, release: str, directory: Path) -> Path:
+    """Return a copy of the folder `sdk`, in which the files that match `tests` come from the release."""
+    generated = shutil.ignore_patterns("node_modules", "dist", "build")
+    combined = shutil.copytree(ROOT / sdk, directory / "combined", ignore=generated)
+    for path in combined.glob(tests):
+        path.unlink()
+    released = check_out(release, directory, sdk) / sdk
+    for path in released.glob(tests):
+        shutil.copy(path, combined / path.relative_to(released))
+    return combined
+
+
+def replace_once(paths: Iterable[Path], pattern: str, replacement: str) -> None:
+    """Replace the only match of a regex in these files with a literal text."""
+    matches = 0
+    for path in paths:
+        text, count = re.subn(f"(?ms){pattern}", lambda _: replacement, path.read_text())
+        path.write_text(text)
+        matches += count
+    assert matches == 1, f"{pattern} has {matches} matches"

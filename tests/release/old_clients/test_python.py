@@ -1,0 +1,149 @@
+"""A release gate: the client tests of earlier releases pass with today's client and server.
+
+The tests come from the Git history, with their own harness. Only their imports of internal names are
+changed, so that a test which uses one is skipped. Every other test that does not run is in `EXCLUDED`.
+"""
+
+from __future__ import annotations
+
+import ast
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import resplock.client
+from tests.framework.process import environment, reset_libc_signal
+from tests.framework.releases import check_out
+from tests.release.old_clients import python_internals
+
+pytestmark = [pytest.mark.e2e, pytest.mark.nightly, pytest.mark.timeout(900)]
+
+_SINCE_0_6 = """abandoned cancellation clock cluster congestion contention decorators discovery errors
+fenced_write forks frameworks import keys like_redis_py lock_types naming options ownership
+pool_replacement run run_transparency shared_locks threads waiting loss_listener"""
+_SINCE_0_7 = f"{_SINCE_0_6} connections late_commands uwsgi wrappers"
+_SINCE_0_8 = f"{_SINCE_0_7} applications borrowing custom_pools failover"
+FILES = {
+    "0.6.0": [*_SINCE_0_6.split(), "connectors"],
+    "0.7.0": [*_SINCE_0_7.split(), "connectors"],
+    "0.8.0": _SINCE_0_8.split(),
+    "0.9.0": [*_SINCE_0_8.split(), "observation", "slow_networks"],
+}
+"""The test files to run, without `test_` and `.py`."""
+
+_RULES = "runs the internal protocol rules on a fake runtime"
+_POOLED = "expects lock commands on connections from the application's pool"
+_PING = "expects a PING before a command"
+EXCLUDED = {
+    "test_acquisition.py": _RULES,
+    "test_hold.py": _RULES,
+    "test_limits.py": _RULES,
+    "test_renewal.py": _RULES,
+    "test_descriptors.py": "inspects the threads that read from pooled connections",
+    "test_connectors.py::TestErrorKinds": _RULES,
+    "test_connectors.py::TestBackoff": _RULES,
+    "test_errors.py::test_timeout_error_names_silent_server": _PING,
+    "test_errors.py::test_ctrl_c_while_connecting": _PING,
+    "test_naming.py::test_pooled_connection_is_named_once": _POOLED,
+    "test_naming.py::test_user_without_client_commands": "expects CLIENT GETNAME with an empty pool",
+    "test_naming.py::test_error_reply_to_naming": "expects no name after a failed CLIENT GETNAME",
+    "test_cancellation.py::test_cancelable": "tests an internal function",
+}
+"""The reason for each file or test ID prefix that does not run."""
+_EXCLUDED_SINCE_0_8 = {
+    f"test_{name}.py": _RULES
+    for name in (
+        "acquisition",
+        "hold",
+        "limits",
+        "malformed_replies",
+        "nodes",
+        "pipeline",
+        "renewal",
+    )
+}
+EXCLUDED_IN = {
+    "0.6.0": {
+        **EXCLUDED,
+        "test_naming.py::test_single_use": "expects the name and the acquire in one packet",
+        "test_waiting.py::test_client_unblock": "expects a waiting client to have only one connection",
+        "test_uwsgi.py": "its mock of uWSGI lacks `opt`, which the real module has",
+    },
+    "0.7.0": EXCLUDED,
+    "0.8.0": _EXCLUDED_SINCE_0_8,
+    "0.9.0": _EXCLUDED_SINCE_0_8,
+}
+
+_HELPERS = {
+    "logs": "resplock.client.protocol",
+    "Hold": "resplock.client.protocol.hold",
+    "naming": "resplock.client.runtime",
+    "default_name": "resplock.client.runtime.naming",
+    "new_id": "resplock.client.lock_base",
+    "new_token": "resplock.client.lock_base",
+    "compile_key": "resplock.client.decorator.keys",
+}
+"""Today's module of each internal name through which tests check documented behavior."""
+
+
+def _import_of(module: str, alias: ast.alias) -> str:
+    if module == "resplock.client" and alias.name in resplock.client.__all__:
+        return f"from {module} import {ast.unparse(alias)}"
+    if alias.name in _HELPERS:
+        return f"from {_HELPERS[alias.name]} import {ast.unparse(alias)}"
+    stand_in = f"__import__('python_internals').Internal('{module}.{alias.name}')"
+    return f"{alias.asname or alias.name} = {stand_in}"
+
+
+def _replace_internal_imports(path: Path) -> None:
+    """Rewrite a file's top-level imports of the client, and keep its line numbers."""
+    source = path.read_text()
+    lines = source.split("\n")
+    for node in ast.parse(source).body:
+        if isinstance(node, ast.ImportFrom) and node.module.startswith(
+            ("resplock.client", "tests.client.fakes")
+        ):
+            imports = "; ".join(_import_of(node.module, alias) for alias in node.names)
+            lines[node.lineno - 1 : node.end_lineno] = [
+                imports,
+                *[""] * (node.end_lineno - node.lineno),
+            ]
+    path.write_text("\n".join(lines))
+
+
+def prepare(version: str, directory: Path) -> None:
+    """Check out a release's tests, with today's package in place of its own."""
+    check_out(version, directory, "tests", "bench", "docs", "examples", "pyproject.toml")
+    (directory / "resplock").symlink_to(Path(resplock.__file__).parent)
+    shutil.copy(python_internals.__file__, directory)
+    for path in (directory / "tests" / "client").glob("*.py"):
+        _replace_internal_imports(path)
+
+
+@pytest.mark.parametrize("version", FILES)
+def test_every_file_is_run_or_excluded(version: str, tmp_path: Path) -> None:
+    found = {path.name for path in check_out(version, tmp_path, "tests/client").rglob("test_*.py")}
+    assert found - EXCLUDED_IN[version].keys() == {f"test_{name}.py" for name in FILES[version]}
+
+
+@pytest.mark.parametrize(
+    ("version", "name"), [(version, name) for version, names in FILES.items() for name in names]
+)
+def test_released_tests_pass(version: str, name: str, tmp_path: Path) -> None:
+    prepare(version, tmp_path)
+    reset_libc_signal()
+    command = [
+        *(sys.executable, "-m", "pytest", "-q", "--tb=short", f"tests/client/test_{name}.py"),
+        "--confcutdir=tests/client",  # the top-level fixtures use internals
+        *("-p", "python_internals"),
+        *(f"--deselect=tests/client/{test}" for test in EXCLUDED_IN[version]),
+    ]
+    variables = {
+        key: value for key, value in environment().items() if not key.startswith("PYTEST_")
+    }
+    result = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True)
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert " passed" in result.stdout.splitlines()[-1], "all tests were skipped"

@@ -1,0 +1,1 @@
+"""Tests of the checkers: each must detect mutant servers and forged histories, and agree with porcupine."""

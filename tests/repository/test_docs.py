@@ -1,0 +1,180 @@
+"""The documentation: its links lead somewhere, and it names what exists.
+
+tests/integration/operations/test_pages.py runs the examples.
+"""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from collections import Counter
+from functools import cache
+from pathlib import Path
+
+import click
+import pytest
+
+from resplock.cli import main
+from resplock.resp.commands import find_by_full_name
+from tests import ROOT
+from tests.framework.releases import COMMITS
+
+pytestmark = pytest.mark.fast
+
+PATTERNS = ("*.md", "docs/*.md", "sdk/*.md", "spec/*.md", "tests/**/*.md")
+PAGES = sorted(page for pattern in PATTERNS for page in ROOT.glob(pattern))
+LINK = re.compile(r"(?<!!)\[(?:[^\]\\]|\\.)*\]\(([^)\s]+)\)")
+TARGETS = {
+    "bench-list",
+    *re.findall(r"^#   make (\S+)", (ROOT / "Makefile").read_text(), re.MULTILINE),
+}
+"""The listed make targets. Aliases are not listed, so that the docs use one name for each target."""
+_CONTEXT = click.Context(main)
+COMMANDS = {name: main.get_command(_CONTEXT, name) for name in main.list_commands(_CONTEXT)}
+FLAGS = {"--help", "--version"} | {
+    flag
+    for command in COMMANDS.values()
+    for option in command.params
+    for flag in (*option.opts, *option.secondary_opts)
+}
+PAGES_WITH_OTHER_FLAGS = {"application-servers.md", "kubernetes.md", "tools.md"}
+"""Pages that name the flags of other programs, such as uWSGI and redis-cli."""
+SHIPPED = ("resplock", "deploy", "sdk", "client", "examples")
+"""The directories whose messages, alerts and comments reach users."""
+CITED = re.compile(r"\b([IH]\d{1,2})\b(?! =)|[Pp]itfalls? (\d+(?:(?:, | and )\d+)*)")
+
+
+def without_code(page: Path) -> str:
+    """The page without its examples, in which brackets and number signs mean something else."""
+    text = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
+    return re.sub(r"^ {4}.*$", "", text, flags=re.MULTILINE)
+
+
+@cache
+def anchors(page: Path) -> set[str]:
+    """The anchors that GitHub gives to the headings of a page."""
+    text = without_code(page)
+    found = set(re.findall(r'<a (?:id|name)="([^"]+)"', text))
+    seen: Counter[str] = Counter()
+    for heading in re.findall(r"^#+ (.+?)\s*$", text, re.MULTILINE):
+        title = re.sub(r"\[([^\]]*)\]\([^)]*\)", r"\1", heading)
+        slug = re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-")
+        found.add(f"{slug}-{seen[slug]}" if seen[slug] else slug)
+        seen[slug] += 1
+    return found
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+def test_every_link_resolves(page: Path) -> None:
+    broken = []
+    for link in LINK.findall(re.sub(r"`[^`]+`", "code", without_code(page))):
+        if re.match(r"[a-z]+:", link):
+            continue
+        name, _, anchor = link.partition("#")
+        target = (page.parent / name).resolve() if name else page
+        if not target.exists() or (anchor and anchor not in anchors(target)):
+            broken.append(link)
+    assert broken == []
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+def test_table_rows_have_as_many_cells_as_their_header(page: Path) -> None:
+    for table in re.findall(r"(?:^\|.*\n)+", without_code(page), re.MULTILINE):
+        # GitHub splits a row at every unescaped bar, even inside code.
+        bars = {row: len(re.findall(r"(?<!\\)\|", row)) for row in table.splitlines()}
+        header = next(iter(bars.values()))
+        assert [row for row, count in bars.items() if count != header] == []
+
+
+def test_index_lists_every_page() -> None:
+    listed = set(LINK.findall((ROOT / "docs" / "README.md").read_text()))
+    pages = [
+        page for page in ROOT.glob("docs/*.md") if "This page has moved" not in page.read_text()
+    ]
+    assert {page.name for page in pages} - listed == {"README.md"}
+
+
+def addresses_in(text: str) -> set[str]:
+    """Return the docs that a source text refers to, each as `page.md` or `page.md#anchor`."""
+    # `COMMAND DOCS` has Markdown links, which are relative to docs/.
+    found = set(re.findall(r"(?:docs/|\]\()([\w-]+\.md(?:#[\w-]+)?)", text))
+    # Messages refer to a runbook by the name of its alert.
+    alerts = re.findall(r"\bResplock[A-Z]\w+(?= in docs/)|(?<=runbooks\.md: )Resplock\w+", text)
+    return found | {f"runbooks.md#{alert.lower()}" for alert in alerts}
+
+
+def unresolved(addresses: set[str]) -> list[str]:
+    broken = []
+    for address in sorted(addresses):
+        name, _, anchor = address.partition("#")
+        page = ROOT / "docs" / name
+        if not page.exists() or (anchor and anchor not in anchors(page)):
+            broken.append(address)
+    return broken
+
+
+def test_missing_pages_and_anchors_are_detected() -> None:
+    text = """see docs/gone.md, docs/cluster.md#gone. [Waits](waiting.md#gone), docs/sizing.md#disk.
+        ResplockOne in docs/runbooks.md, docs/runbooks.md: ResplockTwo, ResplockStuck in docs/runbooks.md"""
+    assert unresolved(addresses_in(text)) == [
+        "cluster.md#gone",
+        "gone.md",
+        "runbooks.md#resplockone",
+        "runbooks.md#resplocktwo",
+        "waiting.md#gone",
+    ]
+
+
+def test_addresses_in_messages_and_alerts_resolve() -> None:
+    sources = [*ROOT.glob("resplock/**/*.py"), *ROOT.glob("deploy/**/*.y*ml")]
+    addresses = addresses_in("\n".join(source.read_text() for source in sources))
+    assert "runbooks.md#resplocknoleader" in addresses
+    assert unresolved(addresses) == []
+
+
+@pytest.mark.standard  # needs the Git history
+@pytest.mark.parametrize("version", COMMITS)
+def test_addresses_in_released_messages_and_alerts_resolve(version: str) -> None:
+    """Installed servers and alert rules keep sending their users to these addresses."""
+    command = ["git", "grep", "-hIF", ".md", COMMITS[version], "--", *SHIPPED]
+    found = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert found.returncode == 0, f"try `git fetch --unshallow`: {found.stderr}"
+    addresses = addresses_in(found.stdout)
+    assert "reference.md" in addresses
+    assert unresolved(addresses) == []
+
+
+def exists(code: str) -> bool:
+    """Return whether there is the command or flag that a piece of code begins with, if it is one of ours."""
+    match code.split():
+        case ["make", target, *_]:
+            return target in TARGETS
+        case ["resplock", word, *flags] if not word.startswith("-"):
+            return word in COMMANDS and {each for each in flags if each[0] == "-"} <= FLAGS
+        case [flag, *_] if flag.startswith("--"):
+            return flag in FLAGS
+        case [name, *_] if re.fullmatch(r"(LOCK|RAFT)\.[A-Z]+", name):
+            return find_by_full_name(name.encode()) is not None
+    return True
+
+
+def test_commands_and_flags_in_the_text_exist() -> None:
+    unknown = [
+        f"{page.name}: {each}"
+        for page in PAGES
+        if page.name not in ("reference.md", "lock-commands.md")  # generated
+        for each in re.findall(r"`([^`]+)`", without_code(page))
+        if not exists(each) and not (each.startswith("--") and page.name in PAGES_WITH_OTHER_FLAGS)
+    ]
+    assert unknown == []
+
+
+def test_every_rule_that_tests_cite_is_listed() -> None:
+    rules = (ROOT / "tests" / "README.md").read_text()
+    listed = set(re.findall(r"^\| ([IH]?\d+) \|", rules, re.MULTILINE))
+    cited = set()
+    for path in [*ROOT.glob("tests/**/*.py"), *ROOT.glob("tests/unit/raft/golden/*.txt")]:
+        for rule, pitfalls in CITED.findall(path.read_text()):
+            cited |= {rule} if rule else set(re.findall(r"\d+", pitfalls))
+    assert len(cited) > 40
+    assert cited - listed == set()

@@ -1,0 +1,188 @@
+"""The gates run every test, judging by the pytest commands that `make --dry-run` prints for them."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import subprocess
+import tomllib
+from collections import Counter
+from functools import cache
+from pathlib import Path
+
+import pytest
+import yaml
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
+from scripts.gates.catalog import ALIASES, CI, LAST_RELEASE, NIGHTLY, RELEASE, Gate
+from tests import ROOT
+from tests.campaigns.kubernetes.__main__ import PYTEST as KUBERNETES_PYTEST
+from tests.framework import tiers
+from tests.framework.releases import COMMITS, check_out
+
+Group = tuple[Path, str]
+"""The tests of one tier in one file."""
+NEUTRAL_OPTION = re.compile(r"(?<!\S)((-n|--dist|--timeout)[ =]\w+|-[qsvx]|-rP)(?!\S)")
+"""The options that do not select tests."""
+LISTED = re.findall(r"^#   make (\S+)", (ROOT / "Makefile").read_text(), re.MULTILINE)
+"""The targets that `make help-all` and `make bench-list` show."""
+GATES = {gate.name: gate for gate in (*RELEASE, *NIGHTLY)}
+
+
+def make(*words: str) -> str:
+    command = ["make", "--no-builtin-rules", "VENV_CHANGED=", *words]
+    return subprocess.check_output(command, cwd=ROOT, env={"PATH": os.environ["PATH"]}, text=True)
+
+
+def suite_name(folder: Path) -> str:
+    """Return the path below the folder's group, with hyphens: `sim-client` for simulation/sim/client."""
+    return "-".join(folder.relative_to(ROOT / "tests").parts[1:]).replace("_", "-")
+
+
+def listed_suites() -> list[str]:
+    section = make("help-all").partition("\nSuites")[2].partition("\n\n")[0]
+    return ["sim", *re.findall(r"^  make (\S+)", section, re.MULTILINE)]
+
+
+@cache
+def all_groups() -> set[Group]:
+    files = list((ROOT / "tests").rglob("test_*.py"))
+    assert files
+    return {(path, tier) for path in files for tier in tiers.possible_tiers(path, ROOT)}
+
+
+def selected_groups(arguments: str) -> list[Group]:
+    selected, paths, default_path = tiers.DEFAULT_TIERS, [], "tests"
+    for word in shlex.split(NEUTRAL_OPTION.sub("", arguments).replace("-o testpaths", "testpaths")):
+        if word.startswith("--tier="):
+            selected = tiers.parse_tiers(word.removeprefix("--tier="))
+        elif word.startswith("testpaths="):
+            default_path = word.removeprefix("testpaths=")
+        else:
+            paths.append(word)
+    paths = paths or [default_path]
+    for each in paths:
+        assert each, "the target has no folder"
+        assert (ROOT / each).exists(), f"a gate selects only by tier and path, not by {each}"
+    return [
+        (path, tier)
+        for path, tier in all_groups()
+        if tier in selected and any(path.is_relative_to(ROOT / each) for each in paths)
+    ]
+
+
+@cache
+def groups_of(gate: Gate) -> list[Group]:
+    script = ""
+    for program, *words in map(shlex.split, gate.command.split("&&")):
+        assert program == "make"
+        script += make("--dry-run", *words)
+    script = script.replace("\\\n", "")
+    script = script.replace("-m tests.campaigns.kubernetes", " ".join(KUBERNETES_PYTEST))
+    return [
+        group for each in re.findall("-m pytest (.*)", script) for group in selected_groups(each)
+    ]
+
+
+def test_ci_and_nightly_set_run_every_test() -> None:
+    assert all_groups() - {group for gate in (*CI, *NIGHTLY) for group in groups_of(gate)} == set()
+
+
+def test_ci_runs_each_test_of_its_tiers_once() -> None:
+    expected = {group: 1 for group in all_groups() if group[1] in ("fast", "standard")}
+    assert Counter(group for gate in CI for group in groups_of(gate)) == expected
+
+
+@pytest.mark.parametrize(
+    ("tier", "target"), [("fast", "test"), ("standard", "test-all"), ("slow", "test-slow")]
+)
+def test_target_runs_its_whole_tier(tier: str, target: str) -> None:
+    missing = all_groups() - set(groups_of(Gate(tier, 0, f"make {target}")))
+    assert [group for group in missing if group[1] == tier] == []
+
+
+def test_nightly_test_is_run_by_gate_and_target_named_after_its_folder() -> None:
+    nightly = sorted(group for group in all_groups() if group[1] == "nightly")
+    assert nightly
+    for path, tier in nightly:
+        folder = ROOT.joinpath(*path.relative_to(ROOT).parts[:3])
+        name = suite_name(folder)
+        assert name in GATES, f"{path} has nightly tests, but is not in the folder of a suite"
+        assert (path, tier) in groups_of(GATES[name])
+        in_folder = {group for group in all_groups() if group[0].is_relative_to(folder)}
+        assert in_folder <= set(groups_of(Gate(name, 0, f"make {name}")))
+
+
+def test_suite_has_one_name_for_its_folder_gate_and_target() -> None:
+    folders = {suite_name(init.parent) for init in ROOT.glob("tests/*/**/__init__.py")}
+    suites = listed_suites()
+    assert "drills" in suites
+    assert set(suites) - folders == set()
+    assert set(suites) - {gate.name for gate in NIGHTLY} == set()
+
+
+def test_gate_is_named_after_its_tier_or_target() -> None:
+    for name in GATES.keys() - {"venv", "build", *tiers.TIERS}:
+        target = GATES[name].command.split()[1]
+        assert target in LISTED
+        assert name == target or name.startswith(f"{target}-")
+
+
+def test_gate_aliases_name_existing_gates() -> None:
+    assert set(ALIASES.values()) <= GATES.keys()
+    assert ALIASES.keys().isdisjoint(GATES)
+
+
+@pytest.mark.parametrize("version", COMMITS)
+def test_targets_of_release_still_run_something(version: str, tmp_path: Path) -> None:
+    released = (check_out(version, tmp_path, "Makefile") / "Makefile").read_text()
+    rules = " ".join(re.findall(r"^([a-z][a-z -]*):", released, re.MULTILINE))
+    targets = {*rules.split(), *re.findall(r"^#   make (\S+)", released, re.MULTILINE)}
+    assert "run" in targets
+    for target in sorted(targets):
+        assert "Nothing to be done" not in make("--dry-run", "--always-make", target)
+
+
+def test_gate_names_are_unique_and_their_paths_exist() -> None:
+    gates = {*RELEASE, *NIGHTLY}
+    assert len(GATES) == len(gates)
+    paths = [path for gate in gates for path in re.findall(r"tests/[\w/.]+", gate.command)]
+    assert paths
+    assert [path for path in paths if not (ROOT / path).exists()] == []
+
+
+def test_release_check_includes_ci_and_fits_two_hours() -> None:
+    assert set(CI) < set(RELEASE)
+    assert sum(gate.budget_minutes for gate in RELEASE if gate.name != "compile-release") <= 120
+
+
+def test_release_check_tests_clients_of_last_release() -> None:
+    assert list(COMMITS)[-1] == LAST_RELEASE
+
+
+def test_nightly_workflow_runs_each_gate_within_half_of_job_limit() -> None:
+    workflow = yaml.safe_load((ROOT / ".github/workflows/nightly.yml").read_text())
+    jobs = [job.split() for job in workflow["jobs"]["nightly"]["strategy"]["matrix"]["gates"]]
+    minutes = {gate.name: gate.budget_minutes for gate in NIGHTLY}
+    assert sorted(name for job in jobs for name in job) == sorted(minutes)
+    assert [job for job in jobs if sum(minutes[name] for name in job) > 180] == []
+
+
+def test_only_test_modules_define_tests() -> None:
+    definition = re.compile(r"^((async )?def test_|class Test[A-Z])", re.MULTILINE)
+    others = [path for path in (ROOT / "tests").rglob("*.py") if not path.match("test_*.py")]
+    assert others
+    assert [path for path in others if definition.search(path.read_text())] == []
+
+
+def test_constraints_pin_every_dependency_within_its_range() -> None:
+    lines = re.findall(r"^(\S+)==(\S+)$", (ROOT / "constraints.txt").read_text(), re.MULTILINE)
+    pins = {canonicalize_name(name): version for name, version in lines}
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    for group in (project["dependencies"], *project["optional-dependencies"].values()):
+        for required in map(Requirement, group):
+            pin = pins.get(canonicalize_name(required.name))
+            is_pinned = pin is not None and pin in required.specifier
+            assert is_pinned or required.name == "resplock", f"{required}: run `make constraints`"

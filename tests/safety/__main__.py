@@ -1,8 +1,0 @@
-"""The entry point of `python -m tests.safety`. See the package's docstring."""
-
-import sys
-
-from tests.safety.campaign import main
-
-if __name__ == "__main__":
-    sys.exit(main())

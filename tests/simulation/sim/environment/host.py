@@ -1,0 +1,763 @@
+"""A simulated machine, and the process on it, which takes the place of `resplock.server.engine`.
+
+The process runs the server's own `TurnDriver`, and implements its `TurnIO` with the simulated network and
+disk. A sync takes virtual time, and input is queued while the process is syncing or suspended. The process
+can crash between any two steps of a turn; `crash_countdown` counts down to the crash.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from resplock import __version__, levels, limits
+from resplock.limits import HEARTBEATS_PER_ELECTION_TIMEOUT
+from resplock.node import Client, Node, NodeSettings
+from resplock.node.admin_requests import AdminRequest
+from resplock.node.batches import Replies
+from resplock.node.messages import NodeMessage
+from resplock.node.recovery import StateRebuild
+from resplock.node.turn import TurnDriver, TurnIO
+from resplock.operations import ClientId, LockEvent, Operation, PublishedMessage, Query
+from resplock.raft import config as raft_config
+from resplock.raft.config import RaftConfig
+from resplock.raft.core import RaftCore
+from resplock.raft.entries import Configuration, Entry, HardState, Member, SnapshotMeta
+from resplock.raft.messages import Message
+from resplock.raft.ready import Ready
+from resplock.state import snapshots
+from resplock.state.table import LockTable
+from resplock.types import Index, NodeId
+from tests.simulation.sim.checkers import sizes
+from tests.simulation.sim.checkers.linearizable import NEVER
+from tests.simulation.sim.checkers.observer import Observer
+from tests.simulation.sim.checkers.pending_replies import PendingReplies
+from tests.simulation.sim.checkers.resends import ResendChecker
+from tests.simulation.sim.environment import canary
+from tests.simulation.sim.environment.access_control import AccessControl
+from tests.simulation.sim.environment.disk import CorruptDisk, Disk, DiskFull, SnapshotFile
+from tests.simulation.sim.environment.frontend import Frontend
+from tests.simulation.sim.environment.transfer import Incoming
+from tests.simulation.sim.environment.world import MS, S, Violation
+from tests.simulation.sim.workloads.acquire_options import waits
+from tests.simulation.sim.workloads.poison_commands import InjectedError
+
+if TYPE_CHECKING:
+    from tests.simulation.sim.environment.network import Session
+    from tests.simulation.sim.simulation import Simulation
+    from tests.simulation.sim.workloads.clients import Connection
+
+UNIX_MS = 1_800_000_000_000
+VERSIONS = {
+    levels.RELEASE_0_4: "0.4.0",
+    levels.RELEASE_0_5: "0.5.0",
+    levels.RELEASE_0_6: "0.6.0",
+    levels.RELEASE_0_7: "0.7.0",
+    levels.RELEASE_0_8: "0.8.0",
+    levels.RELEASE_0_9: "0.9.0",
+    levels.NEWEST: __version__,
+}
+"""The version that a release reports to its peers, by its newest feature level."""
+_MARK_SYNC = 1 * S
+_WATERMARK_INTERVAL = 300 * MS
+_ROUNDS_MAX = 20_000
+_ROUNDS_PER_MS = 10
+"""Virtual time stands still during a turn, so its time limit is measured in `Ready`s."""
+UPGRADE_AFTER_MS = 500
+
+
+class Crashed(Exception):
+    """Unwinds the stack when the simulator crashes a process during a turn."""
+
+
+class Clock:
+    """A machine's two clocks. The monotonic clock drifts, and the wall clock is offset and can jump."""
+
+    def __init__(self, rng: random.Random, drift_permille: int) -> None:
+        self.rate_permille = 1000 + rng.randint(-drift_permille, drift_permille)
+        self._started_ms = rng.randrange(10**6)
+        self.unix_offset_ms = UNIX_MS + rng.randint(-2000, 2000)
+
+    def mono_ms(self, now_us: int) -> int:
+        return self._started_ms + now_us * self.rate_permille // 1_000_000
+
+    def unix_ms(self, now_us: int) -> int:
+        return self.unix_offset_ms + now_us // MS
+
+
+class Host:
+    """A machine with a disk, a clock and at most one running server process."""
+
+    def __init__(
+        self, simulation: Simulation, id: NodeId, uuid: str, bootstrap: Configuration
+    ) -> None:
+        self.simulation = simulation
+        self.world = simulation.world
+        self.id = id
+        self.uuid = uuid
+        self.disk = Disk(bootstrap)
+        self.rng = self.world.rng(f"host/{id}/{uuid}")
+        self.clock = Clock(self.rng, simulation.knobs.drift_permille)
+        self.process: Process | None = None
+        self.incarnation = 0
+        self.sync_factor = 1
+        self.sync_delay = 0
+        """The time that a lastingly slow disk adds to each sync; see `slow_disks`."""
+        self.is_kept_down = False
+        """Whether the machine stays off, although the operator tries to start it."""
+        self.release = simulation.knobs.oldest_level
+        """The newest feature level that the installed release supports."""
+        self.version = VERSIONS.get(self.release, "")
+        """The version that the release reports to peers. Empty for 0.3.0 and earlier, which report none."""
+        self.is_retired = False
+        """Whether the server was removed or lost its data, and so never starts again."""
+        self.promise_ms = 0
+        """The longest lease promise that any process on this host has made. See `LeasePromise`."""
+        self.has_lost_entries = False
+        """Whether acknowledged entries may be missing from the disk."""
+
+    @property
+    def member(self) -> Member:
+        return Member(self.id, self.uuid, f"{self.id}:7379", f"{self.id}:17379")
+
+    def start(self) -> bool:
+        """Start a process unless one is running or the data is unusable. Return whether it started."""
+        if self.process is not None or self.is_retired or self.is_kept_down or self.disk.is_full:
+            return False
+        if self.release < self.disk.level:
+            self.world.note(
+                self.id, f"refuses to start: its data has feature level {self.disk.level}"
+            )
+            self.release, self.version = levels.NEWEST, __version__
+            return False
+        try:
+            ack_watermark = self.disk.recover()
+        except CorruptDisk as damage:
+            self.world.note(self.id, f"refuses to start: {damage} is corrupt")
+            self.simulation.operator.replace(self)
+            # The server sets only its log and its snapshots aside.
+            empty = self.simulation.network.hosts[self.id].disk
+            empty.users_marker = self.disk.users_marker
+            empty.applied_users_index = self.disk.applied_users_index
+            return False
+        self.incarnation = self.simulation.next_incarnation()
+        lost = f", has lost entries before {ack_watermark}" if ack_watermark[1] else ""
+        self.world.note(
+            self.id,
+            f"starts #{self.incarnation}: {self.disk.hard_state}, log {self.disk.first_index}.."
+            f"{self.disk.last_index} behind {self.disk.snapshot.index}{lost}",
+        )
+        self.process = Process(self, ack_watermark)
+        self.process.start()
+        return True
+
+    def kill(self, power: bool = False) -> None:
+        """Kill the process immediately. With `power`, simulate a power failure."""
+        process = self.process
+        if process is None:
+            return
+        self.world.note(self.id, "loses power" if power else "is killed")
+        self.process = None
+        process.ended_at, process.is_dead = self.world.now, True
+        if power:
+            self.disk.power_fail(self.rng)
+        else:
+            self.disk.kill_process()
+        self.simulation.process_ended(process, power)
+
+
+class Process(TurnIO):
+    """One incarnation of a server, from start to exit."""
+
+    def __init__(self, host: Host, ack_watermark: tuple[Any, Any]) -> None:
+        self.host = host
+        self.id = host.id
+        self.world = host.world
+        self.simulation = simulation = host.simulation
+        self.incarnation = host.incarnation
+        self.ended_at = NEVER
+        self.is_dead = False
+        self.is_syncing = False
+        """Whether a sync is blocking the event loop."""
+        self._sync_ms: int | None = None
+        """The duration of that sync; None if it has nothing to write."""
+        self.is_suspended = False
+        """Whether the process is suspended, as by SIGSTOP."""
+        self.crash_countdown: int | None = None
+        """The number of steps until the process crashes, or None."""
+        self.crash_cuts_power = False
+        self.connections: list[Connection] = []
+        self.pending_replies = PendingReplies(host.id)
+        self._serial = 0
+        self.position = 0
+        """The number of entries in `SafetyChecker.history` that this process has applied."""
+        self._inbox: list[tuple[Callable[..., None], tuple[Any, ...]]] = []
+        self._rounds = 0
+        """The number of `Ready`s that were processed since virtual time last passed."""
+        self.resends = ResendChecker()
+        self.sessions: dict[NodeId, Session] = {}
+        """The open peer sessions, by peer ID."""
+        self.incoming = Incoming()
+        self.snapshots_received_at: list[int] = []
+        self.wants_snapshot = False
+        """Whether to take a snapshot as soon as possible, as after RAFT.SNAPSHOT."""
+        self._is_snapshotting = False
+        self._is_turn_scheduled = False
+        self._is_hashing = False
+        self._is_rebuilding = False
+        self.started_at = self.world.now
+
+        knobs = simulation.knobs
+        disk = host.disk
+        meta = disk.snapshot
+        file = disk.file_at(meta.index)
+        if file is not None:
+            table = snapshots.restore(iter(file.chunks))
+        else:
+            table = LockTable()
+            table.raise_level(meta.configuration.level)
+            if self._has_canary:
+                canary.set_key(table)
+        self.release, self.version = host.release, host.version
+        self.observer = Observer(self)
+        simulation.safety.watch(self, table, meta)
+        simulation.safety.installed(self, meta)
+        election_timeout_ms, lease = knobs.election_timeout_ms, knobs.lease
+        if knobs.has_other_settings:
+            election_timeout_ms *= host.rng.choice((1, 1, 2))
+            lease = host.rng.random() >= knobs.has_other_settings
+        settings = NodeSettings(
+            knobs.snapshot_entries,
+            election_timeout_ms,
+            knobs.redirects,
+            leader_priority=simulation.priorities.priority_of(host.id, host.release),
+            memory_limit=simulation.memory.limit_of(host.id, host.release),
+            newest_level=host.release,
+            upgrade_after_ms=UPGRADE_AFTER_MS,
+            consistency_check_interval_ms=knobs.compare_every_ms,
+            announces_losses=knobs.announces_losses,
+            log_interval_bytes_max=knobs.log_interval_bytes_max,
+        )
+        config = RaftConfig(
+            id=host.id,
+            uuid=host.uuid,
+            election_ticks=HEARTBEATS_PER_ELECTION_TIMEOUT,
+            lease=lease,
+            tick_ms=settings.tick_ms,
+            previous_promise_ms=host.promise_ms,
+            append_bytes_max=knobs.append_bytes_max,
+            inflight_messages_max=knobs.inflight_messages_max,
+            inflight_bytes_max=limits.INFLIGHT_BYTES_MAX,
+            reads_pending_max=raft_config.READS_PENDING_MAX,
+            tail_bytes_max=knobs.tail_bytes_max,
+            committed_bytes_max=knobs.committed_bytes_max,
+            uncommitted_bytes_max=knobs.uncommitted_bytes_max,
+        )
+        if lease:
+            host.promise_ms = max(host.promise_ms, config.promise_ms)
+        rng = random.Random(host.rng.random())
+        self.core = core = RaftCore(
+            config, disk, rng, Index(meta.index), ack_watermark=ack_watermark
+        )
+        if self.version:
+            core.merge_watermarks(disk.ack_watermarks)
+        if disk.is_stale:
+            core.mark_stale()
+        self._receive_first_report()
+        self.node = Node(core, table, settings, meta, self.incarnation)
+        self.node.recovery.health.is_unverified_copy = disk.has_unverified_state
+        self.node.recovery.health.load_unapplied_from(disk.unapplied_from)
+        self._copied_index = 0
+        """The index of the last snapshot that this process has installed."""
+        self.frontend = Frontend(self)
+        self.gate = AccessControl(self)
+        self.gate.start()
+        self._driver = TurnDriver(self.node, self)
+
+    def mono_ms(self) -> int:
+        return self.host.clock.mono_ms(self.world.now)
+
+    # --- events -----------------------------------------------------------------------------------
+
+    def start(self) -> None:
+        """Start the periodic timers."""
+        self.world.after(self.host.rng.randrange(10 * MS) + 1, self.call, self._tick)
+        self.world.after(_MARK_SYNC, self._sync_mark)
+        if self.simulation.knobs.faults.keys() & {"old-copy", "images"}:
+            self.world.after(_WATERMARK_INTERVAL, self._fetch_watermarks)
+
+    def call(self, action: Callable[..., None], *arguments: Any) -> None:
+        """Deliver an event to the process, or queue it while the process is suspended or syncing.
+
+        With `Knobs.overlaps`, an event during a sync is handled immediately, but starts no turn. It never
+        overtakes the events that were queued during a suspension, because that would reorder a TCP stream.
+        """
+        if self.is_dead:
+            return
+        may_overlap = self.simulation.knobs.overlaps and not self._inbox
+        if self.is_suspended or (self.is_syncing and not may_overlap):
+            self._inbox.append((action, arguments))
+        elif self.is_syncing:
+            run_without_turn(self, self._handle_events, ([(action, arguments)],))
+        else:
+            run_with_turn(self, action, arguments)
+
+    def step(self, message: Message) -> None:
+        """Handle a Raft message."""
+        self.resends.received(message)
+        self.node.step(message)
+
+    def link_up(self, session: Session) -> None:
+        """Handle a new peer session."""
+        peer = session.peer_of(self)
+        if session.is_closed or peer.is_dead:
+            return
+        self.sessions[peer.id] = session
+        self.node.member_seen(peer.host.member)
+        if self.version and peer.version:
+            self.core.on_log_report(peer.host.uuid, peer.core.log_report())
+            self._store_staleness()
+            if self.core.was_rolled_back:
+                raise Violation(f"{self.id} wrongly concludes that its own state is stale")
+        # A real 0.3.0 leader rejects nothing and would crash immediately. The simulated one treats all peers
+        # as 0.3.0 nodes, so it rejects the commands that crash that release.
+        version = peer.version if self.version else ""
+        self.resends.allow_resend(peer.id)
+        self.node.link_up(peer.id, peer.incarnation, peer.release, version)
+
+    def link_down(self, session: Session) -> None:
+        """Handle a broken peer session."""
+        peer = session.peer_of(self)
+        if self.sessions.get(peer.id) is session:
+            del self.sessions[peer.id]
+            self.resends.allow_resend(peer.id)
+            self.node.link_down(peer.id)
+
+    def flap(self, session: Session) -> None:
+        """Handle a break and a reconnect of a session that the peer considers uninterrupted."""
+        if self.sessions.get(session.peer_of(self).id) is session and not session.is_closed:
+            self.simulation.safety.coverage["flaps"] += 1
+            session.streams[self.id].clear()
+            self.link_down(session)
+            self.link_up(session)
+
+    def _tick(self) -> None:
+        rate = self.host.clock.rate_permille
+        self.world.after(self.simulation.knobs.tick * 1000 // rate, self.call, self._tick)
+        self.node.tick(self.mono_ms())
+        self.simulation.priorities.check_handovers(self)
+        self._store_staleness()
+        # A real node syncs on its event loop, so no tick falls between applying and enforcing a change.
+        if not self.is_syncing:
+            self.gate.poll()
+            self._driver.sync_deferred()
+
+    def _receive_first_report(self) -> None:
+        """Receive `Disk.first_report`. Each start repeats its term, which a crash may have lost again."""
+        disk = self.host.disk
+        if disk.first_report is not None:
+            uuid, report = disk.first_report
+            self.core.on_log_report(uuid, report)
+            self._store_staleness()
+            # A server must remember by itself that it is stale.
+            disk.first_report = uuid, msgspec.structs.replace(report, watermarks=())
+
+    def _store_staleness(self) -> None:
+        """Persist or clear the stale flag, like `AckWatermarkStore.store_staleness`."""
+        if self.core.has_stale_log:
+            self.host.disk.is_stale = True
+        elif self.host.disk.is_stale and self.core.is_durably_caught_up:
+            self.host.disk.is_stale = False
+
+    def _sync_mark(self) -> None:
+        if not self.is_dead:
+            self.host.disk.sync_mark()
+            self.world.after(_MARK_SYNC, self._sync_mark)
+
+    def _fetch_watermarks(self) -> None:
+        """Fetch from the leader the log positions that peers have acknowledged, and persist them."""
+        if self.is_dead:
+            return
+        self.world.after(_WATERMARK_INTERVAL, self._fetch_watermarks)
+        session = self.sessions.get(self.core.leader_id) if self.core.leader_id else None
+        if session is not None and not self.is_suspended:
+            leader = session.peer_of(self)
+            if not (leader.is_dead or leader.is_suspended):
+                self.core.merge_watermarks(leader.core.log_report().watermarks)
+        self.host.disk.ack_watermarks = self.core.log_report().watermarks
+
+    def suspend(self) -> None:
+        """Suspend the process, as with SIGSTOP."""
+        self.is_suspended = True
+
+    def resume(self) -> None:
+        """Resume the process, as with SIGCONT. All queued events fire, sometimes with client input first."""
+        self.is_suspended = False
+        if self.host.rng.random() < 0.5:
+            clients = [event for event in self._inbox if event[0] == self._from_client]
+            self._inbox = [event for event in self._inbox if event[0] != self._from_client]
+            self.call(self._handle_events, clients)
+        if not self.is_syncing:
+            self._drain()
+
+    def _drain(self) -> None:
+        """Handle the queued events and run a turn."""
+        if self.is_dead or self.is_suspended:
+            return
+        inbox, self._inbox = self._inbox, []
+        if inbox or self.node.has_pending_work or self.simulation.knobs.overlaps:
+            run_with_turn(self, self._handle_events, (inbox,))
+
+    def _handle_events(self, inbox: list[tuple[Callable[..., None], tuple[Any, ...]]]) -> None:
+        for action, arguments in inbox:
+            action(*arguments)
+            self.simulation.safety.committed(self)
+
+    # --- clients ----------------------------------------------------------------------------------
+
+    def client_id(self) -> ClientId:
+        """Return the ID that identifies a new connection in the log."""
+        self._serial += 1
+        return self.node.client_id(self._serial)
+
+    def call_from_client(
+        self, connection: Connection, command: Query | Sequence[Operation]
+    ) -> None:
+        """Deliver a client's query or operations."""
+        self.call(self._from_client, connection, command)
+
+    def _from_client(self, connection: Connection, command: Query | Sequence[Operation]) -> None:
+        if not connection.is_open or connection.has_left:
+            return
+        if isinstance(command, Query):
+            self.node.submit_query(self.pending_replies.expect(connection, [command]), command)
+            return
+        submission = self.pending_replies.expect(connection, command)
+        connection.arrived(command)
+        if waits(command[0]):
+            self.node.submit_waiting(submission, command[0])
+        else:
+            self.node.submit(submission, command)
+
+    def submit_admin(self, client: Client, request: AdminRequest) -> None:
+        """Submit an operator's request."""
+        self.node.submit_admin(self.pending_replies.expect_alone(client, request), request)
+
+    def call_closed(self, connection: Connection) -> None:
+        """Deliver the event that a client closed its connection."""
+        self.call(self._closed, connection)
+
+    def _closed(self, connection: Connection) -> None:
+        if connection.is_attached and not connection.has_left:
+            connection.closed_at = self.world.now
+            self.node.disconnect(connection.id)
+
+    def close(self, connection: Connection, reason: str) -> None:
+        """Close a connection from the server's side."""
+        self.world.note(self.id, f"closes connection {connection.id.serial}: {reason}")
+        self._closed(connection)
+        connection.abort()
+
+    # --- the turn ---------------------------------------------------------------------------------
+
+    def turn(self) -> None:
+        """Run one turn of the event loop, up to its first sync."""
+        node, safety = self.node, self.simulation.safety
+        safety.committed(self)
+        last, table = node.core.last_index, node.table
+        self._rounds = 0
+        for peer_id in self.simulation.network.congested_peers(self):
+            safety.coverage["congested links"] += 1
+            node.link_congested(peer_id)
+        self._driver.propose(self.mono_ms(), self.host.clock.unix_ms(self.world.now))
+        if node.table is not table and canary.is_intact(table) and not canary.is_intact(node.table):
+            raise Violation(f"{self.id} had a correct state, but was resynced to a corrupt one")
+        if node.core.last_index > last:
+            safety.appended(self, last)
+        if self.simulation.knobs.defers_syncs:
+            self.core.quorum_first = False
+        self._crash_point()
+        self._complete_turn()
+
+    def _complete_turn(self) -> None:
+        if self._driver.complete():
+            self.frontend.on_turn()
+            self._start_background_work()
+
+    def _synced(self) -> None:
+        if self.is_dead:
+            return
+        if self.is_suspended:
+            self.world.after(1 * MS, self._synced)
+            return
+        self.is_syncing = False
+        run_without_turn(self, self._continue_turn)
+        if not self.is_syncing:
+            self._drain()
+
+    def _continue_turn(self) -> None:
+        self.host.disk.sync()
+        if self._sync_ms is not None and self.release >= levels.RELEASE_0_8:
+            self.node.disks.record_sync(self.mono_ms(), self._sync_ms)
+        self._crash_point()
+        self._rounds = 0
+        if self._driver.on_synced():
+            self._complete_turn()
+        else:
+            self.turn()
+
+    def _start_background_work(self) -> None:
+        node = self.node
+        if node.recovery.needs_rebuild and not self._is_rebuilding:
+            self._is_rebuilding = True
+            self.world.after(2 * MS, self.call, self._rebuild)
+        early_campaign_ms = node.core.take_early_campaign_ms()
+        if early_campaign_ms is not None:
+            self.world.after(early_campaign_ms * MS, self.call, node.core.campaign_early)
+        is_due = self.wants_snapshot or node.snapshots.is_due
+        if is_due and node.snapshots.can_start and not self._is_snapshotting:
+            self._start_snapshot()
+        for to_id in node.recovery.take_resync_recipients():
+            self._driver.send_snapshot(to_id)
+        if node.recovery.hasher.is_working and not self._is_hashing:
+            self._is_hashing = True
+            pause = self.simulation.knobs.leader_hash_pause if node.core.is_leader else 1 * MS
+            self.world.after(pause, self.call, self._hash_slice)
+        if self.simulation.knobs.piece_pause and node.applier.has_long_entry:
+            self._pause_after_piece()
+        if node.has_pending_work and not self._is_turn_scheduled:
+            self._is_turn_scheduled = True
+            self.world.after(50, self.call, self._turn_again)
+
+    def _pause_after_piece(self) -> None:
+        if not self.simulation.faults.is_stopped:
+            self.suspend()
+            self.world.after(self.simulation.knobs.piece_pause, self.resume)
+
+    @property
+    def _has_canary(self) -> bool:
+        knobs = self.simulation.knobs
+        return "corrupt" in knobs.faults or knobs.has_failures
+
+    def _rebuild(self) -> None:
+        """Rebuild the state machine incrementally from disk, after an error left it partly modified."""
+        disk = self.host.disk
+        meta = disk.snapshot
+        file = disk.file_at(meta.index)
+        if file is not None:
+            table = snapshots.restore(iter(file.chunks))
+        else:
+            table = LockTable()
+            table.raise_level(meta.configuration.level)
+            canary.set_key(table)
+        self.simulation.safety.watch(self, table, meta)
+        self._continue_rebuild(self.node.recovery.start_rebuild(table, meta.index))
+
+    def _continue_rebuild(self, rebuilding: StateRebuild) -> None:
+        if rebuilding.work(lambda: self.host.rng.random() < 0.2):
+            self._is_rebuilding = False
+            self.node.finish_rebuild(rebuilding)
+            self.world.note(
+                self.id, f"has rebuilt its state machine through {self.core.applied_index}"
+            )
+        else:
+            self.world.after(1 * MS, self.call, self._continue_rebuild, rebuilding)
+
+    def _hash_slice(self) -> None:
+        """Hash one slice of the state machine, between commands."""
+        self._is_hashing = False
+        self.node.recovery.hasher.work(lambda: True)
+
+    def _turn_again(self) -> None:
+        self._is_turn_scheduled = False
+
+    def _crash_point(self) -> None:
+        """Mark a crash point, and crash if the fuse has run out."""
+        if self.crash_countdown is not None:
+            self.crash_countdown -= 1
+            if self.crash_countdown <= 0:
+                self._crash(self.crash_cuts_power)
+
+    def _crash(self, power: bool = False) -> None:
+        self.host.kill(power)
+        raise Crashed
+
+    # --- TurnIO -----------------------------------------------------------------------------------
+
+    def read_clock_ms(self) -> int:
+        return self.mono_ms() + self._rounds // _ROUNDS_PER_MS
+
+    def send(self, messages: tuple[Message, ...]) -> None:
+        for message in messages:
+            self.simulation.safety.sent(self, message)
+            self.resends.sent(message)
+            self.simulation.network.send(self, message)
+        self._crash_point()
+
+    def send_node_messages(self, messages: list[tuple[NodeId, NodeMessage]]) -> None:
+        sizes.check_messages(messages)
+        for peer_id, message in messages:
+            self.simulation.safety.coverage[type(message).__name__] += 1
+            self.simulation.network.send_node(self, peer_id, message)
+
+    def send_snapshot(self, peer_id: NodeId) -> None:
+        self.simulation.transfers.start(self, peer_id)
+
+    def write(
+        self, hard_state: HardState | None, entries: tuple[Entry, ...], *, sync: bool
+    ) -> bool:
+        try:
+            self.host.disk.write(hard_state, entries)
+        except DiskFull:
+            self.world.note(self.id, "cannot write: the disk is full")
+            self._crash()
+        self._crash_point()
+        if sync:
+            has_data = bool(entries) or self.core.has_unsynced
+            return self._start_sync(2 if hard_state is not None else int(has_data))
+        self.host.disk.written()
+        return True
+
+    def sync(self) -> bool:
+        return self._start_sync(1)
+
+    def _start_sync(self, count: int) -> bool:
+        """count: the real server's number of syncs: 2 for a vote, and 0 if there is nothing to write."""
+        self.is_syncing = True
+        delay_us = self.host.sync_delay
+        sync_us = self.simulation.sync_us(self.host)
+        self._sync_ms = sync_us // MS if count else None
+        self.world.after(sync_us + (count - 1) * delay_us, self._synced)
+        return False
+
+    def install_snapshot(self, meta: SnapshotMeta) -> None:
+        self._copied_index = meta.index
+        self.host.disk.install(meta)
+        self._crash_point()
+        self.simulation.safety.installed(self, meta)
+
+    def persist_resync(self, meta: SnapshotMeta) -> None:
+        self.world.note(self.id, f"has resynced from the snapshot at {meta.index}")
+        self.host.disk.record_resync(meta)
+        self.simulation.safety.installed(self, meta)
+
+    def persist_level(self, level: int) -> None:
+        self.host.disk.level = max(self.host.disk.level, level)
+
+    def persist_health(self) -> None:
+        health = self.node.recovery.health
+        self.simulation.safety.check_verification(self, self._copied_index)
+        self.host.disk.has_unverified_state = health.is_unverified_copy
+        self.host.disk.unapplied_from = health.unapplied_from
+
+    def apply(self, ready: Ready) -> None:
+        self._rounds += 1
+        if self._rounds > _ROUNDS_MAX:
+            raise Violation(f"{self.id} never becomes idle")
+        self.observer.advance(ready, self._is_late)
+        self.simulation.safety.advanced(self, ready)
+        self._crash_point()
+
+    def _is_late(self) -> bool:
+        """Return whether this turn has used up its time for applying: always or never, depending on the
+        run."""
+        return self.simulation.knobs.applied_per_turn == 1
+
+    def enforce_acl(self) -> None:
+        self.gate.refresh()
+
+    def deliver(self, replies: Replies) -> None:
+        if replies and self.gate.acl_index != self.node.table.users.changed_at:
+            raise Violation(f"I15: {self.id} replies before it enforces the current permissions")
+        for error in self.node.take_query_errors():
+            if not isinstance(error, InjectedError):
+                raise Violation(f"a query or dry run on {self.id} raised {error!r}") from error
+        self.simulation.logins.check_node(self)
+        for client, results in replies:
+            sizes.check_results(results)
+            if client is not None:
+                client.deliver(results)
+
+    def publish(self, events: list[LockEvent | PublishedMessage]) -> None:
+        self.observer.published += events
+
+    # --- snapshots --------------------------------------------------------------------------------
+
+    def _start_snapshot(self) -> None:
+        """Freeze the state machine, encode it between commands, and then store the file."""
+        self._is_snapshotting, self.wants_snapshot = True, False
+        meta, snapshot = self.node.snapshots.start()
+        self.world.after(1 * MS, self.call, self._encode_snapshot, meta, snapshot, [])
+
+    def _encode_snapshot(
+        self, meta: SnapshotMeta, snapshot: snapshots.TableSnapshot, chunks: list[bytes]
+    ) -> None:
+        chunk = snapshot.next_chunk()
+        if chunk is not None:
+            chunks.append(chunk)
+            self.world.after(1 * MS, self.call, self._encode_snapshot, meta, snapshot, chunks)
+            return
+        delay = 2 * self.simulation.sync_us(self.host)
+        self.world.after(delay, self.call, self._snapshot_written, meta, chunks)
+
+    def _snapshot_written(self, meta: SnapshotMeta, chunks: list[bytes]) -> None:
+        self._is_snapshotting = False
+        disk = self.host.disk
+        if meta.index <= disk.snapshot.index:
+            return  # a newer one was installed meanwhile
+        self._store(SnapshotFile(meta, chunks))
+        self._crash_point()
+        disk.compact_through(meta, through=self.node.snapshots.compactable_index)
+        self.node.snapshots.on_taken(meta, sum(map(len, chunks)))
+
+    def _store(self, file: SnapshotFile) -> None:
+        try:
+            self.host.disk.store(file)
+        except DiskFull:
+            self.world.note(self.id, "cannot store a snapshot: the disk is full")
+            self._crash()
+
+    def receive_snapshot(self, file: SnapshotFile) -> None:
+        """Store and load a complete snapshot from the leader."""
+        disk, state_health = self.host.disk, self.node.recovery.health
+        disk.level = max(disk.level, file.meta.configuration.level)
+        disk.has_unverified_state = True
+        state_health.mark_copied()
+        self._store(file)
+        self._crash_point()
+        table = snapshots.restore(iter(file.chunks))
+        self.simulation.safety.watch(self, table, file.meta)
+        self.world.note(self.id, f"received the snapshot at {file.meta.index}")
+        self.snapshots_received_at.append(self.world.now)
+        self.node.snapshots.on_received(file.meta, table)
+
+
+def run_with_turn(
+    process: Process, action: Callable[..., None], arguments: tuple[Any, ...] = ()
+) -> None:
+    """Handle an event, and then run a turn."""
+    try:
+        action(*arguments)
+        if not process.is_syncing:
+            process.turn()
+    except Exception as error:  # noqa: BLE001
+        _crashed(process, error)
+
+
+def run_without_turn(
+    process: Process, action: Callable[..., None], arguments: tuple[Any, ...] = ()
+) -> None:
+    """Run `action` without starting a turn, and handle a crash in it."""
+    try:
+        action(*arguments)
+    except Exception as error:  # noqa: BLE001
+        _crashed(process, error)
+
+
+def _crashed(process: Process, error: Exception) -> None:
+    """Raise Violation unless the simulator itself crashed the process."""
+    if not isinstance(error, Crashed):
+        raise Violation(f"{process.id} failed: {type(error).__name__}: {error}") from error

@@ -1,0 +1,26 @@
+"""Mutants of how batches are split. See `tests.simulation.sim.mutants`."""
+
+from __future__ import annotations
+
+from resplock.node.forwarder import Forwarder
+from resplock.node.leader import Leader
+from tests.simulation.sim.mutants.mutation import BUSY, PAUSES, Patch, edit_source, mutant_with
+from tests.simulation.sim.small_limits import PIPELINE_DEPTH, batch_limits
+
+SMALL_BATCHES = BUSY | {
+    "redirects": False,
+    "faults": PAUSES,
+    "small_limits": batch_limits(PIPELINE_DEPTH, PIPELINE_DEPTH + 1, 1_000),
+}
+
+
+@mutant_with(**SMALL_BATCHES)
+def full_entry_has_no_room_for_origins(patch: Patch) -> None:
+    """I70: the leader fills an entry with commands, and then adds the list of forwarded batches."""
+    edit_source(patch, Leader.propose, " - (commands - len(logged))", "")
+
+
+@mutant_with(**SMALL_BATCHES)
+def forwarded_message_fills_whole_entry(patch: Patch) -> None:
+    """I70: a follower forwards as many commands as an entry holds."""
+    edit_source(patch, Forwarder._send_batch, "FORWARDED_COMMANDS_MAX", "BATCH_COMMANDS_MAX")

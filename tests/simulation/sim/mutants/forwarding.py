@@ -1,0 +1,110 @@
+"""Mutants of how followers resolve forwarded commands without a reply. See `tests.simulation.sim.mutants`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from msgspec.structs import replace
+
+from resplock.node import leader
+from resplock.node.batches import Batch, BatchState
+from resplock.node.requests import pipeline
+from resplock.node.requests.backlog import Backlog
+from resplock.node.requests.forwarded_outcomes import origins_of, resolve
+from resplock.node.requests.pipeline import Pipeline
+from resplock.operations import RecordOrigins
+from tests.simulation.sim.environment.world import MS, S
+from tests.simulation.sim.mutants.mutation import (
+    ACL_USERS,
+    BUSY,
+    DENSE_PIPELINES,
+    Patch,
+    mutant_with,
+)
+from tests.simulation.sim.small_limits import PIPELINE_DEPTH, batch_limits
+
+KILLS = BUSY | {"redirects": False, "faults": {"kill": 1 * S}}
+BROKEN_LINKS = ACL_USERS | {
+    "delay": 15 * MS,
+    "jitter": 10 * MS,
+    "election_timeout_ms": 500,
+    "faults": {"sever": 400 * MS},
+}
+"""Knobs for a run in which links break with commands in flight, and clients pipeline commands."""
+
+
+@mutant_with(**KILLS)
+def follower_resubmits_commands_already_in_log(patch: Patch) -> None:
+    """H10: a follower resubmits its commands without checking the log for them."""
+    patch.setattr(Pipeline, "on_origin_applied", lambda self, origin, outcomes: None)
+
+
+@mutant_with(**KILLS | {"tries": 0.5, "keys": 2})
+def batch_origins_count_rejected_commands(patch: Patch) -> None:
+    """A follower mistakes the results of another client's commands for its own."""
+
+    def named(batch: Batch) -> RecordOrigins | None:
+        whole = origins_of(batch)
+        if whole is None or not batch.rejections:
+            return whole
+        moved = [replace(each, start=each.start + 1) for each in whole.origins]
+        return RecordOrigins(tuple(moved))
+
+    patch.setattr(leader, "origins_of", named)
+
+
+@mutant_with(
+    **BROKEN_LINKS
+    | DENSE_PIPELINES
+    | {
+        "user_change_interval": 1 * S,
+        "jitter": 40 * MS,
+        "faults": {"flap": 200 * MS},
+        "faulty": 12 * S,
+    }
+)
+def lost_command_is_resubmitted_after_later_one(patch: Patch) -> None:
+    """H10: a client's commands take effect out of order."""
+
+    def resolved(batches: Sequence[Batch], _: Iterable[Batch]) -> Any:
+        return resolve(batches, ())
+
+    patch.setattr(pipeline, "resolve", resolved)
+
+
+@mutant_with(
+    **BROKEN_LINKS
+    | {
+        "has_user_stalls": False,
+        "redirects": False,
+        "user_change_interval": 1 * S,
+        "user_burst_interval": 60 * MS,
+        "sync": 4 * MS,
+        "faults": {"late-replies": 200 * MS},
+        "small_limits": batch_limits(PIPELINE_DEPTH, PIPELINE_DEPTH + 1, 2 * PIPELINE_DEPTH),
+    }
+)
+def new_leader_returns_rejected_commands_of_peers(patch: Patch) -> None:
+    """H5, H10: a peer also resubmits its later commands, which the new leader proposes.
+
+    The new leader's backlog must overflow with a peer's commands while its own still await the old leader's
+    `NotProposed`, which must then arrive before the first commit.
+    """
+    patch.setattr(Backlog, "_reject_forwarded", lambda self, result: None)
+
+
+@mutant_with(
+    **KILLS
+    | {"faults": {}, "election_timeout_ms": 200, "applied_per_turn": 1, "piece_pause": 300 * MS}
+)
+def timed_out_batch_gets_second_reply(patch: Patch) -> None:
+    """H10: a deposed leader replies INDOUBT halfway through an entry, and replies again at its end."""
+    real = Pipeline.on_applied
+
+    def applied(self: Pipeline, batch: Batch, results: Sequence[Any]) -> None:
+        self.batches[0] = batch
+        batch.state = BatchState.PROPOSED
+        real(self, batch, results)
+
+    patch.setattr(Pipeline, "on_applied", applied)

@@ -1,0 +1,34 @@
+"""Mutants that let one client's scripts block another client's unlock script."""
+
+from __future__ import annotations
+
+from resplock.state.components.script_cache import ScriptCache
+from resplock.state.redis import scripts
+from tests.simulation.sim.environment.world import S
+from tests.simulation.sim.mutants.mutation import Patch, force_legacy_rule, mutant_with
+
+SCRIPT_FLOODS = {"has_script_floods": True, "servers": 1, "faults": {}, "faulty": 7 * S}
+
+
+@mutant_with(**SCRIPT_FLOODS)
+def single_use_scripts_evict_loaded_script(patch: Patch) -> None:
+    """I46: EVALSHA gets NOSCRIPT right after SCRIPT LOAD."""
+    patch.setattr(ScriptCache, "demote", lambda self, sha: None)
+
+
+@mutant_with(**SCRIPT_FLOODS)
+def slow_scripts_starve_native_unlock(patch: Patch) -> None:
+    """I47: an unlock gets -BUSY, which lock libraries do not retry."""
+    patch.setattr(scripts, "_may_overdraw", lambda store, operation: False)
+
+
+@mutant_with(**SCRIPT_FLOODS)
+def load_flood_evicts_script_of_other_user(patch: Patch) -> None:
+    """I46: the cache evicts the least recently used script, whoever has filled it."""
+    patch.setattr(ScriptCache, "charge", lambda self, sha, sender: None)
+
+
+@mutant_with(**SCRIPT_FLOODS | {"has_reply_flood": True, "faulty": 8 * S})
+def large_replies_starve_native_unlock(patch: Patch) -> None:
+    """I47: an unlock gets -BUSY because other commands have spent its entry's reply budget."""
+    force_legacy_rule(patch, "reply_budget_stops_native_scripts", is_set=True)

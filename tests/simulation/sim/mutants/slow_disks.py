@@ -1,0 +1,167 @@
+"""Mutants of the rules for slow disks. See `tests.simulation.sim.mutants`."""
+
+from __future__ import annotations
+
+from resplock.node import Node
+from resplock.node.cluster.disk_latency import DiskLatencies
+from resplock.node.cluster.leader_priority import PriorityPolicy
+from resplock.raft import elections, replication
+from resplock.raft.replica import Replica
+from tests.simulation.sim.environment.world import MS, S
+from tests.simulation.sim.mutants.mutation import Patch, edit_source, mutant_with
+
+SLOW = {
+    "servers": 3,
+    "clients": 4,
+    "operations_per_s": 10,
+    "election_timeout_ms": 500,
+    "append_bytes_max": 4 << 20,
+    "inflight_messages_max": 256,
+    "uncommitted_bytes_max": 64 << 20,
+    "overlaps": False,
+    "loss": 0.0,
+    "faults": {},
+    "faulty": 1 * S,
+    "slow_sync": 600 * MS,
+}
+"""Knobs for a light load that goes straight to the phase with slow disks."""
+SLOW_LEADER = SLOW | {"slow_disks": "leader", "slow_sync": 300 * MS}
+"""The leader is too slow to serve well, but too fast for its followers to time out."""
+SLOW_VOTER = SLOW | {"slow_disks": "follower", "slow_disk_crash": True, "slow_sync": 2 * S}
+"""The leader dies, so the quorum needs a slow disk."""
+SLOW_RIVALS = SLOW_VOTER | {"servers": 4, "slow_disks": "followers"}
+"""Three slow servers survive, and two candidates among them split the vote."""
+
+
+@mutant_with(**SLOW_RIVALS)
+def elections_do_not_back_off(patch: Patch) -> None:
+    """I80: servers time out, and start the next term, before a slow one has voted."""
+    patch.setattr(Replica, "await_election", Replica.restart_election_timer)
+
+
+@mutant_with(
+    **SLOW_RIVALS
+    | {"slow_sync": 6 * S, "announces_losses": True, "clients": 1, "operations_per_s": 1}
+)
+def lost_election_ends_backoff(patch: Patch) -> None:
+    """I80: if a sync outlasts a voter's grace, the rivals of a split vote split every later vote too."""
+    patch.setattr(elections, "keep_backoff", lambda replica: None)
+
+
+@mutant_with(**SLOW_RIVALS | {"servers": 5, "announces_losses": True})
+def rivals_do_not_wait_for_slow_voter(patch: Patch) -> None:
+    """I80: after one split vote, the rivals split every vote until the backoff outlasts a sync."""
+    patch.setattr(elections, "voter_grace", lambda replica: 0)
+
+
+@mutant_with(**SLOW | {"slow_disks": "all", "slow_sync": 2 * S, "slow_disk_step_down": True})
+def candidate_ignores_duration_of_own_vote(patch: Patch) -> None:
+    """I80: two rivals start each next term while the third server is persisting the deciding vote."""
+    edit_source(patch, DiskLatencies.tick, "2 * latest_ms // tick_ms", "0")
+
+
+@mutant_with(**SLOW_VOTER | {"slow_sync": 1 * MS, "delay": 60 * MS, "jitter": 50})
+def early_elections_back_off(patch: Patch) -> None:
+    """I80: distant followers split every early election, and then wait eight election timeouts."""
+    real = elections.campaign_early
+
+    def campaign_early(replica: Replica) -> None:
+        backoffs = replica.election_backoffs
+        real(replica)
+        replica.election_backoffs = backoffs
+
+    patch.setattr(elections, "campaign_early", campaign_early)
+
+
+@mutant_with(**SLOW_VOTER | {"election_timeout_ms": 200})
+def late_votes_are_ignored(patch: Patch) -> None:
+    """I80: a candidate needs many terms, until its timeout has grown to the length of a vote."""
+    patch.setattr(elections, "count_late_vote", lambda replica, from_id, granted: None)
+
+
+@mutant_with(**SLOW_VOTER)
+def election_backoff_is_never_reset(patch: Patch) -> None:
+    """I84: each election lengthens the timeouts of all later ones."""
+    edit_source(patch, Replica.commit_to, "self.election_backoffs = 0", "pass")
+
+
+@mutant_with(**SLOW_VOTER)
+def slow_peer_gets_no_grace(patch: Patch) -> None:
+    """I80: the leader steps down whenever the follower that it needs is in a sync."""
+    patch.setattr(DiskLatencies, "grace_ms", lambda self, id: 0)
+
+
+@mutant_with(**SLOW_VOTER | {"slow_disks": "all", "leader_priorities": (3, 2, 0), "faulty": 4 * S})
+def transfer_does_not_wait_for_slow_target(patch: Patch) -> None:
+    """I82: the leader appends entries again while its successor persists its vote, so the successor loses."""
+    real = replication.continue_transfer
+
+    def continue_transfer(replica: Replica) -> None:
+        grace, replica.grace_ticks = replica.grace_ticks, {}
+        real(replica)
+        replica.grace_ticks = grace
+
+    patch.setattr(replication, "continue_transfer", continue_transfer)
+
+
+@mutant_with(**SLOW | {"slow_disks": "follower"})
+def grace_outlasts_slow_disk(patch: Patch) -> None:
+    """I84: a node never announces that its disk has recovered."""
+    real = DiskLatencies.announce_to
+    patch.setattr(
+        DiskLatencies, "announce_to", lambda self, link: self.is_slow and real(self, link)
+    )
+
+
+@mutant_with(**SLOW | {"slow_disks": "all"})
+def follower_grace_is_unlimited(patch: Patch) -> None:
+    """I85: after one stall, followers wait twice its duration for a silent leader."""
+    edit_source(patch, DiskLatencies.grace_ms, "if delays_commands:", "if False:")
+
+
+@mutant_with(**SLOW | {"slow_disks": "follower"})
+def transfer_waits_for_stalled_target(patch: Patch) -> None:
+    """I86: the leader proposes nothing for four times the target's last stall."""
+    edit_source(patch, DiskLatencies.grace_ms, " or self._core.transferee == id", "")
+
+
+@mutant_with(**SLOW_LEADER)
+def slow_leader_keeps_leading(patch: Patch) -> None:
+    """I81: only priorities cause a handover."""
+    patch.setattr(
+        PriorityPolicy, "should_yield_to", lambda self, id: self.outranks(self.priority_of(id))
+    )
+
+
+@mutant_with(**SLOW_LEADER | {"leader_priorities": (2, 1, 1), "faulty": 4 * S})
+def slow_node_stays_eligible(patch: Patch) -> None:
+    """I82: leadership keeps returning to a preferred node with a slow disk."""
+    edit_source(patch, PriorityPolicy.tick, " or self._has_slow_disk", "")
+
+
+@mutant_with(**SLOW | {"slow_disks": "all"})
+def every_slow_disk_is_an_outlier(patch: Patch) -> None:
+    """I83: all nodes turn clients away, although none is faster."""
+    patch.setattr(DiskLatencies, "has_faster_quorum", lambda self, id, than_ms: True)
+
+
+@mutant_with(**SLOW | {"slow_disks": "all", "slow_sync": 300 * MS})
+def slow_leader_yields_to_equally_slow_disk(patch: Patch) -> None:
+    """I30: leadership circles among slow disks."""
+    patch.setattr(DiskLatencies, "is_much_faster", lambda self, id, than_ms: True)
+    edit_source(patch, PriorityPolicy.tick, " or self._has_slow_disk", "")
+
+
+@mutant_with(
+    **SLOW
+    | {"starts_at_0_7": True, "faults": {"update": 1 * S, "slow-disk": 500 * MS}, "faulty": 8 * S}
+)
+def sync_latency_is_announced_to_old_releases(patch: Patch) -> None:
+    """A 0.7.0 node gets a message that it cannot decode."""
+    patch.setattr(DiskLatencies, "announce_to", lambda self, link: link.send(self.own))
+
+
+@mutant_with(**SLOW | {"slow_disks": "follower", "applied_per_turn": 1})
+def slow_disk_gets_one_apply_budget_per_sync(patch: Patch) -> None:
+    """I95: a follower stores entries faster than it applies them, so its backlog grows without limit."""
+    patch.setattr(Node, "renew_apply_budget", lambda self, now_ms: False)

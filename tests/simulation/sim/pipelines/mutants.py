@@ -1,0 +1,134 @@
+"""The controls: bugs, most of them released, each with the rule that it violates and a seed that detects it.
+
+If a change outdates a seed, list others with
+`python -m tests.simulation.sim.pipelines --mutant NAME --start 1`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from resplock.node import Node
+from resplock.node.blocking.connection_lease import ConnectionLease
+from resplock.node.cluster.failure_detector import FailureDetector
+from resplock.node.forwarder import Forwarder
+from resplock.node.requests import backlog, forwarded_outcomes
+from resplock.server import handlers
+from resplock.server.clients import scheduler
+from resplock.server.clients.write_window import WriteWindow
+from resplock.server.handlers import connection as connection_handlers
+from resplock.server.peers.links import Link
+from tests.framework.mutation import Registry
+from tests.simulation.sim.mutants.mutation import Mutation, Patch, edit_source
+
+MUTANTS = Registry()
+
+
+def mutant(rule: str, seed: int) -> Callable[[Mutation], Mutation]:
+    return partial(MUTANTS.add, rule=rule, seed=seed)
+
+
+@mutant("pitfall 35", seed=18)
+def frames_of_second_session_are_delivered(patch: Patch) -> None:
+    """A receiver takes an abandoned session for the peer's next one."""
+    edit_source(patch, Link.start_receiving, "if self.receiving is not None:", "if False:")
+
+
+@mutant("pitfall 35", seed=17)
+def dial_outlives_its_link(patch: Patch) -> None:
+    """Old frames arrive behind a delayed handshake reply."""
+    patch.setattr(Link, "_may_be_abandoned", lambda link, session: False)
+
+
+@mutant("pitfall 36", seed=22)
+def handshake_proves_restart(patch: Patch) -> None:
+    """The late handshake of a dead process makes its successor count as exited."""
+    edit_source(patch, FailureDetector.on_restart, "self.replaced[node]", "self._exited[node]")
+
+
+@mutant("pitfall 36", seed=22624586)
+def dial_outlives_its_acceptor(patch: Patch) -> None:
+    """A dead process's acknowledgment arrives behind its delayed handshake reply."""
+    edit_source(patch, Link.session_up, "self._dial_at_link_up", "0")
+
+
+@mutant("H12", seed=1)
+def command_overtakes_wait(patch: Patch) -> None:
+    """A connection runs later commands while its waits are in flight."""
+    patch.setattr(scheduler, "may_follow_wait", lambda command, argv: True)
+
+
+@mutant("H12", seed=14)
+def lost_wait_is_resubmitted_after_later_one(patch: Patch) -> None:
+    """The waits of one connection count as unrelated clients."""
+    patch.setattr(forwarded_outcomes, "wait_group_of", lambda client: None)
+
+
+@mutant("H13", seed=1)
+def lost_batch_waits_for_timeout(patch: Patch) -> None:
+    """After a broken link, a follower sends nothing that would reveal a lost batch."""
+    patch.setattr(Forwarder, "_reveal_losses", lambda forwarder, leader: None)
+
+
+@mutant("H9", seed=54)
+def transaction_is_resubmitted_after_disconnect(patch: Patch) -> None:
+    """The check for disconnected clients ignores the steps of a transaction."""
+    patch.setattr(backlog, "Exec", ())
+
+
+@mutant("H14", seed=28)
+def leader_keeps_holders_until_it_steps_down(patch: Patch) -> None:
+    """As in 0.8.0, a leader never counts as cut off, although it waits long for a slow follower."""
+    edit_source(patch, ConnectionLease.expire, "is_sole_voter", "is_leader")
+
+
+@mutant("H14", seed=4)
+def follower_keeps_holders_until_it_is_isolated(patch: Patch) -> None:
+    """As in 0.8.0, a follower's timer is independent of the leader's, and it ignores its own `NodeGone`."""
+    real = Node.start_turn
+
+    def start_turn(node: Node, now_ms: int, unix_ms: int) -> None:
+        if not node.core.is_leader:
+            node.connection_lease._renewed_ms = now_ms if node.isolated_ms is None else 0
+        real(node, now_ms, unix_ms)
+
+    patch.setattr(Node, "start_turn", start_turn)
+    patch.setattr(ConnectionLease, "on_applied", lambda lease, operations: None)
+
+
+@mutant("H14", seed=20)
+def rejected_read_renews_lease(patch: Patch) -> None:
+    """A node without a leader takes its own CLUSTERDOWN for contact with a quorum."""
+    edit_source(patch, ConnectionLease.on_renewal, "isinstance(result, Number)", "True")
+
+
+@mutant("H14", seed=4)
+def lease_is_never_renewed(patch: Patch) -> None:
+    """A healthy node disconnects its holders."""
+    patch.setattr(ConnectionLease, "_renew", lambda lease, now_ms: None)
+
+
+@mutant("H15", seed=19)
+def lagging_follower_keeps_watchers(patch: Patch) -> None:
+    """As in 0.8.0, contact with the leader is enough, although the node has not applied an expiry."""
+    edit_source(patch, ConnectionLease.expire, "self._applied_ms <= limit_ms", "False")
+
+
+@mutant("H15", seed=27)
+def lag_is_measured_by_heartbeats(patch: Patch) -> None:
+    """A follower ignores the index in the replies to its reads, and the heartbeats are late too."""
+    patch.setattr(ConnectionLease, "on_leader_index", lambda lease, index: None)
+
+
+@mutant("H15", seed=35)
+def ping_overtakes_lease_check(patch: Patch) -> None:
+    """As in 0.8.0, a resumed node replies to PING before its next turn closes the connection."""
+    edit_source(patch, connection_handlers.ping, "if lease.holders:", "if False:")
+    patch.setitem(handlers.HANDLERS, "PING", connection_handlers.ping)
+
+
+@mutant("H13", seed=5)
+def write_window_forgets_earlier_waiter(patch: Patch) -> None:
+    """A connection that waits for the window is never resumed if another one starts to wait."""
+    edit_source(patch, WriteWindow.wait, ".append(resume)", " = deque([resume])")

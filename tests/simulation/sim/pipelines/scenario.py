@@ -1,0 +1,330 @@
+"""Run the simulator with the server's own links, under faults of single peer connections."""
+
+from __future__ import annotations
+
+import argparse
+import secrets
+import sys
+from collections import Counter, defaultdict
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+import msgspec
+import pytest
+
+from resplock import limits
+from resplock.operations import AclSetUser, User, UserQuotas
+from resplock.server.clients import connection as connection_module
+from resplock.server.clients.access_control.access import default_user
+from tests.simulation.sim import knobs as knobs_module
+from tests.simulation.sim.checkers.linearizable import NEVER
+from tests.simulation.sim.checkers.replicas import PublishingReplicaChecker, ReplicaChecker
+from tests.simulation.sim.environment.frontend import simulated_server
+from tests.simulation.sim.environment.host import Process
+from tests.simulation.sim.environment.world import MS, S, Violation, World, exponential_delay
+from tests.simulation.sim.knobs import Knobs
+from tests.simulation.sim.mutants.mutation import ACL_USERS, STRINGS, WORKERS
+from tests.simulation.sim.pipelines.clients import PipelineClient
+from tests.simulation.sim.pipelines.holders import Holder
+from tests.simulation.sim.pipelines.links import TcpNetwork
+from tests.simulation.sim.pipelines.mutants import MUTANTS
+from tests.simulation.sim.pipelines.tcp import Endpoint
+from tests.simulation.sim.pipelines.watchers import Watcher
+from tests.simulation.sim.simulation import Report, Simulation
+
+_FAULTS = ("kill", "power", "pause", "partition", "one-way", "sever", "transfer", "election")
+_FAULTY = 4 * S
+_RECOVERY_MAX = 5 * S
+"""Together, the two are less than `limits.FORWARD_TIMEOUT_MS`, which would hide a stall."""
+_CALM = 4 * S
+
+
+class LinkSimulation(Simulation):
+    """The main simulator's workloads and checks, on real links."""
+
+    network_type = TcpNetwork
+    network: TcpNetwork
+
+    def run(self, until_us: int = NEVER) -> Report:
+        with pytest.MonkeyPatch.context() as patch:
+            # Otherwise, the links would spend most of a run backing off.
+            patch.setattr(
+                limits,
+                "PEER_BACKOFF_MS_MAX",
+                self.rng.choice((40, 40, 40, limits.PEER_BACKOFF_MS_MAX)),
+            )
+            try:
+                return super().run(until_us)
+            finally:
+                with simulated_server(self.world):
+                    for host in self.hosts():
+                        host.kill()  # ends the tasks of its links
+
+    def _start(self) -> None:
+        super()._start()
+        self.safety.fault_free_since = NEVER
+        self._disturb_links()
+
+    def _disturb_links(self) -> None:
+        self.network.slow_handshakes = self.rng.choice((0.0, 0.2, 0.5))
+        self.network.disturbed_messages = self.rng.choice((0.02, 0.1, 0.2))
+        self._repeat(self.network.disturb_connection, self.rng.choice((100, 1000)) * MS)
+
+    def _repeat(self, action: Callable[[], None], mean_us: int) -> None:
+        if not self.faults.is_stopped:
+            action()
+            self.world.after(exponential_delay(self.rng, mean_us), self._repeat, action, mean_us)
+
+
+class _RespSimulation(LinkSimulation):
+    """Clients of one type on the server's own connection layer."""
+
+    client_type: Callable[[Any, str], Any]
+    checker_type = ReplicaChecker
+    requirepass = ""
+
+    def __init__(self, seed: int, log: Callable[[str], None] | None, knobs: Knobs) -> None:
+        super().__init__(seed, log, knobs)
+        self.safety = self.checker_type(self)
+        self._resp_clients: dict[Any, Process] = {}
+
+    def start_client(self) -> None:
+        """Connect a new client to a random node, unless the faults have stopped."""
+        if self.faults.is_stopped:
+            return
+        process = self.rng.choice(self.hosts()).process
+        if process is None:
+            self.world.after(50 * MS, self.start_client)
+            return
+        client = self.client_type(self, f"c{len(self._resp_clients)}@{process.id}")
+        self._resp_clients[client] = process
+        soon = partial(self.world.after, 0)
+        connection = process.frontend.connect()
+        server_end = Endpoint(self.network, process.id, connection, partial(soon, process.call))
+        Endpoint(self.network, client.name, client, soon).connect(server_end)
+
+    def process_ended(self, process: Process, power: bool) -> None:
+        super().process_ended(process, power)
+        for client, its_process in self._resp_clients.items():
+            if its_process is process:
+                client.transport.close()
+
+    def _expect_no_attachments(self) -> None:
+        self._expect_none(self._attached, 3 * _RECOVERY_MAX, "H9: closed connections keep locks")
+
+    def _attached(self) -> list[object]:
+        return [it for each in self.processes() for it in each.node.table.attached_incarnations()]
+
+    def _expect_none(self, find: Callable[[], list[object]], limit_us: int, problem: str) -> None:
+        for _ in range(limit_us // (250 * MS)):
+            self.world.run(self.world.now + 250 * MS)
+            if not find():
+                return
+        raise Violation(f"{problem} in a healed cluster: {find()}")
+
+
+class PipelineSimulation(_RespSimulation):
+    """Pipelining clients, while another user's rules change."""
+
+    client_type = PipelineClient
+
+    def _start(self) -> None:
+        super()._start()
+        # With few clients, no other traffic reveals a loss.
+        for _ in range(self.rng.choice((2, 6))):
+            self.start_client()
+        if self.rng.random() < 0.5:
+            self._repeat(self._change_user, 60 * MS)
+
+    def may_end_login(self, client: PipelineClient) -> bool:
+        """Return whether a client's node may treat its user as deleted."""
+        return False
+
+    def _next_user(self) -> User:
+        return User(b"other")
+
+    def _change_user(self) -> None:
+        for process in self.processes():
+            if process.core.is_leader:
+                user = self._next_user()
+                known = process.node.table.users.get(user.name)
+                change = AclSetUser(user, known.changed_at if known else 0)
+                process.call(process.node.submit, None, [change])
+
+    def _finish(self) -> None:
+        self._heal()
+        self._expect_none(self._unfinished, _RECOVERY_MAX, "H13: pipelines are stalled")
+        self._expect_no_attachments()
+
+    def _unfinished(self) -> list[object]:
+        return [client.calls for client in self._resp_clients if client.calls]
+
+
+class ThrottledSimulation(PipelineSimulation):
+    """Pipelining clients that take turns in a tiny write window, while their own user's quotas change."""
+
+    def run(self, until_us: int = NEVER) -> Report:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(limits, "WRITE_WINDOW_COMMANDS", 2)
+            patch.setattr(connection_module, "_SHORT_READ_BYTES", 60)
+            return super().run(until_us)
+
+    def may_end_login(self, client: PipelineClient) -> bool:
+        """Allow it once a snapshot may have changed the user; see docs/users.md#passwords."""
+        return self.transfers.delivered[self._resp_clients[client].id] > 0
+
+    def _next_user(self) -> User:
+        quotas = UserQuotas(connections=self.rng.randrange(1000, 9000))
+        return msgspec.structs.replace(default_user(""), quotas=quotas)
+
+
+class HolderSimulation(_RespSimulation):
+    """Holders of connection-scoped locks, while some nodes are cut off until the leader releases them."""
+
+    client_type = Holder
+
+    def _disturb_links(self) -> None:
+        """Start with a calm period that is longer than a lease."""
+        self.world.after(_CALM, self._cut_off)
+
+    def _start(self) -> None:
+        self.is_calm = True
+        self.tokens = Counter[str]()
+        """The highest fencing token that a client has received for each lock."""
+        super()._start()
+        for _ in range(9):
+            self.start_client()
+
+    def _cut_off(self) -> None:
+        rng, network, processes = self.rng, self.network, self.processes()
+        self.is_calm = False
+        network.times_out = rng.random() < 0.3
+        if rng.random() < 0.3:
+            super()._disturb_links()
+        if rng.random() < 0.7:  # the leader then waits much longer before it steps down
+            for process in processes:
+                if not process.core.is_leader:
+                    process.call(process.node.disks.record_sync, process.mono_ms(), 8_000)
+        rng.shuffle(processes)
+        processes.sort(key=lambda process: process.core.is_leader, reverse=rng.random() < 0.6)
+        minority = processes[: len(processes) // 2]
+        outbound = [(it.id, to.id) for it in minority for to in processes if to not in minority]
+        inbound = [(to, it) for it, to in outbound]
+        directions = rng.choice((outbound, inbound, outbound + inbound, outbound + inbound))
+        start = rng.randrange(100 * MS, 600 * MS)
+        self.world.note("net", f"will cut {directions}")
+        self.world.after(start, network.block, directions)
+        self.world.after(start + rng.randrange(3500 * MS, 7 * S), network.unblock, directions)
+        if rng.random() < 0.2:
+            self.world.after(start, network.close_sessions_of, minority[0])
+
+    def _finish(self) -> None:
+        self._heal()
+        for client in self._resp_clients:
+            client.leave()
+        self._expect_no_attachments()
+
+
+class WatcherSimulation(_RespSimulation):
+    """Clients with CLIENT ALIVE whose locks expire, while one node lags or is paused."""
+
+    client_type = Watcher
+    checker_type = PublishingReplicaChecker
+
+    def _start(self) -> None:
+        self.grants: defaultdict[str, dict[int, int]] = defaultdict(dict)
+        """For each lock, when a client received each fencing token."""
+        super()._start()
+        for _ in range(9):
+            self.start_client()
+
+    def _disturb_links(self) -> None:
+        self.world.after(self.rng.randrange(2 * S, _CALM), self._delay_node)
+
+    def _delay_node(self) -> None:
+        if self.rng.random() < 0.3:
+            process = self.rng.choice(self.processes())
+            self.world.note(process.id, "is paused")
+            process.suspend()
+            self.world.after(self.rng.randrange(2 * S, 8 * S), process.resume)
+        else:
+            followers = [each for each in self.processes() if not each.core.is_leader]
+            self.network.slow_down_raft(self.rng.choice(followers), self.rng.choice((2, 4)))
+        if self.rng.random() < 0.2:
+            super()._disturb_links()
+
+    def _finish(self) -> None:
+        self._heal()
+        self._expect_none(
+            self._connected, 3 * _RECOVERY_MAX, "H15: connections outlive their locks"
+        )
+
+    def _connected(self) -> list[object]:
+        return [each.name for each in self._resp_clients if not each.transport.is_closing()]
+
+
+def scenario_of(seed: int) -> type[LinkSimulation]:
+    """Return the scenario that a seed runs."""
+    special = {0: LinkSimulation, 3: WatcherSimulation, 4: HolderSimulation, 5: ThrottledSimulation}
+    return special.get(seed % 8, PipelineSimulation)
+
+
+def simulate(
+    seed: int, mutant: str | None = None, log: Callable[[str], None] | None = None
+) -> Report:
+    """Run one seed."""
+    world = World(seed)
+    drawn, rng = knobs_module.draw(world.rng("knobs")), world.rng("pipelines")
+    scenario = scenario_of(seed)
+    has_main_workloads = scenario is LinkSimulation
+    workloads = rng.choice((ACL_USERS, STRINGS, WORKERS)) if has_main_workloads else {"clients": 0}
+    knobs = replace(
+        Knobs(**workloads),
+        faults=dict.fromkeys(rng.sample(_FAULTS, rng.choice((0, 0, 1, 3))), 1500 * MS),
+        faulty=_FAULTY,
+        delay=rng.choice((300, 2 * MS, 10 * MS)),
+        jitter=drawn.jitter,
+        sync=drawn.sync,
+        lease=drawn.lease,
+        snapshot_entries=drawn.snapshot_entries,
+        tail_bytes_max=drawn.tail_bytes_max,
+    )
+    if scenario in (HolderSimulation, WatcherSimulation):
+        knobs = replace(knobs, servers=rng.choice((3, 3, 5)), faults={}, faulty=_CALM + 8 * S)
+    with pytest.MonkeyPatch.context() as patch:
+        if mutant is not None:
+            MUTANTS[mutant].patch(patch)
+        return scenario(seed, log, knobs).run()
+
+
+def main() -> None:
+    """Run the command line. Exit with status 1 if a run failed."""
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.simulation.sim.pipelines", description=__doc__
+    )
+    parser.add_argument("seed", nargs="?", type=int, help="replay this seed and print its trace")
+    parser.add_argument("--seeds", type=int, default=100, help="the number of seeds (default: 100)")
+    parser.add_argument("--start", type=int, help="the first seed (default: a random one)")
+    parser.add_argument("--mutant", choices=MUTANTS, metavar="NAME", help="run with this mutant")
+    options = parser.parse_args()
+    if options.seed is not None:
+        sys.exit(bool(simulate(options.seed, options.mutant, _say).violation))
+    start = secrets.randbelow(10**12) if options.start is None else options.start
+    _say(f"to repeat this campaign: --start {start} --seeds {options.seeds}")
+    failed, coverage = 0, Counter[str]()
+    for seed in range(start, start + options.seeds):
+        report = simulate(seed, options.mutant)
+        coverage += report.coverage
+        if report.violation:
+            failed += 1
+            _say(f"seed {seed}: {report.violation}")
+    _say(", ".join(f"{count} {event}" for event, count in sorted(coverage.items())))
+    _say(f"{failed} of {options.seeds} seeds failed")
+    sys.exit(failed > 0)
+
+
+def _say(line: str) -> None:
+    sys.stdout.write(f"{line}\n")
+    sys.stdout.flush()

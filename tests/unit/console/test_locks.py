@@ -1,0 +1,137 @@
+from __future__ import annotations
+
+import itertools
+from typing import Any
+
+import pytest
+
+from resplock.console import locks
+from resplock.console.client import Rejected
+from resplock.console.locks import PAGE_SIZE, PAUSE_FACTOR, Query
+from tests.unit.console.fakes import FakeCluster, lock
+
+
+def frozen_clock() -> float:
+    return 0.0
+
+
+class TestSearch:
+    @pytest.mark.parametrize(
+        ("query", "words"),
+        [
+            (Query(), []),
+            (Query(name="orders"), ["MATCH", "*orders*"]),
+            (Query(name="orders/*"), ["MATCH", "orders/*"]),
+            (Query(name=r"a\b"), ["MATCH", r"*a\\b*"]),
+            (Query(owner="worker-?"), ["OWNER", "worker-?"]),
+            (Query(name="jobs[0]"), ["MATCH", r"*jobs\[0]*"]),
+            (Query(name="[rate][sms]"), ["MATCH", r"*\[rate]\[sms]*"]),
+            (Query(name="jobs[01]*"), ["MATCH", "jobs[01]*"]),
+            (Query(name=r"nul\x00in"), ["MATCH", "*nul*in*"]),
+            (Query(name=r"C:\new"), ["MATCH", "*C:*ew*"]),
+            (Query(is_contested=True), ["CONTESTED"]),
+            (Query(metadata="host=web-1"), ["META", 1, "host", "web-1"]),
+            (Query(metadata='a=b "team=x y"'), ["META", 2, "a", "b", "team", "x y"]),
+            (Query(metadata="note=it's me"), ["META", 1, "note", "it's me"]),
+            (Query(metadata="note=me again team=b"), ["META", 2, "note", "me again", "team", "b"]),
+        ],
+    )
+    def test_query_becomes_lock_list_arguments(self, query: Query, words: list[Any]) -> None:
+        assert query.args() == words
+
+    @pytest.mark.parametrize("text", ["host", "=web-1", "host a=b"])
+    def test_malformed_metadata_filter_raises_value_error(self, text: str) -> None:
+        with pytest.raises(ValueError, match="field=value"):
+            Query(metadata=text).args()
+
+    async def test_page_is_filled_from_several_lock_list_replies(self) -> None:
+        cluster = FakeCluster()
+        cluster.replies["LOCK.LIST"] = iter(
+            [(b"1-aa", [lock(b"b")]), (b"2-bb", []), (b"0", [lock(b"a")])]
+        )
+        page = await locks.search(cluster.client(None), Query(), "", PAGE_SIZE, frozen_clock)
+        assert [each.name for each in page.locks] == ["b", "a"]
+        assert page.cursor == ""
+        assert [words[1] for words in cluster.sent("LOCK.LIST")] == [b"0", b"1-aa", b"2-bb"]
+        assert cluster.sent("LOCK.LIST")[1][-1] == PAGE_SIZE - 1
+
+    async def test_full_page_returns_cursor(self) -> None:
+        cluster = FakeCluster()
+        full = [lock(b"%d" % number) for number in range(PAGE_SIZE)]
+        cluster.replies["LOCK.LIST"] = (b"9-ff", full)
+        page = await locks.search(cluster.client(None), Query(), "3-aa", PAGE_SIZE, frozen_clock)
+        assert (len(page.locks), page.cursor) == (PAGE_SIZE, "9-ff")
+        assert cluster.sent("LOCK.LIST") == [("CURSOR", b"3-aa", "COUNT", PAGE_SIZE)]
+
+    async def test_slow_search_returns_cursor_and_pause(self) -> None:
+        cluster = FakeCluster()
+        cluster.replies["LOCK.LIST"] = (b"9-ff", [])
+        seconds = itertools.count()
+        client = cluster.client(None)
+        page = await locks.search(client, Query(owner="x"), "", 10, lambda: next(seconds))
+        assert (page.locks, page.cursor) == ([], "9-ff")
+        assert page.pause_ms == 2000 * PAUSE_FACTOR
+
+
+class TestLockDisplay:
+    def test_unprintable_bytes_are_escaped(self) -> None:
+        shown = locks.parse_lock(lock(b"a\xff/\xe2\x80\xaeb\n", b"<b>", metadata={b"host": b"x"}))
+        assert shown.name == r"a\xff/\u202eb\n"
+        assert shown.id == "a%FF%2F%E2%80%AEb%0A"
+        assert (shown.holders[0].owner, shown.holders[0].metadata) == ("<b>", {"host": "x"})
+
+    def test_parse_lock_lists_holders_up_to_limit(self) -> None:
+        holders = [{**lock(b"", owner), b"permits": 2} for owner in (b"r1", b"r2")]
+        reply = lock(b"k", None, mode=b"semaphore", holders=holders)
+        shown = locks.parse_lock(reply, shown=10)
+        assert [(each.owner, each.permits) for each in shown.holders] == [("r1", 2), ("r2", 2)]
+        in_a_list = locks.parse_lock(reply)
+        assert (in_a_list.holder_count, in_a_list.holders) == (2, shown.holders[:1])
+
+    def test_holder_shows_semaphore_slot(self) -> None:
+        holders = [{**lock(b"", b"a"), b"slot": 0}, lock(b"", b"b")]
+        shown = locks.parse_lock(lock(b"k", None, mode=b"semaphore", holders=holders), shown=10)
+        assert [each.slot for each in shown.holders] == [0, None]
+
+    @pytest.mark.parametrize(
+        ("known", "shown"),
+        [
+            ({}, ""),
+            ({"user": b"ops", "client_name": None, "address": None}, "user ops"),
+            (
+                {"user": b"ops", "client_name": b"importer", "address": b"h:1"},
+                "importer, user ops, h:1",
+            ),
+        ],
+    )
+    def test_holder_shows_known_client_details(self, known: dict[str, Any], shown: str) -> None:
+        assert [each.client for each in locks.parse_lock(lock(b"k", **known)).holders] == [shown]
+
+    def test_lock_with_only_waiters_has_no_holders(self) -> None:
+        assert locks.parse_lock(lock(b"k", None, waiter_count=1)).holders == []
+
+    async def test_most_contended_returns_ten_longest_queues(self) -> None:
+        cluster = FakeCluster()
+        queues = [lock(b"%d" % number, waiter_count=number) for number in range(1, 31)]
+        cluster.replies["LOCK.LIST"] = iter([(b"1-aa", queues[:20]), (b"0", queues[20:])])
+        found = await locks.most_contended(cluster.client(None))
+        assert [each.waiter_count for each in found] == list(range(30, 20, -1))
+
+
+class TestBreak:
+    async def test_break_names_fencing_token_of_displayed_hold(self) -> None:
+        cluster = FakeCluster()
+        await locks.break_lock(cluster.client(None), b"k", 7, "the host is gone")
+        assert cluster.sent("LOCK.BREAK") == [(b"k", "VERSION", 7, "REASON", "the host is gone")]
+
+    @pytest.mark.parametrize("was_retried", [True, False])
+    async def test_stale_error_counts_as_success_only_after_retry(self, was_retried: bool) -> None:
+        """The first attempt may have broken the hold before its reply was lost."""
+        cluster = FakeCluster()
+        cluster.replies["LOCK.BREAK"] = Rejected("STALE it has another", was_retried=was_retried)
+        breaking = locks.break_lock(cluster.client(None), b"k", 7, "")
+        if was_retried:
+            await breaking
+        else:
+            with pytest.raises(Rejected):
+                await breaking

@@ -1,0 +1,179 @@
+"""Probes of the sizes at which data structures and caches split, trim or evict."""
+
+from __future__ import annotations
+
+from binascii import crc32
+from typing import Any
+from unittest.mock import Mock, patch
+
+from resplock import levels, limits
+from resplock import operations as ops
+from resplock.resp import validation
+from resplock.resp.repeated_command import RepeatedCommand, cache_template
+from resplock.state.components import sorted_slots
+from resplock.state.components.collections import ELEMENT_BYTES
+from resplock.state.components.reply_cache import ReplyCache, connection_key
+from resplock.state.containers.interning import Interner
+from resplock.state.containers.run_sort import IncrementalSort
+from resplock.state.legacy_rules import LegacyRules
+from resplock.state.table import LockTable
+from resplock.types import lock_name
+from tests.unit.limits.probes.harness import (
+    each,
+    last_reply,
+    probe,
+    words,
+)
+from tests.unit.limits.probes.state import table_after
+from tests.unit.server.fakes import array
+from tests.unit.server.history.replica import bind
+
+
+def slot_index(keys: int, deleted: int = 0) -> Any:
+    """Return the index of a hash slot, or None if it has none."""
+    table = table_after(*each("SET {t}@ v", keys), *each("DEL {t}@", deleted))
+    table.sorted_slots.check()
+    return next(iter(table.sorted_slots._indexes.values()), None)
+
+
+LARGE = sorted_slots.LARGE_SLOT_THRESHOLD + 1
+probe("state.components.sorted_slots.LARGE_SLOT_THRESHOLD")(lambda n: slot_index(n) is None)
+probe("state.components.sorted_slots.SMALL_SLOT_MAX")(
+    lambda n: slot_index(LARGE, LARGE - n) is None
+)
+# The first key after the creation of an index flushes it.
+probe("state.components.sorted_slots._RECENT_MAX", is_threshold=True)(
+    lambda n: len(slot_index(LARGE + 1 + n).recent) == n
+)
+
+
+@probe("state.components.sorted_slots.BLOCK_MAX")
+def fits_one_block(n: int) -> bool:
+    names = [key.encode() for key in each("\0k@", n)]
+    index = sorted_slots._SlotIndex(names)
+    index.flush()
+    assert list(index.by_name.after(b"")) == sorted(names)
+    assert [name for _, name in index.by_position.starting_at(0)] == sorted(
+        names, key=sorted_slots.position_of
+    )
+    return not (index.by_name._starts or index.by_position._starts)
+
+
+@probe("state.components.queues._TRIM_THRESHOLD", 20, is_threshold=True)
+def queue_is_untrimmed(n: int) -> bool:
+    table = table_after(
+        "LOCK.ACQUIRE k o", *each("LOCK.ENQUEUE k w@", n + 1), *each("LOCK.CANCEL k w@", n)
+    )
+    assert table.queues.front(b"\0k").owner == b"w%d" % n
+    return table.queues._by_lock[b"\0k"]._stale_count == n
+
+
+@probe("state.components.collections._PART_BYTES", is_threshold=True)
+def list_has_one_part(n: int) -> bool:
+    item = "x" * (n - ELEMENT_BYTES)
+    parts = list(table_after(f"RPUSH k {item} last").collections.get(b"\0k").parts())
+    assert [word for part in parts for word in part] == [item.encode(), b"last"]
+    return len(parts) == 1
+
+
+@probe("state.components.collections._CACHED_REMOVALS_MAX")
+def names_stay_cached(n: int) -> bool:
+    table = table_after(f"SADD k {words(n)} last")
+    collection = table.collections.get(b"\0k")
+    cached = collection.names()
+    table.apply(2, 1, [bind(line) for line in each("SREM k w@", n)])
+    assert collection.names() == [b"last"]
+    return collection.names() is cached
+
+
+def _cache_of_one_owner(replies: int) -> ReplyCache:
+    cache = LockTable().reply_cache
+    cache.set_rules(LegacyRules(levels.NEWEST))
+    cache.start_entry(LegacyRules(levels.NEWEST))
+    for index in range(replies):
+        cache.add(
+            b"me", b"%d" % index, [lock_name(0, b"k")], ops.Done(), index=index, timestamp_ms=1
+        )
+    return cache
+
+
+@probe("state.components.reply_cache._READ_LENGTH")
+def replies_in_one_step(n: int) -> bool:
+    steps = list(iter(_cache_of_one_owner(n).freeze().next_slot, None))
+    assert [reply.index for step in steps for _, reply in step] == list(range(n))
+    return len(steps) == 1
+
+
+@probe("state.components.reply_rows._UNQUEUED_REPLIES_MAX")
+def owner_has_no_queue(n: int) -> bool:
+    cache = _cache_of_one_owner(n)
+    assert [cache.get(b"me", b"%d" % index).index for index in range(n)] == list(range(n))
+    assert [reply.index for reply in cache.of_owner(b"me")] == list(range(n))
+    return not cache._by_owner.queues
+
+
+@probe("state.components.reply_cache._CONNECTION_KEYS_MAX")
+def connection_keys_are_cached(n: int) -> bool:
+    connection_key.cache_clear()
+    for port in range(n):
+        assert connection_key(b"user\0name\0host:%d" % port) == crc32(b"host:%d" % port)
+    return connection_key.cache_info().currsize == n
+
+
+@probe("REQUESTS_EVICTED_TOGETHER")
+def heavy_user_is_trimmed_in_one_step(n: int) -> bool:
+    light_count = limits.REQUESTS_PER_LIGHT_USER
+    with patch.object(limits, "REQUESTS_MAX", light_count + n - 1):
+        return len(_cache_of_one_owner(light_count + n)) == light_count
+
+
+probe("state.containers.run_sort.RUN_LENGTH")(
+    lambda n: IncrementalSort(each("k@", n)).sort_next_run()
+)
+
+
+def interns(owners: list[str]) -> bool:
+    interner = Interner()
+    assert [interner.intern_owner(owner.encode()).decode() for owner in owners] == owners
+    return len(interner) == len(owners)
+
+
+probe("state.containers.interning.DEFAULT_CAPACITY")(lambda n: interns(each("o@", n)))
+probe("state.containers.interning._OWNER_BYTES_MAX")(lambda n: interns(["o" * n]))
+probe("state.redis.element_scans._SINGLE_PAGE_MAX")(
+    lambda n: last_reply(f"SADD k {words(n)}", "SSCAN k 0")[0] == b"0"
+)
+
+
+def caches_templates(*lines: str) -> bool:
+    templates: dict[bytes, RepeatedCommand] = {}
+    for line in lines:
+        cache_template(templates, line.encode().split(), bind(line))
+    return len(templates) == len(lines)
+
+
+probe("resp.repeated_command.TEMPLATE_BYTES_MAX")(
+    lambda n: caches_templates("SET k " + "v" * (n - len("SET")))
+)
+probe("resp.repeated_command.TEMPLATES_MAX")(
+    lambda n: caches_templates(*[f"SADD k {words(count + 1)}" for count in range(n)])
+)
+
+
+@probe("resp.repeated_command.CHUNK_BYTES_MAX")
+def template_matches_read(n: int) -> bool:
+    command = array(b"INCR", b"k" * 100)
+    count, rest = divmod(n, len(command))
+    data = command * (count - 1) + array(b"INCR", b"k" * (100 + rest))
+    operations = RepeatedCommand([b"INCR", b"k"], bind("INCR k")).match(data, 0)
+    assert operations is None or len(operations) == count
+    return operations is not None
+
+
+@probe("resp.validation.INTEGERS_CACHED_MAX")
+def cached_integers(n: int) -> bool:
+    cache: dict[bytes, int] = {}
+    with patch.object(validation, "integer_cache", return_value=cache):
+        parse = validation.integer_parser(Mock(minimum=0, maximum=n), Mock())
+    assert [parse(b"%d" % number) for number in range(n)] == list(range(n))
+    return len(cache) == n

@@ -1,0 +1,61 @@
+"""Finds the limits that the source defines and reads."""
+
+from __future__ import annotations
+
+import ast
+import importlib
+import re
+from functools import cache
+from pathlib import Path
+
+from tests import ROOT
+
+PACKAGE = ROOT / "resplock"
+KINDS = ("replicated", "peers", "local")
+
+
+@cache
+def nodes_of(path: Path) -> list[ast.AST]:
+    """Return all syntax tree nodes of a module, or none if it does not mention limits."""
+    text = path.read_text()
+    return list(ast.walk(ast.parse(text))) if "limits" in text.lower() else []
+
+
+def defined_in(*kinds: str) -> list[str]:
+    """Return the constants that these modules of `resplock.limits` define."""
+    return [
+        node.id
+        for kind in kinds
+        for node in nodes_of(PACKAGE / "limits" / f"{kind}.py")
+        if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)
+    ]
+
+
+def read_by(*patterns: str) -> set[str]:
+    """Return the limits that the modules matching these glob patterns use."""
+    names = set()
+    for pattern in patterns:
+        paths = list(PACKAGE.glob(pattern))
+        assert paths, pattern
+        for node in (node for path in paths for node in nodes_of(path)):
+            match node:
+                case ast.ImportFrom(module="resplock.limits"):
+                    names.update(alias.name for alias in node.names)
+                case ast.Attribute(value=ast.Name(id="limits")) if node.attr.isupper():
+                    names.add(node.attr)
+    return names
+
+
+def module_constants(*packages: str) -> set[str]:
+    """Return the integer constants that these packages define, named as in `sim.small_limits`."""
+    found = set()
+    for path in (path for package in packages for path in (PACKAGE / package).rglob("*.py")):
+        module = ".".join(path.relative_to(PACKAGE).with_suffix("").parts).removesuffix(".__init__")
+        for targets in re.findall(
+            r"^([A-Z_][A-Z0-9_, ]*)(?::[^=\n]+)? = ", path.read_text(), re.MULTILINE
+        ):
+            values = vars(importlib.import_module(f"resplock.{module}"))
+            found |= {
+                f"{module}.{name}" for name in targets.split(", ") if type(values.get(name)) is int
+            }
+    return found

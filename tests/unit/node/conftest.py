@@ -1,0 +1,12 @@
+"""Fixtures for tests with several nodes."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.unit.node.servers import Trio, led_by_n1
+
+
+@pytest.fixture
+def trio() -> Trio:
+    return led_by_n1()

@@ -1,0 +1,182 @@
+"""When a node closes the connections that stand for a lock, and when it keeps them."""
+
+from __future__ import annotations
+
+import pytest
+
+from resplock import limits
+from resplock.node.admin_requests import TransferLeadership
+from resplock.node.cluster.peers import PeerLink
+from resplock.operations import AcquireOptions, NodeGone
+from resplock.raft.messages import Message
+from resplock.types import NodeId
+from tests.unit.node.servers import Caller, Server, Trio, acquire, led_by_n1
+from tests.unit.node.test_poison_entries import POISON, Bug, trio_with
+from tests.unit.node.test_waiting import Waiter, do, holder_of
+
+LONG_MS = 3 * limits.NODE_GONE_MS
+
+
+def hold(server: Server) -> list[str]:
+    """Acquire with ONCLOSE RELEASE. Return a list that gets the reason when the node closes the client."""
+    reasons: list[str] = []
+    holder = Waiter(server, "holder").wait(on_close=True, ttl_ms=0)
+    server.node.connection_lease.add(holder.id, reasons.append)
+    return reasons
+
+
+def watch(server: Server) -> list[str]:
+    """Like `hold`, for CLIENT ALIVE with an owner."""
+    reasons: list[str] = []
+    server.node.connection_lease.add(object(), reasons.append)
+    return reasons
+
+
+@pytest.mark.parametrize("id", ["n1", "n3"])
+@pytest.mark.parametrize("breaks_links", [False, True])
+def test_connection_closes_before_its_lock_is_released(
+    trio: Trio, id: str, breaks_links: bool
+) -> None:
+    reasons = hold(trio[id])
+    trio["n3"].node.disks.record_sync(trio["n3"].now_ms, 8_000)  # delays the leader's step-down
+    trio.pass_time(1_000)
+    trio.isolated = {id}
+    if breaks_links:
+        trio.unlink(trio[id])
+    trio.pass_time(limits.NODE_GONE_MS - 200)
+    assert len(reasons) == 1
+    assert holder_of(trio["n2"]) == b"holder"
+    trio.pass_time(limits.NODE_GONE_MS)
+    assert holder_of(trio["n2"]) is None
+
+
+def test_connection_survives_failover(trio: Trio) -> None:
+    reasons = hold(trio["n3"])
+    trio.pass_time(LONG_MS)
+    trio.isolated = {"n1"}
+    trio.pass_time(LONG_MS)
+    assert (reasons, holder_of(trio["n2"])) == ([], b"holder")
+
+
+def test_watchers_survive_writes_and_failover(trio: Trio) -> None:
+    on_leader, on_follower = watch(trio["n1"]), watch(trio["n3"])
+    for number in range(LONG_MS // 100):
+        trio["n1"].do(acquire(f"{number}"))
+        trio.pass_time(100)
+    assert not on_leader
+    trio.isolated = {"n1"}
+    trio.pass_time(LONG_MS)
+    assert not on_follower
+
+
+@pytest.mark.parametrize("source", ["replies", "heartbeats"])
+def test_lagging_follower_closes_only_watchers(
+    trio: Trio, monkeypatch: pytest.MonkeyPatch, source: str
+) -> None:
+    """source: what reveals the lag. Slow links delay heartbeats, and 0.8.0 replies have no index."""
+    follower = trio["n3"]
+    holder, watcher = hold(follower), watch(follower)
+    trio.pass_time(1_000)
+    if source == "replies":
+        step, index = follower.node.step, follower.node.core.leader_commit_index
+
+        def step_with_old_index(message: Message) -> None:
+            step(message)
+            follower.node.core.leader_commit_index = index
+
+        monkeypatch.setattr(follower.node, "step", step_with_old_index)
+    else:
+        monkeypatch.setattr(PeerLink, "applied_index", 0)
+    trio.drops_entries_to = {"n3"}
+    trio["n1"].do(acquire("missed"))
+    trio.pass_time(2_000)
+    assert not watcher
+    trio.pass_time(limits.NODE_GONE_MS - 2_000)
+    assert len(watcher) == 1
+    trio.pass_time(LONG_MS)
+    assert not holder
+
+
+def test_stuck_follower_closes_watcher(monkeypatch: pytest.MonkeyPatch) -> None:
+    bug = Bug(monkeypatch)
+    trio = trio_with(bug)
+    monkeypatch.setattr(trio, "send_snapshot", lambda server, to: None)
+    bug.strikes = {"n3"}
+    watcher = watch(trio["n3"])
+    trio["n1"].do(POISON)
+    trio.pass_time(limits.NODE_GONE_MS)
+    assert trio["n3"].node.core.is_suspended
+    assert len(watcher) == 1
+
+
+def test_former_leader_renews_lease_although_it_redirects_clients() -> None:
+    trio = led_by_n1(redirects=True)
+    reasons = hold(trio["n1"])
+    trio.settle()
+    trio["n1"].node.submit_admin(Caller(), TransferLeadership(NodeId("n2")))
+    trio.pass_time(LONG_MS)
+    assert trio["n2"].node.core.is_leader
+    assert (reasons, holder_of(trio["n2"])) == ([], b"holder")
+
+
+def test_pause_ends_lease_unless_node_is_sole_voter(trio: Trio) -> None:
+    for server, is_closed in ((trio["n1"], True), (Server().lead(), False)):
+        server.now_ms += LONG_MS
+        reasons = hold(server)
+        server.turn()
+        assert not reasons, "a pause before the acquire does not count"
+        server.now_ms += LONG_MS
+        server.turn()
+        assert bool(reasons) is is_closed
+
+
+def test_applying_own_node_gone_closes_connection_within_lease(trio: Trio) -> None:
+    """The leader may have a shorter election timeout, or a faster clock."""
+    reasons = hold(trio["n3"])
+    trio.settle()
+    do(trio, "n1", NodeGone(NodeId("n2")), NodeGone(NodeId("n3"), trio["n3"].incarnation))
+    trio.pass_time(200)
+    assert not reasons
+    do(trio, "n1", NodeGone(NodeId("n3")))
+    trio.pass_time(200)
+    assert len(reasons) == 1
+
+
+def test_timer_of_previous_process_does_not_end_lease_of_its_successor() -> None:
+    servers = led_by_n1()
+    tied = AcquireOptions(on_close=True, client=servers["n3"].node.client_id(99))
+    do(servers, "n1", acquire("other", "old", options=tied))
+    servers.pass_time(300)
+    nodes = [servers[id] for id in ("n1", "n2", "n3")]
+    for node in nodes:
+        servers.unlink(node)
+        node.incarnation += 1
+        node.start()
+    for node in nodes:
+        servers.link(node)
+    servers.elect("n1")
+    servers.pass_time(2_500)
+    reasons = hold(servers["n3"])
+    servers.pass_time(100)
+    servers.isolated = {"n3"}
+    servers.unlink(servers["n3"])
+    for _ in range(45):
+        assert holder_of(servers["n1"]) or reasons
+        servers.pass_time(100)
+    assert not holder_of(servers["n1"])
+
+
+def test_replayed_node_gone_of_previous_process_closes_no_connection() -> None:
+    servers = led_by_n1()
+    node = servers["n3"]
+    servers.isolated = {"n3"}
+    servers.unlink(node)
+    do(servers, "n1", NodeGone(node.node.core.id, 0))
+    node.incarnation += 1
+    node.start()
+    reasons = hold(node)
+    servers.isolated = set()
+    servers.link(node)
+    servers.pass_time(1_000)
+    assert holder_of(servers["n1"])
+    assert not reasons

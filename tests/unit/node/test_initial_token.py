@@ -1,0 +1,85 @@
+"""The first fencing token of a cluster that was formed with `--initial-token clock`.
+
+A new cluster starts at the first feature level.
+"""
+
+from __future__ import annotations
+
+from resplock import levels
+from resplock.limits import CLOCK_TOKEN_MAX
+from resplock.node import NotReadyReason, NotReadySource
+from resplock.operations import Granted, InDoubt, RaiseTokenFloor
+from tests.unit.node.servers import UNIX_MS, Caller, Server, Trio, acquire
+
+
+def tokens(caller: Caller) -> list[int]:
+    return [each.version for each in caller.results if isinstance(each, Granted)]
+
+
+def test_early_command_waits_for_floor_although_member_is_down() -> None:
+    trio, caller = Trio(level=levels.FIRST), Caller()
+    trio.unlink(trio["n3"])
+    trio.isolated = {"n3"}
+    for server in trio.servers.values():
+        server.node.token_floor = 1
+    trio["n2"].unix_ms += 5_000
+    trio["n1"].node.submit(caller, [acquire("a")])
+    trio.elect("n1")
+    trio.pass_time(200)
+    [token] = tokens(caller)
+    assert UNIX_MS * 1000 < token <= trio["n1"].unix_ms * 1000
+    follower = trio["n2"].node.table
+    assert (follower.last_version, follower.feature_level) == (token, levels.RELEASE_0_6)
+
+
+def test_floor_waits_for_commands_sent_to_previous_leader() -> None:
+    """The pipeline cannot match an entry to a batch that is behind one of another view."""
+    trio, caller = Trio(level=levels.FIRST), Caller()
+    for server in trio.servers.values():
+        server.node.token_floor = 1
+    trio["n1"].node.readiness.set(NotReadySource.FORMATION, NotReadyReason("forming", "", ""))
+    trio.elect("n1")
+    trio.pass_time(100)
+    trio.isolated = {"n1"}
+    trio["n2"].node.submit(caller, [acquire("a")])
+    trio.settle()
+    trio["n3"].node.link_down(trio["n1"].id)
+    trio["n3"].node.core.now += trio["n3"].config.election_ticks
+    trio.elect("n2")
+    trio.pass_time(200)
+    assert caller.take() == [InDoubt()]
+    assert trio["n2"].node.table.last_version > UNIX_MS
+    assert not trio["n2"].node.pipeline
+
+
+def test_new_cluster_reaches_newest_level_when_last_member_connects() -> None:
+    trio = Trio(level=levels.FIRST, upgrade_after_ms=-1)
+    trio.unlink(trio["n3"])
+    trio.isolated = {"n3"}
+    for server in trio.servers.values():
+        server.node.token_floor = 1
+        server.node.upgrade.skip_delay()  # as the runtime does
+    trio.elect("n1")
+    trio.pass_time(200)
+    assert trio["n1"].node.table.feature_level == levels.RELEASE_0_6
+    trio.isolated = set()
+    trio.link(trio["n3"])
+    trio.pass_time(500)
+    assert {each.node.table.feature_level for each in trio.servers.values()} == {levels.NEWEST}
+
+
+def test_restart_does_not_raise_floor_again() -> None:
+    server = Server(level=levels.FIRST)
+    for _ in range(2):
+        server.start()
+        server.node.token_floor = 1
+        server.lead().pass_time(200)
+    assert sum(isinstance(each, RaiseTokenFloor) for each in server.commands()) == 1
+
+
+def test_absurd_clock_leaves_room_below_largest_token() -> None:
+    server, caller = Server(level=levels.FIRST), Caller()
+    server.node.token_floor, server.unix_ms = 1, 10**14
+    server.node.submit(caller, [acquire("a")])
+    server.lead().pass_time(200)
+    assert tokens(caller) == [CLOCK_TOKEN_MAX + 1]

@@ -1,0 +1,211 @@
+"""Sync latencies, and what a node concludes from them. The syncs are only recorded, and take no time."""
+
+from __future__ import annotations
+
+import pytest
+
+from resplock import levels, limits
+from resplock.node.admin_requests import TransferLeadership
+from resplock.node.messages import ForwardCommands, SyncLatency
+from resplock.operations import Granted
+from resplock.types import NodeId
+from tests.unit.node.servers import Caller, Server, Trio, acquire
+from tests.unit.node.test_leader_priority import leader, request, set_priorities
+
+HANDOVER_MS = limits.SLOW_DISK_MS + 3 * (limits.ELECTION_TIMEOUT_MS_DEFAULT + 4 * 600)
+"""The time until a disk with 600 ms syncs is an outlier, and three of the leader's checks."""
+
+
+def sync(server: Server, *durations_ms: int) -> None:
+    for duration_ms in durations_ms:
+        server.node.disks.record_sync(server.now_ms, duration_ms)
+
+
+def run(trio: Trio, duration_ms: int, interval_ms: int = 1_000, **sync_ms: int) -> None:
+    """Pass time, with one sync per interval on each node."""
+    for _ in range(duration_ms // interval_ms):
+        for id, server in trio.servers.items():
+            sync(server, sync_ms.get(id, 1))
+        trio.pass_time(interval_ms)
+
+
+def outliers(trio: Trio) -> list[str]:
+    return [id for id, server in trio.servers.items() if server.node.disks.is_outlier]
+
+
+# --- measuring ------------------------------------------------------------------------------------
+
+
+def test_fast_disks_send_nothing(trio: Trio) -> None:
+    sync(trio["n1"], *[10] * 100)
+    assert trio["n1"].node.take_messages() == []
+    assert not trio["n1"].node.disks.is_active
+
+
+@pytest.mark.parametrize(
+    ("durations_ms", "typical_ms", "longest_ms"),
+    [
+        ([8_000], 0, 8_000),
+        ([1, 8_000, 1], 0, 8_000),
+        ([600] * 3, 600, 600),
+        ([1, 600] * 16, 290, 600),
+    ],
+    ids=["one stall", "a stall among fast syncs", "constant", "throttled"],
+)
+def test_peers_learn_latency(
+    trio: Trio, durations_ms: list[int], typical_ms: int, longest_ms: int
+) -> None:
+    sync(trio["n2"], *durations_ms)
+    trio.pass_time(100)
+    latency = trio["n3"].node.disks.latency_of(NodeId("n2"))
+    assert latency == (trio["n2"].node.disks.own)
+    assert (latency.typical_ms, latency.longest_ms) == (pytest.approx(typical_ms, 0.3), longest_ms)
+
+
+def test_grace_ends_after_fast_syncs_or_idle_time_or_restart(trio: Trio) -> None:
+    core = trio["n1"].node.core
+    for recover in (
+        lambda: sync(trio["n2"], *[1] * 32),
+        lambda: trio.pass_time(limits.SYNC_WINDOW_MS),
+        lambda: trio.update("n2", levels.NEWEST),
+    ):
+        sync(trio["n2"], 600)
+        trio.pass_time(100)
+        assert core.grace_ticks == {"n2": 24}
+        recover()
+        trio.pass_time(100)
+        assert core.grace_ticks == {}
+
+
+def test_vote_duration_follows_latest_sync(trio: Trio) -> None:
+    for duration_ms, vote_ticks in ((600, 24), (8_000, 320), (1, 0)):
+        sync(trio["n2"], duration_ms)
+        trio.pass_time(100)
+        assert trio["n2"].node.core.vote_ticks == vote_ticks
+
+
+def test_follower_gives_grace_only_to_irreplaceable_leader(trio: Trio) -> None:
+    sync(trio["n1"], 600)
+    trio.pass_time(100)
+    assert trio["n2"].node.core.grace_ticks == {}
+    trio["n2"].node.link_down(NodeId("n3"))
+    trio.pass_time(100)
+    assert trio["n2"].node.core.grace_ticks == {"n1": 24}
+
+
+def test_transferee_gets_no_grace_if_faster_quorum_exists(trio: Trio) -> None:
+    """The leader proposes nothing during a transfer, so one stalled disk would block all renewals."""
+    sync(trio["n2"], 3_000)
+    trio.pass_time(100)
+    node = trio["n1"].node
+    assert node.core.transfer(NodeId("n2")) is None
+    assert node.disks.grace_ms(NodeId("n2")) == 0
+
+
+@pytest.mark.parametrize(
+    ("durations_ms", "grace_ms"), [([4_000, 1, 1], 2_000), ([2_000] * 3, 4_000)]
+)
+def test_one_stall_of_all_disks_delays_failover_only_briefly(
+    trio: Trio, durations_ms: list[int], grace_ms: int
+) -> None:
+    for server in trio.servers.values():
+        sync(server, *durations_ms)
+    trio.pass_time(100)
+    assert trio["n2"].node.disks.grace_ms(NodeId("n1")) == grace_ms
+
+
+def test_older_peer_is_sent_nothing_and_does_not_count_as_fast(trio: Trio) -> None:
+    trio.update("n3", levels.RELEASE_0_7)
+    sync(trio["n1"], 600, 600)
+    sent = trio["n1"].node.take_messages()
+    assert {peer for peer, message in sent if isinstance(message, SyncLatency)} == {"n2"}
+    run(trio, limits.SLOW_DISK_MS + 2_000, n1=600)
+    assert outliers(trio) == []
+
+
+# --- handovers ------------------------------------------------------------------------------------
+
+
+def test_slow_leader_hands_over_and_stays_a_follower_despite_its_priority(trio: Trio) -> None:
+    set_priorities(trio, n1=5, n3=2)
+    run(trio, limits.SLOW_DISK_MS, n1=600)
+    assert (leader(trio), outliers(trio)) == ("n1", [])
+    run(trio, HANDOVER_MS + limits.LEADER_PROBATION_MS, n1=600)
+    assert (leader(trio), outliers(trio), trio["n3"].node.core.term) == ("n3", ["n1"], 2)
+
+
+@pytest.mark.standard
+def test_nearly_idle_slow_leader_hands_over_within_30_s(trio: Trio) -> None:
+    run(trio, limits.SYNC_WINDOW_MS, limits.TIMESTAMP_LOG_INTERVAL_MS)
+    run(trio, 30_000, limits.TIMESTAMP_LOG_INTERVAL_MS, n1=600)
+    assert leader(trio) in ("n2", "n3")
+
+
+def test_disk_that_slows_down_ends_operator_pin(trio: Trio) -> None:
+    set_priorities(trio, n1=2)
+    request(trio, "n1", TransferLeadership(NodeId("n2")))
+    run(trio, HANDOVER_MS + 2_000, n2=600)
+    assert leader(trio) == "n1"
+
+
+@pytest.mark.parametrize(
+    "sync_ms",
+    [{"n1": 600, "n2": 600, "n3": 600}, {"n1": 600, "n2": 400}, {"n1": 80}],
+    ids=["all slow", "a slow majority", "not slow enough"],
+)
+def test_leadership_stays_without_much_faster_quorum(trio: Trio, sync_ms: dict[str, int]) -> None:
+    run(trio, HANDOVER_MS + 2_000, **sync_ms)
+    assert (trio["n1"].node.core.term, outliers(trio)) == (1, [])
+
+
+def test_outlier_takes_clients_again_once_quorum_needs_it(trio: Trio) -> None:
+    run(trio, limits.SLOW_DISK_MS + 3_000, n2=600)
+    assert outliers(trio) == ["n2"]
+    trio.unlink(trio["n3"])
+    trio.pass_time(100)
+    assert outliers(trio) == []
+
+
+# --- the order of a slow node's turn --------------------------------------------------------------
+
+
+def test_slow_follower_forwards_before_it_syncs(
+    trio: Trio, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    follower, sent_before_write = trio["n2"], []
+    sync(follower, 600)
+    trio["n1"].node.submit(Caller(), [acquire("a")])
+    trio["n1"].node.core.send_to_all_followers()
+    trio["n1"].turn()
+    trio.deliver_all()
+
+    def write(*_: object, **__: object) -> bool:
+        sent_before_write.extend(type(message) for _, message in follower.node_outbox)
+        return False
+
+    monkeypatch.setattr(follower, "write", write)
+    follower.node.submit(Caller(), [acquire("b")])
+    follower.driver.propose(follower.now_ms, follower.unix_ms)
+    assert not follower.driver.complete()
+    assert ForwardCommands in sent_before_write
+
+
+def test_slow_leader_commits_and_replies_before_it_writes_next_entry(trio: Trio) -> None:
+    server, first = trio["n1"], Caller()
+    sync(server, 600)
+    server.node.submit(first, [acquire("a")])
+    server.turn()
+    last_index = server.node.core.last_index
+    for key in "bcd":
+        server.node.submit(Caller(), [acquire(key)])
+    server.turn()
+    trio.deliver_all()
+    for id in ("n2", "n3"):
+        trio[id].turn()
+    trio.deliver_all()
+    server.turn()
+    assert [type(result) for result in first.take()] == [Granted]
+    assert server.node.core.last_index == last_index
+    assert server.node.has_pending_work
+    server.turn()
+    assert server.node.core.last_index >= last_index + 3

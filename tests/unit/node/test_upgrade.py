@@ -1,0 +1,191 @@
+"""The feature level rises only when every member supports it, and never falls."""
+
+from __future__ import annotations
+
+import pytest
+
+from resplock import levels
+from resplock.errors import CommandError
+from resplock.node.admin_requests import RaiseLevel, RemoveServer
+from resplock.operations import Done
+from resplock.raft.entries import EntryKind
+from resplock.types import NodeId
+from tests.unit.node.servers import Caller, Server, Trio, acquire, lose_leadership, member_of
+
+OLD, NEW = levels.FIRST, levels.RELEASE_0_3
+WAIT_MS = 2_000
+
+
+@pytest.fixture(autouse=True)
+def _two_levels(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(levels, "NEWEST", NEW)
+
+
+def trio_of(*newest: int, wait_ms: int = WAIT_MS) -> Trio:
+    """Return three nodes that support these levels, led by n1."""
+    trio = Trio(newest_level=OLD, upgrade_after_ms=wait_ms)
+    for name, level in zip(("n1", "n2", "n3"), newest, strict=True):
+        trio.update(name, level)
+    trio.elect("n1")
+    trio.pass_time(100)
+    return trio
+
+
+def levels_of(trio: Trio) -> list[int]:
+    return [server.node.table.feature_level for server in trio.servers.values()]
+
+
+def upgrade(trio: Trio, name: str) -> object:
+    operator = Caller()
+    trio[name].node.submit_admin(operator, RaiseLevel())
+    trio.pass_time(300)
+    [answer] = operator.take()
+    return answer.text if isinstance(answer, CommandError) else answer
+
+
+def status(trio: Trio) -> str:
+    return str(trio["n1"].node.upgrade.status())
+
+
+def test_level_rises_after_delay_once_all_nodes_support_it() -> None:
+    trio = trio_of(NEW, NEW, NEW)
+    assert status(trio) == f"feature level {NEW} takes effect in 2 seconds, or with RAFT.UPGRADE"
+    trio.pass_time(WAIT_MS - 500)
+    assert levels_of(trio) == [OLD] * 3
+    trio.pass_time(600)
+    assert levels_of(trio) == [NEW] * 3
+    assert trio["n1"].node.upgrade.status() is None
+
+
+@pytest.mark.parametrize("older", ["n2", "n3"])
+def test_node_on_older_release_blocks_upgrade(older: str) -> None:
+    trio = trio_of(*(OLD if name == older else NEW for name in ("n1", "n2", "n3")))
+    trio.pass_time(2 * WAIT_MS)
+    assert levels_of(trio) == [OLD] * 3
+    expected = f"feature level {NEW} is waiting for {older} to run a release that supports it"
+    assert status(trio) == expected
+    assert upgrade(trio, "n1") == f"not upgraded: {expected}"
+    trio.update(older, NEW)
+    trio.pass_time(WAIT_MS + 200)
+    assert levels_of(trio) == [NEW] * 3
+
+
+def test_disconnected_node_blocks_upgrade() -> None:
+    """It may return with an older release."""
+    trio = trio_of(NEW, NEW, NEW)
+    trio.unlink(trio["n3"])
+    trio.isolated = {"n3"}
+    trio.pass_time(2 * WAIT_MS)
+    assert levels_of(trio) == [OLD] * 3
+    assert status(trio) == f"feature level {NEW} is waiting for n3 to be connected"
+    trio.update("n3", OLD)
+    trio.isolated = set()
+    trio.pass_time(2 * WAIT_MS)
+    assert levels_of(trio) == [OLD] * 3
+
+
+def test_restart_does_not_reset_upgrade_delay() -> None:
+    trio = trio_of(NEW, NEW, NEW)
+    trio.pass_time(WAIT_MS - 500)
+    trio.update("n2", NEW)
+    trio.pass_time(600)
+    assert levels_of(trio) == [NEW] * 3
+
+
+def test_rollback_resets_upgrade_delay() -> None:
+    trio = trio_of(NEW, NEW, NEW)
+    trio.pass_time(WAIT_MS - 500)
+    trio.update("n2", OLD)
+    trio.pass_time(200)
+    trio.update("n2", NEW)
+    trio.pass_time(WAIT_MS - 500)
+    assert levels_of(trio) == [OLD] * 3
+    trio.pass_time(1_000)
+    assert levels_of(trio) == [NEW] * 3
+
+
+@pytest.mark.parametrize("asked", ["n1", "n2"])
+def test_raft_upgrade_raises_level_immediately(asked: str) -> None:
+    trio = trio_of(NEW, NEW, NEW, wait_ms=-1)
+    trio.pass_time(2 * WAIT_MS)
+    assert levels_of(trio) == [OLD] * 3
+    assert status(trio) == f"feature level {NEW} is waiting for RAFT.UPGRADE"
+    assert upgrade(trio, asked) == Done()
+    assert levels_of(trio) == [NEW] * 3
+    last = trio["n1"].node.core.membership.index
+    assert upgrade(trio, asked) == Done(), "there is nothing left to do"
+    assert trio["n1"].node.core.membership.index == last
+
+
+def test_raft_upgrade_is_rejected_if_leader_is_older() -> None:
+    """That leader would reply that there is nothing to do."""
+    trio = trio_of(OLD, NEW, NEW)
+    refused = "not upgraded: the leader, n1, runs an older release: upgrade it first"
+    assert upgrade(trio, "n2") == refused
+
+
+def test_level_survives_restart_snapshot_removal_and_election() -> None:
+    trio = trio_of(NEW, NEW, NEW, wait_ms=0)
+    trio.pass_time(200)
+    assert levels_of(trio) == [NEW] * 3
+    trio["n1"].node.submit(Caller(), [acquire("a")])
+    trio.pass_time(100)
+    trio["n2"].snapshot()
+    for name in ("n2", "n3"):
+        trio.update(name, NEW)
+    trio.pass_time(200)
+    assert levels_of(trio) == [NEW] * 3
+    operator = Caller()
+    trio["n1"].node.submit_admin(operator, RemoveServer(NodeId("n3")))
+    trio.pass_time(300)
+    assert operator.take() == [Done()]
+    lose_leadership(trio, trio["n1"])
+    trio.pass_time(500)
+    assert {server.node.core.configuration.level for server in trio.servers.values()} == {NEW}
+    assert levels_of(trio)[:2] == [NEW] * 2
+
+
+def test_new_single_node_cluster_starts_at_newest_level() -> None:
+    server = Server(level=OLD, upgrade_after_ms=0, newest_level=NEW)
+    server.node.member_seen(member_of("n1"))  # as the runtime does
+    server.lead()
+    server.turn()
+    assert server.node.table.feature_level == NEW
+    assert server.kinds() == [EntryKind.NOOP, EntryKind.BATCH, EntryKind.CONFIG]
+
+
+def new_mixed_cluster(leader: str, wait_ms: int) -> Trio:
+    """Return a cluster that n1 and n2, which run 0.6.0, have just formed with n3, which runs 0.5.0."""
+    trio = Trio(level=OLD, newest_level=levels.RELEASE_0_6, upgrade_after_ms=wait_ms)
+    trio.update("n3", levels.RELEASE_0_5)
+    for server in trio.servers.values():
+        server.node.upgrade.skip_delay()  # as the runtime does
+    trio.elect(leader)
+    trio.pass_time(200)
+    return trio
+
+
+@pytest.mark.parametrize("leader", ["n1", "n3"])
+@pytest.mark.parametrize("wait_ms", [-1, 0, WAIT_MS])
+def test_new_mixed_cluster_starts_at_common_level(
+    leader: str, wait_ms: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(levels, "NEWEST", levels.RELEASE_0_6)
+    assert levels_of(new_mixed_cluster(leader, wait_ms)) == [levels.RELEASE_0_5] * 3
+
+
+@pytest.mark.parametrize(
+    ("wait_ms", "final_level"), [(-1, levels.RELEASE_0_5), (WAIT_MS, levels.RELEASE_0_6)]
+)
+def test_upgrade_of_new_mixed_cluster_waits_for_delay(
+    wait_ms: int, final_level: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The leader has not restarted since it formed the cluster."""
+    monkeypatch.setattr(levels, "NEWEST", levels.RELEASE_0_6)
+    trio = new_mixed_cluster("n1", wait_ms)
+    trio.pass_time(2 * WAIT_MS)
+    trio.update("n3", levels.RELEASE_0_6)
+    trio.pass_time(WAIT_MS - 500)
+    assert levels_of(trio) == [levels.RELEASE_0_5] * 3
+    trio.pass_time(1_000)
+    assert levels_of(trio) == [final_level] * 3

@@ -1,0 +1,137 @@
+"""The limit on the pipelined writes that all connections have in flight together."""
+
+from __future__ import annotations
+
+import pytest
+
+from resplock import limits
+from tests.unit.server.fakes import FakeClient, FakeServer, array, call
+
+WINDOW = 64
+INCR = array(b"INCR", b"counter")
+
+
+@pytest.fixture
+def server(monkeypatch: pytest.MonkeyPatch) -> FakeServer:
+    monkeypatch.setattr(limits, "WRITE_WINDOW_COMMANDS", WINDOW)
+    return FakeServer()
+
+
+def send(server: FakeServer, data: bytes) -> FakeClient:
+    client = server.connect()
+    client.send(data)
+    server.loop.run()
+    return client
+
+
+def drain(server: FakeServer) -> int:
+    """Serve all clients, and return the most writes that were in flight."""
+    node, peak = server.engine.node, 0
+    while server.engine.waiting:
+        peak = max(peak, node.next_sequence - node.resolved)
+        server.engine.answer()
+        server.loop.run()
+    return peak
+
+
+@pytest.mark.parametrize(
+    ("first", "started"), [(WINDOW - 1, WINDOW + 19), (WINDOW, WINDOW), (WINDOW + 1, WINDOW)]
+)
+def test_pipeline_waits_once_window_is_full(server: FakeServer, first: int, started: int) -> None:
+    send(server, INCR * first)
+    second = send(server, INCR * 20)
+    assert len(server.engine.waiting) == started
+    assert not second.connection.idle  # so no timeout closes it
+    server.settle()
+    assert second.take() == list(range(first + 1, first + 21))
+
+
+@pytest.mark.parametrize("prefix", [b"", array(b"STRLEN", b"none")], ids=["unparsed", "backlog"])
+def test_all_pipelines_are_served_in_order_within_window(server: FakeServer, prefix: bytes) -> None:
+    clients = [send(server, prefix + array(b"INCR", b"%d" % each) * 100) for each in range(20)]
+    assert drain(server) < 2 * WINDOW
+    for client in clients:
+        assert client.take() == list(range(0 if prefix else 1, 101))
+
+
+def test_repeated_commands_count(server: FakeServer) -> None:
+    pipeline = array(b"LOCK.ACQUIRE", b"key", b"me") * 32
+    clients = [send(server, pipeline) for _ in range(10)]
+    server.settle()
+    for client in clients:
+        client.send(pipeline)
+    assert isinstance(
+        clients[0].connection.replies.outstanding_commands, bytes
+    )  # it was not parsed
+    assert drain(server) < 2 * WINDOW
+    assert {len(client.take()) for client in clients} == {64}
+
+
+def test_large_values_count_by_size(server: FakeServer) -> None:
+    value = bytes(16 * limits.WRITE_WINDOW_BYTES_PER_COMMAND)
+    clients = [send(server, array(b"SET", b"key", value)) for _ in range(10)]
+    assert drain(server) == WINDOW // 16
+    assert [client.take() for client in clients] == [[b"OK"]] * 10
+
+
+def test_short_commands_pass_full_window(server: FakeServer) -> None:
+    send(server, INCR * 500)
+    assert send(server, array(b"PING")).take() == [b"PONG"]
+    client = send(server, INCR)
+    server.settle()
+    assert client.take() == [WINDOW + 1]
+
+
+def test_pipeline_of_short_reads_waits_too(server: FakeServer) -> None:
+    send(server, INCR * WINDOW)
+    client, together = server.connect(), send(server, INCR * 3)
+    client.send(*[INCR] * 100)
+    assert len(server.engine.waiting) == WINDOW + 2
+    server.settle()
+    assert (len(client.take()), len(together.take())) == (100, 3)
+
+
+def test_short_pipeline_does_not_wait_for_end_of_long_ones(server: FakeServer) -> None:
+    for _ in range(4):
+        send(server, INCR * 500)
+    client = send(server, INCR * 12)
+    server.settle()
+    assert client.take()[-1] < 3 * WINDOW
+
+
+def test_closed_connections_leave_window_and_queue(server: FakeServer) -> None:
+    *closing, last = (send(server, INCR * WINDOW) for _ in range(3))
+    for client in closing:
+        client.transport.lose_connection()
+    last.shutdown_write()
+    server.settle()
+    assert last.take()[-1] == 2 * WINDOW
+    assert not last.open
+
+
+def test_blocked_clients_do_not_fill_window(server: FakeServer) -> None:
+    call(server, server.connect(), "LOCK.ACQUIRE key holder")
+    for each in range(2 * WINDOW):
+        send(server, array(b"LOCK.ACQUIRE", b"key", b"%0300d" % each, b"WAIT", b"60000"))
+    server.settle()
+    assert len(server.engine.blocked) == 2 * WINDOW
+
+
+def test_redirected_commands_leave_window(server: FakeServer) -> None:
+    send(server, INCR * WINDOW)
+    client = send(server, INCR * 20)
+    server.engine.waiting.clear()
+    server.engine.node.next_sequence = 0
+    server.engine.on_turn()
+    server.settle()
+    assert len(client.take()) == 20
+
+
+def test_pipelined_reads_are_not_parsed_far_ahead(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "PARSED_COMMANDS_MAX", 200)
+    server, pipeline = FakeServer(), array(b"GET", b"key") * 200
+    client, *_ = [server.connect() for _ in range(10)]
+    client.send(pipeline)
+    assert client.memory_bytes < 2 * len(pipeline)
+    server.settle()
+    assert client.take() == [None] * 200

@@ -1,0 +1,97 @@
+"""A server stores where its cluster came from, and which startup checks it has yet to pass."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from resplock.server.disk.datadir import DataDirectory
+from resplock.server.membership import restore
+from resplock.server.membership.formation import ClusterFile, new_cluster
+from resplock.server.membership.provenance import Origin, ProvenanceStore
+from resplock.server.membership.rivals import Rivalry
+from tests.unit.node.servers import member_of
+
+pytestmark = pytest.mark.standard
+
+
+N1, N2 = member_of("n1"), member_of("n2")
+ALONE = new_cluster((N1,), N1)
+CLOCK_TOKEN = 1_790_000_000_000_000
+
+
+def load(
+    directory: Path,
+    cluster: ClusterFile = ALONE,
+    last_token: int = 5,
+    *,
+    uuid: str = "u",
+    is_new: bool = False,
+) -> ProvenanceStore:
+    store = ProvenanceStore(directory, uuid, pytest.fail)
+    store.load(cluster, last_token, is_new=is_new)
+    return store
+
+
+@pytest.mark.parametrize(
+    ("cluster", "last_token", "origin"),
+    [
+        (ALONE, 5, Origin.ALONE),
+        (ALONE, CLOCK_TOKEN, Origin.RESTORED),
+        (new_cluster((N1,), N1, clock_tokens=True), CLOCK_TOKEN, Origin.ALONE),
+        (new_cluster((N1, N2), N1), 5, Origin.FORMED),
+        (ClusterFile("c", (), N1), CLOCK_TOKEN, Origin.JOINED),
+    ],
+)
+def test_origin_of_earlier_release_is_derived_once(
+    tmp_path: Path, cluster: ClusterFile, last_token: int, origin: Origin
+) -> None:
+    derived = load(tmp_path, cluster, last_token).current
+    assert (derived.origin, derived.is_verified, derived.awaits_claims) == (origin, True, False)
+    assert load(tmp_path, cluster, CLOCK_TOKEN - last_token).current.origin is origin
+
+
+def test_restore_stores_its_origin_whatever_the_tokens_are(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(restore, "unix_ms", lambda: 1_000)
+    summary = restore.restore_into(tmp_path, N1.id, None)
+    directory = DataDirectory.open(tmp_path, N1.id)
+    directory.close()
+    store = load(tmp_path, last_token=summary.last_version, uuid=directory.uuid)
+    assert store.current.origin is Origin.RESTORED
+
+
+def test_new_single_node_awaits_claims_until_one_start_has_waited(tmp_path: Path) -> None:
+    assert load(tmp_path, is_new=True).current.awaits_claims
+    restarted = load(tmp_path)
+    assert restarted.current.awaits_claims
+    restarted.mark_claims_awaited()
+    assert not load(tmp_path).current.awaits_claims
+
+
+def test_verification_is_stored_for_one_server(tmp_path: Path) -> None:
+    load(tmp_path).set_verified(False)
+    assert not load(tmp_path).current.is_verified
+    assert load(tmp_path, uuid="after 0.6.0 has discarded the data").current.is_verified
+
+
+def test_corrupt_file_repeats_the_checks(tmp_path: Path) -> None:
+    load(tmp_path)
+    path = tmp_path / "provenance"
+    data = path.read_bytes()
+    for position in range(0, len(data) - 1, 7):
+        path.write_bytes(data[:position] + bytes([data[position] ^ 0x81]) + data[position + 1 :])
+        found = load(tmp_path).current
+        assert (found.is_verified, found.awaits_claims) == (False, True), position
+
+
+def test_format_1_is_read(tmp_path: Path) -> None:
+    (tmp_path / "provenance").write_bytes(
+        b'{"uuid":"u","origin":"restored","is_verified":false,"awaits_claims":false,'
+        b'"rivalry":{"rival_id":"c","has_yielded":true},"format":1,"crc32":2023999480}\n'
+    )
+    found = load(tmp_path).current
+    assert (found.origin, found.is_verified) == (Origin.RESTORED, False)
+    assert found.rivalry == Rivalry("c", has_yielded=True)

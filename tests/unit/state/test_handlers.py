@@ -1,0 +1,14 @@
+"""Every operation that can be logged can be applied; otherwise an entry would stop every replica."""
+
+from __future__ import annotations
+
+from typing import get_args
+
+from resplock.operations import LoggedQuery, Operation
+from tests.unit.state.harness import new_table
+
+
+def test_every_operation_has_a_handler() -> None:
+    handled = {LoggedQuery, *new_table().handlers}
+    missing = {kind.__name__ for kind in set(get_args(Operation)) - handled}
+    assert not missing, "add them in resplock/state/table.py, to LockTable.handlers"

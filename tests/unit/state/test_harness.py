@@ -1,0 +1,22 @@
+"""The state and node tests run today's rules, unless they name another level."""
+
+from __future__ import annotations
+
+import re
+
+from resplock import levels
+from tests import ROOT
+from tests.unit.node.servers import Server
+from tests.unit.state.harness import State
+
+UNIT_TESTS = ROOT / "tests" / "unit"
+
+
+def test_harnesses_default_to_newest_level() -> None:
+    assert State().table.feature_level == Server().node.table.feature_level == levels.NEWEST
+
+
+def test_only_harness_creates_state_machines() -> None:
+    paths = [*UNIT_TESTS.glob("state/**/*.py"), *UNIT_TESTS.glob("node/**/*.py")]
+    creators = [path.name for path in paths if re.search(r"LockTable\(\)", path.read_text())]
+    assert creators == ["harness.py"], "use `new_table`: a bare LockTable has the rules of 0.1.0"
