@@ -11,5 +11,5 @@ A program is a module whose `run(seed)` yields everything that clients, peers or
     scripts      random Lua, with its step counts
     clusters     the simulator
 
-`calls` generates the commands. `child` runs a program on one build, and `comparing` compares two such runs.
+`child` runs a program on one build, and `comparing` compares two such runs.
 """

@@ -24,7 +24,7 @@ from resplock.resp.commands import COMMANDS, find
 from resplock.resp.replies import encode_result
 from resplock.state import queries
 from resplock.state.table import LockTable
-from tests.integration.differential.calls import Calls
+from tests.unit.resp.random_calls import Calls
 from tests.unit.state.twin import image
 
 CALLS = 300

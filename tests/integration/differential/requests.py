@@ -13,7 +13,7 @@ from resplock.resp.repeated_command import RepeatedCommand, cache_template
 from resplock.server.clients.binders import WRITE_BINDERS
 from tests.integration.attacks.fuzz import cut, make
 from tests.integration.attacks.server import array
-from tests.integration.differential.calls import KEYS_OF_LIBRARIES, Calls
+from tests.unit.resp.random_calls import KEYS_OF_LIBRARIES, Calls
 
 BINDERS = WRITE_BINDERS[levels.NEWEST]
 STREAMS = 60

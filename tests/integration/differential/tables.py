@@ -38,8 +38,8 @@ from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.snapshots.digests import TableDigest
 from resplock.state.table import LockTable
 from resplock.types import TimestampMs, lock_name
-from tests.integration.differential.calls import KEYS_OF_LIBRARIES, scripts
 from tests.release.formats.commands import Commands
+from tests.unit.resp.random_calls import KEYS_OF_LIBRARIES, scripts
 from tests.unit.state.twin import image
 
 ENTRIES = 150

@@ -22,8 +22,8 @@ from resplock.resp.commands import COMMANDS, Route
 from resplock.state.snapshots.digests import canonical_form
 from resplock.types import key_of
 from tests.framework.calls import draw
-from tests.integration.differential.calls import Calls
 from tests.unit.node.servers import Caller
+from tests.unit.resp.random_calls import Calls
 from tests.unit.server.clients.test_affected_keys import Teams
 from tests.unit.server.fakes import FakeServer, ask
 
