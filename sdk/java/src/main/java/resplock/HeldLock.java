@@ -9,10 +9,11 @@ import java.util.function.Consumer;
  * One acquisition of a lock. It is renewed in the background until it is closed or lost. It does
  * not belong to a thread, so any thread may close it.
  *
- * <p>The lock is <em>lost</em> if it is force-released with {@code LOCK.BREAK}, or if no renewal
- * succeeds within 98% of its TTL, which is before the server can let it expire. The client does not
- * reacquire a lost lock. Poll for a loss with {@link #isHeld} or {@link #ensureHeld}, or register a
- * callback with {@link #onLost}. Close a lost lock too, once the work has stopped.
+ * <p>The lock is <em>lost</em> if it is force-released with {@code LOCK.BREAK}, if its {@linkplain
+ * LockOptions.Builder#maxHold maximum hold time} passes, or if no renewal succeeds within 98% of
+ * its TTL, which is before the server can let it expire. The client does not reacquire a lost lock.
+ * Poll for a loss with {@link #isHeld} or {@link #ensureHeld}, or register a callback with {@link
+ * #onLost}. Close a lost lock too, once the work has stopped.
  *
  * <p>A forced release is reported only after it has happened: normally within 500 ms, and at the
  * latest by the next renewal. A {@linkplain LockOptions.Builder#lockDelay lock-delay} keeps the

@@ -7,6 +7,7 @@ import static resplock.Time.SECOND;
 import java.io.IOException;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
@@ -46,10 +47,15 @@ final class Hold {
 
   private final Engine engine;
   private final long ttl;
+  private final long maxHold;
   private final AtomicBoolean isReleasing = new AtomicBoolean();
   private final CompletableFuture<Release> released = new CompletableFuture<>();
   private final EventLoop.Timer timer = new EventLoop.Timer();
+  private final EventLoop.Timer maxHoldTimer = new EventLoop.Timer();
   private Call renewal;
+
+  /** When the maximum hold time passes. */
+  private volatile long maxHoldEnd = NEVER;
 
   /** No later than the time at which the server last started the TTL. */
   private volatile long ttlStart;
@@ -70,6 +76,7 @@ final class Hold {
     token = grant.integer("version");
     slot = options.hasSlot() ? (int) grant.integer("slot") : -1;
     ttl = options.ttlNanos();
+    maxHold = options.maxHoldNanos();
     ttlStart = sentAt;
   }
 
@@ -80,7 +87,7 @@ final class Hold {
 
   /** Thread-safe. */
   boolean isHeld() {
-    if (!ended.isDone() && timeLeft() <= 0) {
+    if (!ended.isDone() && Math.min(timeLeft(), Time.until(maxHoldEnd)) <= 0) {
       expire();
     }
     return !ended.isDone();
@@ -110,6 +117,10 @@ final class Hold {
 
   void start() {
     engine.add(this);
+    if (maxHold != NEVER) {
+      maxHoldEnd = Time.now() + maxHold;
+      maxHoldTimer.set(maxHold, this::expire);
+    }
     timer.set(
         Math.min(WATCH_DELAY, untilRenewal()),
         () -> {
@@ -171,7 +182,12 @@ final class Hold {
     }
   }
 
+  /** Loses the lock for the earlier of its two deadlines, which has passed. */
   private void expire() {
+    if (Time.until(maxHoldEnd) <= timeLeft()) {
+      lose(new TimeoutException("its maximum hold time of " + Time.millis(maxHold) + " ms passed"));
+      return;
+    }
     Exception cause = renewalFailure;
     String detail = cause == null ? "" : ": " + Failures.redact(cause);
     lose(new IOException("its TTL passed without a renewal" + detail, cause));
@@ -180,6 +196,7 @@ final class Hold {
   private void stop() {
     assert ended.isDone();
     timer.cancel();
+    maxHoldTimer.cancel();
     if (renewal != null) {
       renewal.stop();
     }

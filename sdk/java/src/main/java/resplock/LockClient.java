@@ -384,10 +384,7 @@ public final class LockClient implements AutoCloseable {
      * valid.
      */
     public Builder retryTimeout(Duration retryTimeout) {
-      if (retryTimeout.isNegative() || retryTimeout.isZero()) {
-        throw new IllegalArgumentException("retryTimeout must be positive, got " + retryTimeout);
-      }
-      this.retryTimeout = retryTimeout;
+      this.retryTimeout = LockOptions.requirePositive("retryTimeout", retryTimeout);
       return this;
     }
 

@@ -65,6 +65,10 @@ public final class LockOptions {
     return values.maxWaitNanos;
   }
 
+  long maxHoldNanos() {
+    return values.maxHoldNanos;
+  }
+
   boolean hasSlot() {
     return values.hasSlot;
   }
@@ -81,23 +85,30 @@ public final class LockOptions {
   public boolean equals(Object other) {
     return other instanceof LockOptions that
         && arguments.equals(that.arguments)
-        && maxWaitNanos() == that.maxWaitNanos();
+        && maxWaitNanos() == that.maxWaitNanos()
+        && maxHoldNanos() == that.maxHoldNanos();
   }
 
   @Override
   public int hashCode() {
-    return Objects.hash(arguments, maxWaitNanos());
+    return Objects.hash(arguments, maxWaitNanos(), maxHoldNanos());
   }
 
   @Override
   public String toString() {
     String wait = maxWaitNanos() == NEVER ? "" : " WAIT " + Time.millis(maxWaitNanos());
-    return "LockOptions[" + String.join(" ", arguments) + wait + "]";
+    String hold = maxHoldNanos() == NEVER ? "" : ", maxHold " + Time.millis(maxHoldNanos()) + " ms";
+    return "LockOptions[" + String.join(" ", arguments) + wait + hold + "]";
   }
 
   static void checkBytes(String what, String text, int min, int max) {
     int size = requireNonNull(text, what).getBytes(UTF_8).length;
     require(min <= size && size <= max, "%s must be %s to %s bytes, got %s", what, min, max, size);
+  }
+
+  static Duration requirePositive(String what, Duration value) {
+    require(!value.isNegative() && !value.isZero(), "%s must be positive, got %s", what, value);
+    return value;
   }
 
   private static int inRange(String what, int value, int min, int max) {
@@ -133,6 +144,7 @@ public final class LockOptions {
     private boolean hasSlot;
     private long lockDelayNanos = -1; // the server's default, which depends on hasSlot
     private long minHoldNanos;
+    private long maxHoldNanos = NEVER;
     private final Map<String, String> metadata = new TreeMap<>();
 
     private Builder() {}
@@ -147,6 +159,7 @@ public final class LockOptions {
       hasSlot = other.hasSlot;
       lockDelayNanos = other.lockDelayNanos;
       minHoldNanos = other.minHoldNanos;
+      maxHoldNanos = other.maxHoldNanos;
       metadata.putAll(other.metadata);
     }
 
@@ -156,7 +169,7 @@ public final class LockOptions {
      *
      * <p>This does not limit the work, because the client renews the lock after each third of the
      * TTL. A shorter TTL frees the lock sooner after a crash, and a longer one survives longer
-     * pauses.
+     * pauses. To limit the work, use {@link #maxHold}.
      */
     public Builder ttl(Duration ttl) {
       ttlNanos = nanosInRange("ttl", ttl, 100);
@@ -240,6 +253,19 @@ public final class LockOptions {
      */
     public Builder minHold(Duration minHold) {
       minHoldNanos = nanosInRange("minHold", minHold, 0);
+      return this;
+    }
+
+    /**
+     * Sets the maximum hold time, so that hung work cannot keep the lock forever. It must be
+     * positive, and counts from the grant. The default is no limit.
+     *
+     * <p>When it passes, the lock is {@linkplain HeldLock lost} and no longer renewed, so it
+     * expires within one more TTL. The work has that long to stop. Closing the lock frees it
+     * sooner, and throws {@link LockLostException}.
+     */
+    public Builder maxHold(Duration maxHold) {
+      maxHoldNanos = Time.clampedNanos(requirePositive("maxHold", maxHold));
       return this;
     }
 

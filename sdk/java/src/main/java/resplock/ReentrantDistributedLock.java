@@ -34,7 +34,8 @@ import java.util.concurrent.locks.Lock;
  * <table class="striped">
  * <caption>Differences from Redisson</caption>
  * <tr><th>Redisson<th>This class
- * <tr><td>A lease time<td>None: the lock is renewed until it is unlocked, even if its thread exits.
+ * <tr><td>A lease time<td>{@link LockOptions.Builder#maxHold}. Without it, the lock is renewed
+ *     until it is unlocked, even if its thread exits.
  * <tr><td>{@code isHeldByCurrentThread()}<td>{@link #getHoldCount} guards an unlock, and
  *     {@code heldLock().isHeld()} checks for a loss.
  * <tr><td>Downgrading a write lock<td>The lock stays exclusive until the last unlock.

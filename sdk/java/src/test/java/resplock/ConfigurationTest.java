@@ -90,6 +90,8 @@ class ConfigurationTest extends Fixture {
     assertInvalid("100 ms to 24 hours", () -> ttl(Long.MAX_VALUE));
     assertInvalid("0 ms to 24 hours", () -> options.get().minHold(Duration.ofNanos(-1)));
     assertInvalid("zero or positive", () -> options.get().maxWait(Duration.ofNanos(-1)));
+    assertInvalid("must be positive", () -> options.get().maxHold(Duration.ZERO));
+    assertInvalid("must be positive", () -> options.get().maxHold(Duration.ofNanos(-1)));
     assertInvalid("-1000 to 1000", () -> options.get().priority(1001));
     assertInvalid("1 to 1000000", () -> options.get().semaphore(0));
     assertInvalid("1 to 2", () -> options.get().semaphore(2).permits(3).build());

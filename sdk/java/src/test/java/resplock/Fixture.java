@@ -78,6 +78,18 @@ abstract class Fixture {
     }
   }
 
+  /** Waits for a deadline of the client, or to show that nothing happens. */
+  static void letPass(long millis) {
+    long start = Time.now();
+    eventually(millis + " ms", () -> Time.since(start) > millis * MILLISECOND);
+  }
+
+  static LockLostException awaitLoss(HeldLock lock) throws Exception {
+    var loss = new CompletableFuture<LockLostException>();
+    lock.onLost(loss::complete);
+    return loss.get();
+  }
+
   static void assertContains(String expected, Throwable actual) {
     assertTrue(actual.getMessage().contains(expected), actual.toString());
   }

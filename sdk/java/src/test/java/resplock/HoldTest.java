@@ -9,7 +9,6 @@ import static resplock.FakeNode.DELAYED;
 import static resplock.FakeNode.HANG_UP;
 import static resplock.FakeNode.HELD;
 import static resplock.FakeNode.SILENCE;
-import static resplock.Time.MILLISECOND;
 
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
@@ -20,12 +19,6 @@ import org.junit.jupiter.params.provider.ValueSource;
 
 class HoldTest extends Fixture {
   private static final String NOT_HELD = "-NOTHELD x\r\n";
-
-  private static LockLostException awaitLoss(HeldLock lock) throws Exception {
-    var loss = new CompletableFuture<LockLostException>();
-    lock.onLost(loss::complete);
-    return loss.get();
-  }
 
   @ParameterizedTest
   @ValueSource(strings = {NOT_HELD, SILENCE, "-NOPERM x\r\n", "%1\r\n+version\r\n:8\r\n"})
@@ -49,8 +42,7 @@ class HoldTest extends Fixture {
   void passedDeadlineIsSeenWithoutEventLoop() throws Exception {
     HeldLock lock = client(node()).acquire("k", ttl(500));
     try (var pause = pauseLoop()) {
-      long start = Time.now();
-      eventually("the TTL", () -> Time.since(start) > 490 * MILLISECOND);
+      letPass(490);
       assertFalse(lock.isHeld());
       assertContains("TTL", awaitLoss(lock));
     }
