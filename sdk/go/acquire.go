@@ -59,6 +59,9 @@ func (c *Client) acquire(ctx context.Context, name string, options *Options,
 	if a.args, err = a.Options.args(); err != nil {
 		return nil, err
 	}
+	if c.maxHold != nil && *c.maxHold <= 0 {
+		return nil, fmt.Errorf("MaxHold must be positive, got %v", *c.maxHold)
+	}
 	if !c.startAttempt() {
 		return nil, ErrClosed
 	}

@@ -25,6 +25,12 @@ const (
 
 // Client is a connection to a cluster. Create one for the whole program.
 type Client struct {
+	*clientState
+	maxHold *time.Duration // nil means no limit
+}
+
+// clientState is what a client shares with those that [Client.MaxHold] derives from it.
+type clientState struct {
 	nodes        []node
 	name         string
 	retryTimeout time.Duration
@@ -54,7 +60,7 @@ func New(config Config) (*Client, error) {
 	if config.RetryTimeout < 0 {
 		return nil, fmt.Errorf("resplock: Config.RetryTimeout must not be negative, got %v", config.RetryTimeout)
 	}
-	c := &Client{
+	c := &Client{clientState: &clientState{
 		name:            clientName(config.Name),
 		retryTimeout:    cmp.Or(config.RetryTimeout, 10*time.Second),
 		refreshInterval: refreshInterval,
@@ -64,7 +70,7 @@ func New(config Config) (*Client, error) {
 		failedRenewals:  &warning{logger: config.Logger, message: "resplock: failed to renew a lock, retrying"},
 		watched:         new(watchedLocks),
 		users:           1,
-	}
+	}}
 	for i, text := range config.URLs {
 		n, err := parseURL(text, c.name, config.TLS)
 		if err == nil && i > 0 && n.database != c.nodes[0].database {
@@ -82,8 +88,17 @@ func New(config Config) (*Client, error) {
 	c.closing, c.setClosing = context.WithCancel(context.Background())
 	c.closed, c.setClosed = context.WithCancel(context.Background())
 	// Each held lock, call and cancellation keeps c reachable.
-	runtime.AddCleanup(c, func(waits *waitRoute) { waits.close(); waits.commands.close() }, c.waits)
+	runtime.AddCleanup(c.clientState, func(waits *waitRoute) { waits.close(); waits.commands.close() }, c.waits)
 	return c, nil
+}
+
+// MaxHold returns a client whose locks have a maximum hold time, which must be positive. It shares everything
+// else with c, so it is cheap to create for one call, and closing either closes both.
+//
+// The limit counts from the grant. When it passes, the lock is reported as lost, and is no longer renewed. It is
+// not released, because the work may still be running: it expires within one TTL, unless the caller releases it.
+func (c *Client) MaxHold(limit time.Duration) *Client {
+	return &Client{clientState: c.clientState, maxHold: &limit}
 }
 
 // WithLock acquires the named lock, calls work, and releases the lock, even if work panics.

@@ -27,6 +27,7 @@ type Lock struct {
 	token       int64
 	slot        int
 	ttl         time.Duration
+	holdUntil   time.Time // the end of the maximum hold time; zero means no limit
 
 	ctx     context.Context
 	end     context.CancelCauseFunc // the first call decides between released and lost
@@ -59,8 +60,12 @@ func (l *Lock) Context() context.Context { return l.ctx }
 //
 // It reads the clock, so a process that was paused sees the loss even before the context has ended.
 func (l *Lock) Err() error {
-	if l.ctx.Err() == nil && time.Until(l.deadline()) <= 0 {
-		l.end(l.lossError(errNotRenewed))
+	if l.ctx.Err() == nil {
+		if time.Until(l.deadline()) <= 0 {
+			l.end(l.lossError(errNotRenewed))
+		} else if !l.holdUntil.IsZero() && time.Until(l.holdUntil) <= 0 {
+			l.exceedMaxHold()
+		}
 	}
 	return context.Cause(l.ctx)
 }
@@ -75,7 +80,16 @@ func (l *Lock) start(ctx context.Context) {
 	l.client.addUsers(1) // until maintain returns, or is prevented from starting
 	l.ctx, l.end = context.WithCancelCause(context.WithoutCancel(ctx))
 	l.stopped, l.release = make(chan struct{}), sync.OnceValue(l.sendRelease)
+	if limit := l.client.maxHold; limit != nil {
+		l.holdUntil = time.Now().Add(*limit)
+		timer := time.AfterFunc(*limit, l.exceedMaxHold)
+		context.AfterFunc(l.ctx, func() { timer.Stop() })
+	}
 	l.timer = time.AfterFunc(min(watchDelay, time.Until(l.renewAt())), l.maintain)
+}
+
+func (l *Lock) exceedMaxHold() {
+	l.end(l.lossError(fmt.Errorf("it reached its maximum hold time of %v", *l.client.maxHold)))
 }
 
 func (l *Lock) sendRelease() error {

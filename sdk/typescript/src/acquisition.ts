@@ -52,6 +52,7 @@ export class Acquisition {
   /** Unique to one attempt, so two tasks exclude each other, and a counter can number requests. */
   #owner = "";
   readonly #ttlMs: number;
+  readonly #maxHoldMs: number;
   readonly #arguments: Command;
   readonly #needsSlot: boolean;
   readonly #waitMs: number;
@@ -72,6 +73,7 @@ export class Acquisition {
     this.#cancellations = cancellations;
     this.#name = name;
     this.#ttlMs = Math.ceil(checkDuration("ttlMs", options.ttlMs ?? 30_000, 100));
+    this.#maxHoldMs = checkDuration("maxHoldMs", options.maxHoldMs ?? Infinity, 1);
     this.#arguments = acquireArguments(options);
     this.#needsSlot = Boolean(options.slot);
     this.#waitMs = waitMs;
@@ -175,7 +177,15 @@ export class Acquisition {
 
   /** Return the grant with a recent start of its TTL, or undefined if it has already ended. */
   async #confirm(token: number, slot: number | undefined, sentAt: number): Promise<Grant | undefined> {
-    const grant = { name: this.#name, owner: this.#owner, ttlMs: this.#ttlMs, token, slot, sentAt };
+    const grant = {
+      name: this.#name,
+      owner: this.#owner,
+      ttlMs: this.#ttlMs,
+      maxHoldMs: this.#maxHoldMs,
+      token,
+      slot,
+      sentAt,
+    };
     if (now() - sentAt <= this.#ttlMs * CONFIRM_AFTER_FRACTION) return grant;
     const call = renewalCall(grant, this.#interrupt);
     try {

@@ -52,6 +52,8 @@ export interface Grant {
   token: number;
   slot: number | undefined;
   ttlMs: number;
+  /** Infinity means no limit. */
+  maxHoldMs: number;
   /** A time no later than the start of the TTL. */
   sentAt: number;
 }
@@ -82,6 +84,8 @@ export class HeldLock implements Lock {
   readonly #grant: Grant;
   readonly #onEnd: () => void;
   readonly #stopRenewal = new Interrupt();
+  /** The end of the maximum hold time. */
+  readonly #holdUntil: number;
   #deadline = 0;
   #timer: NodeJS.Timeout | undefined;
   #keepsAlive = true;
@@ -102,6 +106,7 @@ export class HeldLock implements Lock {
     this.#nodes = nodes;
     this.#grant = grant;
     this.#onEnd = onEnd;
+    this.#holdUntil = now() + grant.maxHoldMs;
     this.#startTtl(grant.sentAt);
   }
 
@@ -167,6 +172,12 @@ export class HeldLock implements Lock {
 
   #checkDeadline(): void {
     if (now() >= this.#deadline) this.#expire();
+    else if (now() >= this.#holdUntil) this.#exceedMaxHold();
+  }
+
+  /** The work may still be running, so the lock is left to expire. */
+  #exceedMaxHold(): void {
+    this.lose(new Error(`it reached its maximum hold time of ${this.#grant.maxHoldMs} ms`));
   }
 
   #expire(): void {
@@ -181,9 +192,13 @@ export class HeldLock implements Lock {
     this.#setTimer(sentAt + ttlMs * RENEW_AFTER_FRACTION, () => void this.#renew());
   }
 
+  /** Schedule `action`, unless the maximum hold time ends first. */
   #setTimer(at: number, action: () => void): void {
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(action, Math.max(Math.floor(at - now()), 0));
+    this.#timer =
+      at < this.#holdUntil
+        ? setTimeout(action, Math.max(Math.floor(at - now()), 0))
+        : setTimeout(() => this.#exceedMaxHold(), Math.max(Math.ceil(this.#holdUntil - now()), 0));
     if (!this.#keepsAlive) this.#timer.unref();
   }
 

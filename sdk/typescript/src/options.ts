@@ -49,6 +49,11 @@ export interface LockOptions {
   delayMs?: number | undefined;
   /** The minimum hold time: the lock is not granted again this soon, even if it is released. */
   atLeastMs?: number | undefined;
+  /**
+   * The maximum hold time. This long after the grant, the lock is reported as lost and is no longer renewed, so
+   * it expires within one TTL. Default: no limit.
+   */
+  maxHoldMs?: number | undefined;
   /** Stored with the lock, and shown by `LOCK.GET`. */
   metadata?: Readonly<Record<string, string>> | undefined;
 }
@@ -70,6 +75,7 @@ export const LOCK_OPTIONS = {
   priority: true,
   delayMs: true,
   atLeastMs: true,
+  maxHoldMs: true,
   metadata: true,
 } as const;
 
