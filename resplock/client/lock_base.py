@@ -178,17 +178,18 @@ class LockBase(Generic[LostT]):
     def remaining(self) -> float:
         """The seconds for which the lock is guaranteed to last without another renewal.
 
-        The value is infinite for a lock without a TTL, and 0 if the lock is not held.
+        The value never exceeds what is left of `max_hold`. It is infinite for a lock without a TTL, and 0 if
+        the lock is not held.
         """
         hold = self._hold(self._caller)
-        return max(hold.remaining_s, 0.0) if hold is not None and hold.is_held else 0.0
+        return max(hold.time_left_s, 0.0) if hold is not None and hold.is_held else 0.0
 
     def on_lost(self, callback: Callable[[LostT], object]) -> None:
         """Register `callback(lost)`, to be called once each time this lock is lost.
 
-        The lock is lost when the server reports the loss, or when the local deadline passes without a
-        renewal. The callback runs in its own thread. With the asyncio classes, it runs in the event loop and
-        may be a coroutine function.
+        The lock is lost when the server reports the loss, when the local deadline passes without a renewal,
+        or after `max_hold`. The callback runs in its own thread. With the asyncio classes, it runs in the
+        event loop and may be a coroutine function.
         """
         self._lost_callbacks.append(callback)
 
@@ -411,25 +412,27 @@ class LockBase(Generic[LostT]):
             mutex=self._runtime.mutex(),
             slot=grant.slot,
             waiters=grant.waiters,
+            max_hold_s=self._settings.max_hold_s,
         )
         # An unacknowledged renewal may still arrive, and cut a later extension back to this TTL.
         if grant.is_renewal_in_doubt:
             hold.limit_ttl(grant.sent_at, hold.ttl_s)
         try:
             record = HoldRecord(caller, hold, self._runtime.new_lost(hold))
-            self._start_timer(hold, record)
+            timer = self._new_timer(hold, record)
             if is_named:
                 hold.has_named_owner = True
                 self._runtime.shared(NamedOwners).add(hold, self._target.names, grant.sent_at)
             self._registry.add(caller, record, site)
+            timer.reset()  # only now, because it may report a loss immediately
             if self._contended_callbacks:
                 self._monitor_contention(hold)
         except BaseException:
             hold.end()
             raise
 
-    def _start_timer(self, hold: Hold, record: HoldRecord[LostT]) -> None:
-        """Schedule the hold's renewals and loss notification."""
+    def _new_timer(self, hold: Hold, record: HoldRecord[LostT]) -> HoldTimer:
+        """Return the timer for the hold's renewals, and set up its loss notification."""
         renew = self._rules.renew if self._settings.renews else None
         watch = partial(self._watch, record) if self._runtime.may_poll() else None
         timer = HoldTimer(hold, self._runtime, renew, watch)
@@ -443,6 +446,7 @@ class LockBase(Generic[LostT]):
 
         hold.on_end = self._runtime.from_any_thread(on_end)
         hold.on_shortened = timer.reset
+        return timer
 
     def _monitor_contention(self, hold: Hold) -> None:
         monitor = ContentionMonitor(

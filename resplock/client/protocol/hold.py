@@ -5,6 +5,9 @@ owner. The server starts a TTL when it executes the command, so the client measu
 command, on the monotonic clock, and subtracts a margin for clock drift. A command that shortens the hold
 moves the deadline as soon as it is sent.
 
+The maximum hold time ends a hold like any other loss, but does not move the deadline: the server keeps the
+lock until its TTL ends, so that the holder has time to stop.
+
 A hold belongs to the process that acquired it. In a forked child it is not held, so nothing renews or watches
 it there, and its state never changes.
 """
@@ -52,6 +55,7 @@ class Hold:
         mutex: Mutex,
         slot: int | None = None,
         waiters: int = 0,
+        max_hold_s: float = math.inf,
     ) -> None:
         """Start a hold. `ttl_s` is 0 if it does not expire, and `sent_at` is a local time before the
         grant."""
@@ -88,6 +92,9 @@ class Hold:
         """The TTL that the deadline was computed from."""
         self.deadline = _deadline(sent_at, ttl_s) if ttl_s else math.inf
         """The local time until which the hold is guaranteed to last."""
+        self.granted_at = clock()
+        """When the client accepted the first grant of this fencing token."""
+        self._max_hold_s = max_hold_s
 
     # --- time ------------------------------------------------------------------------------------
 
@@ -140,6 +147,16 @@ class Hold:
         return self.deadline - self._clock()
 
     @property
+    def lost_at(self) -> float:
+        """The local time at which the hold is lost: its deadline, or the end of its maximum hold time."""
+        return min(self.deadline, self.granted_at + self._max_hold_s)
+
+    @property
+    def time_left_s(self) -> float:
+        """The seconds until `lost_at`; negative if it has passed."""
+        return self.lost_at - self._clock()
+
+    @property
     def renew_at(self) -> float:
         """The local time at which the next renewal is due."""
         if self.deadline == math.inf:
@@ -158,11 +175,14 @@ class Hold:
 
     @property
     def is_held(self) -> bool:
-        """Whether the hold is still valid. Marks the hold as lost if its deadline has passed."""
+        """Whether the hold is still valid. Marks the hold as lost if `lost_at` has passed."""
         if self._state is not HoldState.HELD or self.is_inherited:
             return False
-        if self.deadline <= self._clock():
-            self.lose("it was not renewed in time")
+        if self.lost_at <= self._clock():
+            if self.deadline < self.granted_at + self._max_hold_s:
+                self.lose("it was not renewed in time")
+            else:
+                self.lose(f"its maximum hold time of {self._max_hold_s:g} s has passed")
         return self._state is HoldState.HELD
 
     @property
@@ -181,7 +201,7 @@ class Hold:
         if self.is_held:
             return False
         if self._state is HoldState.HELD:  # inherited: the parent's later renewals are unknown here
-            return self.remaining_s <= 0
+            return self.time_left_s <= 0
         return self._state is HoldState.LOST
 
     def lose(self, reason: str) -> None:
@@ -265,7 +285,7 @@ class LostBase:
         hold = self._hold
         if hold is None or not hold.is_inherited or hold.is_ended or hold.deadline == math.inf:
             return timeout_s
-        left_s = max(hold.remaining_s, 0.0) + MARGIN_S
+        left_s = max(hold.time_left_s, 0.0) + MARGIN_S
         return left_s if timeout_s is None else min(left_s, timeout_s)
 
     def __repr__(self) -> str:

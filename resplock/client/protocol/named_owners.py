@@ -9,6 +9,7 @@ Invariants, among the locks of one client:
 - A fencing token is retired before its release is sent, and until a server has replied to that release. No
   hold with a retired token is held.
 - A hold's deadline allows for the renewals of every other hold with its token.
+- A hold's maximum hold time counts from the first grant of its token.
 """
 
 from __future__ import annotations
@@ -53,6 +54,7 @@ class NamedOwners:
         # A renewal of an earlier hold with this token may still arrive, and shorten the new one.
         for other in others:
             hold.limit_ttl(sent_at, other.min_in_doubt_ttl_s)
+            hold.granted_at = min(hold.granted_at, other.granted_at)
 
     def is_retired(self, names: Sequence[Name], owner: bytes, version: int) -> bool:
         """Return whether a release of this token may still arrive."""

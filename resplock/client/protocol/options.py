@@ -34,6 +34,8 @@ class LockOptions(TypedDict, total=False):
             Default: 0.
         at_least: The minimum hold time: how long after the grant the lock stays unavailable, even if it is
             released sooner. Default: 0.
+        max_hold: The maximum hold time: how long after the grant the lock counts as lost and is no longer
+            renewed, so that a hung job cannot keep it forever. Needs a `ttl`. Default: None (no limit).
         metadata: Fields to store with the lock. LOCK.LIST META searches them.
         retry_timeout: How long to retry while there is no connection or no leader, before raising the error.
             Default: 10.
@@ -54,6 +56,7 @@ class LockOptions(TypedDict, total=False):
     priority: int
     delay: Duration
     at_least: Duration
+    max_hold: Duration | None
     metadata: Mapping[str, str | int]
     retry_timeout: Duration
     discover_nodes: bool
@@ -76,6 +79,7 @@ _TYPES: dict[str, tuple[str, tuple[type, ...]]] = {
     "priority": ("an int", (int,)),
     "delay": _SECONDS,
     "at_least": _SECONDS,
+    "max_hold": _SECONDS_OR_NONE,
     "metadata": ("a mapping from str to str or int", (Mapping,)),
     "retry_timeout": _SECONDS,
     "patience": _SECONDS,
@@ -142,6 +146,7 @@ def _parse(ttl: Duration | None, options: LockOptions) -> ParsedOptions:
         queues=options.get("queue", True),
         poll_interval_max_s=to_seconds_or_none(options.get("sleep")),
         retry_timeout_s=to_seconds(retry_timeout),
+        max_hold_s=_max_hold_s(options.get("max_hold"), has_ttl=seconds is not None),
     )
     return ParsedOptions(
         settings,
@@ -150,6 +155,16 @@ def _parse(ttl: Duration | None, options: LockOptions) -> ParsedOptions:
         options.get("raise_on_release_error", True),
         options.get("discover_nodes", False),
     )
+
+
+def _max_hold_s(max_hold: Duration | None, *, has_ttl: bool) -> float:
+    if max_hold is None:
+        return math.inf
+    if not (seconds := to_seconds(max_hold)) > 0:  # also rejects NaN
+        raise ValueError(f"max_hold must be a positive number of seconds, or None, got {seconds!r}")
+    if not has_ttl:
+        raise ValueError("max_hold needs a ttl: it only stops renewal, and the ttl ends the lock")
+    return seconds
 
 
 def _check_range(name: str, seconds: float) -> float:
@@ -199,6 +214,7 @@ class LockSettings(NamedTuple):
     blocking_timeout: None for no limit.
     poll_interval_max_s: the maximum delay between polling attempts, or None to follow the server's advice.
     retry_timeout_s: how long to retry without a connection or a leader before raising the error.
+    max_hold_s: the maximum hold time, or infinity.
     """
 
     ttl_s: float
@@ -208,6 +224,7 @@ class LockSettings(NamedTuple):
     queues: bool
     poll_interval_max_s: float | None
     retry_timeout_s: float
+    max_hold_s: float
 
     @property
     def ttl_ms(self) -> int:

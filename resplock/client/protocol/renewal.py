@@ -311,7 +311,7 @@ class HoldTimer:
         renew: Callable[[Hold], Steps[None]] | None,
         listen: Callable[[Hold], None] | None,
     ) -> None:
-        """Start the timer. `renew` is None if automatic renewal is off, and `listen` if notifications are."""
+        """Create a stopped timer. `renew` is None without automatic renewal, and `listen` without pushes."""
         self._hold = hold
         self._scheduler = scheduler
         self._renew = renew
@@ -320,13 +320,9 @@ class HoldTimer:
         self._mutex = threading.RLock()
         self._renewal: Cancellable | None = None
         self._timer: Cancellable | None = None
-        first_at = hold.deadline if renew is None else hold.renew_at
-        if (when := min(first_at, self._listen_at)) < math.inf:
-            with self._mutex:
-                self._timer = scheduler.call_at(when, self._check)
 
     def reset(self) -> None:
-        """Reschedule the timer after the deadline moved earlier."""
+        """Start the timer, or reschedule it after the deadline moved earlier."""
         with self._mutex:
             self._set_timer()
 
@@ -344,7 +340,7 @@ class HoldTimer:
         if not hold.is_held:
             return
         is_next = self._renew is not None and self._renewal is None  # none is in progress
-        when = min(hold.renew_at if is_next else math.inf, hold.deadline, self._listen_at)
+        when = min(hold.renew_at if is_next else math.inf, hold.lost_at, self._listen_at)
         if when < math.inf:
             self._timer = self._scheduler.call_at(when, self._check)
 
