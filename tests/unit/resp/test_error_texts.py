@@ -15,7 +15,7 @@ from resplock.resp.error_texts import REWORDED, reword
 from resplock.resp.replies import ENCODERS, encode_error
 from resplock.state.snapshots import TableSnapshot
 from resplock.types import lock_name
-from tests.unit.state.scripts.test_script_limits import Replica
+from tests.unit.state.harness import Replica
 
 A, B = lock_name(0, b"a"), lock_name(0, b"b")
 LEVELS = pytest.mark.parametrize("level", [levels.RELEASE_0_4, levels.NEWEST])
@@ -85,7 +85,9 @@ def test_reworded_errors_keep_their_numbers() -> None:
 def test_every_reworded_text_exists_in_state_machine_source() -> None:
     """Fails if a replicated text is edited in `state`, or an entry has a typo."""
     literals: set[str] = set()
-    for path in Path(resplock.state.__file__).parent.rglob("*.py"):
+    paths = list(Path(resplock.state.__file__).parent.rglob("*.py"))
+    assert paths, "resplock.state has no source files"
+    for path in paths:
         for node in ast.walk(ast.parse(path.read_text())):
             if isinstance(node, ast.JoinedStr):
                 parts = [

@@ -27,10 +27,10 @@ from resplock.state import queries
 from resplock.state.redis.native import NATIVE_BY_SHAPE, NATIVE_SCRIPTS
 from resplock.state.snapshots import restore
 from resplock.state.table import LockTable
-from resplock.types import lock_name
+from tests.unit.script.harness import KEY, run_eval
+from tests.unit.state.harness import new_table
 from tests.unit.state.twin import image
 
-KEY = lock_name(0, b"k")
 LIBRARY = b"""#!lua name=%b
 redis.register_function{function_name='f', callback=function() return 7 end, flags=%b}"""
 
@@ -65,38 +65,26 @@ def test_number_formatting_matches_redis_7_2(number: float, text: bytes) -> None
     assert format_shortest(number) == text
 
 
-def table_at(level: int) -> LockTable:
-    table = LockTable()
-    table.raise_level(level)
-    return table
-
-
-def run(table: LockTable, script: bytes) -> bytes:
-    [outcome] = table.apply(table.last_version + 100, 1, [Eval(script, (KEY,))])
-    assert isinstance(outcome, ScriptReply)
-    return outcome.resp2
-
-
 @pytest.mark.parametrize(
     ("level", "stored"),
     [(levels.FIRST, b"0.10000000000000001"), (levels.RELEASE_0_3, b"0.1")],
 )
 def test_stored_number_format_depends_on_feature_level(level: int, stored: bytes) -> None:
-    table = table_at(level)
-    run(table, b"return redis.call('SET', KEYS[1], 0.1)")
+    table = new_table(level)
+    run_eval(table, b"return redis.call('SET', KEYS[1], 0.1)")
     assert queries.evaluate(table, GetString(KEY), 1) == Bulk(stored)
 
 
 def test_server_alias_requires_0_3_feature_level() -> None:
     script = b"return server.call('SET', KEYS[1], 'a')"
-    assert b"there is no variable 'server'" in run(table_at(levels.FIRST), script)
-    assert run(table_at(levels.RELEASE_0_3), script) == b"+OK\r\n"
+    assert b"there is no variable 'server'" in run_eval(new_table(levels.FIRST), script)
+    assert run_eval(new_table(levels.RELEASE_0_3), script) == b"+OK\r\n"
 
 
 def test_struct_library_requires_0_3_feature_level() -> None:
     script = b"return struct.pack('B', 65)"
-    assert b"'struct' is not supported" in run(table_at(levels.FIRST), script)
-    assert run(table_at(levels.RELEASE_0_3), script) == b"$1\r\nA\r\n"
+    assert b"'struct' is not supported" in run_eval(new_table(levels.FIRST), script)
+    assert run_eval(new_table(levels.RELEASE_0_3), script) == b"$1\r\nA\r\n"
 
 
 @pytest.mark.parametrize(
@@ -112,7 +100,7 @@ def test_function_load_validation_depends_on_feature_level(
     name: bytes, flags: bytes, before: Bulk | str, now: Bulk | str
 ) -> None:
     for level, expected in ((levels.FIRST, before), (levels.RELEASE_0_3, now)):
-        table = table_at(level)
+        table = new_table(level)
         [outcome] = table.apply(1, 1, [FunctionLoad(LIBRARY % (name, flags))])
         if isinstance(expected, str):
             assert isinstance(outcome, Rejected)
@@ -153,8 +141,8 @@ COUNT_FUNCTIONS = b"local n = 0 for _ in pairs(string) do n = n + 1 end"
 def test_cached_script_follows_current_level_with_or_without_restart(
     script: bytes, before: bytes, now: bytes
 ) -> None:
-    table = table_at(levels.RELEASE_0_5)
-    assert before in run(table, script)
+    table = new_table(levels.RELEASE_0_5)
+    assert before in run_eval(table, script)
     tables = [table, restarted(table)]
     assert apply(tables[0], Eval(script, ())) == apply(tables[1], Eval(script, ()))
     tables.append(restarted(table))
@@ -163,7 +151,7 @@ def test_cached_script_follows_current_level_with_or_without_restart(
     tables.append(restarted(table))
     results = [apply(each, Eval(script, ())) for each in tables]
     assert results == [results[0]] * len(tables)
-    assert now in run(table, script)
+    assert now in run_eval(table, script)
 
 
 @pytest.mark.parametrize("loaded_at", [levels.RELEASE_0_5, levels.RELEASE_0_6])
@@ -180,7 +168,7 @@ def test_cached_script_follows_current_level_with_or_without_restart(
 def test_library_keeps_its_functions_across_upgrade_and_restart(
     loaded_at: int, code: bytes, count: int
 ) -> None:
-    table = table_at(loaded_at)
+    table = new_table(loaded_at)
     assert apply(table, FunctionLoad(b"#!lua name=l\n%b %b" % (COUNT_FUNCTIONS, code)))[0] == Bulk(
         b"l"
     )
@@ -205,7 +193,7 @@ def test_library_keeps_its_functions_across_upgrade_and_restart(
 def test_library_that_loads_in_one_dialect_survives_upgrade_and_restart(
     level: int, code: bytes, reply: bytes
 ) -> None:
-    table = table_at(level)
+    table = new_table(level)
     source = b"#!lua name=l\n%b redis.register_function('f', function() return n end)" % code
     apply(table, FunctionLoad(source))
     table.raise_level(levels.RELEASE_0_6)
@@ -217,8 +205,8 @@ def test_library_that_loads_in_one_dialect_survives_upgrade_and_restart(
 def test_failed_compile_costs_only_what_it_read_from_0_6_on(source: bytes) -> None:
     library = FunctionLoad(b"#!lua name=l\n" + source)
     for operation in (Eval(source, ()), ScriptLoad(source), library):
-        assert apply(table_at(levels.RELEASE_0_5), operation)[1] == 25_000
-        steps = apply(table_at(levels.RELEASE_0_6), operation)[1]
+        assert apply(new_table(levels.RELEASE_0_5), operation)[1] == 25_000
+        steps = apply(new_table(levels.RELEASE_0_6), operation)[1]
         assert len(source) * 5 < steps < len(source) * 20
 
 
@@ -230,7 +218,7 @@ def test_scripts_as_long_as_bottlenecks_load_in_one_entry(is_in_transactions: bo
         ScriptLoad(b"local a = %d " % n + b"a    =    a       " * (count // 3))
         for n, count in enumerate(tokens)
     ]
-    table = table_at(levels.RELEASE_0_6)
+    table = new_table(levels.RELEASE_0_6)
     results = table.apply(1, 1, [Exec((load,)) for load in loads] if is_in_transactions else loads)
     assert {type(result) for result in results} == {
         ExecResult if is_in_transactions else ScriptReply

@@ -19,8 +19,9 @@ from resplock.script.power import power
 from resplock.script.run import Run
 from resplock.state import queries
 from tests.unit.script import library_calls, lua
+from tests.unit.script.harness import KEY, run_eval
 from tests.unit.script.store import Store
-from tests.unit.script.test_dialects import KEY, run, table_at
+from tests.unit.state.harness import new_table
 
 STEPS = b"the script takes more than"
 LONG = b"the script makes a string of more than"
@@ -69,12 +70,12 @@ def run_counted(source: str, *argv: bytes) -> tuple[Reply, int]:
     ],
 )
 def test_pathological_call_hits_limit_and_is_rolled_back(code: str, limit: bytes) -> None:
-    table = table_at(levels.RELEASE_0_6)
-    run(table, b"redis.call('SET', KEYS[1], 'before')")
+    table = new_table(levels.RELEASE_0_6)
+    run_eval(table, b"redis.call('SET', KEYS[1], 'before')")
     start = (
         "redis.call('SET', KEYS[1], 'after') local short, long = ('x'):rep(1000), ('x'):rep(60000)"
     )
-    assert limit in run(table, f"{start} {code}".encode())
+    assert limit in run_eval(table, f"{start} {code}".encode())
     assert queries.evaluate(table, GetString(KEY), 1) == Bulk(b"before")
 
 

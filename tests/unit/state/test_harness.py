@@ -17,6 +17,10 @@ def test_harnesses_default_to_newest_level() -> None:
 
 
 def test_only_harness_creates_state_machines() -> None:
-    paths = [*UNIT_TESTS.glob("state/**/*.py"), *UNIT_TESTS.glob("node/**/*.py")]
+    paths = []
+    for pattern in ("state/**/*.py", "node/**/*.py"):
+        found = list(UNIT_TESTS.glob(pattern))
+        assert found, f"no file in {UNIT_TESTS} matches {pattern}"
+        paths += found
     creators = [path.name for path in paths if re.search(r"LockTable\(\)", path.read_text())]
     assert creators == ["harness.py"], "use `new_table`: a bare LockTable has the rules of 0.1.0"

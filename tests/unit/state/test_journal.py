@@ -12,8 +12,8 @@ from resplock.state.journal.sampling import BURST
 from resplock.state.journal.waits import POLLERS_MAX
 from resplock.types import lock_name
 from tests.unit.state.harness import new_table
-from tests.unit.state.scripts import test_native
-from tests.unit.state.scripts.test_native import TAKES, hash_steps, outcome_of, steps
+from tests.unit.state.scripts import native_comparison
+from tests.unit.state.scripts.native_comparison import TAKES, hash_steps, outcome_of, string_steps
 
 NAME = lock_name(0, b"orders/42")
 
@@ -68,7 +68,7 @@ def test_releases_dropped_by_sampling_are_reported_as_gap():
 @pytest.mark.parametrize("is_broken", [False, True], ids=["intact", "broken_when_patched"])
 @pytest.mark.parametrize("seed", range(10))
 def test_journal_changes_no_result_even_if_it_fails(seed, is_broken, monkeypatch):
-    sequence = steps(seed) + hash_steps(seed)
+    sequence = string_steps(seed) + hash_steps(seed)
     expected = outcome_of(sequence, levels.NEWEST)
     journals = []
 
@@ -81,7 +81,7 @@ def test_journal_changes_no_result_even_if_it_fails(seed, is_broken, monkeypatch
             journals[0].losses.by_lock = journals[0].losses.successors = 1
         return table
 
-    monkeypatch.setattr(test_native, "new_table", table_with_journal)
+    monkeypatch.setattr(native_comparison, "new_table", table_with_journal)
     assert outcome_of(sequence, levels.NEWEST) == expected
     assert (journals[0].error is not None) == is_broken
 

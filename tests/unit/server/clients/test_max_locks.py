@@ -9,14 +9,15 @@ import pytest
 
 from resplock import levels
 from tests.unit.server.fakes import FakeServer
-from tests.unit.state.memory.test_memory_limit_libraries import (
+from tests.unit.state.memory.lock_libraries import (
+    FENCED_LOCK,
+    FENCED_UNLOCK,
     LIBRARIES,
     Command,
     Library,
-    run,
+    eval_command,
     to_words,
 )
-from tests.unit.state.memory.test_token_keys import LOCK, UNLOCK
 
 LIMIT = 6
 SET_ALL = "for _, key in ipairs(KEYS) do redis.call('set', key, 1) end"
@@ -73,18 +74,18 @@ def test_job_stays_queued_if_its_claim_is_rejected(level: int, add: str, take: s
     jobs = user.call(("DUMP", "jobs"))
     assert user.is_busy([(take, "jobs"), ("SET", "claim", "x")])
     script = f"redis.call('{take}', KEYS[1]) redis.call('set', KEYS[2], 'x')"
-    assert user.is_busy(run(script, "jobs claim", ""))
+    assert user.is_busy(eval_command(script, "jobs claim", ""))
     assert user.call(("DUMP", "jobs")) == jobs
 
 
 def test_only_created_keys_count() -> None:
     user = User()
     keys = " ".join(f"k{number}" for number in range(LIMIT + 1))
-    assert user.is_busy(run(SET_ALL, keys, ""))
-    assert user.call(run("return redis.call('incr', KEYS[1])", keys, "")) == 1
+    assert user.is_busy(eval_command(SET_ALL, keys, ""))
+    assert user.call(eval_command("return redis.call('incr', KEYS[1])", keys, "")) == 1
     user.fill()
     assert user.call(("DBSIZE",)) == LIMIT
-    assert user.call(run("return 1", keys, "")) == 1
+    assert user.call(eval_command("return 1", keys, "")) == 1
     assert user.call(("PEXPIRE", "missing", 1)) == 0
 
 
@@ -108,5 +109,5 @@ def test_unlock_adds_only_one_key_which_then_counts() -> None:
 def test_token_keys_of_free_locks_do_not_count() -> None:
     user = User()
     for number in range(2 * LIMIT):
-        assert not user.is_busy(LOCK, f"k{number}")
-        assert user.call(UNLOCK, f"k{number}") == 1
+        assert not user.is_busy(FENCED_LOCK, f"k{number}")
+        assert user.call(FENCED_UNLOCK, f"k{number}") == 1

@@ -7,14 +7,12 @@ from msgspec.structs import replace
 
 from resplock import levels, limits
 from resplock.operations import (
-    Answer,
     Blocked,
     BlockingPop,
     BlockingPopResult,
     Bulk,
     Busy,
     Cancelled,
-    ClientId,
     CountElements,
     Del,
     Disconnect,
@@ -23,14 +21,11 @@ from resplock.operations import (
     ExecResult,
     Expire,
     GetTtl,
-    ItemOffered,
     ListPop,
     ListPush,
-    LRange,
     NodeGone,
     NullArray,
     Number,
-    Operation,
     PoppedItems,
     PoppedMember,
     PoppedScores,
@@ -43,66 +38,22 @@ from resplock.operations import (
     SetString,
     Unblock,
     Unblocked,
-    Values,
-    WaitEnded,
     WrongType,
     ZAdd,
     ZRange,
 )
 from resplock.state import queries
 from resplock.state.snapshots import TableSnapshot, restore
-from resplock.types import LockName, NodeId, lock_name
-from tests.unit.state.harness import new_table
+from resplock.types import LockName, NodeId
+from tests.unit.state.harness import A, B, C, ClaimingState, client
 from tests.unit.state.twin import image
 
-A, B, C = lock_name(0, b"a"), lock_name(0, b"b"), lock_name(0, b"c")
 GONE = Unblocked("disconnected")
 
 
-class State:
-    """A lock table that advances its own log index and clock, and can claim offered items."""
-
-    def __init__(self, level: int = levels.NEWEST) -> None:
-        self.table = new_table(level)
-        self.index, self.now = 1, 1
-        self.offered: list[int] = []
-        self._ended: list[WaitEnded] = []
-
-    def run(self, *operations: Operation, after: int = 0) -> list[Answer]:
-        self.now += after
-        outcomes = self.table.apply(self.index, self.now, list(operations))
-        self.index += len(operations) or 1
-        for each in self.table.take_ended_waits():
-            if isinstance(each, ItemOffered):
-                self.offered.append(each.ticket)
-            else:
-                self._ended.append(each)
-        self.table.check()
-        return outcomes
-
-    def claim(self) -> None:
-        claimed, self.offered = tuple(self.offered), []
-        self.run(ReportDeliveries(claimed=claimed))
-
-    def ends(self) -> list[tuple[int, Answer]]:
-        """Claim what is offered, and return the ends since the last call as (ticket, outcome)."""
-        self.claim()
-        ended, self._ended = self._ended, []
-        return [(end.ticket, end.outcome) for end in ended]
-
-    def items(self, name: LockName = A) -> tuple[bytes | None, ...]:
-        answer = queries.evaluate(self.table, LRange(name, 0, -1), self.now)
-        assert isinstance(answer, Values)
-        return answer.values
-
-
 @pytest.fixture
-def state() -> State:
-    return State()
-
-
-def client(serial: int, node: str = "n1", life: int = 1) -> ClientId:
-    return ClientId(NodeId(node), life, serial)
+def state() -> ClaimingState:
+    return ClaimingState()
 
 
 def blpop(serial: int, *names: LockName, wait_ms: int = 0, node: str = "n1") -> BlockingPop:
@@ -124,14 +75,14 @@ def push(*items: bytes, name: LockName = A) -> ListPush:
 # --- serving blocked clients ----------------------------------------------------------------------
 
 
-def test_blocking_pop_on_nonempty_list_does_not_block(state: State) -> None:
+def test_blocking_pop_on_nonempty_list_does_not_block(state: ClaimingState) -> None:
     state.run(push(b"1", b"2", b"3", name=B))
     assert state.run(blpop(1, A, B)) == [BlockingPopResult(B, b"1", 2)]
     assert state.run(BlockingPop((A, B), client=client(1))) == [BlockingPopResult(B, b"3", 3)]
     assert state.items(B) == (b"2",)
 
 
-def test_blocked_clients_are_served_in_log_order(state: State) -> None:
+def test_blocked_clients_are_served_in_log_order(state: ClaimingState) -> None:
     assert state.run(blpop(1), blpop(2, node="n2"), blpop(3)) == [
         Blocked(1),
         Blocked(2),
@@ -145,7 +96,7 @@ def test_blocked_clients_are_served_in_log_order(state: State) -> None:
     assert state.items() == (b"rest",)
 
 
-def test_log_order_holds_across_several_lists(state: State) -> None:
+def test_log_order_holds_across_several_lists(state: ClaimingState) -> None:
     """The first client gets the item of its only list, although the second client also names that list
     first.
     """
@@ -154,7 +105,7 @@ def test_log_order_holds_across_several_lists(state: State) -> None:
     assert state.ends() == [(1, BlockingPopResult(B, b"y", 1)), (2, BlockingPopResult(A, b"x", 2))]
 
 
-def test_blocked_clients_are_served_only_after_exec_or_script(state: State) -> None:
+def test_blocked_clients_are_served_only_after_exec_or_script(state: ClaimingState) -> None:
     state.run(blpop(1))
     assert state.run(Exec((push(b"1", b"2"), ListPop(A, True)))) == [
         ExecResult((Number(2), Bulk(b"1")))
@@ -166,12 +117,12 @@ def test_blocked_clients_are_served_only_after_exec_or_script(state: State) -> N
     assert state.ends() == [], "the list was empty again"
 
 
-def test_rename_serves_clients_blocked_on_new_name(state: State) -> None:
+def test_rename_serves_clients_blocked_on_new_name(state: ClaimingState) -> None:
     state.run(blpop(1), push(b"x", name=B), Rename((B, A)))
     assert state.ends() == [(1, BlockingPopResult(A, b"x", 1))]
 
 
-def test_blocking_pop_in_transaction_or_script_does_not_block(state: State) -> None:
+def test_blocking_pop_in_transaction_or_script_does_not_block(state: ClaimingState) -> None:
     steps = (BlockingPop((A,)), BlockingPop((A, B), moves=True), push(b"x"), BlockingPop((B, A)))
     assert state.run(Exec(steps)) == [
         ExecResult((NullArray(), Bulk(None), Number(1), BlockingPopResult(A, b"x")))
@@ -181,7 +132,7 @@ def test_blocking_pop_in_transaction_or_script_does_not_block(state: State) -> N
     ]
 
 
-def test_wrong_type_key_fails_pop_immediately_or_on_wakeup(state: State) -> None:
+def test_wrong_type_key_fails_pop_immediately_or_on_wakeup(state: ClaimingState) -> None:
     state.run(SetString(B, b"text"))
     assert state.run(blpop(1, A, B)) == [WrongType()]
     state.run(blpop(1, A, C), SetString(A, b"text"))
@@ -191,7 +142,7 @@ def test_wrong_type_key_fails_pop_immediately_or_on_wakeup(state: State) -> None
     assert state.items(C) == (b"x",)
 
 
-def test_lists_and_sorted_sets_of_one_name_have_separate_queues(state: State) -> None:
+def test_lists_and_sorted_sets_of_one_name_have_separate_queues(state: ClaimingState) -> None:
     """Each push wakes the waiters for its own type, regardless of which waiter came first."""
     state.run(bzpopmin(1), blpop(2), bzpopmin(3))
     state.run(push(b"x"))
@@ -204,7 +155,7 @@ def test_lists_and_sorted_sets_of_one_name_have_separate_queues(state: State) ->
     ]
 
 
-def test_blocking_pop_with_count_takes_up_to_count_items(state: State) -> None:
+def test_blocking_pop_with_count_takes_up_to_count_items(state: ClaimingState) -> None:
     state.run(
         replace(blpop(1), count=2),
         BlockingPop((B, C), False, client=client(2), kind="zset", count=9),
@@ -219,7 +170,7 @@ def test_blocking_pop_with_count_takes_up_to_count_items(state: State) -> None:
     assert state.items() == (b"z",)
 
 
-def test_key_of_other_type_does_not_wake_client(state: State) -> None:
+def test_key_of_other_type_does_not_wake_client(state: ClaimingState) -> None:
     state.run(blpop(1, A))
     state.run(Exec((push(b"x"), Del(A), SetString(A, b"text"))))
     state.run(Del(A), SAdd(A, (b"m",)))
@@ -228,7 +179,7 @@ def test_key_of_other_type_does_not_wake_client(state: State) -> None:
     assert state.ends() == [(1, BlockingPopResult(A, b"y", 1))]
 
 
-def test_blmove_serves_clients_blocked_on_destination(state: State) -> None:
+def test_blmove_serves_clients_blocked_on_destination(state: ClaimingState) -> None:
     assert state.run(blmove(1), blpop(2, B)) == [Blocked(1), Blocked(2)]
     state.run(push(b"x"))
     assert state.ends() == [(1, Bulk(b"x")), (2, BlockingPopResult(B, b"x", 2))]
@@ -241,7 +192,7 @@ def test_blmove_serves_clients_blocked_on_destination(state: State) -> None:
 # --- ending waits ---------------------------------------------------------------------------------
 
 
-def test_wait_times_out_unless_timeout_is_zero(state: State) -> None:
+def test_wait_times_out_unless_timeout_is_zero(state: ClaimingState) -> None:
     state.run(blpop(1, wait_ms=100), blpop(2))
     state.run(after=99)
     assert state.ends() == []
@@ -253,7 +204,7 @@ def test_wait_times_out_unless_timeout_is_zero(state: State) -> None:
     assert state.ends() == []
 
 
-def test_client_unblock_ends_wait(state: State) -> None:
+def test_client_unblock_ends_wait(state: ClaimingState) -> None:
     state.run(blpop(1), blpop(2))
     assert state.run(Unblock(client(1)), Unblock(client(2), error=True), Unblock(client(3))) == [
         Cancelled(1),
@@ -263,7 +214,9 @@ def test_client_unblock_ends_wait(state: State) -> None:
     assert state.ends() == [(1, NullArray()), (2, Unblocked())]
 
 
-def test_full_queues_reject_blocking_pops(state: State, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_full_queues_reject_blocking_pops(
+    state: ClaimingState, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(limits, "WAITERS_PER_LOCK", 2)
     monkeypatch.setattr(limits, "WAITERS_MAX", 4)
     assert state.run(blpop(1), blpop(2), blpop(3))[2] == QueueFull(A, 2)
@@ -277,7 +230,7 @@ def test_full_queues_reject_blocking_pops(state: State, monkeypatch: pytest.Monk
 # --- undelivered items ----------------------------------------------------------------------------
 
 
-def test_offered_item_returns_to_list_on_disconnect(state: State) -> None:
+def test_offered_item_returns_to_list_on_disconnect(state: ClaimingState) -> None:
     state.run(blpop(1), blpop(2), push(b"x", b"y", b"z"))
     assert state.offered == [1, 2]
     state.run(Disconnect((client(1), client(2))))
@@ -285,7 +238,7 @@ def test_offered_item_returns_to_list_on_disconnect(state: State) -> None:
     assert state.ends() == [(2, GONE), (1, GONE)], "and nobody gets it by a late claim"
 
 
-def test_returned_items_keep_original_order(state: State) -> None:
+def test_returned_items_keep_original_order(state: ClaimingState) -> None:
     state.run(replace(blpop(1), count=2), push(b"x", b"y", b"z"), Disconnect((client(1),)))
     assert state.items() == (b"x", b"y", b"z")
     last = BlockingPop((A,), client=client(1), count=2)
@@ -294,7 +247,7 @@ def test_returned_items_keep_original_order(state: State) -> None:
     assert state.items() == (b"x", b"y", b"z")
 
 
-def test_returned_member_does_not_overwrite_newer_score(state: State) -> None:
+def test_returned_member_does_not_overwrite_newer_score(state: ClaimingState) -> None:
     state.run(BlockingPop((A,), True, client=client(1), kind="zset", count=2))
     state.run(ZAdd(A, ((1.0, b"m"), (2.0, b"n"))), ZAdd(A, ((7.0, b"n"),)))
     state.run(Disconnect((client(1),)))
@@ -304,13 +257,13 @@ def test_returned_member_does_not_overwrite_newer_score(state: State) -> None:
     )
 
 
-def test_returned_item_is_offered_to_next_client(state: State) -> None:
+def test_returned_item_is_offered_to_next_client(state: ClaimingState) -> None:
     state.run(blpop(1), blpop(2), push(b"x"))
     state.run(Disconnect((client(1),)))
     assert state.ends() == [(1, GONE), (2, BlockingPopResult(A, b"x", 2))]
 
 
-def test_node_death_returns_only_items_no_client_can_have_received(state: State) -> None:
+def test_node_death_returns_only_items_no_client_can_have_received(state: ClaimingState) -> None:
     state.run(blpop(1, node="n2"), blpop(2, node="n2"), push(b"x"))
     state.claim()
     state.run(push(b"y"), blpop(3, node="n2"))
@@ -321,7 +274,7 @@ def test_node_death_returns_only_items_no_client_can_have_received(state: State)
     assert not state.table.attached_incarnations()
 
 
-def test_item_reported_undelivered_returns_once(state: State) -> None:
+def test_item_reported_undelivered_returns_once(state: ClaimingState) -> None:
     state.run(push(b"x", b"y"))
     assert state.run(blpop(1)) == [BlockingPopResult(A, b"x", 2)]
     state.run(Disconnect((client(1),)))
@@ -330,7 +283,7 @@ def test_item_reported_undelivered_returns_once(state: State) -> None:
     assert state.items() == (b"x", b"y")
 
 
-def test_delivered_item_is_not_returned(state: State) -> None:
+def test_delivered_item_is_not_returned(state: ClaimingState) -> None:
     state.run(blpop(1), push(b"x"))
     assert state.ends() == [(1, BlockingPopResult(A, b"x", 1))]
     assert state.run(ReportDeliveries(claimed=(1,)), ReportDeliveries(delivered=(1,)))
@@ -339,7 +292,7 @@ def test_delivered_item_is_not_returned(state: State) -> None:
     assert state.ends() == []
 
 
-def test_returned_item_keeps_expiry_of_its_list(state: State) -> None:
+def test_returned_item_keeps_expiry_of_its_list(state: ClaimingState) -> None:
     state.run(blpop(1), Exec((push(b"x"), Expire(A, 1_000))))
     state.run(Disconnect((client(1),)), after=400)
     assert queries.evaluate(state.table, GetTtl(A, 1), state.now) == Number(600)
@@ -348,7 +301,7 @@ def test_returned_item_keeps_expiry_of_its_list(state: State) -> None:
     assert state.items() == (), "its list would have expired"
 
 
-def test_returned_item_is_dropped_if_key_changed_type(state: State) -> None:
+def test_returned_item_is_dropped_if_key_changed_type(state: ClaimingState) -> None:
     state.run(blpop(1), push(b"x"), SetString(A, b"text"), Disconnect((client(1),)))
     assert state.run(BlockingPop((A,))) == [WrongType()]
 
@@ -356,7 +309,7 @@ def test_returned_item_is_dropped_if_key_changed_type(state: State) -> None:
 # --- snapshots and levels ------------------------------------------------------------------------
 
 
-def test_snapshot_preserves_waits_and_undelivered_items(state: State) -> None:
+def test_snapshot_preserves_waits_and_undelivered_items(state: ClaimingState) -> None:
     state.run(blpop(1), blpop(2, B, A, wait_ms=500), push(b"x"), blpop(3, A, A))
     state.run(bzpopmin(4, C), bzpopmin(5, C), ZAdd(C, ((1.0, b"m"),)))
     chunks = image(state.table)
@@ -370,7 +323,7 @@ def test_snapshot_preserves_waits_and_undelivered_items(state: State) -> None:
     assert state.ends() == [(2, NullArray()), (4, BlockingPopResult(A, b"y", 4))]
 
 
-def test_snapshot_ignores_later_commands(state: State) -> None:
+def test_snapshot_ignores_later_commands(state: ClaimingState) -> None:
     state.run(blpop(1), push(b"x"), blpop(2))
     expected, snapshot = image(state.table), TableSnapshot(state.table)
     state.run(Disconnect((client(1), client(2))))
@@ -389,13 +342,13 @@ def test_snapshot_ignores_later_commands(state: State) -> None:
 )
 def test_blocking_pops_in_scripts_need_feature_level(call: str) -> None:
     script = Eval(f"return redis.call({call})".encode(), (A,))
-    (before,) = State(levels.FIRST).run(script)
-    (after,) = State(levels.RELEASE_0_3).run(script)
+    (before,) = ClaimingState(levels.FIRST).run(script)
+    (after,) = ClaimingState(levels.RELEASE_0_3).run(script)
     assert isinstance(before, ScriptReply)
     assert before.resp2.startswith(b"-ERR")
     assert after == ScriptReply(b"$-1\r\n", b"_\r\n")
 
 
-def test_llen_excludes_undelivered_items(state: State) -> None:
+def test_llen_excludes_undelivered_items(state: ClaimingState) -> None:
     state.run(blpop(1), push(b"x", b"y"))
     assert queries.evaluate(state.table, CountElements(A, "list"), state.now) == Number(1)

@@ -20,7 +20,7 @@ from resplock.state.components.collections import (
 from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.snapshots.digests import TableDigest
 from resplock.state.table import LockTable
-from tests.unit.state.data_types.test_blocking_pops import A, B, State, client
+from tests.unit.state.harness import A, B, ClaimingState, client
 from tests.unit.state.twin import image
 
 ITEMS = tuple([b"%d" % number for number in range(12_000)])
@@ -28,9 +28,9 @@ LARGE = bytes(limits.ARGUMENT_BYTES_MAX)
 
 
 @pytest.fixture
-def state() -> State:
+def state() -> ClaimingState:
     """A table whose list A contains ITEMS, and has a gap at its head."""
-    state = State()
+    state = ClaimingState()
     state.run(ops.ListPush(A, ITEMS[1:]), ops.ListPush(A, ITEMS[:1], to_front=True))
     return state
 
@@ -57,7 +57,7 @@ def digest(table: LockTable) -> list[int]:
     ids=["items", "bytes"],
 )
 def test_list_limits_rise_at_level_15(items: tuple[bytes, ...], error: str) -> None:
-    state = State(levels.RELEASE_0_4)
+    state = ClaimingState(levels.RELEASE_0_4)
     state.run(ops.ListPush(A, items), ops.ListPush(B, items[-1:]))
     push, move = ops.ListPush(A, items[-1:]), ops.LMove((B, A))
     assert state.run(push, move) == [ops.Rejected(error)] * 2
@@ -67,7 +67,7 @@ def test_list_limits_rise_at_level_15(items: tuple[bytes, ...], error: str) -> N
 
 @pytest.mark.parametrize("limit", ["LONG_LIST_ITEMS_MAX", "LONG_LIST_BYTES_MAX"])
 def test_full_list_rejects_pushes(
-    state: State, monkeypatch: pytest.MonkeyPatch, limit: str
+    state: ClaimingState, monkeypatch: pytest.MonkeyPatch, limit: str
 ) -> None:
     room = len(ITEMS) + 1 if "ITEMS" in limit else list_of(state.table).size_bytes + 17
     monkeypatch.setattr(limits, limit, room)
@@ -97,28 +97,28 @@ def test_full_list_rejects_pushes(
     ],
 )
 def test_long_list_allows_only_commands_with_bounded_work(
-    state: State, operation: Any, expected: ops.Answer
+    state: ClaimingState, operation: Any, expected: ops.Answer
 ) -> None:
     assert state.run(operation) == [expected]
     assert tuple(list_of(state.table).items) == ITEMS
 
 
 def test_pop_over_reply_byte_limit_is_rejected() -> None:
-    state = State()
+    state = ClaimingState()
     state.run(ops.ListPush(A, (LARGE,) * 20))
     assert state.run(ops.ListPop(A, count=17)) == [RANGE_TOO_LONG]
     assert state.run(ops.ListPop(A, count=16)) == [ops.Values((LARGE,) * 16)]
 
 
 def test_blocked_client_with_too_large_a_count_gets_the_error() -> None:
-    state = State()
+    state = ClaimingState()
     state.run(ops.BlockingPop((A,), count=20_000, client=client(1)))
     state.run(ops.ListPush(A, ITEMS))
     assert state.ends() == [(1, RANGE_TOO_LONG)]
     assert len(list_of(state.table)) == len(ITEMS)
 
 
-def test_undelivered_item_returns_to_a_long_list(state: State) -> None:
+def test_undelivered_item_returns_to_a_long_list(state: ClaimingState) -> None:
     ticket = state.index
     state.run(ops.BlockingPop((A,), True, client=client(1)))
     state.run(ops.ReportDeliveries(returned=(ticket,)))
@@ -128,7 +128,7 @@ def test_undelivered_item_returns_to_a_long_list(state: State) -> None:
 def test_random_commands_match_a_plain_list(monkeypatch: pytest.MonkeyPatch) -> None:
     """With a low threshold, the gap at the head often opens, grows and closes."""
     monkeypatch.setattr(limits, "ELEMENTS_MAX", 8)
-    rng, state = random.Random(1), State()
+    rng, state = random.Random(1), ClaimingState()
     model: list[bytes] = []
     for number in range(2_000):
         front, count, item = rng.random() < 0.6, rng.randint(1, 6), b"%d" % number
@@ -152,7 +152,7 @@ def test_random_commands_match_a_plain_list(monkeypatch: pytest.MonkeyPatch) -> 
         assert (list_of(state.table).items if model else []) == model
 
 
-def test_script_that_reaches_a_limit_is_rolled_back(state: State) -> None:
+def test_script_that_reaches_a_limit_is_rolled_back(state: ClaimingState) -> None:
     source = b"""
         redis.call('lpush', KEYS[1], 'a', 'b')
         redis.call('ltrim', KEYS[1], 5, -5)
@@ -167,7 +167,7 @@ def test_script_that_reaches_a_limit_is_rolled_back(state: State) -> None:
 
 
 def test_transaction_is_charged_for_trimming_and_rolled_back() -> None:
-    state = State()
+    state = ClaimingState()
     state.run(ops.ListPush(A, ITEMS * 8))
     [reply] = state.run(ops.Exec((ops.LTrim(A, 10_000, -1),) * 8))
     assert isinstance(reply, ops.Rejected)
@@ -175,7 +175,7 @@ def test_transaction_is_charged_for_trimming_and_rolled_back() -> None:
     assert tuple(list_of(state.table).items) == ITEMS * 8
 
 
-def test_snapshot_splits_the_list_and_ignores_later_writes(state: State) -> None:
+def test_snapshot_splits_the_list_and_ignores_later_writes(state: ClaimingState) -> None:
     before, snapshot = digest(state.table), TableSnapshot(state.table)
     chunks = []
     while (chunk := snapshot.next_chunk()) is not None:
@@ -189,7 +189,7 @@ def test_snapshot_splits_the_list_and_ignores_later_writes(state: State) -> None
 
 
 def test_snapshot_with_a_missing_part_is_corrupt() -> None:
-    state = State()
+    state = ClaimingState()
     state.run(ops.ListPush(A, (LARGE,) * 20))
     chunks = image(state.table)
     del chunks[10]
@@ -197,7 +197,7 @@ def test_snapshot_with_a_missing_part_is_corrupt() -> None:
         restore(iter(chunks))
 
 
-def test_snapshot_diff_reports_the_whole_list(state: State) -> None:
+def test_snapshot_diff_reports_the_whole_list(state: ClaimingState) -> None:
     before = image(state.table)
     state.run(ops.LSet(A, 5_000, b"x"), ops.LSet(A, 11_000, b"y"))
     diff = SnapshotDiff(["n1", "n2"], [iter(before), iter(image(state.table))])

@@ -13,16 +13,9 @@ from typing import Any
 import hiredis
 import pytest
 
-from resplock import levels
-from resplock.errors import CommandError
-from resplock.operations import Query, SetUnixOffset
 from resplock.redis.strings import GRAMMARS
-from resplock.resp.binder import LocalCall
-from resplock.resp.commands import find
-from resplock.resp.replies import encode_error, encode_result
-from resplock.state import queries
-from tests.unit.resp.real_redis import RealRedis, parsed
-from tests.unit.state.harness import new_table
+from tests.unit.resp.real_redis import RealRedis
+from tests.unit.state.data_types.wall_clock_table import WallClockTable
 
 TOLERANCE_MS = 500
 KEYS = ["a", "b", "c"]
@@ -32,31 +25,6 @@ FLOAT_DIGITS = 17
 """Beyond this many digits, Redis's floats may lose precision, but our decimals do not."""
 TIME_UNIT_MS = {"TTL": 1000, "PTTL": 1, "EXPIRETIME": 1000, "PEXPIRETIME": 1}
 """Milliseconds per unit, for commands that reply with a time."""
-
-
-class Ours:
-    """A lock table that takes Redis commands."""
-
-    def __init__(self, level: int = levels.NEWEST) -> None:
-        self.table = new_table(level)
-        self.index = 1
-        self._began = time.monotonic()
-        self.table.apply(self.index, 1, [SetUnixOffset(int(time.time() * 1000) - 1)])
-
-    def ask(self, words: list[str]) -> Any:
-        now_ms = 1 + int((time.monotonic() - self._began) * 1000)
-        self.index += 1
-        try:
-            argv = [word.encode() for word in words]
-            bound = find(argv).bind(argv, 0)
-            assert not isinstance(bound, LocalCall)
-        except CommandError as error:
-            return parsed(encode_error(error))
-        if isinstance(bound, Query):
-            self.table.apply(self.index, now_ms, [])
-            return parsed(encode_result(queries.evaluate(self.table, bound, now_ms), 2))
-        (outcome,) = self.table.apply(self.index, now_ms, [bound])
-        return parsed(encode_result(outcome, 2))
 
 
 class Draw:
@@ -206,7 +174,7 @@ def in_order(reply: list[Any]) -> list[Any]:
 @pytest.mark.parametrize("seed", range(20))
 def test_random_string_commands_match_redis(real_redis: RealRedis, seed: int) -> None:
     real_redis.ask("FLUSHALL")
-    ours, draw = Ours(), Draw(seed)
+    ours, draw = WallClockTable(), Draw(seed)
     answered_errors = 0
     for step in range(400):
         words = draw.command()
@@ -227,7 +195,7 @@ def test_random_string_commands_match_redis(real_redis: RealRedis, seed: int) ->
 
 def test_keys_expire_as_in_redis(real_redis: RealRedis) -> None:
     real_redis.ask("FLUSHALL")
-    ours = Ours()
+    ours = WallClockTable()
     for words in (["SET", "a", "v", "PX", "30"], ["SET", "b", "v"], ["PEXPIRE", "b", "40"]):
         assert ours.ask(words) == real_redis.ask(*words)
     deadline = time.monotonic() + 5

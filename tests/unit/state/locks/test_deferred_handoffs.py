@@ -7,12 +7,7 @@ import pytest
 from resplock import levels, limits
 from resplock import operations as ops
 from tests.unit.state.harness import A, B, State, client
-from tests.unit.state.locks.test_expiry_backlog import (
-    OVERDUE_MS,
-    owner_of,
-    waiter,
-    with_linked_locks,
-)
+from tests.unit.state.locks.expiry_backlog import OVERDUE_MS, owner_of, waiter, with_linked_locks
 
 REPLACE_VALUE = b"""
 if redis.call('get', KEYS[1]) ~= 'me' then return 0 end

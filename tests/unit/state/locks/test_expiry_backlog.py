@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from resplock import levels, limits
+from resplock import levels
 from resplock.operations import (
     Acquire,
-    AcquireAll,
-    AcquireOptions,
     Eval,
     Exec,
     ExecResult,
@@ -18,39 +16,18 @@ from resplock.operations import (
     Watch,
 )
 from resplock.types import lock_name
-from tests.unit.state.harness import A, B, C, State, client
+from tests.unit.state.harness import A, B, C, State
+from tests.unit.state.locks.expiry_backlog import (
+    OVERDUE_MS,
+    fill_budget,
+    owner_of,
+    waiter,
+    with_linked_locks,
+)
 from tests.unit.state.string_model import TAKE
 
-D, HELD = lock_name(0, b"d"), lock_name(0, b"held")
-OVERDUE_MS = 200
+D = lock_name(0, b"d")
 TAKE_A_AND_B = Eval(TAKE, (A, B), (b"script", b"5000"))
-
-
-def waiter(owner, names, wait_ms, serial):
-    options = AcquireOptions(wait_ms=wait_ms, client=client(serial))
-    return AcquireAll(names, owner, options=options)
-
-
-def fill_budget(state):
-    """Make more holds expire within 50 ms than one entry can process."""
-    names = (lock_name(0, b"%d" % number) for number in range(limits.EXPIRATIONS_PER_ENTRY))
-    state.run(*(Acquire(name, b"other", 50) for name in names))
-
-
-def with_linked_locks(level):
-    """Return a state in which a timeout on the free lock B grants the free lock A to "patient"."""
-    state = State(level)
-    fill_budget(state)
-    state.run(
-        Acquire(HELD, b"other", 0),
-        waiter(b"hasty", (B, C, HELD), 100, 1),
-        waiter(b"patient", (A, C), 60_000, 2),
-    )
-    return state
-
-
-def owner_of(state, name):
-    return state.table.locks.get(name).holds[0].owner
 
 
 def test_script_does_not_overwrite_grant_that_its_other_key_triggers():

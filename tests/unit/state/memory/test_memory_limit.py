@@ -13,28 +13,17 @@ from resplock import operations as ops
 from resplock.state import oom, snapshots
 from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.state.table import LockTable
-from resplock.types import LockName, NodeId, lock_name
+from resplock.types import NodeId, lock_name
 from tests import ROOT
 from tests.release.formats.commands import Commands, scripts_in
-from tests.unit.state.scripts.test_undo import Replica, prepared, steps_of
+from tests.unit.state.harness import ReplicaWithEvents
+from tests.unit.state.memory.exhaustion import LOCK, N1, RESERVE, key, leak, limit_to, script
+from tests.unit.state.random_replicas import random_replica, random_steps
 from tests.unit.state.twin import image
 
-LOCK, OTHER, THIRD = [lock_name(0, each) for each in (b"l", b"o", b"t")]
+OTHER, THIRD = lock_name(0, b"o"), lock_name(0, b"t")
 WAIT = ops.AcquireOptions(wait_ms=60_000, blocking=False)
-RESERVE = limits.MEMORY_RESERVE_BYTES_MIN
-N1, N2 = NodeId("n1"), NodeId("n2")
-
-
-def limit_to(replica: Replica, size: int, *, is_default: bool = False) -> None:
-    replica.apply(ops.SetMemoryLimits((ops.NodeMemoryLimit(N1, size, is_default),)))
-
-
-def key(number: int) -> LockName:
-    return lock_name(0, b"key/%d" % number)
-
-
-def script(source: bytes, names: tuple[Any, ...], *arguments: bytes) -> ops.Eval:
-    return ops.Eval(script=source, names=names, arguments=arguments)
+N2 = NodeId("n2")
 
 
 def data_of(table: LockTable) -> list[bytes]:
@@ -48,9 +37,9 @@ def data_of(table: LockTable) -> list[bytes]:
 @pytest.mark.parametrize("seed", range(10))
 def test_rejected_commands_change_nothing_and_restored_replicas_agree(seed: int) -> None:
     rng = random.Random(seed)
-    replica = prepared(rng)
+    replica = random_replica(rng)
     limit_to(replica, 1)
-    for step in steps_of(rng):
+    for step in random_steps(rng):
         replica.apply()
         before = data_of(replica.table)
         restored = snapshots.restore(iter(image(replica.table)))
@@ -67,7 +56,7 @@ def test_rejected_commands_change_nothing_and_restored_replicas_agree(seed: int)
 @pytest.mark.parametrize("seed", range(4))
 def test_only_may_grow_operations_increase_memory(seed: int) -> None:
     """A new operation that adds data must join `MAY_GROW`, or it would bypass the limit."""
-    rng, replica = random.Random(seed), Replica()
+    rng, replica = random.Random(seed), ReplicaWithEvents()
     table, memory = replica.table, replica.table.memory
     commands = Commands(rng, table, scripts_in(ROOT / "tests/unit/state"), [])
     outcomes: Counter[bool] = Counter()
@@ -93,7 +82,7 @@ def test_only_may_grow_operations_increase_memory(seed: int) -> None:
 
 
 def test_estimate_of_a_long_list_survives_snapshots_and_rollbacks() -> None:
-    replica = Replica()
+    replica = ReplicaWithEvents()
     for _ in range(30):
         replica.apply(ops.ListPush(LOCK, (b"item",) * 1_000, to_front=True))
     used_bytes = replica.table.memory.used_bytes
@@ -109,7 +98,7 @@ def test_estimate_of_a_long_list_survives_snapshots_and_rollbacks() -> None:
 
 
 def test_one_entry_overshoots_by_at_most_one_command_and_deleting_recovers() -> None:
-    replica = Replica()
+    replica = ReplicaWithEvents()
     limit_to(replica, 100_000)
     outcomes = replica.apply(*[ops.SetString(key(number), bytes(10_000)) for number in range(50)])
     assert outcomes == [ops.Done()] * 10 + [OUT_OF_MEMORY] * 40
@@ -136,7 +125,7 @@ LARGE_COMMANDS = {
 
 @pytest.mark.parametrize("command", LARGE_COMMANDS.values(), ids=LARGE_COMMANDS)
 def test_one_large_command_cannot_jump_from_below_the_limit_into_the_reserve(command: Any) -> None:
-    replica = Replica()
+    replica = ReplicaWithEvents()
     limit_to(replica, 100_000)
     assert replica.apply(command) == [OUT_OF_MEMORY]
     assert replica.table.memory.used_bytes == 0
@@ -147,7 +136,7 @@ def test_one_large_command_cannot_jump_from_below_the_limit_into_the_reserve(com
 
 
 def test_held_locks_can_be_renewed_and_handed_off_at_limit() -> None:
-    replica = Replica()
+    replica = ReplicaWithEvents()
     replica.apply(ops.Acquire(LOCK, b"me", 9000), ops.Acquire(LOCK, b"you", 9000, options=WAIT))
     limit_to(replica, 1)
     new = (ops.Acquire(OTHER, b"me", 9000), ops.Acquire(LOCK, b"late", 9000, options=WAIT))
@@ -167,7 +156,7 @@ def test_held_locks_can_be_renewed_and_handed_off_at_limit() -> None:
 
 
 def test_reply_cache_repeats_grants_but_not_oom_errors() -> None:
-    replica = Replica()
+    replica = ReplicaWithEvents()
     first, second = (ops.Acquire(name, b"me", 9000, request=name) for name in (LOCK, OTHER))
     [granted] = replica.apply(first)
     limit_to(replica, 1)
@@ -177,7 +166,7 @@ def test_reply_cache_repeats_grants_but_not_oom_errors() -> None:
 
 
 def test_cached_replies_expire_early_near_the_limit() -> None:
-    replica = Replica()
+    replica = ReplicaWithEvents()
     table, start_ms = replica.table, replica.stamp_ms
     limit_to(replica, 100_000)
 
@@ -196,15 +185,6 @@ def test_cached_replies_expire_early_near_the_limit() -> None:
     assert table.next_expiry_ms == due_ms + limits.REPLY_CACHE_TTL_MS
 
 
-def leak(replica: Replica, prefix: bytes, first: int) -> None:
-    """Run a script that adds a key, with ever smaller values, until it cannot add even the smallest."""
-    source = prefix + b" redis.call('set', KEYS[2], ARGV[1])"
-    for size in (60_000, 4_000, 0):
-        while replica.apply(script(source, (LOCK, key(first)), bytes(size))) != [OUT_OF_MEMORY]:
-            first += 1
-            assert first % 1_000 < 999, "the script is never rejected"
-
-
 @pytest.mark.parametrize(
     ("prefix", "reserve_bytes"),
     [
@@ -219,7 +199,7 @@ def leak(replica: Replica, prefix: bytes, first: int) -> None:
     ],
 )
 def test_script_share_of_reserve_depends_on_its_writes(prefix: bytes, reserve_bytes: int) -> None:
-    replica = Replica()
+    replica = ReplicaWithEvents()
     replica.apply(ops.HIncrBy(LOCK, b"count", 1_000), ops.IncrBy(lock_name(0, b"token"), 1))
     limit_to(replica, 1)
     before_bytes = replica.table.memory.used_bytes
@@ -230,7 +210,7 @@ def test_script_share_of_reserve_depends_on_its_writes(prefix: bytes, reserve_by
 
 def test_key_expiry_in_script_gives_no_access_to_reserve(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 0)
-    replica = Replica()
+    replica = ReplicaWithEvents()
     replica.apply(ops.SetString(LOCK, b"me", 10))
     limit_to(replica, 1)
     replica.stamp_ms += 10
@@ -240,7 +220,7 @@ def test_key_expiry_in_script_gives_no_access_to_reserve(monkeypatch: pytest.Mon
 
 
 def test_functions_and_scripts_by_sha_honor_allow_oom() -> None:
-    replica = Replica()
+    replica = ReplicaWithEvents()
     library = b"""#!lua name=lib
         local function set(keys) return redis.call('set', keys[1], 1) end
         redis.register_function('plain', set)
@@ -263,7 +243,7 @@ def test_functions_and_scripts_by_sha_honor_allow_oom() -> None:
 
 
 def test_ceiling_falls_as_data_over_limit_is_deleted() -> None:
-    replica = Replica()
+    replica = ReplicaWithEvents()
     memory = replica.table.memory
     replica.apply(*[ops.SetString(name, bytes(60_000)) for name in KEYS])
     limit_to(replica, 50_000)
@@ -273,7 +253,7 @@ def test_ceiling_falls_as_data_over_limit_is_deleted() -> None:
 
 
 def test_default_limit_is_not_enforced_if_already_exceeded() -> None:
-    replica = Replica()
+    replica = ReplicaWithEvents()
     replica.apply(ops.SetString(LOCK, bytes(5000)))
     for size in (1000, 1001):  # a restart may derive a slightly different default
         limit_to(replica, size, is_default=True)
@@ -284,7 +264,7 @@ def test_default_limit_is_not_enforced_if_already_exceeded() -> None:
 
 
 def test_default_limit_is_checked_when_first_logged_per_voter() -> None:
-    replica = Replica()
+    replica = ReplicaWithEvents()
     memory = replica.table.memory
     large, small = ops.NodeMemoryLimit(N1, 10_000, True), ops.NodeMemoryLimit(N2, 1000, True)
     replica.apply(ops.SetString(LOCK, bytes(5000)), ops.SetMemoryLimits((large,), (N2,)))
@@ -295,7 +275,7 @@ def test_default_limit_is_checked_when_first_logged_per_voter() -> None:
 
 
 def test_snapshot_without_limits_has_no_chunk_for_them() -> None:
-    replica = Replica()
+    replica = ReplicaWithEvents()
     assert replica.table.feature_level >= levels.RELEASE_0_5
     before = image(replica.table)
     limit_to(replica, 1000)

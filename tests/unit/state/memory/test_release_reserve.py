@@ -10,8 +10,8 @@ import pytest
 from resplock import levels, limits
 from resplock import operations as ops
 from resplock.state.components.memory import OUT_OF_MEMORY
-from tests.unit.state.memory.test_memory_limit import RESERVE, limit_to
-from tests.unit.state.memory.test_memory_limit_libraries import LIBRARIES, Server, run
+from tests.unit.state.memory.exhaustion import RESERVE, CommandReplica, limit_to
+from tests.unit.state.memory.lock_libraries import LIBRARIES, eval_command
 
 JOBS = 4_000
 Flood = Callable[[int, str], Any]
@@ -26,7 +26,9 @@ def store(number: int, result: str, *options: Any) -> tuple[Any, ...]:
 def script(removal: str, ttl: str = "") -> Flood:
     source = f"redis.call({removal}) return redis.call('set', KEYS[2], ARGV[2]{ttl})"
     key = removal.split(", ")[1].strip("'")
-    return lambda number, result: run(source, f"{key} result:{number}", f"{number} {result}")
+    return lambda number, result: eval_command(
+        source, f"{key} result:{number}", f"{number} {result}"
+    )
 
 
 FLOODS: dict[str, tuple[Flood, int]] = {
@@ -56,9 +58,9 @@ FLOODS: dict[str, tuple[Flood, int]] = {
 UNLOCKS = ("python-redis-lock", "Redisson RLock", "Redisson read lock", "Redisson write lock")
 
 
-def full_server(level: int = levels.NEWEST) -> Server:
+def full_server(level: int = levels.NEWEST) -> CommandReplica:
     """Return a server at its limit, with jobs in several types of keys, and a lock of each library."""
-    server = Server(level)
+    server = CommandReplica(level)
     for first in range(0, JOBS, 500):
         numbers = range(first, first + 500)
         server.succeed(("MSET", *(word for n in numbers for word in (f"job:{n}", "x"))))
@@ -73,7 +75,7 @@ def full_server(level: int = levels.NEWEST) -> Server:
     return server
 
 
-def flood_until_oom(server: Server, flood: Flood, sizes: tuple[int, ...]) -> int:
+def flood_until_oom(server: CommandReplica, flood: Flood, sizes: tuple[int, ...]) -> int:
     """Run a flood with results of these sizes until each is rejected, and return the data's growth."""
     before_bytes, number = server.table.memory.used_bytes, sum(server.table.locks_by_db) - JOBS
     for size in sizes:
@@ -112,7 +114,7 @@ def test_incrby_may_lengthen_counter_at_memory_limit() -> None:
     server = full_server()
     server.succeed(("SET", "job:0", 9))
     flood_until_oom(server, FLOODS["ZPOPMIN"][0], (30_000, 1))
-    release = run("return redis.call('incrby', KEYS[1], 1000000000000000)", "job:0", "")
+    release = eval_command("return redis.call('incrby', KEYS[1], 1000000000000000)", "job:0", "")
     server.succeed(release)
 
 

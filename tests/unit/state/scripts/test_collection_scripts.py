@@ -12,7 +12,8 @@ import hiredis
 import pytest
 
 from tests.framework.redis_process import RedisProcess
-from tests.unit.state.scripts.test_library_scripts import Servers, same
+from tests.unit.state.scripts.fair_lock import FAIR_SCRIPTS
+from tests.unit.state.scripts.redis_comparison import TableAndRedis, replies_match
 
 KEYS = [b"a", b"b", b"c"]
 OWNERS = [b"me:1", b"you:2", b"them:3"]
@@ -39,35 +40,6 @@ REENTRANT = [
     redis.call('publish', 'released', '0')
     return 1
     """,
-]
-FAIR = [
-    """
-    local now = tonumber(ARGV[2])
-    while true do
-        local first = redis.call('lindex', KEYS[2], 0)
-        if first == false or tonumber(redis.call('zscore', KEYS[3], first)) > now then
-            break
-        end
-        redis.call('zrem', KEYS[3], first)
-        redis.call('lpop', KEYS[2])
-    end
-    local first = redis.call('lindex', KEYS[2], 0)
-    if redis.call('exists', KEYS[1]) == 0 and (not first or first == ARGV[1]) then
-        redis.call('lpop', KEYS[2])
-        redis.call('zrem', KEYS[3], ARGV[1])
-        for _, waiter in ipairs(redis.call('zrange', KEYS[3], 0, -1)) do
-            redis.call('zincrby', KEYS[3], -5, waiter)
-        end
-        redis.call('hset', KEYS[1], ARGV[1], 1)
-        return nil
-    end
-    if redis.call('zadd', KEYS[3], now + 30, ARGV[1]) == 1 then
-        redis.call('rpush', KEYS[2], ARGV[1])
-    end
-    return redis.call('lrange', KEYS[2], 0, -1)
-    """,
-    "return redis.call('hdel', KEYS[1], ARGV[1])",
-    "redis.call('zrem', KEYS[3], ARGV[1]) return redis.call('lrem', KEYS[2], 0, ARGV[1])",
 ]
 RATE = [
     """
@@ -118,21 +90,21 @@ READ_ALL_KEYS = b"""return {
 
 @pytest.mark.parametrize(
     "scripts",
-    [REENTRANT, FAIR, RATE, READERS],
+    [REENTRANT, FAIR_SCRIPTS, RATE, READERS],
     ids=["reentrant lock", "fair lock", "rate limiter", "readers and writers"],
 )
 def test_collection_scripts_match_redis(scripts: list[str], redis: RedisProcess) -> None:
     chance = Random(len(scripts))
     replies = set()
     with redis.connect() as link:
-        servers = Servers(link)
+        servers = TableAndRedis(link)
         for step in range(STEPS):
             script = chance.choice(scripts).encode()
             arguments = [chance.choice(OWNERS), b"%d" % (100 + 2 * step)]
             ours, theirs = servers.run(script, KEYS, arguments)
-            assert same(ours, theirs), (ours, theirs, script, arguments)
+            assert replies_match(ours, theirs), (ours, theirs, script, arguments)
             assert not isinstance(ours, hiredis.ReplyError), ours
             replies.add(repr(ours))
             ours, theirs = servers.run(READ_ALL_KEYS, KEYS, [])
-            assert same(ours, theirs), (ours, theirs, script, arguments)
+            assert replies_match(ours, theirs), (ours, theirs, script, arguments)
     assert len(replies) > 1, "the sequence shows nothing"

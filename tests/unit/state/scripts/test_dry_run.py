@@ -29,7 +29,7 @@ from resplock.state.table import LockTable
 from resplock.types import LockName, TimestampMs, lock_name
 from tests import ROOT
 from tests.release.formats.commands import Commands, scripts_in
-from tests.unit.state.data_types.test_elements_redis import (
+from tests.unit.state.data_types.advanced_commands import (
     CALL,
     KEYS,
     UNORDERED,

@@ -8,18 +8,18 @@ from resplock import levels
 from resplock import operations as ops
 from resplock.state.redis import native_hashes
 from tests.release.formats.log_builder import bind
-from tests.unit.state.memory.test_memory_limit_libraries import Server
+from tests.unit.state.memory.exhaustion import CommandReplica
 
 
 def test_empty_key_serves_as_prefix() -> None:
-    server = Server()
+    server = CommandReplica()
     script = "return redis.call('incr', KEYS[1] .. 'count')"
     assert server.call(("EVAL", script, 1, "")) == ops.ScriptReply(b":1\r\n")
     assert server.library_keys() == {b"count"}
 
 
 def test_native_script_does_not_create_empty_key() -> None:
-    server = Server()
+    server = CommandReplica()
     reply = server.call(("EVAL", native_hashes.ACQUIRE_SCRIPT, 1, "", 9000, "me"))
     assert reply.resp2.startswith(b"-ERR key must be")
     assert not server.library_keys()

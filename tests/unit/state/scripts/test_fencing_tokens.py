@@ -8,16 +8,7 @@ from resplock import levels
 from resplock.operations import Del, Eval, IncrBy, Number, ScriptReply, SetString
 from resplock.types import lock_name
 from tests.unit.state.harness import new_table
-
-TAKE = b"""
-if redis.call('exists', KEYS[1]) == 1 and redis.call('hexists', KEYS[1], ARGV[1]) == 0 then
-    return -1
-end
-local token = redis.call('incr', KEYS[2])
-redis.call('hincrby', KEYS[1], ARGV[1], 1)
-redis.call('pexpire', KEYS[1], 30000)
-return token
-"""
+from tests.unit.state.scripts.library_sources import FENCED_LOCK_ACQUIRE
 
 
 class Locks:
@@ -36,7 +27,7 @@ class Locks:
         return answers
 
     def take(self, owner: bytes = b"me") -> int:
-        (reply,) = self.apply(Eval(TAKE, (self.lock, self.token), (owner,)))
+        (reply,) = self.apply(Eval(FENCED_LOCK_ACQUIRE, (self.lock, self.token), (owner,)))
         assert isinstance(reply, ScriptReply)
         return int(reply.resp2[1:])
 
@@ -73,7 +64,7 @@ def test_token_increases_after_counter_is_deleted(locks) -> None:
 
 
 def test_token_increases_within_one_log_entry(locks) -> None:
-    take = Eval(TAKE, (locks.lock, locks.token), (b"me",))
+    take = Eval(FENCED_LOCK_ACQUIRE, (locks.lock, locks.token), (b"me",))
     first, _, second = locks.apply(take, Del(locks.lock), take)
     assert int(second.resp2[1:]) == locks.version > int(first.resp2[1:])
 

@@ -23,7 +23,11 @@ from resplock.state.dry_run import DryRun
 from resplock.state.redis import native_read_locks, scripts
 from resplock.types import LockName, TimestampMs, lock_name
 from tests.unit.state.harness import new_table
-from tests.unit.state.scripts.test_native import TTLS, Steps, assert_equal
+from tests.unit.state.scripts.native_comparison import (
+    TTLS,
+    Steps,
+    assert_native_matches_interpreter,
+)
 
 LOCK, CHANNEL, TIMES, LATCH = (lock_name(0, each) for each in (b"rw", b"c", b"{rw}", b"latch"))
 RELEASE = native_read_locks.RELEASE_SCRIPT.encode()
@@ -89,7 +93,7 @@ def _operation(chance: Random) -> Operation:
 @pytest.mark.standard
 @pytest.mark.parametrize("seed", range(30))
 def test_native_read_lock_release_matches_interpreter(seed: int) -> None:
-    assert_equal(steps(seed), levels.NEWEST)
+    assert_native_matches_interpreter(steps(seed), levels.NEWEST)
 
 
 def test_common_releases_bypass_interpreter() -> None:

@@ -19,7 +19,8 @@ from resplock.operations import (
 )
 from resplock.state.dry_run import DryRun
 from resplock.types import LockName, TimestampMs, lock_name
-from tests.unit.state.scripts.test_script_limits import Replica, waiting
+from tests.unit.state.harness import Replica
+from tests.unit.state.scripts.fair_lock import replica_with_waiters
 
 K0, K1 = lock_name(0, b"k"), lock_name(1, b"k")
 ACQUIRE = b"redis.call('SELECT', 0) return redis.call('SET', KEYS[1], 'me', 'NX') and 1 or 0"
@@ -56,7 +57,7 @@ def test_script_at_limit_rolls_back_every_database(is_in_transaction: bool) -> N
 
 
 def test_step_limit_counts_elements_in_the_selected_database() -> None:
-    replica = waiting(1_000)
+    replica = replica_with_waiters(1_000)
     source = b"redis.call('SELECT', 0) while redis.call('LPOP', KEYS[1]) do end return 1"
     assert replica.run(source, (lock_name(1, b"q"),)) == b":1\r\n"
 

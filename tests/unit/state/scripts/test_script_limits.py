@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
-from resplock import levels
 from resplock.operations import (
     Eval,
     Exec,
@@ -23,54 +20,24 @@ from resplock.operations import (
     ScriptReply,
     SPop,
     StrLen,
-    ZAdd,
 )
 from resplock.types import LockName, lock_name
-from tests.unit.state.harness import new_table
-from tests.unit.state.scripts.test_collection_scripts import FAIR as FAIR_SCRIPTS
+from tests.unit.state.harness import Replica
+from tests.unit.state.scripts.fair_lock import FAIR_SCRIPTS, QUEUE, TIMES, replica_with_waiters
 
 FAIR = FAIR_SCRIPTS[0].encode()
-LOCK, QUEUE, TIMES, SET, HASH = [lock_name(0, each) for each in (b"k", b"q", b"t", b"s", b"h")]
-
-
-class Replica:
-    """A table, and the next index of its log."""
-
-    def __init__(self, level: int = levels.NEWEST) -> None:
-        self.table = new_table(level)
-        self.index = 1
-
-    def apply(self, *operations: Operation) -> list[Any]:
-        outcomes: list[Any] = self.table.apply(self.index, 1_000, operations)
-        self.index += len(operations)
-        return outcomes
-
-    def run(self, source: bytes, names: tuple[LockName, ...] = (), *arguments: bytes) -> bytes:
-        [outcome] = self.apply(Eval(source, names, arguments))
-        assert isinstance(outcome, ScriptReply)
-        return outcome.resp2
-
-
-def waiting(count: int, level: int = levels.NEWEST) -> Replica:
-    """Return a table in which the given number of clients wait for a fair lock that is free."""
-    replica = Replica(level)
-    waiters = [b"%d" % number for number in range(count)]
-    for begin in range(0, count, 500):
-        some = waiters[begin : begin + 500]
-        replica.apply(ListPush(QUEUE, tuple(some)))
-        replica.apply(ZAdd(TIMES, tuple([(900.0, each) for each in some])))
-    return replica
+LOCK, SET, HASH = [lock_name(0, each) for each in (b"k", b"s", b"h")]
 
 
 def test_fair_lock_is_granted_with_2200_waiters() -> None:
-    replica = waiting(2_200)
+    replica = replica_with_waiters(2_200)
     assert replica.run(FAIR, (LOCK, QUEUE, TIMES), b"0", b"100") == b"$-1\r\n"
     assert replica.table.locks.get(LOCK) is not None
     replica.table.check()
 
 
 def test_fair_lock_script_over_step_limit_keeps_all_waiters() -> None:
-    replica = waiting(4_000)
+    replica = replica_with_waiters(4_000)
     answer = replica.run(FAIR, (LOCK, QUEUE, TIMES), b"0", b"100")
     assert answer.startswith(b"-ERR the script takes more than 200000 steps")
     assert len(replica.table.collections.get(QUEUE) or ()) == 4_000
