@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 import subprocess
 from collections import Counter
+from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
 
@@ -21,8 +22,18 @@ from tests.framework.releases import COMMITS
 
 pytestmark = pytest.mark.fast
 
-PATTERNS = ("*.md", "docs/*.md", "sdk/*.md", "spec/*.md", "tests/**/*.md")
-PAGES = sorted(page for pattern in PATTERNS for page in ROOT.glob(pattern))
+
+def files(*patterns: str) -> list[Path]:
+    """Return the files that match these patterns. Each must match, or a move would disable a check."""
+    found = []
+    for pattern in patterns:
+        matches = list(ROOT.glob(pattern))
+        assert matches, f"no file matches {pattern}"
+        found += matches
+    return sorted(found)
+
+
+PAGES = files("*.md", "docs/*.md", "sdk/*.md", "spec/*.md", "tests/**/*.md")
 LINK = re.compile(r"(?<!!)\[(?:[^\]\\]|\\.)*\]\(([^)\s]+)\)")
 TARGETS = {
     "bench-list",
@@ -42,6 +53,25 @@ PAGES_WITH_OTHER_FLAGS = {"application-servers.md", "kubernetes.md", "tools.md"}
 SHIPPED = ("resplock", "deploy", "sdk", "client", "examples")
 """The directories whose messages, alerts and comments reach users."""
 CITED = re.compile(r"\b([IH]\d{1,2})\b(?! =)|[Pp]itfalls? (\d+(?:(?:, | and )\d+)*)")
+
+TEST_PATH = re.compile(r"(?<![\w-])(tests/[\w./*-]*)([{$]?)")
+TEST_PROGRAM = re.compile(r"""-m["',\s]+(tests(?:\.\w+)+)(?![\w{]|\.[{$])""")
+TEST_MODULE = re.compile(r"(?<![\w./-])tests(?:\.[a-z_]\w*){2,}(?![\w{])")
+"""A dotted name. One with a single dot is usually an attribute of a variable that is named `tests`."""
+OTHER_TREES = {
+    # The layout of earlier releases
+    "tests/release/old_clients/test_python.py": "tests?client*",
+    # Third parties' repositories
+    "tests/clients/compat/catalogue.py": "*/test_*.py",
+    "tests/clients/python/test_like_redis_py.py": "*/test_lock.py",
+    "tests/clients/redis_suites/runner.py": "*.tcl",
+    "tests/clients/redis_suites/test_redis_suites.py": "*.tcl",
+    "tests/integration/security/test_tls.py": "*.tcl",
+    # Made-up examples
+    "tests/repository/test_docs.py": "*gone*",
+    "tests/repository/tooling/test_plugins.py": "*/test_[ab].py",
+}
+"""The files that name tests outside this repository, each with a pattern for those names."""
 
 
 def without_code(page: Path) -> str:
@@ -88,9 +118,7 @@ def test_table_rows_have_as_many_cells_as_their_header(page: Path) -> None:
 
 def test_index_lists_every_page() -> None:
     listed = set(LINK.findall((ROOT / "docs" / "README.md").read_text()))
-    pages = [
-        page for page in ROOT.glob("docs/*.md") if "This page has moved" not in page.read_text()
-    ]
+    pages = [page for page in files("docs/*.md") if "This page has moved" not in page.read_text()]
     assert {page.name for page in pages} - listed == {"README.md"}
 
 
@@ -126,7 +154,7 @@ def test_missing_pages_and_anchors_are_detected() -> None:
 
 
 def test_addresses_in_messages_and_alerts_resolve() -> None:
-    sources = [*ROOT.glob("resplock/**/*.py"), *ROOT.glob("deploy/**/*.y*ml")]
+    sources = files("resplock/**/*.py", "deploy/**/*.y*ml")
     addresses = addresses_in("\n".join(source.read_text() for source in sources))
     assert "runbooks.md#resplocknoleader" in addresses
     assert unresolved(addresses) == []
@@ -170,11 +198,66 @@ def test_commands_and_flags_in_the_text_exist() -> None:
 
 
 def test_every_rule_that_tests_cite_is_listed() -> None:
-    rules = (ROOT / "tests" / "README.md").read_text()
+    rules = (ROOT / "spec" / "rules.md").read_text()
     listed = set(re.findall(r"^\| ([IH]?\d+) \|", rules, re.MULTILINE))
     cited = set()
-    for path in [*ROOT.glob("tests/**/*.py"), *ROOT.glob("tests/unit/raft/golden/*.txt")]:
+    for path in files("tests/**/*.py", "tests/unit/raft/golden/*.txt"):
         for rule, pitfalls in CITED.findall(path.read_text()):
             cited |= {rule} if rule else set(re.findall(r"\d+", pitfalls))
     assert len(cited) > 40
     assert cited - listed == set()
+
+
+def missing_tests(text: str, tree: set[str]) -> set[str]:
+    """Return the paths and modules below tests/ that a text names, but that are not in `tree`."""
+    text = text.replace('" / "', "/")  # joins the parts of a pathlib expression
+    missing = set()
+    for path, placeholder in TEST_PATH.findall(text):
+        pattern = f"{path}*" if placeholder else path.rstrip("./")
+        if pattern not in tree and not any(fnmatchcase(each, pattern) for each in tree):
+            missing.add(pattern)
+    for name in TEST_PROGRAM.findall(text):
+        path = name.replace(".", "/")
+        if tree.isdisjoint({f"{path}.py", f"{path}/__main__.py"}):
+            missing.add(name)
+    for name in TEST_MODULE.findall(text):
+        path = Path(name.replace(".", "/"))
+        # The last parts may be attributes of a module.
+        if str(path) not in tree and tree.isdisjoint(
+            f"{each}.py" for each in (path, *path.parents)
+        ):
+            missing.add(name)
+    return missing
+
+
+def test_missing_test_paths_and_modules_are_detected() -> None:
+    tree = {"tests/unit", "tests/unit/gone", "tests/unit/gone/tool.py"}
+    valid = """tests/unit/. tests/unit/gone/*.py tests/unit/gone/to{name}.py
+        python -m tests.unit.gone.tool, tests.unit.gone.tool.main"""
+    assert missing_tests(valid, tree) == set()
+    invalid = """../tests/gone.md tests/gone/*.py ROOT / "tests" / "gone"
+        ["-m", "tests.unit.gone"] tests.gone.tool"""
+    assert missing_tests(invalid, tree) == {
+        "tests/gone.md",
+        "tests/gone/*.py",
+        "tests/gone",
+        "tests.unit.gone",
+        "tests.gone.tool",
+    }
+
+
+@pytest.mark.standard  # needs Git
+def test_named_test_paths_and_modules_exist() -> None:
+    """A stale name in a command would otherwise fail only in a long suite."""
+    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+    listed = subprocess.check_output(command, cwd=ROOT, text=True).split("\0")
+    sources = [Path(name) for name in listed if (ROOT / name).is_file()]
+    # Built from the list, because a moved folder leaves its __pycache__ on the disk.
+    tree = {str(each) for source in sources for each in (source, *source.parents)}
+    assert {"Makefile", *OTHER_TREES} <= tree
+    assert [
+        f"{source}: {name}"
+        for source in sources
+        for name in sorted(missing_tests((ROOT / source).read_text(errors="replace"), tree))
+        if not fnmatchcase(name, OTHER_TREES.get(str(source), ""))
+    ] == []

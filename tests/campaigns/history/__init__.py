@@ -1,4 +1,4 @@
-"""Compare the lock history with what real clients did, while nodes fail. See tests/README.md.
+"""Compare the lock history with what real clients did, while nodes fail. See ../README.md.
 
 journal.py     what the clients did and saw, as time intervals and possible outcomes
 clients.py     the client libraries; adapters/ has those that are not in Python

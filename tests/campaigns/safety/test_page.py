@@ -58,7 +58,7 @@ def test_each_documented_safety_bug_names_known_checks() -> None:
 
 
 def test_rules_cited_by_safety_page_exist() -> None:
-    rules = (DOCS.parent / "tests" / "README.md").read_text()
+    rules = (ROOT / "spec" / "rules.md").read_text()
     cited = set(re.findall(r"\b[IH]\d+\b", PAGE))
     assert cited
     assert [each for each in cited if f"| {each} |" not in rules] == []

@@ -284,7 +284,7 @@ Redis 7.2.
 | --- | --- | --- | --- |
 {rows}
 
-The [list of skipped tests](../tests/compat/skipped_redis_tests.md) gives the reason for each.
+The [list of skipped tests](../tests/clients/redis_suites/skipped_redis_tests.md) gives the reason for each.
 """
 
 _SKIPPED = """\

@@ -1,4 +1,4 @@
-"""Checks which client each hold is attributed to (I22 of tests/README.md).
+"""Checks which client each hold is attributed to (I22 of spec/rules.md).
 
 Each simulated client uses its client name as its owner, so a hold normally names its owner. The exception is
 a hold that RENAME, COPY or MOVE created: that hold names the caller until the owner renews it.

@@ -1,4 +1,4 @@
-"""The clients' requests and replies, and the checks on them (H1, H2, H4, H5 and H7 of tests/README.md).
+"""The clients' requests and replies, and the checks on them (H1, H2, H4, H5 and H7 of spec/rules.md).
 
 Times are virtual microseconds. A call with no reply, or with `InDoubt`, may have taken effect at any time
 after it was sent, or never. A refused call (`Call.is_rejected`) certainly had no effect.

@@ -4,7 +4,7 @@ For Raft (figure 3 of the paper), the checks are election safety, leader complet
 machine safety. In addition, a committed entry must be durable on a quorum, and whatever a message promises
 must be durable before it is sent.
 
-For the state machine (I1 to I12 of tests/README.md), each entry's results must match the reference model (see
+For the state machine (I1 to I12 of spec/rules.md), each entry's results must match the reference model (see
 `locks`), and all replicas must have the same results and state.
 """
 

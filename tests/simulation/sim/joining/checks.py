@@ -1,4 +1,4 @@
-"""The invariants of the joining simulator, J1 to J6 and J8 to J10 in tests/README.md. See `scenario`."""
+"""The invariants of the joining simulator, J1 to J6 and J8 to J10 in spec/rules.md. See `scenario`."""
 
 from __future__ import annotations
 
