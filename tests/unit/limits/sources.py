@@ -21,6 +21,16 @@ def nodes_of(path: Path) -> list[ast.AST]:
     return list(ast.walk(ast.parse(text))) if "limits" in text.lower() else []
 
 
+def modules_in(*packages: str) -> list[Path]:
+    """Return the source files of these packages, each of which must have some."""
+    paths = []
+    for package in packages:
+        found = list((PACKAGE / package).rglob("*.py"))
+        assert found, f"no modules in {PACKAGE / package}"
+        paths += found
+    return paths
+
+
 def defined_in(*kinds: str) -> list[str]:
     """Return the constants that these modules of `resplock.limits` define."""
     return [
@@ -49,7 +59,7 @@ def read_by(*patterns: str) -> set[str]:
 def module_constants(*packages: str) -> set[str]:
     """Return the integer constants that these packages define, named as in `sim.small_limits`."""
     found = set()
-    for path in (path for package in packages for path in (PACKAGE / package).rglob("*.py")):
+    for path in modules_in(*packages):
         module = ".".join(path.relative_to(PACKAGE).with_suffix("").parts).removesuffix(".__init__")
         for targets in re.findall(
             r"^([A-Z_][A-Z0-9_, ]*)(?::[^=\n]+)? = ", path.read_text(), re.MULTILINE

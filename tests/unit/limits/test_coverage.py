@@ -12,7 +12,14 @@ from tests.simulation.sim.knobs import Knobs
 from tests.simulation.sim.small_limits import PIPELINE_DEPTH, REACHED, SMALLEST, locate
 from tests.unit.limits.probes import PROBES
 from tests.unit.limits.relations import violated_relations
-from tests.unit.limits.sources import KINDS, PACKAGE, defined_in, module_constants, nodes_of
+from tests.unit.limits.sources import (
+    KINDS,
+    PACKAGE,
+    defined_in,
+    module_constants,
+    modules_in,
+    nodes_of,
+)
 
 ACCOUNTS = tomllib.loads(Path(__file__).with_name("accounts.toml").read_text())
 EXEMPT = {name for names in ACCOUNTS["exempt"].values() for name in names}
@@ -60,8 +67,7 @@ def test_compiled_build_inlines_no_simulated_limit() -> None:
 def test_no_module_copies_simulated_limit() -> None:
     importers = {
         path.relative_to(PACKAGE).as_posix()
-        for package in ("node", "raft", "state")
-        for path in (PACKAGE / package).rglob("*.py")
+        for path in modules_in("node", "raft", "state")
         for node in nodes_of(path)
         if isinstance(node, ast.alias) and node.name in SMALLEST
     }

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import random
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
@@ -423,3 +423,62 @@ def lose_leadership(trio: Trio, leader: Server) -> None:
     for server in trio.servers.values():
         server.outbox.clear()
     trio.isolated = set()
+
+
+def pass_until(trio: Trio, is_done: Callable[[], bool], most_ms: int = 60_000) -> int:
+    """Pass time until a condition holds, and return how long that took."""
+    for passed_ms in range(0, most_ms, 100):
+        if is_done():
+            return passed_ms
+        trio.pass_time(100)
+    raise AssertionError(f"the condition does not hold after {most_ms} ms")
+
+
+def late_turn(server: Server) -> None:
+    """A turn that applies as little as it can."""
+    server.is_late = True
+    server.turn()
+    server.is_late = False
+
+
+def relink_n2(trio: Trio) -> None:
+    """Break the links of n2, and let them come up again."""
+    trio.unlink(trio["n2"])
+    trio.link(trio["n2"])
+
+
+def intercept(server: Server) -> list[NodeMessage]:
+    """Remove and return this server's outgoing messages."""
+    messages = [message for _, message in server.node_outbox]
+    server.node_outbox.clear()
+    return messages
+
+
+def deliver(messages: Sequence[NodeMessage], from_id: NodeId, to: Server) -> None:
+    """Deliver intercepted messages to a server."""
+    for message in messages:
+        to.node.receive(from_id, message)
+
+
+def times_logged(trio: Trio, operation: Operation) -> int:
+    """Return the highest count of this operation in any server's log."""
+    return max(server.commands().count(operation) for server in trio.servers.values())
+
+
+def set_priorities(trio: Trio, **priorities: int) -> None:
+    for id, priority in priorities.items():
+        trio[id].settings = replace(trio[id].settings, leader_priority=priority)
+        trio[id].node.priorities.set_priority(priority)
+    trio.pass_time(20)
+
+
+def current_leader_id(trio: Trio) -> str | None:
+    """Return the ID of the leader with the highest term, if there is a leader."""
+    cores = [server.node.core for server in trio.servers.values() if server.node.core.is_leader]
+    return max(cores, key=lambda core: core.term).id if cores else None
+
+
+def leader_of(trio: Trio) -> Server:
+    """Return the only leader."""
+    [leader] = [server for server in trio.servers.values() if server.node.core.is_leader]
+    return leader

@@ -6,10 +6,17 @@ import pytest
 
 from resplock import levels
 from resplock.operations import AcquireOptions, Exec, Granted
-from tests.unit.node.servers import Caller, Trio, acquire, led_by_n1, release
-from tests.unit.node.test_forwarded_outcomes import ask, relink, result_types
-from tests.unit.node.test_users import change_acl, deliver, intercept
-from tests.unit.node.test_waiting import Waiter, do, holder_of
+from tests.unit.node.clients import Waiter, change_acl, execute, holder_of, result_types, submit
+from tests.unit.node.servers import (
+    Caller,
+    Trio,
+    acquire,
+    deliver,
+    intercept,
+    led_by_n1,
+    release,
+    relink_n2,
+)
 
 
 @pytest.fixture
@@ -21,8 +28,8 @@ def trio() -> Trio:
 def test_batch_lost_during_acl_change_is_resubmitted(trio: Trio, breaks_again: bool) -> None:
     """The no-op that would reveal the loss is sent back, because it predates the change."""
     leader, follower = trio["n1"], trio["n2"]
-    caller = ask(follower, acquire("a"))
-    relink(trio)
+    caller = submit(follower, acquire("a"))
+    relink_n2(trio)
     follower.node.submit(caller, [release("a")])
     follower.turn()
     outdated = intercept(follower)
@@ -32,7 +39,7 @@ def test_batch_lost_during_acl_change_is_resubmitted(trio: Trio, breaks_again: b
         leader.turn()
         trio.deliver_all()
         follower.turn()
-        relink(trio)
+        relink_n2(trio)
     trio.pass_time(300)
     assert result_types(caller) == ["Granted", "Released"]
     assert leader.commands().count(acquire("a")) == 1
@@ -40,12 +47,12 @@ def test_batch_lost_during_acl_change_is_resubmitted(trio: Trio, breaks_again: b
 
 def test_lost_wait_is_not_resubmitted_after_later_wait_of_its_connection(trio: Trio) -> None:
     follower = trio["n2"]
-    do(trio, "n1", acquire("a"))
+    execute(trio, "n1", acquire("a"))
     first, second = Waiter(follower, "first"), Waiter(follower, "second")
     first.wait_group = second.wait_group = Caller()
     first.wait()
     follower.turn()
-    relink(trio)
+    relink_n2(trio)
     second.wait()
     trio.pass_time(300)
     assert (result_types(first), result_types(second)) == (["Busy"], ["Blocked"])
@@ -54,8 +61,10 @@ def test_lost_wait_is_not_resubmitted_after_later_wait_of_its_connection(trio: T
 def test_lost_transaction_ties_no_lock_to_closed_connection(trio: Trio) -> None:
     follower = trio["n2"]
     id = follower.node.client_id(1)
-    ask(follower, Exec((acquire("a", ttl_ms=0, options=AcquireOptions(on_close=True, client=id)),)))
-    relink(trio)
+    submit(
+        follower, Exec((acquire("a", ttl_ms=0, options=AcquireOptions(on_close=True, client=id)),))
+    )
+    relink_n2(trio)
     follower.node.disconnect(id)
     trio.pass_time(300)
     assert holder_of(trio["n1"]) is None

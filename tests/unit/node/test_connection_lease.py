@@ -10,9 +10,9 @@ from resplock.node.cluster.peers import PeerLink
 from resplock.operations import AcquireOptions, NodeGone
 from resplock.raft.messages import Message
 from resplock.types import NodeId
+from tests.unit.node.clients import Waiter, execute, holder_of
+from tests.unit.node.poison import POISON, Bug, trio_with
 from tests.unit.node.servers import Caller, Server, Trio, acquire, led_by_n1
-from tests.unit.node.test_poison_entries import POISON, Bug, trio_with
-from tests.unit.node.test_waiting import Waiter, do, holder_of
 
 LONG_MS = 3 * limits.NODE_GONE_MS
 
@@ -134,10 +134,10 @@ def test_applying_own_node_gone_closes_connection_within_lease(trio: Trio) -> No
     """The leader may have a shorter election timeout, or a faster clock."""
     reasons = hold(trio["n3"])
     trio.settle()
-    do(trio, "n1", NodeGone(NodeId("n2")), NodeGone(NodeId("n3"), trio["n3"].incarnation))
+    execute(trio, "n1", NodeGone(NodeId("n2")), NodeGone(NodeId("n3"), trio["n3"].incarnation))
     trio.pass_time(200)
     assert not reasons
-    do(trio, "n1", NodeGone(NodeId("n3")))
+    execute(trio, "n1", NodeGone(NodeId("n3")))
     trio.pass_time(200)
     assert len(reasons) == 1
 
@@ -145,7 +145,7 @@ def test_applying_own_node_gone_closes_connection_within_lease(trio: Trio) -> No
 def test_timer_of_previous_process_does_not_end_lease_of_its_successor() -> None:
     servers = led_by_n1()
     tied = AcquireOptions(on_close=True, client=servers["n3"].node.client_id(99))
-    do(servers, "n1", acquire("other", "old", options=tied))
+    execute(servers, "n1", acquire("other", "old", options=tied))
     servers.pass_time(300)
     nodes = [servers[id] for id in ("n1", "n2", "n3")]
     for node in nodes:
@@ -171,7 +171,7 @@ def test_replayed_node_gone_of_previous_process_closes_no_connection() -> None:
     node = servers["n3"]
     servers.isolated = {"n3"}
     servers.unlink(node)
-    do(servers, "n1", NodeGone(node.node.core.id, 0))
+    execute(servers, "n1", NodeGone(node.node.core.id, 0))
     node.incarnation += 1
     node.start()
     reasons = hold(node)

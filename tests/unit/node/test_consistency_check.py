@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
 
 import pytest
 
@@ -12,29 +11,11 @@ from resplock.errors import CommandError
 from resplock.node.admin_requests import CheckConsistency, TransferLeadership
 from resplock.node.messages import DigestReply, DigestRequest
 from resplock.node.recovery.consistency_check import CheckResult
-from resplock.operations import Bulk, ListPush, SetString
+from resplock.operations import Bulk
 from resplock.state.snapshots import digests
 from resplock.types import NodeId
-from tests.unit.node.servers import Caller, Server, Trio, acquire, name
-
-EVERY_MS = 20_000
-
-
-def pass_until(trio: Trio, is_done: Callable[[], bool], most_ms: int = 3 * EVERY_MS) -> int:
-    """Pass time until a condition holds, and return how long that took."""
-    for passed_ms in range(0, most_ms, 100):
-        if is_done():
-            return passed_ms
-        trio.pass_time(100)
-    raise AssertionError("it does not happen")
-
-
-def trio_of(every_ms: int = EVERY_MS) -> Trio:
-    trio = Trio(compare_every_ms=every_ms, takes_snapshots=True)
-    trio.elect("n1")
-    trio["n1"].do(acquire("lock"), SetString(name("a"), b"1"), ListPush(name("list"), (b"x",)))
-    trio.pass_time(100)
-    return trio
+from tests.unit.node.divergence import EVERY_MS, diverge, trio_with_checks
+from tests.unit.node.servers import Caller, Server, Trio, name, pass_until
 
 
 def next_check_result(trio: Trio, leader: str = "n1") -> CheckResult | None:
@@ -48,17 +29,8 @@ def next_check_result(trio: Trio, leader: str = "n1") -> CheckResult | None:
     return None
 
 
-def change(server: Server, key: str, value: bytes) -> None:
-    """Change a key on one node only, as a bug would."""
-    table = server.node.table
-    lock = table.locks.get(name(key))
-    table.apply(server.node.core.applied_index + 1, table.clock_ms, [SetString(name(key), value)])
-    table.last_version -= 1
-    assert table.locks.get(name(key)) != lock
-
-
 def test_consistent_nodes_form_one_group() -> None:
-    finding = next_check_result(trio_of())
+    finding = next_check_result(trio_with_checks())
     assert finding is not None
     assert finding.groups == (("n1", "n2", "n3"),)
     assert finding.is_consistent
@@ -66,7 +38,7 @@ def test_consistent_nodes_form_one_group() -> None:
 
 
 def test_idle_cluster_logs_nothing_between_checks() -> None:
-    trio = trio_of()
+    trio = trio_with_checks()
     next_check_result(trio)
     last = trio["n1"].node.core.last_index
     trio.pass_time(EVERY_MS // 2)
@@ -75,8 +47,8 @@ def test_idle_cluster_logs_nothing_between_checks() -> None:
 
 @pytest.mark.parametrize("wrong", ["n2", "n3"])
 def test_diverged_node_and_key_are_reported(wrong: str) -> None:
-    trio = trio_of()
-    change(trio[wrong], "a", b"2")
+    trio = trio_with_checks()
+    diverge(trio[wrong], "a", b"2")
     finding = next_check_result(trio)
     assert finding is not None
     assert finding.is_conclusive
@@ -86,9 +58,9 @@ def test_diverged_node_and_key_are_reported(wrong: str) -> None:
 
 
 def test_all_nodes_are_reported_if_no_majority_agrees() -> None:
-    trio = trio_of()
-    change(trio["n2"], "a", b"2")
-    change(trio["n3"], "b", b"3")
+    trio = trio_with_checks()
+    diverge(trio["n2"], "a", b"2")
+    diverge(trio["n3"], "b", b"3")
     finding = next_check_result(trio)
     assert finding is not None
     assert not finding.is_conclusive
@@ -97,7 +69,7 @@ def test_all_nodes_are_reported_if_no_majority_agrees() -> None:
 
 
 def test_diverged_script_cache_is_reported() -> None:
-    trio = trio_of()
+    trio = trio_with_checks()
     trio["n2"].node.table.scripts.restore("sha", b"return 1")
     finding = next_check_result(trio)
     assert finding is not None
@@ -105,12 +77,12 @@ def test_diverged_script_cache_is_reported() -> None:
 
 
 def test_node_on_0_3_0_is_not_checked() -> None:
-    trio = trio_of()
+    trio = trio_with_checks()
     trio["n3"].release = ""
     trio["n3"].incarnation += 1
     trio.unlink(trio["n3"])
     trio.link(trio["n3"])
-    change(trio["n3"], "a", b"2")
+    diverge(trio["n3"], "a", b"2")
     finding = next_check_result(trio)
     assert finding is not None
     assert finding.groups == (("n1", "n2"),)
@@ -119,7 +91,7 @@ def test_node_on_0_3_0_is_not_checked() -> None:
 @pytest.mark.standard
 @pytest.mark.parametrize("reconnects", ["before hashing", "after hashing", "across hashing"])
 def test_digest_survives_reconnect_that_leader_does_not_notice(reconnects: str) -> None:
-    trio = trio_of()
+    trio = trio_with_checks()
     checker, follower = trio["n1"].node.recovery.checker, trio["n3"]
 
     def reconnect() -> None:
@@ -142,7 +114,7 @@ def test_digest_survives_reconnect_that_leader_does_not_notice(reconnects: str) 
 
 
 def test_check_does_not_wait_for_disconnected_node() -> None:
-    trio = trio_of()
+    trio = trio_with_checks()
     trio.unlink(trio["n3"])
     trio.isolated = {"n3"}
     finding = next_check_result(trio)
@@ -153,7 +125,7 @@ def test_check_does_not_wait_for_disconnected_node() -> None:
 def test_digest_of_other_version_is_ignored(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    trio = trio_of()
+    trio = trio_with_checks()
     node = trio["n1"].node
     real = node.recovery.checker.on_digest
 
@@ -173,7 +145,7 @@ def test_digest_of_other_version_is_ignored(
 
 
 def test_check_runs_soon_after_election_or_restart() -> None:
-    trio = trio_of(every_ms=100 * limits.CONSISTENCY_CHECK_DELAY_MS)
+    trio = trio_with_checks(every_ms=100 * limits.CONSISTENCY_CHECK_DELAY_MS)
     comparison = trio["n1"].node.recovery.checker
     for _ in range(2):
         comparison.last = None
@@ -185,7 +157,7 @@ def test_check_runs_soon_after_election_or_restart() -> None:
 
 
 def test_new_leader_runs_own_check() -> None:
-    trio = trio_of()
+    trio = trio_with_checks()
     assert next_check_result(trio) is not None
     trio["n1"].node.submit_admin(Caller(), TransferLeadership(NodeId("n2")))
     trio.pass_time(500)
@@ -195,7 +167,7 @@ def test_new_leader_runs_own_check() -> None:
 
 def test_stale_digest_request_does_not_displace_current_one() -> None:
     """The former leader was suspended, and sends its request before it learns of the new term."""
-    trio = trio_of()
+    trio = trio_with_checks()
     late = DigestRequest(trio["n1"].node.core.term, 1, trio["n1"].node.clock_ms + 1_000, ())
     trio["n1"].node.submit_admin(Caller(), TransferLeadership(NodeId("n2")))
     trio.pass_time(500)
@@ -217,20 +189,20 @@ def request_check(trio: Trio, id: str) -> object:
 
 @pytest.mark.parametrize("id", ["n1", "n2"])
 def test_operator_check_on_any_node_reports_result(id: str) -> None:
-    trio = trio_of(every_ms=0)
+    trio = trio_with_checks(every_ms=0)
     assert request_check(trio, id) == Bulk(b"n1 and n2 and n3 are consistent")
-    change(trio["n3"], "a", b"2")
+    diverge(trio["n3"], "a", b"2")
     assert request_check(trio, id) == Bulk(b"n3 has diverged from n1 and n2")
     pass_until(trio, lambda: not trio["n3"].node.core.is_degraded)
-    change(trio["n2"], "a", b"2")
-    change(trio["n3"], "a", b"3")
+    diverge(trio["n2"], "a", b"2")
+    diverge(trio["n3"], "a", b"3")
     assert request_check(trio, id) == Bulk(
         b"n1 and n2 and n3 have diverged, and no majority agrees"
     )
 
 
 def test_operator_check_fails_if_leader_runs_0_3_0() -> None:
-    trio = trio_of(every_ms=0)
+    trio = trio_with_checks(every_ms=0)
     trio["n1"].release = ""
     trio.unlink(trio["n1"])
     trio.link(trio["n1"])
@@ -238,7 +210,7 @@ def test_operator_check_fails_if_leader_runs_0_3_0() -> None:
 
 
 def test_operator_check_survives_leader_change() -> None:
-    trio = trio_of(every_ms=0)
+    trio = trio_with_checks(every_ms=0)
     operator = Caller()
     trio["n3"].node.submit_admin(operator, CheckConsistency())
     trio.pass_time(100)

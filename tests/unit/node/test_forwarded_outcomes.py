@@ -21,7 +21,8 @@ from resplock.operations import (
     RecordOrigins,
 )
 from resplock.state.snapshots import restore
-from tests.unit.node.servers import Caller, Server, Trio, acquire, name, release
+from tests.unit.node.clients import result_types, submit
+from tests.unit.node.servers import Caller, Trio, acquire, name, release, relink_n2
 
 
 @pytest.fixture
@@ -31,18 +32,6 @@ def trio() -> Trio:
     trio.elect("n1")
     trio.pass_time(1_000)
     return trio
-
-
-def ask(server: Server, *operations: Operation) -> Caller:
-    """Submit a client's commands, and forward them."""
-    caller = Caller()
-    server.node.submit(caller, operations)
-    server.turn()
-    return caller
-
-
-def result_types(caller: Caller) -> list[str]:
-    return [type(result).__name__ for result in caller.take()]
 
 
 def replicate(trio: Trio) -> None:
@@ -74,7 +63,7 @@ def count(trio: Trio, operation: Operation) -> int:
 @pytest.mark.parametrize("follower", ["n2", "n3"])
 def test_command_logged_by_crashed_leader_is_resolved_from_log(trio: Trio, follower: str) -> None:
     """Whichever follower becomes the leader."""
-    caller = ask(
+    caller = submit(
         trio[follower], acquire("a"), LoggedQuery(GetLock(name("a"))), release("a"), acquire("b")
     )
     trio.deliver_all()
@@ -89,7 +78,7 @@ def test_command_logged_by_crashed_leader_is_resolved_from_log(trio: Trio, follo
 
 @pytest.mark.parametrize("next_leader", ["n2", "n3"])
 def test_command_not_logged_by_crashed_leader_is_retried(trio: Trio, next_leader: str) -> None:
-    caller = ask(trio["n2"], acquire("a"), release("a"))
+    caller = submit(trio["n2"], acquire("a"), release("a"))
     crash(trio, "n1")
     trio.elect(next_leader)
     trio.pass_time(100)
@@ -100,10 +89,13 @@ def test_command_not_logged_by_crashed_leader_is_retried(trio: Trio, next_leader
 def test_clients_sharing_an_entry_get_their_own_results(
     trio: Trio,
 ) -> None:
-    ask(trio["n1"], acquire("taken", "you"))
+    submit(trio["n1"], acquire("taken", "you"))
     trio.settle()
-    callers = [ask(trio["n2"], acquire("a")), ask(trio["n3"], acquire("b"), release("z"))]
-    callers += [ask(trio["n2"], release("taken"), acquire("c")), ask(trio["n3"], release("d"))]
+    callers = [submit(trio["n2"], acquire("a")), submit(trio["n3"], acquire("b"), release("z"))]
+    callers += [
+        submit(trio["n2"], release("taken"), acquire("c")),
+        submit(trio["n3"], release("d")),
+    ]
     trio.deliver_all()
     replicate(trio)
     crash(trio, "n1")
@@ -117,7 +109,7 @@ def test_clients_sharing_an_entry_get_their_own_results(
 
 
 def test_command_is_in_doubt_if_no_leader_is_elected(trio: Trio) -> None:
-    caller = ask(trio["n2"], acquire("a"))
+    caller = submit(trio["n2"], acquire("a"))
     crash(trio, "n1")
     trio.isolated = {"n1", "n2", "n3"}
     trio.pass_time(500)
@@ -128,7 +120,7 @@ def test_command_is_in_doubt_if_no_leader_is_elected(trio: Trio) -> None:
 
 def test_command_covered_by_snapshot_is_in_doubt(trio: Trio) -> None:
     """The follower was isolated when its command was logged, and resyncs from a snapshot."""
-    caller, leader, follower = ask(trio["n2"], acquire("a")), trio["n1"], trio["n2"]
+    caller, leader, follower = submit(trio["n2"], acquire("a")), trio["n1"], trio["n2"]
     trio.deliver_all()
     trio.isolated = {"n2"}
     trio.pass_time(200)
@@ -147,7 +139,7 @@ def test_command_covered_by_snapshot_is_in_doubt(trio: Trio) -> None:
 
 def hold(trio: Trio, key: str) -> None:
     """Acquire a lock as another owner."""
-    caller = ask(trio["n3"], acquire(key, "you"))
+    caller = submit(trio["n3"], acquire(key, "you"))
     trio.settle()
     trio.pass_time(100)
     assert result_types(caller) == ["Granted"]
@@ -155,7 +147,7 @@ def hold(trio: Trio, key: str) -> None:
 
 def test_lost_fast_rejection_is_retried(trio: Trio) -> None:
     hold(trio, "a")
-    one, two = ask(trio["n2"], acquire("a")), Caller()
+    one, two = submit(trio["n2"], acquire("a")), Caller()
     trio["n2"].node.submit(two, [acquire("b")])
     trio["n2"].turn()
     trio.deliver_all()
@@ -191,19 +183,13 @@ def test_lost_fast_rejection_is_not_retried_after_later_command(trio: Trio) -> N
 # --- a link that breaks under the same leader ----------------------------------------------------
 
 
-def relink(trio: Trio) -> None:
-    """Break the links of n2, and let them come up again."""
-    trio.unlink(trio["n2"])
-    trio.link(trio["n2"])
-
-
 @pytest.mark.parametrize("arrives", [True, False])
 def test_link_reset_to_same_leader_leaves_nothing_in_doubt(trio: Trio, arrives: bool) -> None:
-    caller = ask(trio["n2"], acquire("a"))
+    caller = submit(trio["n2"], acquire("a"))
     if arrives:
         trio.deliver_all()
         trio["n1"].turn()
-    relink(trio)
+    relink_n2(trio)
     trio.pass_time(200)
     assert result_types(caller) == ["Granted"]
     assert count(trio, acquire("a")) == 1
@@ -212,7 +198,7 @@ def test_link_reset_to_same_leader_leaves_nothing_in_doubt(trio: Trio, arrives: 
 def test_lost_command_is_retried_if_link_returns_before_leader(trio: Trio) -> None:
     """A node without a leader rejects its whole backlog."""
     follower = trio["n2"]
-    caller = ask(follower, acquire("a"))
+    caller = submit(follower, acquire("a"))
     trio.unlink(follower)
     trio.isolated = {"n2"}
     trio.pass_time(2 * 500 + 50)
@@ -229,8 +215,8 @@ def test_lost_command_is_retried_with_full_pipeline(
     trio: Trio, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "PROPOSALS_QUEUED_MAX", 2)
-    caller = ask(trio["n2"], acquire("a"), acquire("b"))
-    relink(trio)
+    caller = submit(trio["n2"], acquire("a"), acquire("b"))
+    relink_n2(trio)
     trio.pass_time(200)
     assert result_types(caller) == ["Granted", "Granted"]
 
@@ -241,17 +227,17 @@ def test_new_leader_does_not_return_rejected_commands_of_peer(
     """The peer would also resubmit its later commands, which the new leader proposes."""
     monkeypatch.setattr(limits, "PROPOSALS_QUEUED_MAX", 3)
     previous, leader, follower = trio["n1"], trio["n2"], trio["n3"]
-    ask(leader, acquire("a"))
+    submit(leader, acquire("a"))
     _, delayed = leader.node_outbox.pop()
     trio.drops_entries = True  # so that the log does not resolve the delayed command
     previous.node.core.transfer(leader.id)
     trio.pass_time(200)
     assert leader.node.core.is_leader
 
-    ask(leader, acquire("b"), acquire("c"))
-    rejected = ask(follower, acquire("d"), acquire("e"))
+    submit(leader, acquire("b"), acquire("c"))
+    rejected = submit(follower, acquire("d"), acquire("e"))
     trio.settle()
-    later = ask(follower, acquire("f"))
+    later = submit(follower, acquire("f"))
     trio.settle()
     previous.node.receive(leader.id, delayed)
     trio.drops_entries = False
@@ -267,7 +253,7 @@ def test_lost_command_is_not_retried_after_later_command(trio: Trio) -> None:
     for caller, key in ((one, "a"), (two, "b")):
         follower.node.submit(caller, [acquire(key)])
     follower.turn()
-    relink(trio)
+    relink_n2(trio)
     follower.node.submit(one, [acquire("c")])
     trio.pass_time(200)
     lost, granted = one.take()
@@ -278,7 +264,7 @@ def test_lost_command_is_not_retried_after_later_command(trio: Trio) -> None:
 
 
 def test_lost_reply_is_recovered_from_log(trio: Trio) -> None:
-    caller = ask(trio["n2"], acquire("a"))
+    caller = submit(trio["n2"], acquire("a"))
     trio.deliver_all()
     trio["n1"].turn()
     for _ in range(5):
@@ -294,7 +280,7 @@ def test_lost_reply_is_recovered_from_log(trio: Trio) -> None:
 
 
 def test_origins_are_not_recorded_for_local_commands(trio: Trio) -> None:
-    caller = ask(trio["n1"], acquire("a"), release("a"))
+    caller = submit(trio["n1"], acquire("a"), release("a"))
     trio.settle()
     assert result_types(caller) == ["Granted", "Released"]
     assert not any(isinstance(each, RecordOrigins) for each in trio["n1"].commands()[-2:])
@@ -304,7 +290,7 @@ def test_origins_are_not_recorded_at_first_level() -> None:
     trio = Trio(level=levels.FIRST)
     trio.elect("n1")
     trio.pass_time(100)
-    ask(trio["n2"], acquire("a"))
+    submit(trio["n2"], acquire("a"))
     trio.settle()
     assert trio["n1"].commands()[-1] == acquire("a")
 

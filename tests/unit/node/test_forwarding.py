@@ -29,6 +29,7 @@ from resplock.operations import (
     Watch,
 )
 from resplock.types import NodeId
+from tests.unit.node.clients import result_types
 from tests.unit.node.servers import (
     Caller,
     Server,
@@ -40,10 +41,6 @@ from tests.unit.node.servers import (
     name,
     release,
 )
-
-
-def result_types(caller: Caller) -> list[str]:
-    return [type(result).__name__ for result in caller.take()]
 
 
 def test_commands_from_followers_are_ordered_by_leader(trio: Trio) -> None:

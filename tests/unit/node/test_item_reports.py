@@ -24,18 +24,27 @@ from resplock.operations import (
 )
 from resplock.state.components.blocked_pops import Delivery
 from tests.unit.node.servers import name
-from tests.unit.node.test_waiters import INCARNATION, N1, N2, NOW_MS, ONE, TWO, FakeClient, Fixture
+from tests.unit.node.waiters_harness import (
+    INCARNATION,
+    N1,
+    N2,
+    NOW_MS,
+    ONE,
+    TWO,
+    FakeClient,
+    WaitersHarness,
+)
 
 LATER_MS = NOW_MS + 10 * ITEM_REPORT_INTERVAL_MS
 
 
 @pytest.fixture
-def node() -> Fixture:
-    return Fixture()
+def node() -> WaitersHarness:
+    return WaitersHarness()
 
 
 def popped(
-    node: Fixture,
+    node: WaitersHarness,
     client: FakeClient,
     result: Answer,
     *,
@@ -56,14 +65,14 @@ def end_of(ticket: int, client: FakeClient) -> WaitEnded:
     return WaitEnded(ticket, client.id, taken(ticket), (name("a"),), b"", b"")
 
 
-def reports(node: Fixture, result: Any = None) -> list[Any]:
+def reports(node: WaitersHarness, result: Any = None) -> list[Any]:
     """Return the reports that are due for the log, and complete them with `result`."""
     operations = node.told()
     node.disconnects.deliver([result or Done()] * len(operations))
     return operations
 
 
-def test_item_is_claimed_before_delivery_and_reported_after(node: Fixture) -> None:
+def test_item_is_claimed_before_delivery_and_reported_after(node: WaitersHarness) -> None:
     popped(node, ONE, Blocked(11))
     assert not node.waiters.on_waits_ended([ItemOffered(11, ONE.id)], last_serial=0)
     assert node.take() == []
@@ -77,7 +86,7 @@ def test_item_is_claimed_before_delivery_and_reported_after(node: Fixture) -> No
     assert reports(node) == []
 
 
-def test_item_can_be_returned_after_delayed_reply(node: Fixture) -> None:
+def test_item_can_be_returned_after_delayed_reply(node: WaitersHarness) -> None:
     popped(node, ONE, taken(11))
     for number in range(1, 4):
         node.disconnects.tick(number * LATER_MS)
@@ -87,7 +96,7 @@ def test_item_can_be_returned_after_delayed_reply(node: Fixture) -> None:
     assert reports(node) == [ReportDeliveries(returned=(11,))]
 
 
-def test_unapplied_claims_and_returns_count_as_pending(node: Fixture) -> None:
+def test_unapplied_claims_and_returns_count_as_pending(node: WaitersHarness) -> None:
     popped(node, ONE, Blocked(11))
     node.waiters.on_waits_ended([ItemOffered(11, ONE.id)], last_serial=0)
     assert len(node.disconnects) == 1
@@ -102,7 +111,7 @@ def test_unapplied_claims_and_returns_count_as_pending(node: Fixture) -> None:
     assert len(node.disconnects) == 0
 
 
-def test_offers_to_other_nodes_or_incarnations_are_not_claimed(node: Fixture) -> None:
+def test_offers_to_other_nodes_or_incarnations_are_not_claimed(node: WaitersHarness) -> None:
     assert node.waiters.on_waits_ended([ItemOffered(11, ClientId(N2, 5, 1))], last_serial=0)
     assert not node.waiters.on_waits_ended(
         [ItemOffered(12, ClientId(N1, INCARNATION - 1, 1))], last_serial=0
@@ -110,7 +119,7 @@ def test_offers_to_other_nodes_or_incarnations_are_not_claimed(node: Fixture) ->
     assert reports(node) == []
 
 
-def test_item_for_disconnected_client_is_returned(node: Fixture) -> None:
+def test_item_for_disconnected_client_is_returned(node: WaitersHarness) -> None:
     popped(node, ONE, Blocked(11))
     node.waiters.on_waits_ended([ItemOffered(11, ONE.id)], last_serial=0)
     assert reports(node) == [ReportDeliveries(claimed=(11,))]
@@ -121,7 +130,7 @@ def test_item_for_disconnected_client_is_returned(node: Fixture) -> None:
     assert node.take() == []
 
 
-def test_report_is_retried_until_applied(node: Fixture) -> None:
+def test_report_is_retried_until_applied(node: WaitersHarness) -> None:
     node.waiters.on_waits_ended([ItemOffered(11, ONE.id)], last_serial=0)
     assert reports(node, NoLeader()) == [ReportDeliveries(claimed=(11,))]
     assert reports(node) == [], "not before the next tick"
@@ -131,7 +140,7 @@ def test_report_is_retried_until_applied(node: Fixture) -> None:
     assert reports(node) == [ReportDeliveries(claimed=(11,))]
 
 
-def test_item_popped_without_blocking_is_delivered_once(node: Fixture) -> None:
+def test_item_popped_without_blocking_is_delivered_once(node: WaitersHarness) -> None:
     """The leader's reply may arrive before or after this node applies the entry."""
     popped(node, ONE, taken(11))
     node.waiters.on_waits_ended([end_of(11, ONE)], last_serial=0)
@@ -144,7 +153,7 @@ def test_item_popped_without_blocking_is_delivered_once(node: Fixture) -> None:
     assert reports(node) == [ReportDeliveries(delivered=(11, 12))]
 
 
-def test_item_whose_reply_was_lost_is_returned(node: Fixture) -> None:
+def test_item_whose_reply_was_lost_is_returned(node: WaitersHarness) -> None:
     """Its client got InDoubt, and will never receive it."""
     node.waiters.on_waits_ended([end_of(11, ONE)], last_serial=0)
     node.waiters.on_waits_ended([end_of(12, TWO)], last_serial=4)
@@ -153,7 +162,7 @@ def test_item_whose_reply_was_lost_is_returned(node: Fixture) -> None:
     assert reports(node) == [ReportDeliveries(returned=(12,))]
 
 
-def test_item_can_be_returned_before_reply_is_sent(node: Fixture) -> None:
+def test_item_can_be_returned_before_reply_is_sent(node: WaitersHarness) -> None:
     popped(node, ONE, taken(11))
     node.disconnects.tick(LATER_MS)
     node.disconnects.return_item(11)
@@ -161,7 +170,7 @@ def test_item_can_be_returned_before_reply_is_sent(node: Fixture) -> None:
     assert reports(node) == [ReportDeliveries(returned=(11,))]
 
 
-def test_snapshot_resumes_pending_deliveries(node: Fixture) -> None:
+def test_snapshot_resumes_pending_deliveries(node: WaitersHarness) -> None:
     popped(node, ONE, Blocked(8))
     popped(node, TWO, Blocked(9))
     table = node.table(9)
@@ -175,14 +184,14 @@ def test_snapshot_resumes_pending_deliveries(node: Fixture) -> None:
     assert node.take() == [], "the table does not know yet that the client has its item"
 
 
-def test_wait_without_timeout_never_becomes_in_doubt(node: Fixture) -> None:
+def test_wait_without_timeout_never_becomes_in_doubt(node: WaitersHarness) -> None:
     popped(node, ONE, Blocked(11))
     popped(node, TWO, Blocked(12), wait_ms=500)
     node.waiters.tick(10**12, oldest=0)
     assert node.take() == [(TWO, [InDoubt()])]
 
 
-def test_items_per_report_are_limited(node: Fixture) -> None:
+def test_items_per_report_are_limited(node: WaitersHarness) -> None:
     tickets = range(1, ITEMS_PER_REPORT + 2)
     node.waiters.on_waits_ended([ItemOffered(ticket, ONE.id) for ticket in tickets], last_serial=0)
     assert [len(report.claimed) for report in reports(node)] == [ITEMS_PER_REPORT]

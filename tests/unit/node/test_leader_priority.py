@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import deque
 
 import pytest
-from msgspec.structs import replace
 
 from resplock import levels, limits
 from resplock.node import NotReadyReason, NotReadySource
@@ -26,32 +25,30 @@ from resplock.node.messages import (
 from resplock.operations import Done, Granted
 from resplock.raft.messages import PeerError
 from resplock.types import NodeId
-from tests.unit.node.servers import Caller, Server, Trio, acquire, led_by_n1, member_of
+from tests.unit.node.clients import request_admin
+from tests.unit.node.servers import (
+    Caller,
+    Server,
+    Trio,
+    acquire,
+    current_leader_id,
+    led_by_n1,
+    member_of,
+    set_priorities,
+)
 
 PROBATION_MS = limits.LEADER_PROBATION_MS
 SLACK_MS = 2_000
 """Covers the intervals between the leader's checks, and the transfer."""
 
 
-def set_priorities(trio: Trio, **priorities: int) -> None:
-    for id, priority in priorities.items():
-        trio[id].settings = replace(trio[id].settings, leader_priority=priority)
-        trio[id].node.priorities.set_priority(priority)
-    trio.pass_time(20)
-
-
-def leader(trio: Trio) -> str | None:
-    cores = [server.node.core for server in trio.servers.values() if server.node.core.is_leader]
-    return max(cores, key=lambda core: core.term).id if cores else None
-
-
 def wait_for(trio: Trio, ids: set[str], limit_ms: int) -> int:
     """Pass time until one of these nodes leads, and return how long that took."""
     for elapsed_ms in range(0, limit_ms, 100):
-        if leader(trio) in ids:
+        if current_leader_id(trio) in ids:
             return elapsed_ms
         trio.pass_time(100)
-    raise AssertionError(f"{leader(trio)} still leads")
+    raise AssertionError(f"{current_leader_id(trio)} still leads")
 
 
 def restart(trio: Trio, id: str) -> None:
@@ -62,18 +59,11 @@ def restart(trio: Trio, id: str) -> None:
     trio.isolated = set()
 
 
-def request(trio: Trio, at: str, admin_request: AdminRequest) -> list[object]:
-    operator = Caller()
-    trio[at].node.submit_admin(operator, admin_request)
-    trio.pass_time(200)
-    return list(operator.take())
-
-
 def test_default_priorities_send_nothing_and_change_nothing(trio: Trio) -> None:
     trio["n2"].node.priorities.mark_stopping()
     assert trio["n2"].node.take_messages() == []
     trio.pass_time(2 * PROBATION_MS)
-    assert (leader(trio), trio["n1"].node.core.term) == ("n1", 1)
+    assert (current_leader_id(trio), trio["n1"].node.core.term) == ("n1", 1)
     assert not any(server.node.priorities.is_active for server in trio.servers.values())
 
 
@@ -81,7 +71,7 @@ def test_default_priorities_send_nothing_and_change_nothing(trio: Trio) -> None:
 def test_equal_priorities_change_nothing(trio: Trio, priority: int) -> None:
     set_priorities(trio, n1=priority, n2=priority, n3=priority)
     trio.pass_time(2 * PROBATION_MS)
-    assert (leader(trio), trio["n1"].node.core.term) == ("n1", 1)
+    assert (current_leader_id(trio), trio["n1"].node.core.term) == ("n1", 1)
     assert trio["n1"].node.priorities.status() is None
 
 
@@ -103,7 +93,7 @@ def test_clients_get_no_errors_during_leadership_transfer(trio: Trio) -> None:
         for id, client in clients.items():
             trio[id].node.submit(client, [acquire(f"{id}/{number}")])
         trio.pass_time(10)
-    assert leader(trio) == "n3"
+    assert current_leader_id(trio) == "n3"
     trio.pass_time(200)
     for client in clients.values():
         assert [type(result) for result in client.take()] == [Granted] * rounds
@@ -157,7 +147,7 @@ def test_node_that_cannot_lead_is_passed_over(trio: Trio, problem: str) -> None:
         trio["n1"].node.submit(Caller(), [acquire("a")])
     wait_for(trio, {"n2"}, PROBATION_MS)
     trio.pass_time(PROBATION_MS + SLACK_MS)
-    assert (leader(trio), trio["n2"].node.core.term) == ("n2", 2)
+    assert (current_leader_id(trio), trio["n2"].node.core.term) == ("n2", 2)
     assert "down, unhealthy or not caught up" in trio["n2"].node.priorities.status()
 
 
@@ -193,7 +183,7 @@ def test_each_short_tenure_doubles_the_probation_whichever_node_leads(trio: Trio
         trio.pass_time(100)
         restart(trio, "n3")
     trio.pass_time(SLACK_MS)
-    assert "recently lost leadership" in trio[leader(trio)].node.priorities.status()
+    assert "recently lost leadership" in trio[current_leader_id(trio)].node.priorities.status()
     set_priorities(trio, n3=3)
     wait_for(trio, {"n3"}, PROBATION_MS + SLACK_MS)
 
@@ -217,7 +207,7 @@ def test_failed_transfer_doubles_probation(trio: Trio) -> None:
     trio.pass_time(PROBATION_MS - 1_000)
     trio.drops_timeout_now = True
     trio.pass_time(1_000 + SLACK_MS)
-    assert (len(first.node.priorities.unlogged), leader(trio)) == (1, "n1")
+    assert (len(first.node.priorities.unlogged), current_leader_id(trio)) == (1, "n1")
     trio.drops_timeout_now = False
     assert wait_for(trio, {"n3"}, 2 * PROBATION_MS + SLACK_MS) >= 2 * PROBATION_MS - SLACK_MS
 
@@ -228,9 +218,9 @@ def test_operator_transfer_pins_leadership_temporarily(
 ) -> None:
     set_priorities(trio, n1=2, n3=0)
     trio.pass_time(SLACK_MS)
-    assert request(trio, at, TransferLeadership(target)) == [Done()]
+    assert request_admin(trio, at, TransferLeadership(target)) == [Done()]
     trio.pass_time(2 * PROBATION_MS + SLACK_MS)
-    assert leader(trio) == "n2"
+    assert current_leader_id(trio) == "n2"
     assert "an operator's transfer keeps" in trio["n2"].node.priorities.status()
     for server in trio.servers.values():
         server.now_ms += limits.LEADER_PIN_MS
@@ -249,9 +239,9 @@ def test_priority_change_unpins_leadership(
     trio: Trio, at: str, admin_request: AdminRequest, pinned: str
 ) -> None:
     set_priorities(trio, n3=2)
-    request(trio, at, admin_request)
+    request_admin(trio, at, admin_request)
     trio.pass_time(PROBATION_MS + SLACK_MS)
-    assert leader(trio) == pinned
+    assert current_leader_id(trio) == pinned
     set_priorities(trio, n3=3)
     wait_for(trio, {"n3"}, SLACK_MS)
 
@@ -261,8 +251,8 @@ def test_stopping_leader_chooses_by_priority_and_pins_nothing(trio: Trio, second
     set_priorities(trio, **{"n1": 3, second: 2})
     trio.pass_time(SLACK_MS)
     trio["n1"].node.priorities.mark_stopping()
-    assert request(trio, "n1", TransferLeadership()) == [Done()]
-    assert leader(trio) == second
+    assert request_admin(trio, "n1", TransferLeadership()) == [Done()]
+    assert current_leader_id(trio) == second
     trio.update("n1", levels.NEWEST)
     wait_for(trio, {"n1"}, 2 * PROBATION_MS + SLACK_MS)
 
@@ -272,7 +262,7 @@ def test_old_peer_is_sent_nothing_and_has_the_default_priority() -> None:
     trio.update("n2", levels.RELEASE_0_4)
     set_priorities(trio, n1=0, n3=0)
     wait_for(trio, {"n2"}, SLACK_MS)
-    assert request(trio, "n1", TransferLeadership(NodeId("n2"))) == [Done()]
+    assert request_admin(trio, "n1", TransferLeadership(NodeId("n2"))) == [Done()]
     assert not trio["n2"].node.priorities.is_active
 
 
@@ -311,7 +301,7 @@ class Mesh(Trio):
 
 def assert_n1_keeps_leading(mesh: Mesh, reason: str) -> None:
     mesh.pass_time(2 * SLACK_MS)
-    assert (leader(mesh), mesh["n1"].node.core.term) == ("n1", 1)
+    assert (current_leader_id(mesh), mesh["n1"].node.core.term) == ("n1", 1)
     assert reason in mesh["n1"].node.priorities.status()
 
 
@@ -378,7 +368,7 @@ def test_next_priority_is_chosen_if_highest_is_cut_off() -> None:
     set_priorities(mesh, n1=0, n2=3, n3=2)
     wait_for(mesh, {"n3"}, SLACK_MS)
     mesh.pass_time(PROBATION_MS + SLACK_MS)
-    assert (leader(mesh), mesh["n3"].node.core.term) == ("n3", 2)
+    assert (current_leader_id(mesh), mesh["n3"].node.core.term) == ("n3", 2)
 
 
 def test_voter_that_leader_cannot_reach_does_not_block_transfer() -> None:
@@ -394,7 +384,7 @@ def test_target_must_reach_learners() -> None:
     mesh.link(mesh["n4"])
     mesh.drops_entries_to = {"n4"}
     mesh.cut("n2", "n4")
-    assert request(mesh, "n1", AddServer(member_of("n4"))) == [Done()]
+    assert request_admin(mesh, "n1", AddServer(member_of("n4"))) == [Done()]
     set_priorities(mesh, n1=0, n2=2, n3=0)
     assert_n1_keeps_leading(mesh, "reach n4")
     mesh.cuts.clear()
@@ -407,8 +397,8 @@ def test_transfer_without_id_prefers_connectivity_to_priority() -> None:
     mesh.cut("n2", "n5")
     set_priorities(mesh, n1=4, n2=3, n3=2)
     mesh.pass_time(SLACK_MS)
-    assert request(mesh, "n1", TransferLeadership()) == [Done()]
-    assert leader(mesh) == "n3"
+    assert request_admin(mesh, "n1", TransferLeadership()) == [Done()]
+    assert current_leader_id(mesh) == "n3"
 
 
 @pytest.mark.parametrize("old", ["n2", "n3"])

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from resplock import limits
 from resplock.operations import Granted, InDoubt
-from tests.unit.node.servers import Caller, Server, acquire
-from tests.unit.node.test_reads import late_turn
+from tests.unit.node.servers import Caller, Server, acquire, late_turn
 
 
 def test_batch_that_times_out_during_apply_gets_one_reply(monkeypatch):

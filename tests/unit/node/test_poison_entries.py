@@ -8,80 +8,31 @@ import pytest
 
 from resplock import levels, limits
 from resplock.errors import CommandError
-from resplock.node.admin_requests import RaiseLevel, SkipCommand
+from resplock.node.admin_requests import RaiseLevel
 from resplock.operations import Done, GetString, Granted, NoLeader, SetString
-from resplock.raft.entries import EntryKind
-from resplock.state.table import LockTable
 from resplock.types import Index
-from tests.unit.node.servers import TICK_MS, Caller, Server, Trio, acquire, image, name
-from tests.unit.node.test_consistency_check import pass_until
-
-ALL = {"n1", "n2", "n3"}
-POISON = SetString(name("poison"), b"x")
-WORSE = SetString(name("worse"), b"x")
-"""A command that fails on every node, even those that can apply POISON."""
-
-
-class Bug:
-    """An injected bug: on some nodes, SET of one key changes the state partially and then raises."""
-
-    def __init__(self, patch: pytest.MonkeyPatch) -> None:
-        self.strikes = set(ALL)
-        self.servers: dict[str, Server] = {}
-        real = LockTable.set_string
-
-        def set_string(table: LockTable, operation: SetString, index: int) -> Any:
-            if operation.name == WORSE.name or (
-                operation.name == POISON.name and self._strikes(table)
-            ):
-                real(table, SetString(name("half"), b"changed"), index)
-                raise KeyError("a fault")
-            return real(table, operation, index)
-
-        patch.setattr(LockTable, "set_string", set_string)
-
-    def _strikes(self, table: LockTable) -> bool:
-        for id, server in self.servers.items():
-            if server.node.table is table:
-                return id in self.strikes
-        return False
-
-
-@pytest.fixture
-def bug(monkeypatch: pytest.MonkeyPatch) -> Bug:
-    return Bug(monkeypatch)
-
-
-def trio_with(bug: Bug, **config: Any) -> Trio:
-    trio = Trio(level=config.pop("level", levels.NEWEST), takes_snapshots=True, **config)
-    bug.servers = trio.servers
-    trio.elect("n1")
-    trio["n1"].do(acquire("lock"))
-    trio.pass_time(100)
-    return trio
-
-
-def are_well(trio: Trio) -> bool:
-    return not any(server.node.core.is_degraded for server in trio.servers.values())
-
-
-def leader_of(trio: Trio) -> Server:
-    [leader] = [server for server in trio.servers.values() if server.node.core.is_leader]
-    return leader
-
-
-def check(trio: Trio) -> None:
-    """Assert that the cluster accepts writes, is consistent, and has no trace of the failed command."""
-    caller = Caller()
-    trio["n2"].node.submit(caller, [SetString(name("b"), b"new")])
-    trio.pass_time(500)
-    assert caller.take() == [Done()]
-    assert len({tuple(image(server.node.table)) for server in trio.servers.values()}) == 1
-    assert trio["n1"].node.table.locks.get(name("half")) is None
-
-
-def skips(trio: Trio) -> int:
-    return trio["n1"].kinds().count(EntryKind.SKIP)
+from tests.unit.node.poison import (
+    ALL,
+    POISON,
+    WORSE,
+    Bug,
+    are_healthy,
+    assert_recovered,
+    failed_index,
+    skip,
+    skip_count,
+    trio_with,
+)
+from tests.unit.node.servers import (
+    TICK_MS,
+    Caller,
+    Server,
+    Trio,
+    acquire,
+    leader_of,
+    name,
+    pass_until,
+)
 
 
 def test_command_that_fails_on_every_node_is_skipped(bug: Bug) -> None:
@@ -97,10 +48,10 @@ def test_command_that_fails_on_every_node_is_skipped(bug: Bug) -> None:
     assert value is not None
     assert isinstance(other.take()[0], Granted)
     assert isinstance(third.take()[0], Granted)
-    pass_until(trio, lambda: are_well(trio))
-    assert skips(trio) == 1
+    pass_until(trio, lambda: are_healthy(trio))
+    assert skip_count(trio) == 1
     assert trio["n1"].node.table.locks.get(POISON.name) is None
-    check(trio)
+    assert_recovered(trio)
 
 
 def get_set(key: str) -> SetString:
@@ -114,10 +65,10 @@ def test_two_failing_commands_in_one_entry_are_both_skipped(bug: Bug) -> None:
     bug.strikes = {"n1", "n2"}
     caller = Caller()
     trio["n1"].node.submit(caller, [POISON, acquire("a"), WORSE])
-    pass_until(trio, lambda: bool(caller.results) and are_well(trio))
+    pass_until(trio, lambda: bool(caller.results) and are_healthy(trio))
     first, granted, last = caller.take()
     assert (type(first), type(granted), type(last)) == (CommandError, Granted, CommandError)
-    check(trio)
+    assert_recovered(trio)
 
 
 @pytest.mark.parametrize("able", ["n1", "n3"])
@@ -126,24 +77,24 @@ def test_node_that_can_apply_command_leads_and_resyncs_others(bug: Bug, able: st
     bug.strikes.discard(able)
     caller = Caller()
     trio["n1"].node.submit(caller, [POISON])
-    pass_until(trio, lambda: bool(caller.results) and are_well(trio))
+    pass_until(trio, lambda: bool(caller.results) and are_healthy(trio))
     assert trio[able].node.core.is_leader
-    assert skips(trio) == 0
+    assert skip_count(trio) == 0
     assert trio["n2"].node.table.locks.get(POISON.name) is not None
-    check(trio)
+    assert_recovered(trio)
 
 
 def test_skipped_command_stays_skipped_after_restart(bug: Bug) -> None:
     trio = trio_with(bug)
     trio["n1"].do(SetString(name("a"), b"1"))
     trio["n1"].node.submit(Caller(), [POISON])
-    pass_until(trio, lambda: skips(trio) == 1 and are_well(trio))
+    pass_until(trio, lambda: skip_count(trio) == 1 and are_healthy(trio))
     bug.strikes = set()  # the bug is fixed, and the command could be applied now
     trio.update("n2", levels.NEWEST)
     pass_until(
         trio, lambda: trio["n2"].node.core.applied_index >= trio["n1"].node.core.commit_index
     )
-    check(trio)
+    assert_recovered(trio)
     assert trio["n2"].node.table.locks.get(POISON.name) is None
 
 
@@ -154,24 +105,9 @@ def stuck(bug: Bug, **config: Any) -> Trio:
     trio.isolated = {"n3"}
     trio["n1"].node.submit(Caller(), [POISON])
     trio.pass_time(3_000)
-    assert not are_well(trio)
-    assert skips(trio) == 0
+    assert not are_healthy(trio)
+    assert skip_count(trio) == 0
     return trio
-
-
-def skip(trio: Trio, index: int) -> object:
-    """Ask n2 to skip a command, as an operator."""
-    operator = Caller()
-    trio["n2"].node.submit_admin(operator, SkipCommand(index))
-    pass_until(trio, lambda: bool(operator.results))
-    return operator.take()[0]
-
-
-def failed_index(trio: Trio) -> int:
-    failure = leader_of(trio).node.recovery.health.failure
-    assert failure is not None
-    assert failure.skipped is not None
-    return failure.skipped[0]
 
 
 def test_skip_needs_operator_while_voter_is_disconnected(bug: Bug) -> None:
@@ -192,8 +128,8 @@ def test_skip_needs_operator_while_voter_is_disconnected(bug: Bug) -> None:
     bug.strikes = {"n1", "n2"}  # the missing one can apply it
     trio.isolated = set()
     trio.link(trio["n3"])
-    pass_until(trio, lambda: are_well(trio))
-    check(trio)
+    pass_until(trio, lambda: are_healthy(trio))
+    assert_recovered(trio)
     assert trio["n3"].node.table.locks.get(POISON.name) is None
 
 
@@ -224,10 +160,10 @@ def test_returning_voter_that_can_apply_command_resyncs_others(bug: Bug) -> None
     bug.strikes = {"n1", "n2"}
     trio.isolated = set()
     trio.link(trio["n3"])
-    pass_until(trio, lambda: are_well(trio))
-    assert skips(trio) == 0
+    pass_until(trio, lambda: are_healthy(trio))
+    assert skip_count(trio) == 0
     assert trio["n1"].node.table.locks.get(POISON.name) is not None
-    check(trio)
+    assert_recovered(trio)
 
 
 def test_node_that_applied_skipped_command_rebuilds_state(bug: Bug) -> None:
@@ -242,9 +178,9 @@ def test_node_that_applied_skipped_command_rebuilds_state(bug: Bug) -> None:
     assert skip(trio, failed_index(trio)) == Done()
     trio.isolated = set()
     trio.link(trio["n3"])
-    pass_until(trio, lambda: are_well(trio) and trio["n3"].node.core.leader_id is not None)
+    pass_until(trio, lambda: are_healthy(trio) and trio["n3"].node.core.leader_id is not None)
     trio.pass_time(1_000)
-    check(trio)
+    assert_recovered(trio)
     assert trio["n3"].node.table.locks.get(POISON.name) is None
 
 
@@ -257,12 +193,12 @@ def test_command_applied_before_restart_needs_operator_to_skip(bug: Bug) -> None
     for id in ("n1", "n2", "n3"):
         trio.update(id, levels.NEWEST)
     trio.pass_time(10_000)
-    assert skips(trio) == 0
+    assert skip_count(trio) == 0
     leader = leader_of(trio).node
     assert leader.recovery.skipper.blocked_reason() == "it may have been applied before a restart"
     assert skip(trio, failed_index(trio)) == Done()
-    pass_until(trio, lambda: are_well(trio))
-    check(trio)
+    pass_until(trio, lambda: are_healthy(trio))
+    assert_recovered(trio)
 
 
 def test_command_applied_before_leaders_own_sync_needs_operator_to_skip(bug: Bug) -> None:
@@ -300,7 +236,7 @@ def test_command_applied_before_log_was_truncated_needs_operator_to_skip(bug: Bu
 
 def assert_awaits_operator(trio: Trio) -> None:
     trio.pass_time(10_000)
-    assert skips(trio) == 0
+    assert skip_count(trio) == 0
     reason = leader_of(trio).node.recovery.skipper.blocked_reason()
     assert reason == "it may have been applied before a restart"
 
@@ -313,27 +249,27 @@ def test_never_applied_command_is_skipped_after_restart(bug: Bug) -> None:
         trio.update(id, levels.NEWEST)
     trio.unlink(trio["n3"])
     trio.pass_time(3_000)
-    assert skips(trio) == 0
+    assert skip_count(trio) == 0
     trio.isolated = set()
     trio.link(trio["n3"])
-    pass_until(trio, lambda: skips(trio) == 1 and are_well(trio))
-    check(trio)
+    pass_until(trio, lambda: skip_count(trio) == 1 and are_healthy(trio))
+    assert_recovered(trio)
 
 
 def test_skip_waits_for_feature_level_14(bug: Bug) -> None:
     trio = trio_with(bug, level=levels.RELEASE_0_3)
     trio["n1"].node.submit(Caller(), [POISON])
     trio.pass_time(5_000)
-    assert skips(trio) == 0
+    assert skip_count(trio) == 0
     leader = leader_of(trio).node
     assert leader.recovery.skipper.blocked_reason().startswith(
         "skipping a command needs feature level 14: "
     )
     operator = Caller()
     trio["n2"].node.submit_admin(operator, RaiseLevel())
-    pass_until(trio, lambda: skips(trio) == 1 and are_well(trio))
+    pass_until(trio, lambda: skip_count(trio) == 1 and are_healthy(trio))
     assert operator.take() == [Done()]
-    check(trio)
+    assert_recovered(trio)
 
 
 def test_single_node_skips_failing_command(bug: Bug) -> None:
@@ -382,8 +318,8 @@ def test_log_of_stuck_node_is_bounded_until_it_resyncs(bug: Bug) -> None:
     trio = fill_log_of_stuck_n3(bug)
     assert LOG_BYTES_MAX <= log_bytes(trio["n3"]) < 2 * LOG_BYTES_MAX
     trio.sends_snapshots = True
-    pass_until(trio, lambda: are_well(trio))
-    check(trio)
+    pass_until(trio, lambda: are_healthy(trio))
+    assert_recovered(trio)
 
 
 def test_stuck_node_with_full_log_recovers_when_quorum_needs_it(bug: Bug) -> None:
@@ -397,6 +333,6 @@ def test_stuck_node_with_full_log_recovers_when_quorum_needs_it(bug: Bug) -> Non
 def test_node_with_full_log_still_receives_skip_entry(bug: Bug) -> None:
     trio = trio_with(bug, log_interval_bytes_max=1)
     trio["n1"].node.submit(Caller(), [POISON])
-    pass_until(trio, lambda: not are_well(trio))
-    pass_until(trio, lambda: are_well(trio))
-    check(trio)
+    pass_until(trio, lambda: not are_healthy(trio))
+    pass_until(trio, lambda: are_healthy(trio))
+    assert_recovered(trio)

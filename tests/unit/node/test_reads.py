@@ -37,7 +37,7 @@ from resplock.raft.core import RaftCore
 from resplock.raft.messages import PAYLOAD_BYTES_MAX
 from resplock.raft.ready import ReadState
 from resplock.types import Index, TimestampMs
-from tests.unit.node.servers import Caller, Server, acquire, name
+from tests.unit.node.servers import Caller, Server, acquire, late_turn, name
 from tests.unit.state.harness import new_table
 
 
@@ -299,13 +299,6 @@ def test_read_waits_for_incrementally_applied_entry(
     assert owner.take() == [KeepAliveResult(3)]
     [lock] = reader.take()
     assert lock.ttl_ms == 60_000
-
-
-def late_turn(server: Server) -> None:
-    """A turn that applies as little as it can."""
-    server.is_late = True
-    server.turn()
-    server.is_late = False
 
 
 def test_internal_error_fails_only_that_query(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -8,8 +8,8 @@ from resplock.errors import CommandError
 from resplock.node.admin_requests import CheckConsistency, RemoveServer, TransferLeadership
 from resplock.operations import Done
 from resplock.raft.configurations import without_member
-from tests.unit.node.servers import Caller, Trio
-from tests.unit.node.test_consistency_check import change, pass_until, trio_of
+from tests.unit.node.divergence import diverge, trio_with_checks
+from tests.unit.node.servers import Caller, Trio, pass_until
 
 
 def request(trio: Trio, *requests):
@@ -29,9 +29,9 @@ def assert_rejected(result, diverged: str) -> None:
 @pytest.fixture
 def trio() -> Trio:
     """A cluster in which n3 has diverged for the second time, so that it is not repaired."""
-    trio = trio_of()
+    trio = trio_with_checks()
     trio["n3"].node.recovery.health.resynced_ms = 0
-    change(trio["n3"], "a", b"2")
+    diverge(trio["n3"], "a", b"2")
     request(trio, CheckConsistency())
     return trio
 
@@ -60,7 +60,7 @@ def test_automatic_removal_is_guarded_too(trio: Trio) -> None:
 
 def test_removal_does_not_decide_between_disputed_states(trio: Trio) -> None:
     assert request(trio, RemoveServer("n3")) == Done()
-    change(trio["n1"], "a", b"3")
+    diverge(trio["n1"], "a", b"3")
     request(trio, CheckConsistency())
     assert_rejected(request(trio, RemoveServer("n2")), "n1")
 
@@ -74,5 +74,5 @@ def test_voter_can_be_removed_after_repair(trio: Trio) -> None:
 def test_trust_ends_when_diverged_node_is_removed(trio: Trio) -> None:
     request(trio, CheckConsistency(trusted="n1"))
     assert request(trio, RemoveServer("n3")) == Done()
-    change(trio["n1"], "a", b"3")
+    diverge(trio["n1"], "a", b"3")
     assert b"no majority agrees" in request(trio, CheckConsistency()).value

@@ -18,10 +18,8 @@ from resplock.operations import (
     SetString,
 )
 from resplock.types import NodeId
-from tests.unit.node.servers import Caller, Server, Trio, acquire, image, name
-from tests.unit.node.test_consistency_check import change, pass_until
-
-EVERY_MS = 20_000
+from tests.unit.node.divergence import EVERY_MS, diverge
+from tests.unit.node.servers import Caller, Server, Trio, acquire, image, name, pass_until
 
 
 def trio_of(every_ms: int = EVERY_MS) -> Trio:
@@ -57,7 +55,7 @@ def check_equal(trio: Trio) -> None:
 
 def test_diverged_follower_resyncs_under_load() -> None:
     trio = trio_of()
-    change(trio["n3"], "a", b"wrong")
+    diverge(trio["n3"], "a", b"wrong")
     pass_until(trio, lambda: is_degraded(trio["n3"]))
     vote = trio["n3"].log.hard_state
     for number in range(8):
@@ -71,7 +69,7 @@ def test_diverged_follower_resyncs_under_load() -> None:
 
 def test_diverged_leader_transfers_leadership_and_resyncs() -> None:
     trio = trio_of()
-    change(trio["n1"], "a", b"wrong")
+    diverge(trio["n1"], "a", b"wrong")
     pass_until(trio, lambda: not trio["n1"].node.core.is_leader)
     assert is_degraded(trio["n1"])
     pass_until(trio, lambda: not is_degraded(trio["n1"]))
@@ -81,8 +79,8 @@ def test_diverged_leader_transfers_leadership_and_resyncs() -> None:
 
 def diverge_all(trio: Trio) -> None:
     """No majority agrees on the state, and all nodes know it."""
-    change(trio["n2"], "a", b"second")
-    change(trio["n3"], "a", b"third")
+    diverge(trio["n2"], "a", b"second")
+    diverge(trio["n3"], "a", b"third")
     trio.pass_time(2 * EVERY_MS)
     found = trio["n1"].node.recovery.checker.last
     assert found is not None
@@ -115,7 +113,7 @@ def test_operator_chooses_trusted_node_without_majority(trusted: str, value: byt
 def test_trusted_node_overrides_majority() -> None:
     trio = trio_of()
     trio["n3"].node.recovery.health.resynced_ms = trio["n3"].now_ms  # so that it is only reported
-    change(trio["n3"], "a", b"best")
+    diverge(trio["n3"], "a", b"best")
     pass_until(trio, lambda: is_degraded(trio["n3"]))
     operator = Caller()
     trio["n1"].node.submit_admin(operator, CheckConsistency(NodeId("n3")))
@@ -125,7 +123,7 @@ def test_trusted_node_overrides_majority() -> None:
 
 def test_degraded_node_can_be_trusted_if_trusted_node_is_lost() -> None:
     trio = trio_of(every_ms=0)
-    change(trio["n3"], "a", b"best")
+    diverge(trio["n3"], "a", b"best")
     operator = Caller()
     trio["n1"].node.submit_admin(operator, CheckConsistency(NodeId("n3")))
     pass_until(trio, lambda: is_degraded(trio["n1"]) and is_degraded(trio["n2"]))
@@ -165,7 +163,7 @@ def test_only_voter_can_be_trusted() -> None:
 def test_second_divergence_within_cooldown_is_only_reported() -> None:
     trio = trio_of()
     for value in (b"once", b"twice"):
-        change(trio["n3"], "a", value)
+        diverge(trio["n3"], "a", value)
         pass_until(trio, lambda: is_degraded(trio["n3"]))
         trio.pass_time(2 * EVERY_MS)
     assert values(trio) == {"n1": b"right", "n2": b"right", "n3": b"twice"}
@@ -180,7 +178,7 @@ def test_second_divergence_within_cooldown_is_only_reported() -> None:
 
 def send_diverged_snapshot_to_n2(trio: Trio) -> None:
     trio.isolated = {"n2"}
-    change(trio["n1"], "a", b"wrong")
+    diverge(trio["n1"], "a", b"wrong")
     trio["n1"].do(SetString(name("b"), b"new"))
     trio.pass_time(100)
     trio["n1"].snapshot()
@@ -222,7 +220,7 @@ def with_diverged_n3() -> Trio:
     """Return a cluster in which n3 has diverged, but is in its resync cooldown."""
     trio = trio_of()
     trio["n3"].node.recovery.health.resynced_ms = trio["n3"].now_ms
-    change(trio["n3"], "a", b"wrong")
+    diverge(trio["n3"], "a", b"wrong")
     pass_until(trio, lambda: is_degraded(trio["n3"]))
     return trio
 
@@ -277,7 +275,7 @@ def test_waits_on_diverged_node_are_in_doubt() -> None:
     trio.pass_time(200)
     assert early.take() == []
     trio["n3"].node.recovery.health.resynced_ms = trio["n3"].now_ms
-    change(trio["n3"], "a", b"wrong")
+    diverge(trio["n3"], "a", b"wrong")
     pass_until(trio, lambda: is_degraded(trio["n3"]))
     assert early.take() == [InDoubt()]
     node.submit_waiting(late, waiting(trio["n3"], 2))
@@ -312,7 +310,7 @@ def test_diverged_node_with_longest_log_leads_briefly() -> None:
 
 def test_resync_continues_after_leader_change() -> None:
     trio = trio_of()
-    change(trio["n3"], "a", b"wrong")
+    diverge(trio["n3"], "a", b"wrong")
     pass_until(trio, lambda: trio["n3"].node.core.is_suspended)
     trio["n1"].recipients.clear()
     trio["n1"].node.submit_admin(Caller(), TransferLeadership(NodeId("n2")))

@@ -9,8 +9,8 @@ from resplock.node.admin_requests import TransferLeadership
 from resplock.node.messages import ForwardCommands, SyncLatency
 from resplock.operations import Granted
 from resplock.types import NodeId
-from tests.unit.node.servers import Caller, Server, Trio, acquire
-from tests.unit.node.test_leader_priority import leader, request, set_priorities
+from tests.unit.node.clients import request_admin
+from tests.unit.node.servers import Caller, Server, Trio, acquire, current_leader_id, set_priorities
 
 HANDOVER_MS = limits.SLOW_DISK_MS + 3 * (limits.ELECTION_TIMEOUT_MS_DEFAULT + 4 * 600)
 """The time until a disk with 600 ms syncs is an outlier, and three of the leader's checks."""
@@ -129,23 +129,23 @@ def test_older_peer_is_sent_nothing_and_does_not_count_as_fast(trio: Trio) -> No
 def test_slow_leader_hands_over_and_stays_a_follower_despite_its_priority(trio: Trio) -> None:
     set_priorities(trio, n1=5, n3=2)
     run(trio, limits.SLOW_DISK_MS, n1=600)
-    assert (leader(trio), outliers(trio)) == ("n1", [])
+    assert (current_leader_id(trio), outliers(trio)) == ("n1", [])
     run(trio, HANDOVER_MS + limits.LEADER_PROBATION_MS, n1=600)
-    assert (leader(trio), outliers(trio), trio["n3"].node.core.term) == ("n3", ["n1"], 2)
+    assert (current_leader_id(trio), outliers(trio), trio["n3"].node.core.term) == ("n3", ["n1"], 2)
 
 
 @pytest.mark.standard
 def test_nearly_idle_slow_leader_hands_over_within_30_s(trio: Trio) -> None:
     run(trio, limits.SYNC_WINDOW_MS, limits.TIMESTAMP_LOG_INTERVAL_MS)
     run(trio, 30_000, limits.TIMESTAMP_LOG_INTERVAL_MS, n1=600)
-    assert leader(trio) in ("n2", "n3")
+    assert current_leader_id(trio) in ("n2", "n3")
 
 
 def test_disk_that_slows_down_ends_operator_pin(trio: Trio) -> None:
     set_priorities(trio, n1=2)
-    request(trio, "n1", TransferLeadership(NodeId("n2")))
+    request_admin(trio, "n1", TransferLeadership(NodeId("n2")))
     run(trio, HANDOVER_MS + 2_000, n2=600)
-    assert leader(trio) == "n1"
+    assert current_leader_id(trio) == "n1"
 
 
 @pytest.mark.parametrize(

@@ -9,28 +9,21 @@ from resplock.node.admin_requests import SkipCommand
 from resplock.operations import Done, GetString, NoLeader, SetString
 from resplock.raft.entries import EntryKind, skipped_range_of
 from resplock.state.snapshots import restore
-from tests.unit.node.servers import Caller, Server, Trio, name
-from tests.unit.node.test_consistency_check import pass_until
-from tests.unit.node.test_poison_entries import (
+from tests.unit.node.poison import (
     POISON,
     WORSE,
     Bug,
-    are_well,
-    check,
+    are_healthy,
+    assert_recovered,
     failed_index,
-    leader_of,
     skip,
-    skips,
+    skip_count,
     trio_with,
 )
+from tests.unit.node.servers import Caller, Server, Trio, leader_of, name, pass_until
 from tests.unit.state.harness import new_table
 
 at_both_levels = pytest.mark.parametrize("level", [levels.RELEASE_0_4, levels.RELEASE_0_5])
-
-
-@pytest.fixture
-def bug(monkeypatch: pytest.MonkeyPatch) -> Bug:
-    return Bug(monkeypatch)
 
 
 def has_poison(server: Server) -> bool:
@@ -74,15 +67,15 @@ def check_recovery(trio: Trio, id: str) -> None:
         core = server.node.core
         if core.skips.indexes_between(1, core.last_index, core.commit_index) and has_poison(server):
             assert isinstance(server.node.query_stale(GetString(POISON.name)), NoLeader)
-        return are_well(trio) and not has_poison(server)
+        return are_healthy(trio) and not has_poison(server)
 
     pass_until(trio, has_recovered)
     trio.pass_time(3_000)
-    check(trio)
+    assert_recovered(trio)
     trio.update(id, levels.NEWEST)
     assert not has_poison(server)
     trio.pass_time(3_000)
-    check(trio)
+    assert_recovered(trio)
     assert not has_poison(server)
 
 
@@ -197,7 +190,7 @@ def test_tainted_leader_steps_down_for_stuck_nodes(bug: Bug) -> None:
         assert n3.node.core.is_leader
     pass_until(trio, lambda: not n3.node.core.is_leader)
     trio.pass_time(10_000)
-    assert skips(trio) == 2
+    assert skip_count(trio) == 2
     check_recovery(trio, "n3")
 
 
@@ -208,7 +201,7 @@ def test_tainted_snapshot_that_is_finished_late_is_replaced(bug: Bug) -> None:
     chunks = list(iter(snapshot.next_chunk, None))
     assert skip(trio, failed_index(trio)) == Done()
     reconnect(trio, "n3")
-    pass_until(trio, lambda: are_well(trio) and not has_poison(n3))
+    pass_until(trio, lambda: are_healthy(trio) and not has_poison(n3))
     n3.chunks = chunks
     n3.log.compact(meta, keep=1_000_000)
     n3.node.snapshots.on_taken(meta, 1)
@@ -275,7 +268,7 @@ def test_clean_snapshots_before_skip_entry_are_not_tainted(bug: Bug, level: int)
         for server in trio.servers.values():
             snapshot_before_skip_entry(server, patch)
         trio["n1"].node.submit(Caller(), [POISON])
-        pass_until(trio, lambda: skips(trio) == 1 and are_well(trio))
+        pass_until(trio, lambda: skip_count(trio) == 1 and are_healthy(trio))
         trio.pass_time(500)
     for id, server in trio.servers.items():
         assert server.node.snapshots.newest.index
@@ -283,8 +276,8 @@ def test_clean_snapshots_before_skip_entry_are_not_tainted(bug: Bug, level: int)
         trio.update(id, levels.NEWEST)
     for _ in range(300):
         trio.pass_time(10)
-        assert are_well(trio)
-    check(trio)
+        assert are_healthy(trio)
+    assert_recovered(trio)
     assert not any(server.node.table.skipped for server in trio.servers.values())
 
 

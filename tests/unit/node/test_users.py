@@ -6,8 +6,6 @@ command is lost or executed twice as a result.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 import pytest
 
 from resplock.node.messages import AclOutdated, ForwardCommands, NodeMessage, NotProposed
@@ -15,45 +13,30 @@ from resplock.node.replay import NO_OP
 from resplock.operations import (
     AclDelUser,
     AclSetUser,
-    Busy,
     GetLock,
     KeepAlive,
     LockInfo,
-    Numbers,
     Operation,
-    Result,
     User,
 )
 from resplock.raft.messages import Heartbeat
 from resplock.types import NodeId
 from tests.unit.node import servers
+from tests.unit.node.clients import WITHDRAWN, change_acl, type_names
 from tests.unit.node.servers import (
     Caller,
     Server,
     Trio,
     acquire,
+    deliver,
+    intercept,
     lose_leadership,
     name,
     release,
+    times_logged,
 )
 
-WITHDRAWN = Busy("the user's ACL rules changed while the command was queued")
 N1, N2, N3 = NodeId("n1"), NodeId("n2"), NodeId("n3")
-
-
-def change_acl(trio: Trio, *names: bytes, at: str = "n1") -> None:
-    """Change the rules of these users, on all nodes."""
-    caller, users = Caller(), trio[at].node.table.users
-    changes = [
-        AclSetUser(User(name), user.changed_at if (user := users.get(name)) else 0)
-        for name in names
-    ]
-    trio[at].node.submit(caller, changes)
-    trio.settle()
-    trio.pass_time(100)
-    assert [result.values[0] for result in caller.take() if isinstance(result, Numbers)] == [
-        1
-    ] * len(names)
 
 
 def ask(server: Server, user: bytes, *operations: Operation) -> Caller:
@@ -62,26 +45,6 @@ def ask(server: Server, user: bytes, *operations: Operation) -> Caller:
     server.node.submit(caller, operations)
     server.turn()
     return caller
-
-
-def intercept(server: Server) -> list[NodeMessage]:
-    """Remove and return this server's outgoing messages."""
-    messages = [message for _, message in server.node_outbox]
-    server.node_outbox.clear()
-    return messages
-
-
-def deliver(messages: Sequence[NodeMessage], from_id: NodeId, to: Server) -> None:
-    for message in messages:
-        to.node.receive(from_id, message)
-
-
-def kinds(results: Sequence[Result]) -> list[str]:
-    return [type(result).__name__ for result in results]
-
-
-def times_logged(trio: Trio, operation: Operation) -> int:
-    return max(server.commands().count(operation) for server in trio.servers.values())
 
 
 def test_command_checked_under_old_acl_is_withdrawn(trio: Trio) -> None:
@@ -93,7 +56,7 @@ def test_command_checked_under_old_acl_is_withdrawn(trio: Trio) -> None:
     deliver(late, N2, trio["n1"])
     trio.settle()
     assert ann.take() == [WITHDRAWN]
-    assert kinds(bob.take()) == ["Granted"], "his rules are as they were"
+    assert type_names(bob.take()) == ["Granted"], "his rules are as they were"
     assert (times_logged(trio, acquire("a")), times_logged(trio, acquire("b"))) == (0, 1)
 
 
@@ -106,7 +69,7 @@ def test_still_allowed_command_is_resubmitted(trio: Trio, monkeypatch: pytest.Mo
     change_acl(trio, b"ann")
     deliver(late, N2, trio["n1"])
     trio.settle()
-    assert kinds(ann.take()) == ["KeepAliveResult"]
+    assert type_names(ann.take()) == ["KeepAliveResult"]
     assert times_logged(trio, KeepAlive(b"ann")) == 0
     assert times_logged(trio, KeepAlive(b"ann", user=b"ann")) == 1
 
@@ -138,7 +101,7 @@ def test_returned_commands_wait_until_follower_applies_acl(trio: Trio) -> None:
     assert not follower.node.has_pending_work, "it has nothing to do but to wait"
     change_acl(trio, b"ann")
     assert ann.take() == [WITHDRAWN]
-    assert kinds(bob.take()) == ["Granted"]
+    assert type_names(bob.take()) == ["Granted"]
 
 
 def test_later_commands_are_returned_with_outdated_one(trio: Trio) -> None:
@@ -158,10 +121,10 @@ def test_later_commands_are_returned_with_outdated_one(trio: Trio) -> None:
     deliver(late, N2, trio["n1"])
     trio["n1"].turn()
     answers = intercept(trio["n1"])
-    assert kinds(answers) == ["AclOutdated"] * 3
+    assert type_names(answers) == ["AclOutdated"] * 3
     deliver(answers, N1, follower)
     trio.settle()
-    assert kinds(bob.take()) == ["Granted", "Released", "Granted"]
+    assert type_names(bob.take()) == ["Granted", "Released", "Granted"]
     assert [times_logged(trio, each) for each in (acquire("a"), release("a"), acquire("b"))] == [
         1
     ] * 3
@@ -178,10 +141,10 @@ def test_outdated_acl_of_one_follower_does_not_affect_another(trio: Trio) -> Non
     [forwarded] = intercept(trio["n3"])
     deliver([forwarded], N3, trio["n1"])
     trio["n1"].turn()
-    assert kinds(intercept(trio["n1"])) == ["AclOutdated"], "for n2; n3 was not behind"
+    assert type_names(intercept(trio["n1"])) == ["AclOutdated"], "for n2; n3 was not behind"
     trio.settle()
-    assert kinds(again.take()) == ["Granted"]
-    assert kinds(bobs[1].take()) == ["Granted"]
+    assert type_names(again.take()) == ["Granted"]
+    assert type_names(bobs[1].take()) == ["Granted"]
 
 
 def test_acl_change_withdraws_commands_in_leader_backlog(trio: Trio) -> None:
@@ -202,7 +165,7 @@ def test_acl_change_withdraws_commands_in_leader_backlog(trio: Trio) -> None:
     trio.settle()
     trio.pass_time(100)
     assert ann.take() == [WITHDRAWN]
-    assert kinds(bob.take()) == ["Granted"]
+    assert type_names(bob.take()) == ["Granted"]
     assert (times_logged(trio, acquire("a")), times_logged(trio, acquire("b"))) == (0, 1)
 
 
@@ -221,7 +184,7 @@ def test_acl_changes_in_one_entry_affect_each_named_user(trio: Trio) -> None:
     leader.turn()
     assert leader.node.submitted == 3
     trio.settle()
-    assert [kinds(caller.take()) for caller in callers] == [["Busy"], ["Busy"], ["Granted"]]
+    assert [type_names(caller.take()) for caller in callers] == [["Busy"], ["Busy"], ["Granted"]]
     assert times_logged(trio, acquire("ann")) == times_logged(trio, acquire("bob")) == 0
 
 
@@ -240,13 +203,13 @@ def test_late_reply_does_not_affect_returned_commands(trio: Trio) -> None:
         trio.deliver_all()
         trio[id].turn()
     answers = intercept(trio["n1"])
-    assert kinds(answers) == ["Results"]
+    assert type_names(answers) == ["Results"]
     change_acl(trio, b"ann")
     deliver(late, N2, trio["n1"])
     trio["n1"].turn()
     deliver(intercept(trio["n1"]), N1, follower)
     follower.turn()
-    assert kinds(first.take()) == ["Granted"]
+    assert type_names(first.take()) == ["Granted"]
     assert second.take() == [WITHDRAWN]
     deliver(answers, N1, follower)
     trio.settle()
@@ -265,7 +228,7 @@ def test_commands_returned_by_deposed_leader_are_rechecked(trio: Trio) -> None:
     trio.elect("n3")
     trio.pass_time(200)
     assert ann.take() == [WITHDRAWN]
-    assert kinds(bob.take()) == ["Granted"]
+    assert type_names(bob.take()) == ["Granted"]
     assert (times_logged(trio, acquire("a")), times_logged(trio, acquire("b"))) == (0, 1)
 
 
@@ -281,7 +244,7 @@ def test_overwritten_commands_are_rechecked(trio: Trio) -> None:
     trio.isolated = set()
     trio.pass_time(300)
     assert ann.take() == [WITHDRAWN]
-    assert kinds(bob.take()) == ["Granted"]
+    assert type_names(bob.take()) == ["Granted"]
     assert trio["n2"].commands().count(acquire("a")) == 0
     assert trio["n2"].commands().count(acquire("b")) == 1
 
@@ -299,7 +262,7 @@ def test_new_leader_applies_acl_changes_before_proposing(trio: Trio) -> None:
     trio["n3"].turn()
     trio.deliver_all()
     former.turn()
-    assert kinds(admin.take()) == ["Numbers"]
+    assert type_names(admin.take()) == ["Numbers"]
     lose_leadership(trio, former)
     trio.isolated = {"n1"}
     assert new.node.table.users.changed_at == user.changed_at + 1, "that of bob"
@@ -315,9 +278,9 @@ def test_new_leader_applies_acl_changes_before_proposing(trio: Trio) -> None:
     trio.deliver_all()
     trio.settle()
     trio.pass_time(100)
-    assert kinds(callers[0].take()) == ["Busy"]
-    assert kinds(callers[1].take()) == ["Granted"]
-    assert kinds(late.take()) == ["Busy"]
+    assert type_names(callers[0].take()) == ["Busy"]
+    assert type_names(callers[1].take()) == ["Granted"]
+    assert type_names(late.take()) == ["Busy"]
     assert acquire("ann") not in new.commands()
     assert acquire("late") not in new.commands()
 
@@ -431,4 +394,4 @@ def test_new_commands_do_not_overtake_returned_ones(trio: Trio) -> None:
     assert not follower.node.has_pending_work
     deliver([first], N2, trio["n1"])
     trio.settle()
-    assert kinds(bob.take()) == ["Granted", "Released", "Granted"]
+    assert type_names(bob.take()) == ["Granted", "Released", "Granted"]

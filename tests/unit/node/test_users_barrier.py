@@ -12,9 +12,9 @@ import pytest
 from resplock import limits
 from resplock.node import leader as leader_module
 from resplock.operations import AclDelUser, AclSetUser, GetLock, Operation, User
-from tests.unit.node.servers import Caller, Server, Trio, acquire, led_by_n1, name
-from tests.unit.node.test_poison_entries import POISON, Bug, trio_with
-from tests.unit.node.test_users import WITHDRAWN, change_acl, kinds, times_logged
+from tests.unit.node.clients import WITHDRAWN, change_acl, type_names
+from tests.unit.node.poison import POISON, Bug, trio_with
+from tests.unit.node.servers import Caller, Server, Trio, acquire, led_by_n1, name, times_logged
 
 BACKLOG = 6
 """The number of entries in front of the change. The leader applies one per turn."""
@@ -84,7 +84,7 @@ def test_write_after_acked_revocation_is_rejected(trio: Trio, at: str, deletes: 
     ann, bob = submit(trio, at, b"ann"), submit(trio, at, b"bob")
     trio.pass_time(300)
     assert ann.take() == [WITHDRAWN]
-    assert kinds(bob.take()) == ["Granted"]
+    assert type_names(bob.take()) == ["Granted"]
     assert (times_logged(trio, acquire("ann")), times_logged(trio, acquire("bob"))) == (0, 1)
 
 
@@ -110,7 +110,7 @@ def test_commands_continue_after_a_change_that_had_no_effect(trio: Trio) -> None
     acknowledge_at_n2(trio, AclDelUser((b"nobody",)))
     ann = submit(trio, "n1", b"ann")
     trio.pass_time(300)
-    assert kinds(ann.take()) == ["Granted"]
+    assert type_names(ann.take()) == ["Granted"]
 
 
 def test_lagging_leader_keeps_proposing_without_a_user_change(trio: Trio) -> None:
@@ -182,5 +182,5 @@ def test_in_doubt_acl_change_still_delays_commands(
     leader.node.submit(admin, [POISON, revocation(trio)])
     trio.pass_time(limits.FORWARD_TIMEOUT_MS + 500)
     assert leader.node.core.is_leader
-    assert kinds(admin.take()) == ["InDoubt"] * 2
+    assert type_names(admin.take()) == ["InDoubt"] * 2
     assert leader.node.backlog.awaits_acl_barrier

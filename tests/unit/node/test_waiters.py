@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from resplock import limits
-from resplock.node.batches import Batch, Client, Replies
-from resplock.node.blocking.disconnects import Disconnects
-from resplock.node.blocking.waiters import Waiters
+from resplock.node.batches import Batch, Client
 from resplock.node.cluster.failure_detector import FailureDetector
 from resplock.node.cluster.peers import PeerLink, RemoteBatch
 from resplock.operations import (
@@ -33,38 +30,22 @@ from resplock.operations import (
     WaitEnded,
     encode_batch,
 )
-from resplock.state.components.blocked_pops import BlockedPops
-from resplock.state.components.memory import MemoryMeter
 from resplock.types import LockName, NodeId
 from tests.unit.node.servers import name
+from tests.unit.node.waiters_harness import (
+    INCARNATION,
+    N1,
+    N2,
+    NOW_MS,
+    ONE,
+    PATIENCE_MS,
+    TWO,
+    FakeClient,
+    WaitersHarness,
+    wait_of,
+)
 
-N1, N2, N3 = NodeId("n1"), NodeId("n2"), NodeId("n3")
-INCARNATION = 11
 GRANTED = Granted(70, 1_000)
-PATIENCE_MS = 1_000
-NOW_MS = 50_000
-
-
-class FakeClient:
-    """A client that is only compared by identity."""
-
-    sender = b""
-
-    def __init__(self, serial: int) -> None:
-        self.id = ClientId(N1, INCARNATION, serial)
-
-    def deliver(self, results: Any) -> None:
-        raise AssertionError("it is not called here")
-
-    abort = deliver
-
-
-ONE, TWO = FakeClient(1), FakeClient(2)
-
-
-def wait_of(client: FakeClient, wait_ms: int = 5_000, request: bytes = b"") -> Acquire:
-    options = AcquireOptions(wait_ms=wait_ms, client=client.id)
-    return Acquire(name("a"), b"me", request=request, options=options)
 
 
 def end_of(
@@ -77,56 +58,15 @@ def revocation(request: bytes = b"") -> RevokeUndelivered:
     return RevokeUndelivered((name("a"),), b"me", GRANTED.version, request)
 
 
-class Fixture:
-    """Waiters, with a fake table that is a set of tickets."""
-
-    def __init__(self) -> None:
-        self.answers: Replies = []
-        self.core: Any = SimpleNamespace(id=N1, applied_index=10, is_degraded=False)
-        self.disconnects = Disconnects()
-        self.waiters = Waiters(
-            self.core, INCARNATION, self.table(), PATIENCE_MS, self.disconnects, self.answers
-        )
-        self.waiters.now_ms = NOW_MS
-
-    @staticmethod
-    def table(*tickets: int) -> Any:
-        return SimpleNamespace(
-            is_waiting=lambda _, ticket: ticket in tickets,
-            unconfirmed_version=lambda _, ticket: 0,
-            blocked_pops=BlockedPops(MemoryMeter()),
-        )
-
-    def blocks(self, client: FakeClient, ticket: int, *, is_applied: bool = True) -> None:
-        """Deliver the result Blocked with this ticket for a client's acquire."""
-        run = Batch()
-        run.add(client, [wait_of(client)])
-        self.answers += self.waiters.route_results(run, [Blocked(ticket)], is_applied=is_applied)
-
-    def take(self) -> Replies:
-        answers = self.answers[:]
-        self.answers.clear()
-        self.disconnects.items.mark_sent()
-        return answers
-
-    def leave(self, client: FakeClient) -> None:
-        self.disconnects.add(client.id)
-        self.waiters.on_disconnect(client.id)
-
-    def told(self) -> list[Any]:
-        """Return the commands that are due for the log."""
-        return list(self.disconnects.take()) if self.disconnects.is_due else []
-
-
 @pytest.fixture
-def node() -> Fixture:
-    return Fixture()
+def node() -> WaitersHarness:
+    return WaitersHarness()
 
 
 # --- ended waits ----------------------------------------------------------------------------------
 
 
-def test_ended_wait_replies_once_to_its_ticket(node: Fixture) -> None:
+def test_ended_wait_replies_once_to_its_ticket(node: WaitersHarness) -> None:
     node.blocks(ONE, 11)
     node.blocks(TWO, 12)
     assert node.take() == []
@@ -137,7 +77,7 @@ def test_ended_wait_replies_once_to_its_ticket(node: Fixture) -> None:
     assert node.take() == [(ONE, [GRANTED])], "once"
 
 
-def test_non_blocked_results_pass_through_in_order(node: Fixture) -> None:
+def test_non_blocked_results_pass_through_in_order(node: WaitersHarness) -> None:
     run = Batch()
     run.add(TWO, [Acquire(name("a"), b"you")] * 2)
     run.add(ONE, [wait_of(ONE)])
@@ -149,7 +89,7 @@ def test_non_blocked_results_pass_through_in_order(node: Fixture) -> None:
     ]
 
 
-def test_blocked_result_is_passed_on_to_forwarding_follower(node: Fixture) -> None:
+def test_blocked_result_is_passed_on_to_forwarding_follower(node: WaitersHarness) -> None:
     """The follower learns the end of the wait when it applies the log."""
     outbox: list[Any] = []
     remote: Client = RemoteBatch(PeerLink(N2, 1, outbox), 5)
@@ -163,7 +103,7 @@ def test_blocked_result_is_passed_on_to_forwarding_follower(node: Fixture) -> No
     assert len(node.waiters) == 1
 
 
-def test_ended_waits_of_other_nodes_or_incarnations_are_ignored(node: Fixture) -> None:
+def test_ended_waits_of_other_nodes_or_incarnations_are_ignored(node: WaitersHarness) -> None:
     elsewhere = WaitEnded(11, ClientId(N2, 5, 1), GRANTED, (name("a"),), b"me", b"")
     former = WaitEnded(12, ClientId(N1, INCARNATION - 1, 1), GRANTED, (name("a"),), b"me", b"")
     nobody = end_of(13, None)
@@ -173,7 +113,7 @@ def test_ended_waits_of_other_nodes_or_incarnations_are_ignored(node: Fixture) -
     assert node.take() == [], "the end of a former life's wait is none of this one's"
 
 
-def test_wait_may_end_before_blocked_reply_arrives(node: Fixture) -> None:
+def test_wait_may_end_before_blocked_reply_arrives(node: WaitersHarness) -> None:
     node.waiters.on_waits_ended([end_of(9, ONE)], last_serial=4)
     assert node.take() == []
     node.blocks(ONE, 9, is_applied=False)
@@ -181,7 +121,7 @@ def test_wait_may_end_before_blocked_reply_arrives(node: Fixture) -> None:
     assert len(node.waiters) == 0
 
 
-def test_early_wait_result_is_kept_only_for_pending_requests(node: Fixture) -> None:
+def test_early_wait_result_is_kept_only_for_pending_requests(node: WaitersHarness) -> None:
     node.waiters.on_waits_ended([end_of(9, ONE)], last_serial=4)
     node.waiters.tick(NOW_MS, oldest=4)
     node.waiters.tick(NOW_MS + 1_000, oldest=5)  # every request up to serial 4 has its reply
@@ -192,14 +132,14 @@ def test_early_wait_result_is_kept_only_for_pending_requests(node: Fixture) -> N
     assert node.take() == [(ONE, [InDoubt()])]
 
 
-def test_blocked_reply_may_arrive_before_entry_is_applied(node: Fixture) -> None:
+def test_blocked_reply_may_arrive_before_entry_is_applied(node: WaitersHarness) -> None:
     node.blocks(ONE, 11, is_applied=False)
     assert node.take() == []
     node.waiters.on_waits_ended([end_of(11, ONE)], last_serial=1)
     assert node.take() == [(ONE, [GRANTED])]
 
 
-def test_wait_that_ended_within_snapshot_is_in_doubt(node: Fixture) -> None:
+def test_wait_that_ended_within_snapshot_is_in_doubt(node: WaitersHarness) -> None:
     node.blocks(ONE, 8)
     node.blocks(TWO, 9)
     node.waiters.set_table(node.table(9), last_serial=0)
@@ -210,7 +150,7 @@ def test_wait_that_ended_within_snapshot_is_in_doubt(node: Fixture) -> None:
     assert node.take() == [(TWO, [GRANTED])]
 
 
-def test_wait_is_in_doubt_after_timeout_and_grace(node: Fixture) -> None:
+def test_wait_is_in_doubt_after_timeout_and_grace(node: WaitersHarness) -> None:
     node.blocks(ONE, 11)
     node.waiters.tick(NOW_MS + 5_000 + PATIENCE_MS - 1, oldest=0)
     assert node.take() == []
@@ -223,7 +163,7 @@ def test_wait_is_in_doubt_after_timeout_and_grace(node: Fixture) -> None:
 # --- disconnects ----------------------------------------------------------------------------------
 
 
-def test_grant_to_disconnected_client_is_revoked(node: Fixture) -> None:
+def test_grant_to_disconnected_client_is_revoked(node: WaitersHarness) -> None:
     node.blocks(ONE, 11)
     node.leave(ONE)
     assert node.told() == [Disconnect((ONE.id,))]
@@ -234,7 +174,7 @@ def test_grant_to_disconnected_client_is_revoked(node: Fixture) -> None:
     assert node.told() == [revocation(b"r")]
 
 
-def test_disconnected_client_without_grant_revokes_nothing(node: Fixture) -> None:
+def test_disconnected_client_without_grant_revokes_nothing(node: WaitersHarness) -> None:
     node.blocks(ONE, 11)
     node.leave(ONE)
     node.waiters.on_waits_ended([end_of(11, ONE, Unblocked("disconnected"))], last_serial=0)
@@ -242,18 +182,18 @@ def test_disconnected_client_without_grant_revokes_nothing(node: Fixture) -> Non
     assert node.told() == [Disconnect((ONE.id,))]
 
 
-def test_grant_is_revoked_if_client_leaves_before_blocked_reply(node: Fixture) -> None:
+def test_grant_is_revoked_if_client_leaves_before_blocked_reply(node: WaitersHarness) -> None:
     """In each order of the disconnect, the end of the wait and the leader's reply."""
     node.leave(ONE)
     node.blocks(ONE, 11, is_applied=False)
     node.waiters.on_waits_ended([end_of(11, ONE)], last_serial=1)
     assert node.told() == [Disconnect((ONE.id,)), revocation()]
-    early = Fixture()
+    early = WaitersHarness()
     early.waiters.on_waits_ended([end_of(9, ONE)], last_serial=1)
     early.leave(ONE)
     early.blocks(ONE, 9, is_applied=False)
     assert early.told() == [Disconnect((ONE.id,)), revocation()]
-    late = Fixture()
+    late = WaitersHarness()
     late.leave(ONE)
     late.waiters.on_waits_ended([end_of(9, ONE)], last_serial=1)
     late.blocks(ONE, 9, is_applied=False)
@@ -261,7 +201,7 @@ def test_grant_is_revoked_if_client_leaves_before_blocked_reply(node: Fixture) -
     assert node.take() == early.take() == late.take() == []
 
 
-def test_lagging_follower_remembers_disconnected_client(node: Fixture) -> None:
+def test_lagging_follower_remembers_disconnected_client(node: WaitersHarness) -> None:
     """The leader's reply may arrive long before the follower applies the entry."""
     node.disconnects.tick(NOW_MS)
     node.leave(ONE)
@@ -278,7 +218,7 @@ def test_lagging_follower_remembers_disconnected_client(node: Fixture) -> None:
 
 
 @pytest.mark.parametrize("failure", [InDoubt(), NoLeader(), Busy("full"), Moved(0, "n2:1")])
-def test_disconnect_is_retried_until_applied(node: Fixture, failure: Any) -> None:
+def test_disconnect_is_retried_until_applied(node: WaitersHarness, failure: Any) -> None:
     node.leave(ONE)
     node.disconnects.add_undelivered(revocation())
     told = node.told()
@@ -296,7 +236,7 @@ def test_disconnect_is_retried_until_applied(node: Fixture, failure: Any) -> Non
     assert len(node.disconnects) == 0
 
 
-def test_disconnects_and_revocations_per_entry_are_limited(node: Fixture) -> None:
+def test_disconnects_and_revocations_per_entry_are_limited(node: WaitersHarness) -> None:
     clients = [FakeClient(serial) for serial in range(limits.DISCONNECTS_PER_COMMAND + 1)]
     for client in clients:
         node.leave(client)
@@ -311,7 +251,7 @@ def test_disconnects_and_revocations_per_entry_are_limited(node: Fixture) -> Non
     assert node.told() == [Disconnect((clients[-1].id,)), revocation()]
 
 
-def test_revocation_bytes_per_entry_are_limited(node: Fixture) -> None:
+def test_revocation_bytes_per_entry_are_limited(node: WaitersHarness) -> None:
     """They share one entry, which must fit the peer message limit."""
     names = tuple(
         name(f"{at:0{limits.KEY_BYTES_MAX}}") for at in range(limits.ACQUIRE_ALL_KEYS_MAX)
@@ -330,7 +270,7 @@ def test_revocation_bytes_per_entry_are_limited(node: Fixture) -> None:
 def test_macquire_grant_is_revoked_in_one_command() -> None:
     names: tuple[LockName, ...] = (name("a"), name("b"))
     operation = AcquireAll(names, b"me", options=AcquireOptions(wait_ms=5, client=ONE.id))
-    node = Fixture()
+    node = WaitersHarness()
     run = Batch()
     run.add(ONE, [operation])
     assert list(node.waiters.route_results(run, [Blocked(11)], is_applied=True)) == []

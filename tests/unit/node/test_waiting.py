@@ -9,7 +9,6 @@ import pytest
 from resplock import levels, limits
 from resplock.node.messages import Results
 from resplock.operations import (
-    AcquireOptions,
     Blocked,
     Disconnect,
     GetLock,
@@ -27,6 +26,7 @@ from resplock.operations import (
 from resplock.raft.entries import EntryKind
 from resplock.state.snapshots import restore
 from resplock.types import NodeId
+from tests.unit.node.clients import Waiter, execute, holder_of
 from tests.unit.node.servers import (
     Caller,
     Server,
@@ -42,52 +42,9 @@ from tests.unit.node.servers import (
 ELECTION_TIMEOUT_MS = limits.ELECTION_TIMEOUT_MS_DEFAULT
 
 
-class Waiter(Caller):
-    """A client that waits for a lock, or holds one with ONCLOSE."""
-
-    serials = 0
-
-    def __init__(self, server: Server, owner: str) -> None:
-        super().__init__()
-        Waiter.serials += 1
-        self.server = server
-        self.owner = owner
-        self.id = server.node.client_id(Waiter.serials)
-
-    def wait(self, key: str = "a", ttl_ms: int = 30_000, **more: Any) -> Waiter:
-        request = more.pop("request", b"")
-        options = AcquireOptions(**{"wait_ms": 5_000, "client": self.id, **more})
-        operation = acquire(key, self.owner, ttl_ms, request=request, options=options)
-        self.server.node.submit_waiting(self, operation)
-        return self
-
-    def leave(self) -> None:
-        self.server.node.disconnect(self.id)
-
-    @property
-    def answer(self) -> Any:
-        """The single reply since the last call, or None."""
-        results = self.take()
-        assert len(results) <= 1
-        return results[0] if results else None
-
-
-def do(trio: Trio, server: str, *operations: Any) -> list[Any]:
-    caller = Caller()
-    trio[server].node.submit(caller, operations)
-    trio.settle()
-    return caller.take()
-
-
-def holder_of(server: Server, key: str = "a") -> bytes | None:
-    info = server.node.query_stale(GetLock(name(key)))
-    assert info is None or isinstance(info, LockInfo)
-    return info.owner if info else None
-
-
 def waiter_on_each_node(trio: Trio) -> list[Waiter]:
     """Queue one waiter on each node, behind the holder `me`."""
-    do(trio, "n1", acquire("a"))
+    execute(trio, "n1", acquire("a"))
     waiters = []
     for server in trio.servers.values():
         waiters.append(Waiter(server, server.id).wait())
@@ -224,7 +181,9 @@ def test_handoff_reaches_waiter_on_any_node_without_delay(trio: Trio) -> None:
     """No tick passes: the leader announces a commit that concerns another node's client."""
     waiters, owner = waiter_on_each_node(trio), "me"
     for waiter in waiters:
-        assert do(trio, "n1", release("a", owner)) == [Released(promoted=waiter.owner.encode())]
+        assert execute(trio, "n1", release("a", owner)) == [
+            Released(promoted=waiter.owner.encode())
+        ]
         assert isinstance(waiter.answer, Granted)
         owner = waiter.owner
 
@@ -242,7 +201,7 @@ def test_only_remote_handoff_is_sent_to_all_followers_before_commit(trio: Trio) 
 
 def test_local_handoff_does_not_announce_commit(trio: Trio) -> None:
     waiter = waiter_on_each_node(trio)[0]
-    do(trio, "n1", release("a"))
+    execute(trio, "n1", release("a"))
     assert isinstance(waiter.answer, Granted)
     assert trio["n2"].node.core.commit_index < trio["n1"].node.core.commit_index
 
@@ -250,7 +209,7 @@ def test_local_handoff_does_not_announce_commit(trio: Trio) -> None:
 def test_wait_may_end_before_blocked_reply_arrives() -> None:
     """The Blocked reply is late, because Raft messages do not queue behind forwarded ones."""
     trio = led_by_n1(level=levels.FIRST)  # at later levels, the log reveals the outcome
-    do(trio, "n1", acquire("a"))
+    execute(trio, "n1", acquire("a"))
     leader, follower = trio["n1"], trio["n2"]
     waiter = Waiter(follower, "you").wait()
     follower.turn()
@@ -270,7 +229,7 @@ def test_wait_may_end_before_blocked_reply_arrives() -> None:
     [(_, results)] = late
     assert isinstance(results, Results)
     assert isinstance(results.packed[0], Blocked)
-    do(trio, "n1", release("a"))
+    execute(trio, "n1", release("a"))
     trio.pass_time(2_000)
     assert waiter.answer is None
     follower.node.receive(NodeId("n1"), results)
@@ -279,7 +238,7 @@ def test_wait_may_end_before_blocked_reply_arrives() -> None:
 
 
 def test_wait_on_follower_times_out(trio: Trio) -> None:
-    do(trio, "n1", acquire("a"))
+    execute(trio, "n1", acquire("a"))
     waiter = Waiter(trio["n2"], "you").wait(wait_ms=200)
     trio.pass_time(300)
     assert isinstance(waiter.answer, TimedOut)
@@ -293,9 +252,9 @@ def test_queue_survives_leader_change(trio: Trio) -> None:
     trio.pass_time(2 * ELECTION_TIMEOUT_MS)
     leader = next(each for each in trio.servers.values() if each.node.core.is_leader)
     assert leader is not trio["n1"]
-    assert do(trio, leader.id, release("a")) == [Released(promoted=b"n1")]
+    assert execute(trio, leader.id, release("a")) == [Released(promoted=b"n1")]
     assert former.answer is None, "it is cut off"
-    assert do(trio, leader.id, release("a", "n1")) == [Released(promoted=b"n2")]
+    assert execute(trio, leader.id, release("a", "n1")) == [Released(promoted=b"n2")]
     assert isinstance(second.answer, Granted)
     trio.isolated = set()
     trio.link(trio["n1"])
@@ -306,7 +265,7 @@ def test_queue_survives_leader_change(trio: Trio) -> None:
 
 def test_forwarded_wait_is_in_doubt_if_link_breaks() -> None:
     trio = led_by_n1(level=levels.FIRST)  # at later levels, the log reveals the outcome
-    do(trio, "n1", acquire("a"))
+    execute(trio, "n1", acquire("a"))
     waiter = Waiter(trio["n2"], "you").wait()
     trio["n2"].turn()
     trio.unlink(trio["n1"])
@@ -323,7 +282,7 @@ def test_wait_without_leader_gets_no_leader() -> None:
 
 
 def test_wait_on_isolated_follower_is_in_doubt_after_timeout(trio: Trio) -> None:
-    do(trio, "n1", acquire("a"))
+    execute(trio, "n1", acquire("a"))
     waiter = Waiter(trio["n2"], "you").wait(wait_ms=1_000)
     trio.settle()
     trio.isolated = {"n2"}
@@ -334,25 +293,25 @@ def test_wait_on_isolated_follower_is_in_doubt_after_timeout(trio: Trio) -> None
 
 
 def test_retry_on_another_node_takes_over_waiter(trio: Trio) -> None:
-    do(trio, "n1", acquire("a"))
+    execute(trio, "n1", acquire("a"))
     first = Waiter(trio["n2"], "you").wait(request=b"r1")
     trio.settle()
     second = Waiter(trio["n3"], "you").wait(request=b"r1")
     trio.settle()
     assert first.answer == Unblocked("disconnected")
-    do(trio, "n1", release("a"))
+    execute(trio, "n1", release("a"))
     assert isinstance(second.answer, Granted)
 
 
 def test_client_unblock_ends_wait_from_any_node(trio: Trio) -> None:
-    do(trio, "n1", acquire("a"))
+    execute(trio, "n1", acquire("a"))
     one, two = Waiter(trio["n2"], "one").wait(), Waiter(trio["n2"], "two").wait()
     trio.settle()
-    do(trio, "n2", Unblock(one.id, error=False))
+    execute(trio, "n2", Unblock(one.id, error=False))
     assert isinstance(one.answer, TimedOut)
-    do(trio, "n3", Unblock(two.id, error=True))
+    execute(trio, "n3", Unblock(two.id, error=True))
     assert two.answer == Unblocked("unblocked")
-    assert do(trio, "n1", release("a")) == [Released()]
+    assert execute(trio, "n1", release("a")) == [Released()]
 
 
 # --- snapshots -----------------------------------------------------------------------------------
@@ -361,11 +320,11 @@ def test_client_unblock_ends_wait_from_any_node(trio: Trio) -> None:
 def test_snapshot_keeps_live_waits_and_leaves_ended_in_doubt(trio: Trio) -> None:
     """One of two waits ends while its node is isolated, and the entry is compacted."""
     leader, follower = trio["n1"], trio["n3"]
-    do(trio, "n1", acquire("a"), acquire("b"))
+    execute(trio, "n1", acquire("a"), acquire("b"))
     ended, waits = Waiter(follower, "one").wait("a"), Waiter(follower, "two").wait("b")
     trio.settle()
     trio.isolated = {"n3"}
-    do(trio, "n1", release("a"))
+    execute(trio, "n1", release("a"))
     leader.snapshot()
     meta = leader.log.snapshot
     trio.isolated = set()
@@ -373,7 +332,7 @@ def test_snapshot_keeps_live_waits_and_leaves_ended_in_doubt(trio: Trio) -> None
     trio.settle()
     assert ended.answer == InDoubt()
     assert waits.answer is None
-    do(trio, "n1", release("b"))
+    execute(trio, "n1", release("b"))
     trio.pass_time(100)
     assert isinstance(waits.answer, Granted)
     assert image(follower.node.table) == image(leader.node.table)
@@ -381,11 +340,11 @@ def test_snapshot_keeps_live_waits_and_leaves_ended_in_doubt(trio: Trio) -> None
 
 def test_grant_in_snapshot_is_revoked_if_client_has_left(trio: Trio) -> None:
     leader, follower = trio["n1"], trio["n3"]
-    do(trio, "n1", acquire("a"))
+    execute(trio, "n1", acquire("a"))
     waiter = Waiter(follower, "you").wait(ttl_ms=0)
     trio.settle()
     trio.isolated = {"n3"}
-    do(trio, "n1", release("a"))
+    execute(trio, "n1", release("a"))
     waiter.leave()
     leader.snapshot()
     trio.isolated = set()
@@ -398,13 +357,13 @@ def test_grant_in_snapshot_is_revoked_if_client_has_left(trio: Trio) -> None:
 
 def test_grant_in_snapshot_is_kept_if_owner_reconnected(trio: Trio) -> None:
     leader, follower = trio["n1"], trio["n3"]
-    do(trio, "n1", acquire("a"))
+    execute(trio, "n1", acquire("a"))
     former = Waiter(follower, "you").wait()
     trio.settle()
     trio.isolated = {"n3"}
     former.leave()
     present = Waiter(leader, "you").wait()
-    do(trio, "n1", release("a"))
+    execute(trio, "n1", release("a"))
     assert isinstance(present.answer, Granted)
     leader.snapshot()
     trio.isolated = set()
@@ -469,7 +428,7 @@ def test_disconnect_is_forwarded_in_redirect_mode() -> None:
 def test_late_reply_to_closed_client_keeps_owners_grant(trio: Trio, request_id: bytes) -> None:
     """Meanwhile the owner has acquired the lock through another connection."""
     leader, follower = trio["n1"], trio["n2"]
-    do(trio, "n1", acquire("a"))
+    execute(trio, "n1", acquire("a"))
     former = Waiter(follower, "you").wait(request=request_id)
     late: list[Any] = []
     with pytest.MonkeyPatch.context() as patch:
@@ -479,7 +438,7 @@ def test_late_reply_to_closed_client_keeps_owners_grant(trio: Trio, request_id: 
         trio.settle()
         present = Waiter(leader, "you").wait(request=request_id)
         trio.settle()
-        do(trio, "n1", release("a"))
+        execute(trio, "n1", release("a"))
         trio.pass_time(100)
     assert isinstance(present.answer, Granted)
     for mail in late:
@@ -561,10 +520,10 @@ def test_every_node_emits_events_in_log_order(trio: Trio) -> None:
     for server in trio.servers.values():
         server.node.keeps_events = True
     waiter = Waiter(trio["n2"], "you")
-    do(trio, "n1", acquire("a"))
+    execute(trio, "n1", acquire("a"))
     waiter.wait()
     trio.settle()
-    do(trio, "n1", release("a"))
+    execute(trio, "n1", release("a"))
     trio.pass_time(100)
     kinds = [[each.kind for each in server.events] for server in trio.servers.values()]
     assert kinds == [["acquired", "queued", "released", "del", "acquired"]] * 3

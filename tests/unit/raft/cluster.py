@@ -35,6 +35,8 @@ from resplock.types import Index, NodeId, Term, TimestampMs
 from tests.unit.raft.memory import MemoryLog
 from tests.unit.raft.safety import SafetyChecker
 
+N1, N2, N3, N4, N5 = (NodeId(f"n{number}") for number in range(1, 6))
+
 
 class Snapshot(msgspec.Struct, frozen=True):
     """A snapshot in transit: the applied entries and their log position."""
@@ -428,3 +430,19 @@ class Cluster:
             return None
         self.safety.read_asked(self.read_ids)
         return self.read_ids
+
+
+def take_ready(cluster: Cluster, id: str) -> Ready:
+    """Persist and return a server's next Ready, without sending its messages."""
+    core = cluster.core(id)
+    ready = core.ready()
+    cluster.disk(id).persist(ready)
+    core.advance()
+    return ready
+
+
+def propose_change(cluster: Cluster, id: str, configuration: Configuration) -> Entry:
+    """Propose a configuration that the leader must accept, and return its entry."""
+    entry = cluster.core(id).propose_configuration(configuration)
+    assert isinstance(entry, Entry), entry
+    return entry

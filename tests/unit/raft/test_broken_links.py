@@ -19,9 +19,7 @@ from resplock.raft.messages import (
 from resplock.raft.progress import PeerState
 from resplock.raft.roles import Role
 from resplock.types import Index
-from tests.unit.raft.cluster import Cluster
-from tests.unit.raft.test_elections import take_ready
-from tests.unit.raft.test_membership import N1, N2, N3
+from tests.unit.raft.cluster import N1, N2, N3, Cluster, take_ready
 
 
 def cluster_after_leader_crash(seed: int = 1, servers: int = 3) -> Cluster:

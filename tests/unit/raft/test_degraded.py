@@ -8,9 +8,7 @@ from resplock.limits import DEGRADED_CAMPAIGN_TIMEOUTS
 from resplock.raft.entries import SnapshotMeta
 from resplock.raft.roles import Role
 from resplock.types import NodeId
-from tests.unit.raft.cluster import Cluster
-
-N2 = NodeId("n2")
+from tests.unit.raft.cluster import N2, Cluster
 
 
 def led_by_n1(**settings: object) -> Cluster:

@@ -6,9 +6,7 @@ import pytest
 
 from resplock.raft.messages import AppendRequest
 from resplock.types import NodeId
-from tests.unit.raft.cluster import Cluster
-
-N1, N2, N3 = (NodeId(f"n{number}") for number in (1, 2, 3))
+from tests.unit.raft.cluster import N2, N3, Cluster
 
 
 def quorum_first_cluster() -> Cluster:

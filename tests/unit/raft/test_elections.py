@@ -22,23 +22,10 @@ from resplock.raft.messages import (
     VoteReply,
     VoteRequest,
 )
-from resplock.raft.ready import Ready
 from resplock.raft.roles import LEGAL_TRANSITIONS, Role
 from resplock.types import Index, NodeId, Term, TimestampMs
-from tests.unit.raft.cluster import Cluster
+from tests.unit.raft.cluster import N1, N2, N3, N4, Cluster, take_ready
 from tests.unit.raft.memory import MemoryLog
-
-N1, N2, N3, N4 = (NodeId(f"n{number}") for number in range(1, 5))
-
-
-def take_ready(cluster: Cluster, id: str) -> Ready:
-    """Persist and return a server's next Ready, without sending its messages."""
-    core = cluster.core(id)
-    ready = core.ready()
-    cluster.disk(id).persist(ready)
-    core.advance()
-    return ready
-
 
 # --- campaigning ----------------------------------------------------------------------------------
 

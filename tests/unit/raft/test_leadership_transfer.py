@@ -10,8 +10,7 @@ from resplock.raft.leadership_transfer import TransferRejection
 from resplock.raft.messages import AppendRequest, PreVoteRequest, TimeoutNow, VoteRequest
 from resplock.raft.roles import Role
 from resplock.types import Index, NodeId, TimestampMs
-from tests.unit.raft.cluster import Cluster
-from tests.unit.raft.test_membership import N1, N2, N3, N4, propose_change
+from tests.unit.raft.cluster import N1, N2, N3, N4, Cluster, propose_change
 
 
 def test_transfer_to_up_to_date_follower_skips_pre_vote() -> None:

@@ -20,9 +20,7 @@ from resplock.raft.messages import (
 from resplock.raft.reads import ReadQueue
 from resplock.raft.roles import Role
 from resplock.types import Index, NodeId, TimestampMs
-from tests.unit.raft.cluster import Cluster
-from tests.unit.raft.test_elections import take_ready
-from tests.unit.raft.test_membership import N1, N2, N3
+from tests.unit.raft.cluster import N1, N2, N3, Cluster, take_ready
 
 LEASE_MS = RaftConfig(N1, lease=True).lease_ms
 PROMISE_MS = RaftConfig(N1, lease=True).promise_ms

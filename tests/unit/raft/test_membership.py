@@ -18,16 +18,14 @@ from resplock.raft.configurations import (
     without_member,
 )
 from resplock.raft.core import RaftCore
-from resplock.raft.entries import Configuration, Entry, Member, SnapshotMeta, config
+from resplock.raft.entries import Configuration, Member, SnapshotMeta, config
 from resplock.raft.membership import Membership, read_membership
 from resplock.raft.messages import AppendRequest, Heartbeat, PreVoteReply, PreVoteRequest
 from resplock.raft.roles import Role
 from resplock.raft.skips import SkipTracker
 from resplock.types import Index, NodeId, Term, TimestampMs
-from tests.unit.raft.cluster import Cluster
+from tests.unit.raft.cluster import N1, N2, N3, N4, Cluster, propose_change
 from tests.unit.raft.memory import MemoryLog
-
-N1, N2, N3, N4, N5 = (NodeId(f"n{number}") for number in range(1, 6))
 
 
 def member(id: str) -> Member:
@@ -36,12 +34,6 @@ def member(id: str) -> Member:
 
 def voters(*names: str) -> Configuration:
     return Configuration(tuple(member(name) for name in names))
-
-
-def propose_change(cluster: Cluster, id: str, configuration: Configuration) -> Entry:
-    entry = cluster.core(id).propose_configuration(configuration)
-    assert isinstance(entry, Entry), entry
-    return entry
 
 
 # --- applying a change ----------------------------------------------------------------------------

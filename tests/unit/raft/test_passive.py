@@ -21,9 +21,8 @@ from resplock.raft.messages import (
 )
 from resplock.raft.roles import Role
 from resplock.types import Index
-from tests.unit.raft.cluster import Cluster
+from tests.unit.raft.cluster import N1, N2, N3, N4, Cluster, propose_change
 from tests.unit.raft.memory import MemoryLog
-from tests.unit.raft.test_membership import N1, N2, N3, N4, propose_change
 
 
 def test_server_without_configuration_neither_campaigns_nor_votes() -> None:

@@ -1,4 +1,4 @@
-"""The Raft pitfalls that the core must avoid, numbered as in tests/README.md.
+"""The Raft pitfalls that the core must avoid, numbered as in spec/rules.md.
 
 Each has a test in this directory whose docstring cites it as "Pitfall N", and a test below checks that
 none is missing. Pitfalls of the runtime and the clients are tested with those layers.
@@ -12,9 +12,7 @@ from pathlib import Path
 from resplock.raft.messages import AppendReply, AppendRequest, Message
 from resplock.raft.roles import Role
 from resplock.types import Index, NodeId, TimestampMs
-from tests.unit.raft.cluster import Cluster, Snapshot
-
-N1, N2, N3, N4, N5 = (NodeId(f"n{number}") for number in range(1, 6))
+from tests.unit.raft.cluster import N1, N2, N5, Cluster, Snapshot
 
 CORE_PITFALLS = {*range(1, 22), 26, 28, 30, 31}
 
@@ -217,7 +215,10 @@ def test_new_leader_noop_commits_entries_of_earlier_terms() -> None:
 def docstrings() -> str:
     """Return the text of the other Raft tests and the golden files, and this module's test docstrings."""
     here = Path(__file__).parent
-    paths = [*sorted(here.glob("test_*.py")), *sorted(here.glob("golden/*.txt"))]
+    tests, scripts = sorted(here.glob("test_*.py")), sorted(here.glob("golden/*.txt"))
+    assert len(tests) > 1, f"no other tests in {here}"
+    assert scripts, f"no golden files in {here}"
+    paths = [*tests, *scripts]
     return "".join(path.read_text() for path in paths if path != Path(__file__)) + "".join(
         test.__doc__ or "" for name, test in globals().items() if name.startswith("test_")
     )

@@ -6,10 +6,8 @@ from resplock.raft.configurations import without_member
 from resplock.raft.messages import Heartbeat, HeartbeatReply
 from resplock.raft.reads import ReadQueue
 from resplock.raft.ready import ReadState
-from resplock.types import Index, NodeId
-from tests.unit.raft.cluster import Cluster
-
-N1, N2, N3 = NodeId("n1"), NodeId("n2"), NodeId("n3")
+from resplock.types import Index
+from tests.unit.raft.cluster import N1, N2, N3, Cluster
 
 
 def answered(reads: tuple[ReadState, ...]) -> list[tuple[int, int]]:

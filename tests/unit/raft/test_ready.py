@@ -13,10 +13,8 @@ from resplock.raft.messages import (
     VoteReply,
     VoteRequest,
 )
-from resplock.types import Index, NodeId
-from tests.unit.raft.cluster import Cluster
-
-N1, N2, N3 = NodeId("n1"), NodeId("n2"), NodeId("n3")
+from resplock.types import Index
+from tests.unit.raft.cluster import N1, N2, N3, Cluster
 
 
 def batch(term: int, first: int, last: int | None = None) -> Entry:

@@ -22,9 +22,7 @@ from resplock.raft.messages import (
 )
 from resplock.raft.progress import InflightWindow, PeerState, Progress
 from resplock.types import Index, NodeId, Term, TimestampMs
-from tests.unit.raft.cluster import Cluster
-
-N1, N2, N3 = NodeId("n1"), NodeId("n2"), NodeId("n3")
+from tests.unit.raft.cluster import N1, N2, N3, Cluster
 
 
 def entry(term: int, first: int, last: int | None = None, payload: bytes = b"") -> Entry:

@@ -10,9 +10,8 @@ from resplock.raft.log_reports import LogReport
 from resplock.raft.messages import Heartbeat, PreVoteReply, VoteReply, VoteRequest
 from resplock.raft.roles import Role
 from resplock.types import NodeId
-from tests.unit.raft.cluster import Cluster
+from tests.unit.raft.cluster import N1, N2, N3, Cluster
 
-N1, N2, N3 = (NodeId(f"n{number}") for number in range(1, 4))
 TIMEOUT = 10
 
 

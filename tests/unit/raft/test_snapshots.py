@@ -7,9 +7,7 @@ from resplock.raft.messages import AppendReply, AppendRequest, Heartbeat
 from resplock.raft.progress import PeerState
 from resplock.raft.roles import Role
 from resplock.types import Index, NodeId
-from tests.unit.raft.cluster import Cluster, Snapshot
-
-N1, N2, N3 = NodeId("n1"), NodeId("n2"), NodeId("n3")
+from tests.unit.raft.cluster import N1, N2, N3, Cluster, Snapshot
 
 
 def cluster_with_lagging_follower() -> Cluster:

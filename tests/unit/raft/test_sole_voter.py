@@ -6,10 +6,8 @@ from resplock.raft.entries import HardState
 from resplock.raft.messages import AppendReply, Heartbeat, PreVoteRequest, VoteRequest
 from resplock.raft.ready import Ready
 from resplock.raft.roles import Role
-from resplock.types import Index, NodeId, TimestampMs
-from tests.unit.raft.cluster import Cluster
-
-N1, N2 = NodeId("n1"), NodeId("n2")
+from resplock.types import Index, TimestampMs
+from tests.unit.raft.cluster import N1, N2, Cluster
 
 
 def work_of(ready: Ready) -> dict[str, object]:

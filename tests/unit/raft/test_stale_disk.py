@@ -23,10 +23,8 @@ from resplock.raft.messages import (
 from resplock.raft.progress import PeerState
 from resplock.raft.roles import Role
 from resplock.types import NodeId
-from tests.unit.raft.cluster import Cluster
+from tests.unit.raft.cluster import N1, N2, N3, Cluster
 from tests.unit.raft.memory import MemoryLog
-
-N1, N2, N3 = (NodeId(f"n{number}") for number in (1, 2, 3))
 
 
 def exchange_log_reports(cluster: Cluster, *ids: str) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import tracemalloc
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
@@ -17,43 +17,11 @@ from resplock.resp.parser import (
     split_inline,
     take_canonical,
 )
+from tests.unit.resp.parsing import Commands, bytewise, parse, take_all
+from tests.unit.server.fakes import array
 
-Commands = list[list[bytes]]
 PING = b"*1\r\n$4\r\nPING\r\n"
 ACQUIRE = b"*3\r\n$12\r\nLOCK.ACQUIRE\r\n$1\r\na\r\n$2\r\nme\r\n"
-
-
-def array(*arguments: bytes) -> bytes:
-    """Encode a command as a client does."""
-    bulks = [b"$%d\r\n%b\r\n" % (len(argument), argument) for argument in arguments]
-    return b"*%d\r\n%b" % (len(arguments), b"".join(bulks))
-
-
-def take_all(parser: Parser, given: Commands, limit: int = limits.PIPELINE_DEPTH_MAX) -> str | None:
-    """Append all available commands to `given`, as a connection would, and return any error text."""
-    try:
-        while True:
-            taken = parser.commands(limit)
-            assert len(taken) <= limit
-            assert taken or not parser.has_more, "nothing given, yet it asks for another call"
-            given += taken
-            if not parser.has_more:
-                return None
-    except ProtocolError as error:
-        return str(error)
-
-
-def parse(
-    pieces: Iterable[bytes], parser: Parser | None = None, limit: int = limits.PIPELINE_DEPTH_MAX
-) -> tuple[Commands, str | None]:
-    """Return the commands in the pieces, and the text of the error that ends them, if any."""
-    parser = parser or Parser()
-    given: Commands = []
-    for piece in pieces:
-        parser.feed(piece)
-        if error := take_all(parser, given, limit):
-            return given, error
-    return given, None
 
 
 def error_of(data: bytes, *, authenticated: bool = True) -> str:
@@ -63,10 +31,6 @@ def error_of(data: bytes, *, authenticated: bool = True) -> str:
     assert at_once[0] == []
     assert at_once[1] is not None
     return at_once[1].removeprefix("Protocol error: ")
-
-
-def bytewise(data: bytes) -> Iterator[bytes]:
-    return (data[at : at + 1] for at in range(len(data)))
 
 
 @contextmanager

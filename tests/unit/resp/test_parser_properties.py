@@ -15,21 +15,10 @@ from resplock.errors import ProtocolError
 from resplock.resp import parser as parser_module
 from resplock.resp.oversized import Oversized
 from resplock.resp.parser import ARGC_BY_HEADER, Parser, take_canonical
-from tests.unit.resp.test_parser import Commands, array, bytewise, parse, take_all
+from tests.unit.resp.parsing import FRAGMENTS, Commands, ExactParser, bytewise, parse, take_all
+from tests.unit.server.fakes import array
 
 pytestmark = pytest.mark.standard
-
-
-class ExactParser(Parser):
-    """The reference parser, with all fast paths disabled."""
-
-    __slots__ = ()
-
-    def _update_fast_path(self) -> None:
-        self._fast_path_ok = False
-
-    def _try_fast_path(self, found: Commands, limit: int) -> bool:
-        return False
 
 
 NARROW = {
@@ -60,18 +49,6 @@ def bounds(request: pytest.FixtureRequest) -> None:
 
 # --- streams -------------------------------------------------------------------------------------
 
-FRAGMENTS = [
-    *(b"*%d\r\n" % count for count in (-1, 0, 1, 1, 1, 2, 2, 3, 10, 11, 100, 100_000_000)),
-    *(b"$%d\r\n" % length for length in (-1, 0, 0, 1, 2, 3, 4, 4, 4, 6, 10, 1024, 1025, 100_000)),
-    *(b"*03\r\n", b"*+1\r\n", b"*-0\r\n", b"$+4\r\n", b"$04\r\n", b"$-0\r\n", b"*\r\n", b"$\r\n"),
-    *(b"\r", b"\n", b"\r\n", b"\r\n", b"\r\n", b"\r\n\r\n", b"\0", b" ", b"*", b"$", b"'", b'"'),
-    *(b"PING", b"PING\r\n", b"XX", b"X", b"PINGXX", b"\r\nPI", b"$4\r\nPING\r\n", b"$0\r\n\r\n"),
-    *(b"$1\r\n\r\r\n", b"$1\r\n\n\r\n", b"$2\r\n\r\n\r\n", b"$10\r\n$4\r\nPING\r\n\r\n"),
-    *(b"+PING\r\n", b"-ERR\r\n", b":1\r\n", b"_\r\n", b"#f\r\n", b"#t\r\n", b",1.5\r\n", b"(1\r\n"),
-    *(b">3\r\n", b"%1\r\n", b"~1\r\n", b"|1\r\n", b"=8\r\ntxt:PING\r\n", b"!4\r\nPING\r\n"),
-    *(b"*1\r\n$4\r\nPING\r\n", b"*2\r\n$4\r\nECHO\r\n$1\r\na\r\n", b"x" * 1024, b"1" * 30),
-    *(b"GET / HTTP/1.1\r\n", b"\x16", b"ECHO 'a b'\r\n", b"*1\n$4\nPING\n", b"*1\r\r\n"),
-]
 fragments = st.lists(st.sampled_from(FRAGMENTS), max_size=30).map(b"".join)
 
 arguments = st.one_of(

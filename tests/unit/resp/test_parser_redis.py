@@ -17,7 +17,8 @@ from resplock.resp.oversized import Oversized
 from resplock.resp.parser import Parser
 from tests.framework.redis_process import RedisProcess
 from tests.framework.replies import parse_replies
-from tests.unit.resp.test_parser import Commands, array, parse
+from tests.unit.resp.parsing import Commands, parse
+from tests.unit.server.fakes import array
 
 ARGV = b"return ARGV"
 """A script that returns the arguments that Redis parsed."""

@@ -47,10 +47,12 @@ def test_reference_covers_every_command_argument_reply_and_error() -> None:
 def test_every_error_code_in_the_server_source_is_documented() -> None:
     """Some codes, such as NOPERM, are raised without being declared by any command."""
     package = Path(reference.__file__).parents[1]
+    sources = {name: list((package / name).rglob("*.py")) for name in ("acl", "resp", "server")}
+    assert all(sources.values()), "a package has no modules"
     raised = {
         word.value
-        for folder in ("acl", "resp", "server")
-        for path in (package / folder).rglob("*.py")
+        for paths in sources.values()
+        for path in paths
         if "CommandError(" in (source := path.read_text(encoding="utf-8"))
         for call in ast.walk(ast.parse(source))
         if isinstance(call, ast.Call) and getattr(call.func, "id", "") == "CommandError"

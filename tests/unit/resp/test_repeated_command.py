@@ -23,8 +23,8 @@ from resplock.resp.repeated_command import (
     cache_template,
 )
 from resplock.server.clients.binders import WRITE_BINDERS
-from tests.unit.resp.test_parser import Commands, array, parse
-from tests.unit.resp.test_parser_properties import FRAGMENTS, ExactParser
+from tests.unit.resp.parsing import FRAGMENTS, Commands, ExactParser, parse
+from tests.unit.server.fakes import array
 
 BINDERS = WRITE_BINDERS[levels.NEWEST]
 ACQUIRE = [b"LOCK.ACQUIRE", b"orders/1", b"me", b"TTL", b"30000"]

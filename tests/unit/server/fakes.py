@@ -532,3 +532,18 @@ def call(server: FakeServer, client: FakeClient, line: str) -> Any:
     """Send a space-separated command, and return its only reply."""
     [reply] = ask(server, client, *line.encode().split(b" "))
     return reply
+
+
+def poll_gate(server: FakeServer) -> None:
+    """Poll the startup gate, as the server does on each tick."""
+    if server.clients.startup_gate.poll():
+        server.engine.on_users_changed()
+    server.loop.run()
+
+
+def ask_local(server: FakeServer, client: FakeClient, *argv: bytes) -> Any:
+    """Send a command that the server handles without its engine, and return the only reply."""
+    client.call(*argv)
+    server.loop.run()  # each slow command ends its turn
+    [reply] = client.take()
+    return reply

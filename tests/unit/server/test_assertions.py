@@ -54,7 +54,9 @@ AWAITED_TASKS = {
 def functions() -> Iterator[tuple[str, list[ast.AST]]]:
     """Yield each function of the server as `path:name`, with all of its syntax nodes."""
     for package in PACKAGES:
-        for path in sorted((ROOT / package).rglob("*.py")):
+        paths = sorted((ROOT / package).rglob("*.py"))
+        assert paths, f"no modules in {ROOT / package}"
+        for path in paths:
             text = path.read_text()
             if re.search(r"Exception|AssertionError|except:|create_task|ensure_future", text):
                 for node in ast.walk(ast.parse(text)):

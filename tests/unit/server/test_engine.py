@@ -19,7 +19,7 @@ from resplock.errors import StorageError
 from resplock.node import Node
 from resplock.operations import Acquire, CheckFencingToken, Granted, Publish, Result
 from resplock.raft.configurations import with_level
-from resplock.raft.entries import Entry, HardState, Member
+from resplock.raft.entries import Entry, HardState
 from resplock.raft.log_reports import AckWatermark, LogReport
 from resplock.raft.messages import Heartbeat
 from resplock.server import engine as engine_module
@@ -28,6 +28,7 @@ from resplock.state.table import LockTable
 from resplock.types import NodeId, lock_name
 from tests.framework.waiting import eventually
 from tests.unit.node.servers import Server
+from tests.unit.server.engine_fakes import FakePeers, FakeSnapshots
 from tests.unit.server.fakes import FakeLoop
 
 NAME = lock_name(0, b"a")
@@ -57,20 +58,6 @@ class FakeLog:
         log.kept.extend(entries)
 
 
-class FakeSnapshots:
-    """A stand-in for the snapshot job."""
-
-    def __init__(self) -> None:
-        self.running = False
-        self.started = 0
-        self.applied_ns = 0
-        self.is_due = False
-
-    def start(self) -> None:
-        self.running = True
-        self.started += 1
-
-
 class Caller:
     """A client."""
 
@@ -89,32 +76,6 @@ class Caller:
 
     def abort(self) -> None:
         self._events.append("abort")
-
-
-class FakePeers:
-    """Peer links that record what is sent."""
-
-    def __init__(self, events: list[str]) -> None:
-        self.sent: list[Any] = []
-        self.members: list[NodeId] = []
-        self._events = events
-
-    def send(self, message: Any) -> None:
-        self.sent.append(message)
-        self._events.append(f"send {type(message).__name__}")
-
-    def congested_peers(self) -> list[NodeId]:
-        return []
-
-    def send_node(self, peer_id: NodeId, message: Any, *, may_drop: bool = False) -> None:
-        self.sent.append((peer_id, message))
-        self._events.append(f"send {type(message).__name__}")
-
-    def flush(self) -> None:
-        pass
-
-    def set_members(self, members: Sequence[Member], removed: Sequence[str], level: int) -> None:
-        self.members = [member.id for member in members]
 
 
 class Bench:

@@ -15,8 +15,8 @@ from resplock.operations import AclSetUser, Operation, User
 from resplock.raft.entries import Entry, HardState
 from resplock.server import engine as engine_module
 from tests.unit.node.servers import Caller, acquire, led_by_n1
+from tests.unit.server.engine_fakes import FakePeers, FakeSnapshots
 from tests.unit.server.fakes import FakeLoop
-from tests.unit.server.test_engine import FakePeers, FakeSnapshots
 
 pytestmark = pytest.mark.standard
 

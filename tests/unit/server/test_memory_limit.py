@@ -19,9 +19,8 @@ from resplock.server import memory_limit
 from resplock.server.disk.budget import DiskBudget
 from resplock.server.memory_limit import MemoryLog, available_bytes, default_limit_bytes
 from resplock.types import NodeId
-from tests.unit.server.fakes import FakeServer
-from tests.unit.server.handlers.test_info import ask, fields
-from tests.unit.server.monitoring.test_metrics import samples
+from tests.unit.server.fakes import FakeServer, ask_local
+from tests.unit.server.monitoring.readings import info_fields, samples
 
 pytestmark = pytest.mark.standard
 
@@ -249,14 +248,14 @@ def test_noeviction_is_the_only_policy(
 @pytest.mark.parametrize("text", [*REDIS_SIZES, *INVALID_SIZES, "", "1 mb", "1.5gb"])
 def test_config_set_maxmemory_accepts_redis_sizes(server: FakeServer, text: str) -> None:
     client = server.connect()
-    assert ask(server, client, b"CONFIG", b"SET", b"maxmemory", b"77") == b"OK"
-    reply = ask(server, client, b"CONFIG", b"SET", b"maxmemory", text.encode())
+    assert ask_local(server, client, b"CONFIG", b"SET", b"maxmemory", b"77") == b"OK"
+    reply = ask_local(server, client, b"CONFIG", b"SET", b"maxmemory", text.encode())
     if text in REDIS_SIZES:
         assert reply == b"OK"
     else:
         assert "(possibly related to argument 'maxmemory') - argument must be " in str(reply)
     expected = b"%d" % REDIS_SIZES.get(text, 77)
-    assert ask(server, client, b"CONFIG", b"GET", b"maxmemory") == [b"maxmemory", expected]
+    assert ask_local(server, client, b"CONFIG", b"GET", b"maxmemory") == [b"maxmemory", expected]
 
 
 # --- reports -------------------------------------------------------------------------------------
@@ -285,7 +284,7 @@ def test_info_and_metrics_agree(
     server: FakeServer, own: int, cluster: int, used: int, effective: int, state: str
 ) -> None:
     configure(server, MemoryLimit(own), cluster, used)
-    info = fields(ask(server, server.connect(), b"INFO", b"memory"))
+    info = info_fields(ask_local(server, server.connect(), b"INFO", b"memory"))
     numbers = [int(info[name]) for name in ("maxmemory", "maxmemory_effective")]
     assert (numbers, int(info["used_memory_estimate"])) == ([own, effective], used)
     assert (info["maxmemory_state"], info["maxmemory_node"]) == (state, "n2" if cluster else "")

@@ -2,42 +2,19 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from resplock.config import Settings
-from resplock.raft.entries import Configuration, Member
+from resplock.raft.entries import Member
 from resplock.server.clients.messaging.leader_events import LeaderEvents
 from resplock.server.clients.messaging.pubsub import PubSub
 from resplock.server.topology import ClusterView, Topology, with_guessed_owner
 from resplock.types import NodeId
+from tests.unit.server.fake_cluster import THREE, fake_core, member
 
 pytestmark = pytest.mark.standard
-
-
-def member(number: int, **changes: str) -> Member:
-    given = {
-        "id": f"n{number}",
-        "uuid": str(number) * 32,
-        "client_address": f"10.0.0.{number}:7379",
-        "peer_address": f"10.0.0.{number}:17379",
-    }
-    return Member(**{**given, **changes})
-
-
-def core(leader: str | None, *voters: Member, term: int = 1, learners: Any = ()) -> Any:
-    return SimpleNamespace(
-        term=term,
-        leader_id=leader,
-        stale_voters=list,
-        is_degraded=False,
-        configuration=Configuration(voters=voters, learners=tuple(learners)),
-    )
-
-
-THREE = (member(1), member(2), member(3))
 
 
 class TestTopology:
@@ -47,11 +24,11 @@ class TestTopology:
     def test_unknown_tls_port_is_assumed_only_for_nodes_with_the_same_port(self) -> None:
         members = (*THREE, member(4, client_address="10.0.0.1:7479"), member(5))
         known = {NodeId("n1"): 7380, NodeId("n3"): 7390, NodeId("n5"): 0}
-        view = Topology(Settings(node_id="n1")).view(core(None, *members), 7380, "", known)
+        view = Topology(Settings(node_id="n1")).view(fake_core(None, *members), 7380, "", known)
         assert [node.port for node in view.nodes] == [7380, 7380, 7390, 7479, 7379]
 
     def test_follower_view_names_leader_and_replicas(self) -> None:
-        view = self.view(core("n2", *THREE, term=7), node_id="n3")
+        view = self.view(fake_core("n2", *THREE, term=7), node_id="n3")
         assert (view.term, view.me.id, view.is_leader) == (7, "n3", False)
         assert view.leader is view.owner is view.nodes[1]
         assert view.owner.address == "10.0.0.2:7379"
@@ -61,21 +38,21 @@ class TestTopology:
         assert view.quorum == 2
 
     def test_leader_view_names_itself_as_owner(self) -> None:
-        view = self.view(core("n1", *THREE))
+        view = self.view(fake_core("n1", *THREE))
         assert view.is_leader
         assert view.me is view.leader is view.owner
 
     def test_learner_is_listed_as_node_but_not_replica(self) -> None:
-        view = self.view(core("n1", *THREE, learners=[member(4)]))
+        view = self.view(fake_core("n1", *THREE, learners=[member(4)]))
         assert [node.id for node in view.nodes] == ["n1", "n2", "n3", "n4"]
         assert [node.id for node in view.replicas] == ["n2", "n3"]
         assert view.quorum == 2
 
     def test_node_name_changes_only_with_uuid(self) -> None:
-        names = [node.name for node in self.view(core("n1", *THREE)).nodes]
-        again = [node.name for node in self.view(core("n2", *THREE), node_id="n2").nodes]
+        names = [node.name for node in self.view(fake_core("n1", *THREE)).nodes]
+        again = [node.name for node in self.view(fake_core("n2", *THREE), node_id="n2").nodes]
         wiped = [
-            node.name for node in self.view(core("n1", member(1, uuid="ab"), *THREE[1:])).nodes
+            node.name for node in self.view(fake_core("n1", member(1, uuid="ab"), *THREE[1:])).nodes
         ]
         assert names == again
         assert all(len(name) == 40 and int(name, 16) >= 0 for name in names)
@@ -84,30 +61,30 @@ class TestTopology:
 
     def test_last_leader_stays_slot_owner_during_election(self) -> None:
         topology = Topology(Settings(node_id="n3"))
-        assert topology.view(core(None, *THREE), 7379).owner is None
-        assert topology.view(core("n2", *THREE), 7379).owner.id == "n2"
-        view = topology.view(core(None, *THREE), 7379)
+        assert topology.view(fake_core(None, *THREE), 7379).owner is None
+        assert topology.view(fake_core("n2", *THREE), 7379).owner.id == "n2"
+        view = topology.view(fake_core(None, *THREE), 7379)
         assert (view.leader, view.owner.id) == (None, "n2")
-        without = topology.view(core(None, THREE[0], THREE[2]), 7379)
+        without = topology.view(fake_core(None, THREE[0], THREE[2]), 7379)
         assert without.owner is None
 
     def test_non_member_sees_only_itself(self) -> None:
-        view = self.view(core(None), node_id="n4", host="10.0.0.4")
+        view = self.view(fake_core(None), node_id="n4", host="10.0.0.4")
         assert (view.me.id, view.me.address, view.me.is_voter) == ("n4", "10.0.0.4:7379", False)
         assert view.nodes == (view.me,)
         assert (view.leader, view.owner, view.replicas) == (None, None, ())
 
     def test_view_is_cached_until_cluster_changes(self) -> None:
         topology = Topology(Settings())
-        one, other = core("n1", *THREE), core("n2", *THREE)
+        one, other = fake_core("n1", *THREE), fake_core("n2", *THREE)
         first = topology.view(one, 7379)
         assert topology.view(one, 7379) is first
-        assert topology.view(core("n1", *THREE), 7379) is first
+        assert topology.view(fake_core("n1", *THREE), 7379) is first
         assert topology.view(other, 7379) is not first
-        assert topology.view(core("n1", *THREE, term=2), 7379).term == 2
+        assert topology.view(fake_core("n1", *THREE, term=2), 7379).term == 2
 
     def test_ipv6_address_is_parsed_and_bracketed(self) -> None:
-        view = self.view(core("n2", member(1), member(2, client_address="[::1]:7380")))
+        view = self.view(fake_core("n2", member(1), member(2, client_address="[::1]:7380")))
         assert (view.owner.host, view.owner.port) == ("::1", 7380)
         assert view.owner.address == "[::1]:7380"
 
@@ -115,7 +92,7 @@ class TestTopology:
 class TestOwnHost:
     """The address that a single node announces."""
 
-    ALONE = core("n1", Member(NodeId("n1"), "0" * 32))
+    ALONE = fake_core("n1", Member(NodeId("n1"), "0" * 32))
 
     def host(self, asked_at: str = "", **settings: Any) -> tuple[str, int, int]:
         me = Topology(Settings(**settings)).view(self.ALONE, 7001, asked_at).me
@@ -136,7 +113,7 @@ class TestOwnHost:
         assert self.host(host="10.0.0.1", announce_port=80) == ("10.0.0.1", 80, 17001)
 
     def test_listen_host_overrides_stored_address(self) -> None:
-        alone = core("n1", member(1, client_address="10.0.0.9:1"))
+        alone = fake_core("n1", member(1, client_address="10.0.0.9:1"))
         me = Topology(Settings(host="10.0.0.1")).view(alone, 7001).me
         assert me.address == "10.0.0.1:7001"
 
@@ -163,7 +140,7 @@ class TestSentinelEvents:
         now: list[Any] = []
         announcer = LeaderEvents(lambda: topology.view(now[-1], 7379), pubsub)
         for term, leader in enumerate(leaders):
-            now.append(core(leader, *voters, term=term))
+            now.append(fake_core(leader, *voters, term=term))
             announcer.publish_changes()
             announcer.publish_changes()
         return published
@@ -206,6 +183,6 @@ def test_isolated_node_names_owners_that_may_have_a_quorum(
     last_leader: str | None, linked: list[str], owners: set[str]
 ) -> None:
     topology = Topology(Settings(node_id="n1"))
-    topology.view(core(last_leader, *THREE), 7379)
-    view = topology.view(core(None, *THREE), 7379)
+    topology.view(fake_core(last_leader, *THREE), 7379)
+    view = topology.view(fake_core(None, *THREE), 7379)
     assert {with_guessed_owner(view, linked, 1000 * s).owner.id for s in range(60)} == owners

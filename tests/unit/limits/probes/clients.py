@@ -20,7 +20,7 @@ from tests.unit.limits.probes.harness import (
     pieces,
     probe,
 )
-from tests.unit.server.clients.test_admission import World, errors_in, max_commands
+from tests.unit.server.clients.admission_world import World, errors_in, max_commands
 from tests.unit.server.fakes import FakeClient, FakeServer
 
 

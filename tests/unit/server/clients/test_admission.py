@@ -21,17 +21,21 @@ from resplock.resp.commands import Route
 from resplock.resp.connection_changes import CONNECTION_CHANGES, SUBSCRIPTIONS
 from resplock.server.clients import admission
 from resplock.server.clients.admission import CommandAdmission
-from resplock.types import key_of, lock_name
+from resplock.types import lock_name
 from tests.framework.calls import draw
 from tests.framework.redis_process import RedisProcess
 from tests.framework.replies import parse_replies
 from tests.unit.node.servers import Caller
-from tests.unit.server.clients.test_affected_keys_of_all_commands import (
-    ALL_COMMANDS,
-    NEEDS_REAL_SERVER,
+from tests.unit.server.clients.acl_users import user_of
+from tests.unit.server.clients.admission_world import (
+    World,
+    at_limit,
+    encode_pipeline,
+    errors_in,
+    max_commands,
 )
-from tests.unit.server.clients.test_startup_gate import poll_gate, user_of
-from tests.unit.server.fakes import FakeServer, ask
+from tests.unit.server.clients.all_commands import ALL_COMMANDS, NEEDS_REAL_SERVER
+from tests.unit.server.fakes import ask, poll_gate
 
 PIPELINES = {
     "AUTH": "AUTH other x",
@@ -55,45 +59,6 @@ PIPELINES = {
 }
 """A pipeline that ends with each command. The other commands need no arguments."""
 NAMES = [each.name for each in ALL_COMMANDS if each.name in CONNECTION_CHANGES]
-
-
-def encoded(pipeline):
-    return pipeline.replace("; ", "\r\n").encode() + b"\r\n"
-
-
-def errors_in(replies):
-    return [str(reply) for reply in replies if isinstance(reply, Exception)]
-
-
-class World:
-    """A server, and a client that is logged in as `default`."""
-
-    def __init__(self):
-        self.server = FakeServer()
-        self.engine, self.node = self.server.engine, self.server.engine.node
-        self.engine.raise_level(levels.NEWEST)
-        self.admin, self.client = self.server.connect(), self.server.connect()
-        self.send("ACL SETUSER other on nopass ~* &* +@all; AUTH other x", self.admin)
-
-    def send(self, pipeline, client=None):
-        client = client or self.client
-        client.send(encoded(pipeline))
-        self.server.settle()
-        return client.take()
-
-    def state(self):
-        """Return all that a client can change about its connection."""
-        connection, clients = self.client.connection, self.server.clients
-        session = vars(connection.session) | {"last": None, "missed_changes": None}
-        return (
-            session | {"transaction": session["transaction"] is not None},
-            (connection.user_name, connection.protocol_version, connection.output.is_skipping),
-            (connection in clients.monitors, clients.lock_events.watched_owners(connection)),
-            clients.liveness.has_timed_out(connection, 10**12),
-        )
-
-    def stored(self):
-        return {key_of(name) for name, _ in self.engine.table.locks}
 
 
 @pytest.fixture(autouse=True)
@@ -170,14 +135,6 @@ def out_of_memory(world):
     limit(10**9)
 
 
-@contextmanager
-def at_limit(world, user, rule, flood):
-    world.send(f"ACL SETUSER {user} {rule}=1", world.admin)
-    assert errors_in(world.send(flood, world.server.connect()))[-1].startswith("BUSY")
-    yield
-    world.send(f"ACL SETUSER {user} {rule}=0", world.admin)
-
-
 def max_locks(world):
     return at_limit(world, "default", "max-locks", "SET one x; SET two x")
 
@@ -189,13 +146,6 @@ def max_waiters(world):
 
 def max_connections(world):
     return at_limit(world, "other", "max-connections", "AUTH other x")
-
-
-@contextmanager
-def max_commands(world):
-    with at_limit(world, "default", "max-commands", "GET k; GET k"):
-        assert errors_in(world.send("PING; " * 20 + "PING"))
-        yield
 
 
 MAY_REJECT = {
@@ -404,9 +354,9 @@ def test_holder_renews_and_releases_at_limit_while_rivals_poll(condition, releas
 def test_rate_limit_allows_release_of_lock_that_follower_has_not_applied():
     world = World()
     world.send("ACL SETUSER default max-commands=1", world.admin)
-    world.client.send(encoded("LOCK.ACQUIRE held me"))
+    world.client.send(encode_pipeline("LOCK.ACQUIRE held me"))
     world.engine.deliver([ops.Granted(7, 1_000)])
-    world.client.send(encoded("LOCK.RELEASE held me"))
+    world.client.send(encode_pipeline("LOCK.RELEASE held me"))
     assert [type(command) for _, command, _ in world.engine.waiting] == [ops.Release]
 
 
@@ -436,12 +386,12 @@ def test_settings_that_redis_accepts_get_same_replies(condition, request):
     request.addfinalizer(redis.stop)
     commands, error = IN_REDIS[condition]
     with socket.create_server(("127.0.0.1", 0)) as silent_master, redis.connect() as operator:
-        operator.sendall(encoded(commands.format(port=silent_master.getsockname()[1])))
-        redis.wait_until(lambda: error in redis.exchange(encoded("GET k; SET k v")))
+        operator.sendall(encode_pipeline(commands.format(port=silent_master.getsockname()[1])))
+        redis.wait_until(lambda: error in redis.exchange(encode_pipeline("GET k; SET k v")))
         compared = set()
         for name in sorted(CONNECTION_CHANGES.difference(MAY_REJECT[condition])):
             pipeline = PIPELINES.get(name, name)
-            expected, _ = parse_replies(redis.exchange(encoded(pipeline)))
+            expected, _ = parse_replies(redis.exchange(encode_pipeline(pipeline)))
             if not errors_in(expected):
                 with condition(world := World()):
                     replies = world.send(pipeline)

@@ -3,47 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
 import pytest
 from structlog.testing import capture_logs
 
 from resplock import levels
-from tests.unit.server.fakes import FakeClient, FakeServer, ask, call
+from tests.unit.server.clients.acl_users import Teams
+from tests.unit.server.fakes import ask
 
 
 @pytest.fixture(autouse=True)
 def log() -> Iterator[None]:
     with capture_logs():
         yield
-
-
-class Teams:
-    """A server with an administrator's connection, and one of a user who may use only the keys `own*`."""
-
-    def __init__(self, rules: str = "~own* &* +@all", level: int = levels.NEWEST) -> None:
-        self.server = FakeServer()
-        self.server.engine.raise_level(level)
-        self._admin, self.client = self.server.connect(), self.server.connect()
-        assert self.admin(f"ACL SETUSER u on nopass {rules}") == b"OK"
-        assert self.user("AUTH u x") == b"OK"
-
-    def admin(self, line: str) -> Any:
-        return call(self.server, self._admin, line)
-
-    def user(self, line: str, *, in_transaction: bool = False) -> Any:
-        if not in_transaction:
-            return call(self.server, self.client, line)
-        assert self.user("MULTI") == b"OK"
-        queued, executed = self.user(line), self.user("EXEC")
-        return executed[0] if queued == b"QUEUED" else queued
-
-    def other_client(self, line: str) -> tuple[FakeClient, int]:
-        """Send a command on a new connection of the administrator, and return that connection and its ID."""
-        client = self.server.connect()
-        id = call(self.server, client, "CLIENT ID")
-        ask(self.server, client, *line.encode().split())
-        return client, id
 
 
 IN_TRANSACTION = pytest.mark.parametrize("in_transaction", [False, True])

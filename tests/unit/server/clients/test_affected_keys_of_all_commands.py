@@ -24,7 +24,8 @@ from resplock.types import key_of
 from tests.framework.calls import draw
 from tests.unit.node.servers import Caller
 from tests.unit.resp.random_calls import Calls
-from tests.unit.server.clients.test_affected_keys import Teams
+from tests.unit.server.clients.acl_users import Teams
+from tests.unit.server.clients.all_commands import ALL_COMMANDS, NEEDS_REAL_SERVER
 from tests.unit.server.fakes import FakeServer, ask
 
 pytestmark = pytest.mark.slow
@@ -87,18 +88,6 @@ WITHOUT_EXAMPLE = {
     "EXEC",  # every example also runs in a transaction
 }
 """The logged commands that change no key. Generated calls confirm that, as for reads and local commands."""
-NEEDS_REAL_SERVER = (
-    "RAFT.",
-    "LOCK.HISTORY",
-    "LOCK.WAITS",
-    "BGSAVE",
-    "BGREWRITEAOF",
-    "TIME",
-    "DEBUG SLEEP",
-)
-"""Local commands that the fake server cannot run. They submit no operation on a key."""
-
-ALL_COMMANDS = [each for command in COMMANDS.values() for each in command.walk()]
 
 
 @pytest.fixture(autouse=True)

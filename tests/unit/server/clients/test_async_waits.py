@@ -8,11 +8,17 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from resplock import levels
 from resplock.operations import Blocked, Granted, InDoubt, Result
 from resplock.server.clients import registry as clients_module
 from resplock.server.clients.parts import async_waits
-from tests.unit.server.clients.test_blocked_clients import ACQUIRE, GRANTED, PING, WAIT, Clock
+from tests.unit.server.clients.blocking import (
+    ACQUIRE,
+    GRANTED,
+    PING,
+    WAIT,
+    Clock,
+    server_with_idle_timeout,
+)
 from tests.unit.server.fakes import FakeClient, FakeServer, call
 
 
@@ -24,9 +30,7 @@ def log() -> Iterator[list[Any]]:
 
 @pytest.fixture
 def server() -> FakeServer:
-    server = FakeServer(timeout=30)
-    server.engine.raise_level(levels.NEWEST)
-    return server
+    return server_with_idle_timeout()
 
 
 @pytest.fixture

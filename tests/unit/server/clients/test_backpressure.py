@@ -20,11 +20,6 @@ def log() -> Iterator[None]:
         yield
 
 
-@pytest.fixture
-def client(server: FakeServer) -> FakeClient:
-    return server.connect()
-
-
 # --- pipeline depth -------------------------------------------------------------------------------
 
 

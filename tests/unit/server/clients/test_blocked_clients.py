@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.operations import (
     Acquire,
     AcquireAll,
@@ -20,25 +20,26 @@ from resplock.operations import (
     BlockingPopResult,
     Cancelled,
     ClientId,
-    Granted,
     InDoubt,
     Release,
     TimedOut,
     Unblock,
     Unblocked,
 )
-from resplock.server.clients import registry as clients_module
 from resplock.types import NodeId, lock_name
+from tests.unit.server.clients.blocking import (
+    ACQUIRE,
+    GRANTED,
+    PING,
+    WAIT,
+    Clock,
+    server_with_idle_timeout,
+)
 from tests.unit.server.fakes import FakeClient, FakeServer, array
 
-SECOND_MS = 1_000
-ACQUIRE = array(b"LOCK.ACQUIRE", b"a", b"me")
-WAIT = array(b"LOCK.ACQUIRE", b"a", b"me", b"WAIT", b"5000", b"REQUEST", b"r1")
 ONCLOSE = array(b"LOCK.ACQUIRE", b"b", b"me", b"ONCLOSE", b"RELEASE")
 RELEASE = array(b"LOCK.RELEASE", b"a", b"me")
 BLPOP = array(b"BLPOP", b"l", b"0")
-PING = array(b"PING")
-GRANTED = Granted(7, 30_000)
 TIMED_OUT = TimedOut(b"you", 3, 100, 1, BackoffAdvice(10))
 
 
@@ -50,40 +51,7 @@ def log() -> Iterator[list[Any]]:
 
 @pytest.fixture
 def server() -> FakeServer:
-    server = FakeServer(timeout=30)
-    server.engine.raise_level(levels.NEWEST)
-    return server
-
-
-@pytest.fixture
-def client(server: FakeServer) -> FakeClient:
-    return server.connect()
-
-
-@pytest.fixture
-def clock(server: FakeServer, monkeypatch: pytest.MonkeyPatch) -> Clock:
-    clock = Clock(server)
-    monkeypatch.setattr(clients_module, "now_ms", clock)
-    server.clients.start()
-    return clock
-
-
-class Clock:
-    """This process's monotonic clock."""
-
-    def __init__(self, server: FakeServer) -> None:
-        self.now_ms = 1_000_000
-        self._server = server
-
-    def __call__(self) -> int:
-        return self.now_ms
-
-    def sweep(self, seconds: int) -> None:
-        """Let time pass, with about a sweep each second."""
-        for _ in range(10 * seconds):
-            self.now_ms += SECOND_MS // 10
-            self._server.loop.fire_timers()
-            self._server.loop.run()
+    return server_with_idle_timeout()
 
 
 def granted(version: int) -> list[object]:

@@ -23,11 +23,6 @@ def log() -> Iterator[None]:
         yield
 
 
-@pytest.fixture
-def client(server: FakeServer) -> FakeClient:
-    return server.connect()
-
-
 def granted(version: int) -> list[object]:
     return [b"status", b"granted", b"version", version, b"ttl_ms", 30_000, b"waiters", 0]
 

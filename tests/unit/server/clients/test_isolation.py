@@ -6,10 +6,13 @@ import pytest
 
 from resplock.operations import NoLeader
 from resplock.server.clients.isolation import should_reconnect
-from tests.unit.server.clients.test_blocked_clients import Clock, client, clock, server
+from tests.unit.server.clients.blocking import Clock, server_with_idle_timeout
 from tests.unit.server.fakes import FakeClient, FakeServer
 
-__all__ = ["client", "clock", "server"]  # fixtures
+
+@pytest.fixture
+def server() -> FakeServer:
+    return server_with_idle_timeout()
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 
 from resplock import limits
 from resplock.node.requests.backlog import RULES_CHANGED
-from tests.unit.server.clients.test_affected_keys import Teams
+from tests.unit.server.clients.acl_users import Teams
 from tests.unit.server.fakes import array, call
 
 

@@ -9,10 +9,10 @@ import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from resplock import levels
 from resplock.operations import User
 from resplock.server.clients import registry
-from tests.unit.server.fakes import FakeServer, array, call
+from tests.unit.server.clients.acl_users import user_of
+from tests.unit.server.fakes import FakeServer, array, call, poll_gate
 
 
 @pytest.fixture(autouse=True)
@@ -26,15 +26,6 @@ def user_with(password: str) -> User:
     return user_of(f"u on >{password} ~* &* +@all")
 
 
-def user_of(rules: str) -> User:
-    server = FakeServer()
-    server.engine.raise_level(levels.NEWEST)
-    assert call(server, server.connect(), f"ACL SETUSER {rules}") == b"OK"
-    found = server.engine.table.users.get(rules.split()[0].encode())
-    assert found is not None
-    return found
-
-
 @pytest.fixture
 def starting() -> FakeServer:
     """A node that is waiting for the leader."""
@@ -42,13 +33,6 @@ def starting() -> FakeServer:
     server.engine.node.is_caught_up = False
     server.clients.startup_gate.start()
     return server
-
-
-def poll_gate(server: FakeServer) -> None:
-    """Poll the startup gate, as the server does on each tick."""
-    if server.clients.startup_gate.poll():
-        server.engine.on_users_changed()
-    server.loop.run()
 
 
 def test_commands_wait_until_current_users_are_known(starting: FakeServer) -> None:

@@ -15,9 +15,8 @@ from resplock.server.disk import ballast
 from resplock.server.disk.budget import DiskBudget, size_warnings
 from resplock.server.disk.files import advice
 from resplock.server.disk.space import DiskSpace, disk_space
-from tests.unit.server.fakes import FakeServer
-from tests.unit.server.handlers.test_info import ask, fields
-from tests.unit.server.monitoring.test_metrics import samples
+from tests.unit.server.fakes import FakeServer, ask_local
+from tests.unit.server.monitoring.readings import info_fields, samples
 
 pytestmark = pytest.mark.standard
 
@@ -105,12 +104,14 @@ def test_sizes_that_cannot_work_cause_warnings(values: dict[str, Any], expected:
 
 @pytest.mark.usefixtures("disk")
 def test_info_and_metrics_report_disk_space(server: FakeServer) -> None:
-    info = fields(ask(server, server.connect(), b"INFO", b"persistence"))
+    info = info_fields(ask_local(server, server.connect(), b"INFO", b"persistence"))
     metrics = samples(server)
     for name, size in (("disk_total_bytes", 1200 * MIB), ("disk_available_bytes", 640 * MIB)):
         assert int(info[name]) == metrics[f"resplock_{name}"] == size
     server.engine.snapshots.lacks_space = True
-    assert fields(ask(server, server.connect(), b"INFO"))["rdb_last_bgsave_status"] == "err"
+    assert (
+        info_fields(ask_local(server, server.connect(), b"INFO"))["rdb_last_bgsave_status"] == "err"
+    )
     assert samples(server)["resplock_snapshot_lacks_space"] == 1
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -10,8 +9,10 @@ import pytest
 from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.peers import LinkStatus
 from resplock.types import hash_slot, lock_name
+from tests.framework.wire import by_field
+from tests.unit.server.fake_cluster import member, server_of
 from tests.unit.server.fakes import FakeClient, FakeServer
-from tests.unit.server.test_topology import THREE, core, member
+from tests.unit.server.monitoring.readings import info_fields
 
 
 class FakePeers:
@@ -24,43 +25,12 @@ class FakePeers:
         return self.links.get(peer_id, LinkStatus())
 
 
-def server_of(
-    me: str, leader: str | None, *, match: dict[str, int] | None = None, **more: Any
-) -> FakeServer:
-    """Return one node of three. On the leader, `match` has the match index of each active peer."""
-    learners = more.pop("learners", ())
-    server = FakeServer(node_id=me, **more)
-    peers = tuple(
-        SimpleNamespace(id=each.id, is_active=each.id in (match or {}), match_index=index)
-        for each in (*THREE, *learners)
-        if each.id != me
-        for index in [(match or {}).get(each.id, 0)]
-    )
-    state = core(leader, *THREE, term=5, learners=learners)
-    state.is_leader = leader == me
-    state.is_removed = False
-    state.applied_index = state.commit_index = 40
-    status = SimpleNamespace(role="leader", peers=peers if state.is_leader else ())
-    state.status = lambda: status
-    server.engine.node.core = state
-    return server
-
-
 def ask(server: FakeServer, *argv: bytes, client: FakeClient | None = None) -> Any:
     client = client or server.connect()
     client.call(*argv)
     server.loop.run()
     [reply] = client.take()
     return reply
-
-
-def mapped(reply: list[Any]) -> dict[str, Any]:
-    return {name.decode(): value for name, value in zip(reply[::2], reply[1::2], strict=True)}
-
-
-def fields(text: bytes) -> dict[str, str]:
-    lines = text.decode().split("\r\n")
-    return dict(line.split(":", 1) for line in lines if ":" in line)
 
 
 @pytest.fixture
@@ -119,15 +89,15 @@ class TestCluster:
         [[_, _, *nodes]] = ask(server, b"CLUSTER", b"SLOTS")
         assert len(nodes) == 3
         [shard] = ask(server, b"CLUSTER", b"SHARDS")
-        shown = [mapped(node) for node in mapped(shard)["nodes"]]
+        shown = [by_field(node) for node in by_field(shard)["nodes"]]
         assert [node["health"] for node in shown] == [b"online", b"online", b"online", b"fail"]
 
     def test_cluster_shards_shows_one_shard_with_all_nodes(
         self, leader: FakeServer, lost: FakeServer, newborn: FakeServer
     ) -> None:
         [shard] = ask(leader, b"CLUSTER", b"SHARDS")
-        assert mapped(shard)["slots"] == [0, 16383]
-        shown = [mapped(node) for node in mapped(shard)["nodes"]]
+        assert by_field(shard)["slots"] == [0, 16383]
+        shown = [by_field(node) for node in by_field(shard)["nodes"]]
         name = ask(leader, b"CLUSTER", b"MYID")
         assert shown[0] == {
             "id": name,
@@ -140,8 +110,8 @@ class TestCluster:
         }
         assert [node["replication-offset"] for node in shown] == [40, 40, 38]
         assert [node["role"] for node in shown] == [b"master", b"replica", b"replica"]
-        assert mapped(ask(lost, b"CLUSTER", b"SHARDS")[0])["slots"] == [0, 16383]
-        assert mapped(ask(newborn, b"CLUSTER", b"SHARDS")[0])["slots"] == []
+        assert by_field(ask(lost, b"CLUSTER", b"SHARDS")[0])["slots"] == [0, 16383]
+        assert by_field(ask(newborn, b"CLUSTER", b"SHARDS")[0])["slots"] == []
 
     def test_cluster_nodes_shows_roles_and_link_states(self, follower: FakeServer) -> None:
         follower.context.peers = FakePeers(n1=LinkStatus(True), n3=LinkStatus(last_error="refused"))
@@ -172,7 +142,7 @@ class TestCluster:
     def test_cluster_info_state_is_ok_only_with_leader(
         self, request: pytest.FixtureRequest, which: str, state: str, assigned: str, ok: str
     ) -> None:
-        shown = fields(ask(request.getfixturevalue(which), b"CLUSTER", b"INFO"))
+        shown = info_fields(ask(request.getfixturevalue(which), b"CLUSTER", b"INFO"))
         assert shown["cluster_state"] == state
         assert shown["cluster_slots_assigned"] == assigned
         assert shown["cluster_slots_ok"] == ok
@@ -183,7 +153,7 @@ class TestCluster:
     def test_cluster_links_lists_connected_peers(self, leader: FakeServer) -> None:
         assert ask(leader, b"CLUSTER", b"LINKS") == []
         leader.context.peers = FakePeers(n2=LinkStatus(True, since_ms=now_ms(), unsent_bytes=7))
-        [link] = map(mapped, ask(leader, b"CLUSTER", b"LINKS"))
+        [link] = map(by_field, ask(leader, b"CLUSTER", b"LINKS"))
         assert (link["direction"], link["send-buffer-used"]) == (b"to", 7)
         assert 0 <= unix_ms() - link["create-time"] < 20_000
 
@@ -242,7 +212,7 @@ class TestUnreachableNodes:
         [[_, _, *nodes]] = ask(server, b"CLUSTER", b"SLOTS")
         flags = [line.split()[2] for line in ask(server, b"CLUSTER", b"NODES").splitlines()]
         sentinels = ask(server, b"SENTINEL", b"SENTINELS", b"resplock")
-        return len(nodes), flags, [mapped(each)["flags"] for each in sentinels]
+        return len(nodes), flags, [by_field(each)["flags"] for each in sentinels]
 
     def test_crashed_follower_fails_before_it_becomes_inactive(self, leader: FakeServer) -> None:
         leader.context.peers = FakePeers(n2=LinkStatus(True))
@@ -251,7 +221,7 @@ class TestUnreachableNodes:
             [b"myself,master", b"slave", b"slave,fail"],
             [b"sentinel", b"s_down,sentinel,disconnected"],
         )
-        assert fields(ask(leader, b"INFO", b"replication"))["connected_slaves"] == "1"
+        assert info_fields(ask(leader, b"INFO", b"replication"))["connected_slaves"] == "1"
 
     def test_node_without_quorum_only_suspects_its_peers(self, leader: FakeServer) -> None:
         leader.context.peers = FakePeers()
@@ -347,27 +317,27 @@ class TestSentinel:
     def test_sentinel_master_describes_leader(
         self, leader: FakeServer, follower: FakeServer, lost: FakeServer
     ) -> None:
-        master = mapped(ask(leader, b"SENTINEL", b"MASTER", self.MASTER))
+        master = by_field(ask(leader, b"SENTINEL", b"MASTER", self.MASTER))
         assert (master["name"], master["ip"], master["port"]) == (b"resplock", b"10.0.0.1", b"7379")
         assert master["flags"] == b"master"
         assert (master["num-slaves"], master["num-other-sentinels"]) == (b"2", b"2")
         assert (master["quorum"], master["config-epoch"]) == (b"2", b"5")
         assert all(isinstance(value, bytes) for value in master.values())
-        assert [mapped(each) for each in ask(leader, b"SENTINEL", b"MASTERS")] == [master]
-        assert mapped(ask(follower, b"SENTINEL", b"MASTER", self.MASTER)) == master
-        assert mapped(ask(lost, b"SENTINEL", b"MASTER", self.MASTER))["flags"] == (
+        assert [by_field(each) for each in ask(leader, b"SENTINEL", b"MASTERS")] == [master]
+        assert by_field(ask(follower, b"SENTINEL", b"MASTER", self.MASTER)) == master
+        assert by_field(ask(lost, b"SENTINEL", b"MASTER", self.MASTER))["flags"] == (
             b"s_down,o_down,master"
         )
 
     def test_sentinel_shows_self_as_down_master_before_first_leader(
         self, newborn: FakeServer
     ) -> None:
-        [master] = map(mapped, ask(newborn, b"SENTINEL", b"MASTERS"))
+        [master] = map(by_field, ask(newborn, b"SENTINEL", b"MASTERS"))
         assert (master["ip"], master["flags"]) == (b"10.0.0.2", b"s_down,o_down,master")
 
     @pytest.mark.parametrize("name", [b"REPLICAS", b"SLAVES"])
     def test_sentinel_replicas_lists_followers(self, leader: FakeServer, name: bytes) -> None:
-        two, three = map(mapped, ask(leader, b"SENTINEL", name, self.MASTER))
+        two, three = map(by_field, ask(leader, b"SENTINEL", name, self.MASTER))
         assert (two["name"], two["ip"], two["port"]) == (b"10.0.0.2:7379", b"10.0.0.2", b"7379")
         assert (two["flags"], two["master-link-status"]) == (b"slave", b"ok")
         assert (two["master-host"], two["slave-repl-offset"]) == (b"10.0.0.1", b"40")
@@ -375,13 +345,13 @@ class TestSentinel:
 
     def test_sentinel_flags_inactive_replica_as_down(self) -> None:
         server = server_of("n1", "n1", match={"n2": 40})
-        two, three = map(mapped, ask(server, b"SENTINEL", b"REPLICAS", self.MASTER))
+        two, three = map(by_field, ask(server, b"SENTINEL", b"REPLICAS", self.MASTER))
         assert two["flags"] == b"slave"
         assert three["flags"] == b"s_down,slave,disconnected"
         assert three["master-link-status"] == b"err"
 
     def test_sentinel_sentinels_lists_other_nodes(self, follower: FakeServer) -> None:
-        shown = [mapped(each) for each in ask(follower, b"SENTINEL", b"SENTINELS", self.MASTER)]
+        shown = [by_field(each) for each in ask(follower, b"SENTINEL", b"SENTINELS", self.MASTER)]
         assert [each["ip"] for each in shown] == [b"10.0.0.1", b"10.0.0.3"]
         assert ask(follower, b"SENTINEL", b"MYID") not in [each["runid"] for each in shown]
 
@@ -414,17 +384,17 @@ class TestRoles:
     def test_inactive_replica_is_omitted_from_role_and_info(self) -> None:
         server = server_of("n1", "n1", match={"n3": 7})
         assert ask(server, b"ROLE")[2] == [[b"10.0.0.3", b"7379", b"7"]]
-        shown = fields(ask(server, b"INFO", b"replication"))
+        shown = info_fields(ask(server, b"INFO", b"replication"))
         assert shown["connected_slaves"] == "1"
 
     def test_info_replication_shows_role_and_offsets(
         self, leader: FakeServer, follower: FakeServer
     ) -> None:
-        shown = fields(ask(leader, b"INFO", b"replication"))
+        shown = info_fields(ask(leader, b"INFO", b"replication"))
         assert (shown["role"], shown["connected_slaves"]) == ("master", "2")
         assert shown["slave1"] == "ip=10.0.0.3,port=7379,state=online,offset=38,lag=0"
         assert shown["master_repl_offset"] == "40"
-        other = fields(ask(follower, b"INFO", b"replication"))
+        other = info_fields(ask(follower, b"INFO", b"replication"))
         assert (other["role"], other["master_link_status"]) == ("slave", "up")
         assert (other["master_host"], other["master_port"]) == ("10.0.0.1", "7379")
         assert other["slave_repl_offset"] == "40"
@@ -433,8 +403,8 @@ class TestRoles:
     def test_info_replication_shows_link_down_without_leader(
         self, lost: FakeServer, newborn: FakeServer
     ) -> None:
-        assert fields(ask(lost, b"INFO", b"replication"))["master_link_status"] == "down"
-        shown = fields(ask(newborn, b"INFO", b"replication"))
+        assert info_fields(ask(lost, b"INFO", b"replication"))["master_link_status"] == "down"
+        shown = info_fields(ask(newborn, b"INFO", b"replication"))
         assert (shown["master_host"], shown["master_port"]) == ("", "0")
 
     @pytest.mark.parametrize(
@@ -445,10 +415,10 @@ class TestRoles:
     ) -> None:
         for me in ("n1", "n2"):
             server = server_of(me, "n1", match={}, announce_cluster=announce)
-            greeting = mapped(ask(server, b"HELLO", b"2"))
+            greeting = by_field(ask(server, b"HELLO", b"2"))
             assert greeting["mode"] == mode
             assert greeting["role"] == (b"master" if me == "n1" else b"replica")
-            info = fields(ask(server, b"INFO"))
+            info = info_fields(ask(server, b"INFO"))
             assert info["redis_mode"] == mode.decode()
             assert info["cluster_enabled"] == enabled
             assert ask(server, b"CLUSTER", b"SLOTS") != []

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
@@ -19,7 +18,8 @@ from resplock.server.handlers.config import SETTINGS
 from resplock.server.handlers.context import Rate
 from resplock.server.handlers.info import SECTIONS
 from tests.framework.redis_process import RedisProcess
-from tests.unit.server.fakes import FakeClient, FakeServer, array
+from tests.unit.server.fakes import FakeClient, FakeServer, array, ask_local
+from tests.unit.server.monitoring.readings import info_fields
 
 
 @pytest.fixture
@@ -27,17 +27,10 @@ def client(server: FakeServer) -> FakeClient:
     return server.connect()
 
 
-def ask(server: FakeServer, client: FakeClient, *argv: bytes) -> Any:
-    client.call(*argv)
-    server.loop.run()  # each slow command ends its turn
-    [reply] = client.take()
-    return reply
-
-
 def test_config_and_info_show_effective_maxclients(server: FakeServer, client: FakeClient) -> None:
     server.clients.maxclients = 77
-    assert ask(server, client, b"CONFIG", b"GET", b"maxclients") == [b"maxclients", b"77"]
-    assert b"maxclients:77\r\n" in ask(server, client, b"INFO", b"clients")
+    assert ask_local(server, client, b"CONFIG", b"GET", b"maxclients") == [b"maxclients", b"77"]
+    assert b"maxclients:77\r\n" in ask_local(server, client, b"INFO", b"clients")
 
 
 @pytest.mark.parametrize(
@@ -50,7 +43,7 @@ def test_config_and_info_show_effective_maxclients(server: FakeServer, client: F
 def test_config_get_accepts_patterns_up_to_limit(
     server: FakeServer, client: FakeClient, parameters: list[bytes]
 ) -> None:
-    assert b"port" in ask(server, client, b"CONFIG", b"GET", *parameters)
+    assert b"port" in ask_local(server, client, b"CONFIG", b"GET", *parameters)
 
 
 @pytest.mark.parametrize(
@@ -63,7 +56,7 @@ def test_config_get_accepts_patterns_up_to_limit(
 def test_config_get_rejects_patterns_beyond_limit(
     server: FakeServer, client: FakeClient, parameters: list[bytes]
 ) -> None:
-    reply = ask(server, client, b"CONFIG", b"GET", *parameters)
+    reply = ask_local(server, client, b"CONFIG", b"GET", *parameters)
     assert (
         str(reply)
         == "ERR CONFIG GET accepts at most 64 parameters with a total of at most 4096 bytes"
@@ -71,8 +64,11 @@ def test_config_get_rejects_patterns_beyond_limit(
 
 
 def test_config_set_changes_mutable_settings(server: FakeServer, client: FakeClient) -> None:
-    assert ask(server, client, b"CONFIG", b"SET", b"TimeOut", b"7", b"maxclients", b"99") == b"OK"
-    reply = ask(server, client, b"CONFIG", b"GET", b"timeout", b"maxc*")
+    assert (
+        ask_local(server, client, b"CONFIG", b"SET", b"TimeOut", b"7", b"maxclients", b"99")
+        == b"OK"
+    )
+    reply = ask_local(server, client, b"CONFIG", b"GET", b"timeout", b"maxc*")
     assert reply == [b"maxclients", b"99", b"timeout", b"7"]
 
 
@@ -80,8 +76,8 @@ def test_config_set_changes_mutable_settings(server: FakeServer, client: FakeCli
 def test_config_set_accepts_current_value_of_every_setting(
     server: FakeServer, client: FakeClient, name: str
 ) -> None:
-    [_, value] = ask(server, client, b"CONFIG", b"GET", name.encode())
-    assert ask(server, client, b"CONFIG", b"SET", name.encode(), value) == b"OK"
+    [_, value] = ask_local(server, client, b"CONFIG", b"GET", name.encode())
+    assert ask_local(server, client, b"CONFIG", b"SET", name.encode(), value) == b"OK"
 
 
 @pytest.mark.parametrize(
@@ -103,14 +99,14 @@ def test_config_set_accepts_current_value_of_every_setting(
 def test_config_set_with_one_invalid_value_changes_nothing(
     server: FakeServer, client: FakeClient, words: str, reason: str
 ) -> None:
-    reply = ask(server, client, b"CONFIG", b"SET", *words.encode().split())
+    reply = ask_local(server, client, b"CONFIG", b"SET", *words.encode().split())
     name = words.split()[-2]
     assert str(reply) == f"ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"
-    assert ask(server, client, b"CONFIG", b"GET", b"timeout") == [b"timeout", b"0"]
+    assert ask_local(server, client, b"CONFIG", b"GET", b"timeout") == [b"timeout", b"0"]
 
 
 def test_config_set_rejects_unknown_setting(server: FakeServer, client: FakeClient) -> None:
-    reply = ask(server, client, b"CONFIG", b"SET", b"fl\ny", b"me")
+    reply = ask_local(server, client, b"CONFIG", b"SET", b"fl\ny", b"me")
     assert str(reply) == "ERR Unknown option or number of arguments for CONFIG SET - 'fl y'"
 
 
@@ -121,9 +117,9 @@ def test_mutable_settings_match_command_table() -> None:
 
 def test_config_resetstat_resets_counters(server: FakeServer, client: FakeClient) -> None:
     server.connect().transport.close()
-    ask(server, client, b"PING")
-    assert ask(server, client, b"CONFIG", b"RESETSTAT") == b"OK"
-    stats = fields(ask(server, client, b"INFO", b"stats"))
+    ask_local(server, client, b"PING")
+    assert ask_local(server, client, b"CONFIG", b"RESETSTAT") == b"OK"
+    stats = info_fields(ask_local(server, client, b"INFO", b"stats"))
     assert stats["total_connections_received"] == "0"
     assert stats["total_commands_processed"] == "1"  # CONFIG RESETSTAT itself, or this one
 
@@ -131,7 +127,7 @@ def test_config_resetstat_resets_counters(server: FakeServer, client: FakeClient
 def test_info_counts_acl_denials_by_reason(server: FakeServer, client: FakeClient) -> None:
     client.call(b"AUTH", b"nobody", b"wrong")
     client.take()
-    stats = fields(ask(server, client, b"INFO", b"stats"))
+    stats = info_fields(ask_local(server, client, b"INFO", b"stats"))
     counts = {
         name: stats[f"acl_access_denied_{name}"] for name in ("auth", "cmd", "key", "channel")
     }
@@ -139,15 +135,10 @@ def test_info_counts_acl_denials_by_reason(server: FakeServer, client: FakeClien
 
 
 def test_shutdown_abort_without_shutdown_fails(server: FakeServer, client: FakeClient) -> None:
-    assert str(ask(server, client, b"SHUTDOWN", b"ABORT")) == "ERR No shutdown in progress."
+    assert str(ask_local(server, client, b"SHUTDOWN", b"ABORT")) == "ERR No shutdown in progress."
 
 
 # --- INFO ----------------------------------------------------------------------------------------
-
-
-def fields(text: bytes) -> dict[str, str]:
-    """The fields of INFO."""
-    return dict(line.split(":", 1) for line in text.decode().splitlines() if ":" in line)
 
 
 def titles(text: bytes) -> list[str]:
@@ -155,13 +146,13 @@ def titles(text: bytes) -> list[str]:
 
 
 def test_info_returns_requested_sections(server: FakeServer, client: FakeClient) -> None:
-    assert titles(ask(server, client, b"INFO", b"LOCKS", b"server")) == ["Server", "Locks"]
-    assert titles(ask(server, client, b"INFO", b"nothing")) == []
-    usual = titles(ask(server, client, b"INFO"))
+    assert titles(ask_local(server, client, b"INFO", b"LOCKS", b"server")) == ["Server", "Locks"]
+    assert titles(ask_local(server, client, b"INFO", b"nothing")) == []
+    usual = titles(ask_local(server, client, b"INFO"))
     assert {"Server", "Memory", "Raft", "Keyspace"} <= set(usual)
-    assert titles(ask(server, client, b"INFO", b"default", b"nothing")) == usual
+    assert titles(ask_local(server, client, b"INFO", b"default", b"nothing")) == usual
     for every in (b"all", b"everything"):
-        assert titles(ask(server, client, b"INFO", every)) == list(SECTIONS)
+        assert titles(ask_local(server, client, b"INFO", every)) == list(SECTIONS)
 
 
 TOOLS_READ = """
@@ -180,8 +171,8 @@ master_repl_offset used_cpu_sys used_cpu_user cluster_enabled
 def test_info_has_the_fields_that_tools_read(
     server: FakeServer, client: FakeClient, redis: RedisProcess
 ) -> None:
-    theirs = fields(redis.exchange(b"INFO\r\n"))
-    ours = fields(ask(server, client, b"INFO"))
+    theirs = info_fields(redis.exchange(b"INFO\r\n"))
+    ours = info_fields(ask_local(server, client, b"INFO"))
     for name in TOOLS_READ.split():
         assert form(ours[name]) == form(theirs[name]), name
 
@@ -190,7 +181,7 @@ def test_info_omits_statistics_that_are_not_tracked(server: FakeServer, client: 
     client.send(array(b"SET", b"a", b"me") + array(b"GET", b"a"))
     server.settle()
     assert client.take() == [b"OK", b"me"]
-    ours = fields(ask(server, client, b"INFO", b"all"))
+    ours = info_fields(ask_local(server, client, b"INFO", b"all"))
     assert not {"keyspace_hits", "keyspace_misses", "cmdstat_set", "cmdstat_get"} & ours.keys()
 
 
@@ -201,7 +192,7 @@ def test_info_keyspace_counts_keys_with_ttl(server: FakeServer, client: FakeClie
     server.settle()
     client.take()
     server.engine.node.clock_ms = server.engine.table.clock_ms
-    assert fields(ask(server, client, b"INFO", b"keyspace"))["db0"] == (
+    assert info_fields(ask_local(server, client, b"INFO", b"keyspace"))["db0"] == (
         "keys=4,expires=2,avg_ttl=9000"
     )
 
@@ -209,10 +200,10 @@ def test_info_keyspace_counts_keys_with_ttl(server: FakeServer, client: FakeClie
 def test_commandstats_counts_failed_and_rejected_calls(
     server: FakeServer, client: FakeClient
 ) -> None:
-    ask(server, client, b"CONFIG", b"SET", b"timeout", b"x")
-    ask(server, client, b"CONFIG", b"SET", b"timeout", b"5")
-    ask(server, client, b"CONFIG", b"GET")
-    stats = fields(ask(server, client, b"INFO", b"commandstats"))
+    ask_local(server, client, b"CONFIG", b"SET", b"timeout", b"x")
+    ask_local(server, client, b"CONFIG", b"SET", b"timeout", b"5")
+    ask_local(server, client, b"CONFIG", b"GET")
+    stats = info_fields(ask_local(server, client, b"INFO", b"commandstats"))
     assert stats["cmdstat_config|set"].startswith("calls=2,")
     assert stats["cmdstat_config|set"].endswith(",rejected_calls=0,failed_calls=1")
     assert stats["cmdstat_config|get"] == (
@@ -253,7 +244,7 @@ def test_raft_snapshot_reuses_existing_up_to_date_snapshot(
     server.loop.run()
     [first] = client.take()
     assert first == [b"index", 7, b"term", 1, b"bytes", 123, b"duration_ms", 4]
-    assert ask(server, client, b"RAFT.SNAPSHOT") == first
+    assert ask_local(server, client, b"RAFT.SNAPSHOT") == first
     assert len(server.engine.snapshot_waiters) == 1
     file.unlink()
     client.call(b"RAFT.SNAPSHOT")

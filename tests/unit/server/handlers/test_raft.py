@@ -21,9 +21,9 @@ from resplock.server.peers import Hello, Identity, LinkStatus, Unreachable
 from resplock.server.peers.handshake import ConnectionKind, WireMember
 from resplock.server.reporting.commit_latency import CommitLatency
 from resplock.types import LockName, NodeId, lock_name
+from tests.framework.wire import by_field
+from tests.unit.server.fake_cluster import fake_core, member, server_of
 from tests.unit.server.fakes import FakeClient, FakeServer, call
-from tests.unit.server.handlers.test_cluster import mapped, server_of
-from tests.unit.server.test_topology import core, member
 
 CLUSTER = "c1"
 
@@ -188,7 +188,7 @@ def ask(server: FakeServer, *argv: bytes) -> dict[str, Any]:
     client.call(*argv)
     server.loop.run()
     [reply] = client.take()
-    return mapped(reply)
+    return by_field(reply)
 
 
 STATE = SimpleNamespace(
@@ -228,7 +228,7 @@ class TestStatus:
         state.status = lambda: full
         shown = ask(server, b"RAFT.STATUS")
         assert (shown["role"], shown["removed"], shown["transferring_to"]) == (b"leader", 0, b"n2")
-        assert mapped(shown["peers"][0]) == {
+        assert by_field(shown["peers"][0]) == {
             "id": b"n3",
             "address": b"10.0.0.3:7379",
             "is_voter": 1,
@@ -261,7 +261,7 @@ class TestStateComparison:
         return server
 
     def test_status_lists_diverged_nodes_and_keys(self, server: FakeServer) -> None:
-        shown = mapped(ask(server, b"RAFT.STATUS")["tables"])
+        shown = by_field(ask(server, b"RAFT.STATUS")["tables"])
         assert shown.pop("age_ms") > 0
         assert shown == {
             "index": 70,
@@ -279,8 +279,8 @@ class TestStateComparison:
         client = server.connect()
         call(server, client, "ACL SETUSER u on nopass +@all ~b")
         call(server, client, "AUTH u any")
-        status = mapped(call(server, client, "RAFT.STATUS"))
-        assert mapped(status["tables"])["keys"] == [[3, b"b"]]
+        status = by_field(call(server, client, "RAFT.STATUS"))
+        assert by_field(status["tables"])["keys"] == [[3, b"b"]]
 
     def test_status_shows_no_result_before_first_comparison(self, server: FakeServer) -> None:
         server.engine.node.recovery.checker.last = None
@@ -444,7 +444,7 @@ class TestHealth:
 
     def test_node_waiting_to_be_added_is_not_serving(self) -> None:
         server = self.follower(None)
-        state = core(None)
+        state = fake_core(None)
         state.is_leader, state.is_removed, state.applied_index = False, False, 0
         state.status = server.engine.node.core.status
         server.engine.node.core = state

@@ -10,46 +10,23 @@ from typing import Any
 import pytest
 
 from resplock import operations as ops
-from resplock.client.protocol import history
-from resplock.resp.commands import find
 from resplock.server.clocks import unix_ms
 from resplock.server.history.merge import merge
-from resplock.server.history.rows import FOREVER, Query
+from resplock.server.history.rows import Query
 from resplock.state.journal.budgets import PATTERN_BURST, PatternLimiter
 from resplock.state.journal.owners import mask
 from resplock.state.journal.sampling import BURST
+from tests.unit.server.history.overlap_search import overlaps
 from tests.unit.server.history.replica import EPOCH, MakeReplica, Replica, cycles, pick
-from tests.unit.server.history.test_recording import REDISSON_ACQUIRE, make_wait, release_script
+from tests.unit.server.history.workloads import (
+    REDISSON_ACQUIRE,
+    exhaust_sampling,
+    make_wait,
+    release_script,
+)
 
 WEB_1, WEB_2, WEB_3 = (f"shop  10.0.0.7:{port}" for port in (5001, 5002, 5003))
 """Three unnamed connections from one host."""
-
-
-async def search_overlaps(replica: Replica, limit: int = 100) -> list[history.Overlap]:
-    """Run the client's search."""
-    search = history.overlaps(history.Filter(), limit)
-    while command := search.next_command():
-        argv = [each if isinstance(each, bytes) else str(each).encode() for each in command]
-        values = find(argv).bind(argv, 0).values
-        reply = await replica.ask(
-            "lost" if values["lost"] else "holds",
-            key=values["key"],
-            from_ms=values["from_ms"] or 0,
-            to_ms=values["to_ms"] or FOREVER,
-            before=values["cursor"] or FOREVER,
-            count=values["count"],
-            is_late=values["late"],
-        )
-        search.add(reply)
-    return search.records
-
-
-async def overlaps(replica: Replica, *fields: str, limit: int = 100) -> list[tuple[Any, ...]]:
-    """Return some fields of each lost hold with a late attempt, and of its successor."""
-    return [
-        tuple(hold and getattr(hold, name) for hold in overlap[:2] for name in fields or ("owner",))
-        for overlap in await search_overlaps(replica, limit)
-    ]
 
 
 def words() -> Iterator[str]:
@@ -64,12 +41,6 @@ def expire(replica: Replica, keys: Iterable[str]) -> None:
         before = replica.table.locks_by_db[0]
         replica.run(after_ms=1)
     replica.recorder.flush()
-
-
-def exhaust_sampling(replica: Replica) -> None:
-    replica.run(*cycles(BURST + 1))
-    replica.run(*(f"LOCK.ACQUIRE k{n} me" for n in range(500)))
-    replica.run(*(f"LOCK.RELEASE k{n} me" for n in range(500)), after_ms=500)
 
 
 # --- successors ----------------------------------------------------------------------------------

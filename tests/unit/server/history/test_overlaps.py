@@ -6,9 +6,9 @@ import pytest
 
 from resplock.server.history.files import delete_files
 from resplock.state import queries
+from tests.unit.server.history.overlap_search import overlaps, search_overlaps
 from tests.unit.server.history.replica import Replica, bind
-from tests.unit.server.history.test_incidents import exhaust_sampling, overlaps, search_overlaps
-from tests.unit.server.history.test_recording import REDISSON_ACQUIRE
+from tests.unit.server.history.workloads import REDISSON_ACQUIRE, exhaust_sampling
 
 
 def hold_for(replica: Replica, client: str, duration_ms: int, options: str = "") -> None:

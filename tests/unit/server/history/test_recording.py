@@ -5,7 +5,6 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 import pytest
-from redis.lock import Lock
 from structlog.testing import capture_logs
 
 from resplock import operations as ops
@@ -14,14 +13,8 @@ from resplock.state.dry_run import DryRun
 from resplock.state.journal.budgets import PATTERN_BURST
 from resplock.state.journal.owners import mask
 from resplock.state.journal.sampling import BURST
-from resplock.state.redis.native_hashes import NATIVE_SCRIPTS
 from tests.unit.server.history.replica import EPOCH, MakeReplica, Replica, bind, cycles, pick
-
-REDISSON_ACQUIRE = NATIVE_SCRIPTS[0][0].encode()
-
-
-def release_script(token: bytes) -> list[bytes]:
-    return [b"EVAL", Lock.LUA_RELEASE_SCRIPT.encode(), b"1", b"k", token]
+from tests.unit.server.history.workloads import REDISSON_ACQUIRE, make_wait, release_script
 
 
 async def test_hold_record_has_client_times_and_end(replica: Replica) -> None:
@@ -157,12 +150,6 @@ async def test_expiring_cache_keys_do_not_crowd_out_a_lock(replica: Replica) -> 
 
 
 # --- waits ---------------------------------------------------------------------------------------
-
-
-def make_wait(replica: Replica, key: str, wait_ms: int, holder: str = "importer") -> None:
-    replica.run(f"LOCK.ACQUIRE {key} a TTL 0", by=holder)
-    replica.run(f"LOCK.ENQUEUE {key} b", by="waiter")
-    replica.run(f"LOCK.RELEASE {key} a", f"LOCK.RELEASE {key} b", after_ms=wait_ms)
 
 
 async def test_permissions_apply_before_ranking(replica: Replica) -> None:

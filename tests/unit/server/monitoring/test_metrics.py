@@ -3,31 +3,15 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable
 from http import HTTPStatus
 
 import pytest
-from prometheus_client.metrics_core import Metric
 from prometheus_client.parser import text_string_to_metric_families
 
 from resplock.server.clients.listener import bind
 from resplock.server.monitoring import MonitoringServer
-from resplock.server.monitoring.metrics import NodeMetrics
 from tests.unit.server.fakes import FakeServer
-
-
-def samples(server: FakeServer) -> dict[str, float]:
-    """The samples without labels, by name."""
-    return without_labels(NodeMetrics(server.context, 0).collect())
-
-
-def without_labels(metrics: Iterable[Metric]) -> dict[str, float]:
-    return {
-        sample.name: sample.value
-        for metric in metrics
-        for sample in metric.samples
-        if not sample.labels
-    }
+from tests.unit.server.monitoring.readings import samples, without_labels
 
 
 def scrape(monitor: MonitoringServer) -> dict[str, float]:

@@ -180,3 +180,9 @@ async def nodes(*wanted: str | Node, acquainted: bool = True) -> AsyncIterator[l
             node.peers.close()
         for _ in range(5):  # aborted transports close in later turns
             await asyncio.sleep(0)
+
+
+async def both_sessions(one: Node, other: Node) -> None:
+    """Wait until both the dialed and the accepted session to the other node are up."""
+    link = one.peers.link(other.id)
+    await eventually(lambda: all(each and each.up for each in (link.dialed, link.accepted)))

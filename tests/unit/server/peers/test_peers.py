@@ -16,7 +16,7 @@ from resplock import limits
 from resplock.raft.log_reports import AckWatermark, LogReport
 from resplock.server.peers import links
 from resplock.server.peers.handshake import ConnectionKind
-from tests.unit.server.peers.nodes import Node, eventually, nodes, on_uvloop
+from tests.unit.server.peers.nodes import Node, both_sessions, eventually, nodes, on_uvloop
 
 
 @on_uvloop
@@ -123,11 +123,6 @@ async def test_peer_exit_is_reported_as_link_down() -> None:
         assert two.send(three, 1)
         assert two.peers.status(one.id).last_error
         assert ("down", "n2") not in three.events
-
-
-async def both_sessions(one: Node, other: Node) -> None:
-    link = one.peers.link(other.id)
-    await eventually(lambda: all(each and each.up for each in (link.dialed, link.accepted)))
 
 
 def connections_in(logs: Sequence[Mapping[str, Any]], peer: str) -> list[str]:

@@ -11,9 +11,8 @@ from msgspec.structs import replace
 from resplock import levels
 from resplock.server.peers.handshake import ConnectionKind
 from resplock.server.peers.links import Session
-from tests.unit.server.peers.nodes import Node, eventually, nodes, on_uvloop
-from tests.unit.server.peers.test_peers import both_sessions
-from tests.unit.server.peers.test_tls import node
+from tests.unit.server.peers.nodes import Node, both_sessions, eventually, nodes, on_uvloop
+from tests.unit.server.peers.tls_nodes import node_in_tls_mode
 
 pytestmark = pytest.mark.standard
 
@@ -59,7 +58,9 @@ async def start_slow_dial(
 @pytest.mark.parametrize("tls", ["no", "yes"])
 @on_uvloop
 async def test_frames_of_abandoned_session_are_dropped(was_heard: bool, tls: str) -> None:
-    async with nodes(node("n1", tls), node("n2", tls), acquainted=False) as (sender, receiver):
+    async with nodes(
+        node_in_tls_mode("n1", tls), node_in_tls_mode("n2", tls), acquainted=False
+    ) as (sender, receiver):
         stalled, spare = await connect(sender, receiver)
         if was_heard:
             await send_until_received(sender, receiver, "first")

@@ -6,29 +6,22 @@ import asyncio
 import socket
 import ssl
 from pathlib import Path
-from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
 from resplock import limits
 from resplock.addresses import join_host
-from resplock.config import Settings, TlsCluster
+from resplock.config import TlsCluster
 from resplock.server.peers import Unreachable, handshake
 from resplock.server.peers.handshake import ConnectionKind
 from resplock.server.peers.stream import dial
-from resplock.server.tls import TlsLayer, TlsReloader
+from resplock.server.tls import TlsLayer
 from tests.framework import certificates
-from tests.framework.certificates import Certificates
 from tests.unit.server.peers.nodes import Node, eventually, nodes, on_uvloop
+from tests.unit.server.peers.tls_nodes import node_in_tls_mode
 
 pytestmark = pytest.mark.standard
-
-
-def node(id: str, mode: TlsCluster, files: Certificates | None = None, **more: Any) -> Node:
-    """A node whose certificate names 127.0.0.1."""
-    used = (files or certificates.shared()).settings
-    return Node(id, tls=(mode, TlsReloader(Settings(**{**used, "tls_cluster": mode}))), **more)
 
 
 def is_encrypted(one: Node, other: Node) -> bool:
@@ -51,7 +44,10 @@ def test_nodes_link_at_each_step_of_rolling_change_to_tls(
     mode: TlsCluster, other_mode: TlsCluster, encrypted: bool
 ) -> None:
     async def run() -> None:
-        async with nodes(node("n1", mode), node("n2", other_mode)) as (one, two):
+        async with nodes(node_in_tls_mode("n1", mode), node_in_tls_mode("n2", other_mode)) as (
+            one,
+            two,
+        ):
             await one.linked(two)
             await two.linked(one)
             assert is_encrypted(one, two) is encrypted
@@ -65,7 +61,7 @@ def test_nodes_link_at_each_step_of_rolling_change_to_tls(
 
 @on_uvloop
 async def test_plaintext_peer_is_rejected_when_tls_is_required() -> None:
-    async with nodes(node("n1", "yes"), node("n2", "no")) as (one, two):
+    async with nodes(node_in_tls_mode("n1", "yes"), node_in_tls_mode("n2", "no")) as (one, two):
         await eventually(lambda: two.peers.status(one.id).last_error)
         await eventually(lambda: one.peers.status(two.id).last_error)
         hello = handshake.hello(two.identity, ConnectionKind.PROBE)
@@ -77,7 +73,10 @@ async def test_plaintext_peer_is_rejected_when_tls_is_required() -> None:
 @on_uvloop
 async def test_peer_with_certificate_from_other_ca_is_rejected(tmp_path: Path) -> None:
     stranger = certificates.make(tmp_path)
-    async with nodes(node("n1", "yes"), node("n2", "yes", stranger)) as (one, two):
+    async with nodes(node_in_tls_mode("n1", "yes"), node_in_tls_mode("n2", "yes", stranger)) as (
+        one,
+        two,
+    ):
         await eventually(lambda: "certificate" in one.peers.status(two.id).last_error)
         await eventually(lambda: "certificate" in two.peers.status(one.id).last_error)
         assert one.events == two.events == []
@@ -86,7 +85,7 @@ async def test_peer_with_certificate_from_other_ca_is_rejected(tmp_path: Path) -
 @on_uvloop
 async def test_corrupt_tls_record_closes_link_which_recovers() -> None:
     """The node writes to the link in the same event-loop iteration in which the record arrives."""
-    async with nodes(node("n1", "yes"), node("n2", "yes")) as (one, two):
+    async with nodes(node_in_tls_mode("n1", "yes"), node_in_tls_mode("n2", "yes")) as (one, two):
         await one.linked(two)
         assert one.forward(two, "in use")
         await eventually(lambda: two.events_of("node"))
@@ -120,7 +119,7 @@ async def test_timeout_or_shutdown_ends_stalled_handshake(
                     pass  # discard the ClientHello
                 return True
 
-        async with nodes(node("n1", "yes"), acquainted=False) as (one,):
+        async with nodes(node_in_tls_mode("n1", "yes"), acquainted=False) as (one,):
             monkeypatch.setattr(limits, "PEER_HANDSHAKE_TIMEOUT_MS", 50)
             elsewhere = replace(one.member, id="n2", peer_address=join_host(*silent.getsockname()))
             one.peers.set_members([one.member, elsewhere])
@@ -132,7 +131,7 @@ async def test_timeout_or_shutdown_ends_stalled_handshake(
 
 @on_uvloop
 async def test_peer_port_rejects_client_without_certificate() -> None:
-    async with nodes(node("n1", "yes")) as (one,):
+    async with nodes(node_in_tls_mode("n1", "yes")) as (one,):
 
         def call() -> bytes:
             context = certificates.shared().context(with_certificate=False)

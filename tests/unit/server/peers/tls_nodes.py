@@ -6,10 +6,12 @@ from typing import Any
 
 import pytest
 
-from resplock.config import Settings
+from resplock.config import Settings, TlsCluster
 from resplock.server.peers import HandshakeRejected
 from resplock.server.peers.handshake import ConnectionKind, hello
 from resplock.server.tls import TlsReloader
+from tests.framework import certificates
+from tests.framework.certificates import Certificates
 from tests.unit.server.peers.nodes import CLUSTER, Node
 
 
@@ -41,3 +43,11 @@ async def rejection(client: Node, port: int, id: str, kind: ConnectionKind) -> s
             await client.peers.dial(await client.peers.resolve("127.0.0.1", port), mine, id)
         if "is verifying the identity of" not in str(caught.value):
             return str(caught.value)
+
+
+def node_in_tls_mode(
+    id: str, mode: TlsCluster, files: Certificates | None = None, **more: Any
+) -> Node:
+    """A node whose certificate names 127.0.0.1."""
+    used = (files or certificates.shared()).settings
+    return Node(id, tls=(mode, TlsReloader(Settings(**{**used, "tls_cluster": mode}))), **more)
