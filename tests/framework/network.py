@@ -129,21 +129,10 @@ class Network:
     def _set_link_state(self, id: str, state: str) -> None:
         ip("-n", self._router, "link", "set", f"to{self._numbers[id]}", state)
 
-    @property
-    def host_address(self) -> str:
-        """The address at which the nodes reach the host."""
-        return self._address(0)
-
-    def publish_names(self, names: Mapping[str, str], proxy: str = "") -> None:
-        """Write each node's /etc/hosts, so that `names` (by node ID) resolve to the current addresses.
-
-        proxy: the address that each node gets for all names but its own.
-        """
+    def publish_names(self, names: Mapping[str, str]) -> None:
+        """Write each node's /etc/hosts, so that `names` (by node ID) resolve to the current addresses."""
+        lines = [f"{address} {names[id]}\n" for id, address in self.hosts.items()]
         for id in self.ids:
-            lines = [
-                f"{proxy if proxy and other != id else address} {names[other]}\n"
-                for other, address in self.hosts.items()
-            ]
             file = NETNS_CONFIG_DIR / self._namespace(id) / "hosts"
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_text("".join(["127.0.0.1 localhost\n", *lines]))

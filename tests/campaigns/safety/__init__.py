@@ -1,7 +1,7 @@
 """`make safety`: a fault campaign on real nodes, fresh simulator seeds, and Redis as a control.
 
-The clients, the cluster, the network and the checkers come from tests/framework and the simulator.
-docs/safety.md explains how to read the result.
+The clients, the cluster, the network, the peer proxy and the checkers come from tests/framework and the
+simulator. docs/safety.md explains how to read the result.
 
     campaign        the command line, and the order and time budget of the phases
     faults          the fault schedule of each round, drawn from the seed
@@ -10,7 +10,6 @@ docs/safety.md explains how to read the result.
     workloads       its clients for waiting, lock types, retries, stale reads, expiry and redis-py's lock
     disks           file systems that can lose power
     clocks          wall clocks that can jump, with a workaround for libfaketime in faketime_site/
-    peer_proxy      resets and delays single peer connections; move_port frees the peer port for it
     mutants         real servers with a bug, which the campaign must detect
     redis_nodes     the control: a Redis primary, two replicas and three Sentinels
     checking        passes a history to the checkers, within their limits

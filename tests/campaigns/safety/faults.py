@@ -22,7 +22,7 @@ class Fault(NamedTuple):
     `isolate` drops all packets between the target and the other nodes, and `cut` only those between the
     target and one other node. Clients reach all nodes during both. `power` kills the target and discards its
     unsynced writes. `clock` moves its wall clock forward, then to another offset, and finally back. `reset`
-    and `delay` hit one peer connection of the target after another; see `peer_proxy`.
+    and `delay` hit one peer connection of the target after another; see `tests.framework.peer_proxy`.
     """
 
     action: Literal["kill", "pause", "isolate", "cut", "power", "clock", "reset", "delay"]

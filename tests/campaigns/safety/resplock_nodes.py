@@ -12,13 +12,13 @@ from resplock.server.membership.bootstrap import find_quarantine
 from tests.campaigns.safety import clocks, mutants, workloads
 from tests.campaigns.safety.disks import Disk
 from tests.campaigns.safety.faults import CONNECTION_FAULTS
-from tests.campaigns.safety.peer_proxy import PeerProxies
 from tests.campaigns.safety.rounds import NODE_IDS, RECOVERY_DEADLINE_S
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.histories.cluster_load import ClusterLoad, holds_at
 from tests.framework.histories.history import State, Violation
 from tests.framework.mutation import with_patches
 from tests.framework.network import Network
+from tests.framework.peer_proxy import PeerProxy
 from tests.framework.waiting import eventually
 from tests.framework.wire import ErrorReply
 
@@ -45,12 +45,12 @@ class ResplockNodes:
         hosts = network.hosts if network else None
         self._cluster = Cluster(directory, len(NODE_IDS), *options, hosts=hosts)
         self.nodes = list(self._cluster)
-        self._proxies = PeerProxies(network)
+        self._proxy = PeerProxy(network)
         for node in self.nodes:
             node.through = (
                 *(network.through[node.id] if network else _WITHOUT_FORK_SERVER),
                 *(self._clocks[node.id].through if self._clocks else ()),
-                *(self._proxies.add(node) if set(actions) & set(CONNECTION_FAULTS) else ()),
+                *(self._proxy.add(node) if set(actions) & set(CONNECTION_FAULTS) else ()),
                 *(with_patches(mutants.MUTANTS[mutant].patch) if mutant else ()),
             )
         self._disks = {node.id: Disk(node.data_dir) for node in self.nodes if "power" in actions}
@@ -84,7 +84,7 @@ class ResplockNodes:
         self._clocks[node.id].shift(offset_s)
 
     def disturb_connection(self, action: str, nodes: list[ClusterNode], rng: random.Random) -> bool:
-        return self._proxies.disturb(action, [node.id for node in nodes], rng)
+        return self._proxy.disturb(action, [node.id for node in nodes], rng)
 
     def compact_log(self) -> None:
         """The leader keeps recent entries in memory, and on disk those after its previous snapshot."""
@@ -135,7 +135,7 @@ class ResplockNodes:
 
     def discard(self) -> None:
         with ExitStack() as stack:
-            stack.callback(self._proxies.close)
+            stack.callback(self._proxy.close)
             for disk in self._disks.values():
                 stack.callback(disk.unmount)
             self._cluster.discard()

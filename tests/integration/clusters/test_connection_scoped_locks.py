@@ -26,14 +26,11 @@ class Deployment:
 
     def __init__(self, directory: Path, network: Network) -> None:
         self.disks = {id: SlowDisk(directory / f"{id}.delay") for id in IDS}
-        self.cluster = Cluster(
-            directory,
-            3,
-            "--no-protected-mode",
-            hosts={id: f"{id}.test" for id in IDS},
-            through={id: (*network.through[id], *self.disks[id].prefix) for id in IDS},
-        )
-        self.proxy = PeerProxy(self.cluster, network)
+        self.cluster = Cluster(directory, 3, "--no-protected-mode", hosts=network.hosts)
+        self.proxy = PeerProxy(network)
+        for node in self.cluster:
+            disk = self.disks[node.id]
+            node.through = (*network.through[node.id], *disk.prefix, *self.proxy.add(node))
 
     def cut_off(self, node: ClusterNode, *, receives: bool = False) -> None:
         inbound = [] if receives else [(id, node.id) for id in IDS]
