@@ -145,9 +145,9 @@ def _run(*words: str | Path) -> str:
 
 
 def _files(*paths: str) -> list[str]:
-    """Return the working tree's files that Git does not ignore."""
+    """Return the working tree's files that Git does not ignore. Fail if a path matches none."""
     flags = ("-z", "--cached", "--others", "--exclude-standard")
-    names = _run("git", "-C", ROOT, "ls-files", *flags, *paths).split("\0")
+    names = _run("git", "-C", ROOT, "ls-files", "--error-unmatch", *flags, *paths).split("\0")
     return sorted(name for name in names if (ROOT / name).is_file() or (ROOT / name).is_symlink())
 
 

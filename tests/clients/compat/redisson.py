@@ -77,6 +77,7 @@ def _compile(run: Run) -> None:
             for pattern, instead in _CHANGED:
                 text = re.sub(pattern, instead, text)
             (copies / file.name).write_text(text)
+    assert any(copies.iterdir()), f"no lock tests in {run.fetched.source}"
     sources = [*copies.iterdir(), *(PROGRAMS / "redisson").iterdir()]
     command = [
         "javac",

@@ -70,6 +70,7 @@ def origin(tmp_path_factory: pytest.TempPathFactory) -> str:
     Project(ROOT).run(
         f"git ls-files -co --exclude-standard {patterns} | tar -cT - | tar -xC {made.directory}"
     )
+    assert list(made.directory.glob("sdk/go/*.go")), "no Go sources in sdk/go"
     made.run(f"git init; {COMMIT}")
     return made.directory.as_uri()
 

@@ -176,6 +176,8 @@ def test_documented_commands_print_documented_output(page: str, terminal: Termin
 
 
 def test_every_example_is_run_or_exempted_with_reason() -> None:
+    assert any(run_here(page) for page in PAGES if page != "README.md"), "no examples in docs/"
+    assert COMMENTS, "no commands in deploy/"
     others = [*COMMENTS, *(each for page in PAGES.values() for each in page.others)]
     assert [each for each in others if is_run_here(each)] == []
     shown = [*others, *(each.command for page in PAGES.values() for each in page.examples)]

@@ -266,6 +266,7 @@ def test_rejected_start_leaves_data_unchanged(stopped: ServerProcess, tmp_path: 
     for options in (["--node-id=other"], ["--port=99999"], ["--log-level=none"]):
         assert serve(stopped.data_dir, *options).status != 0
     names = sorted(path.relative_to(before) for path in before.rglob("*"))
+    assert names
     assert names == sorted(
         path.relative_to(stopped.data_dir) for path in stopped.data_dir.rglob("*")
     )

@@ -18,6 +18,7 @@ from tests.simulation.sim.simulation import Report, Simulation
 for _module in pkgutil.iter_modules([str(Path(__file__).parent)]):
     if _module.name != "__main__":
         importlib.import_module(f"{__package__}.{_module.name}")  # registers its mutants
+assert MUTANTS, f"no mutants in {__package__}"
 
 SEEDS_FILE = Path(__file__).with_name("mutants.json")
 SEEDS_MAX = 2000
