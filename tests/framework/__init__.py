@@ -13,6 +13,7 @@ Servers:
     ports             reserves TCP ports
     releases          extracts an earlier release's source from the Git history
     certificates      TLS certificates
+    users             users files, and checks of logins
     tools             locates redis-cli, redis-server and strace
     fetching          downloads libraries and programs into .tools/compat with their package managers
     origins           the sources that `fetching` supports
@@ -34,8 +35,10 @@ Faults:
     slow_dns          slow DNS lookups inside the test's process
     steady_load       one command, repeated at a fixed rate
     proxy             a TCP proxy that records, drops, delays or intercepts a client's commands
-    peer_proxy        a TCP proxy that stalls the links between nodes
+    peer_proxy        a TCP proxy that stalls the links between nodes, and resets or delays their connections
+    move_port         frees a node's peer port for `peer_proxy`
     mutation          registers mutants, and runs servers that have one
+    poison            a server that fails to apply one command
     corruption        corrupts a node's log or state
     write_ahead_log   inspects and corrupts RocksDB's write-ahead log
 

@@ -230,6 +230,14 @@ class ServerProcess(Process):
         assert "Traceback" not in self.log(), self.log()
 
 
+def spawn_all(*servers: ServerProcess) -> None:
+    """Start the servers concurrently, and wait for their start lines but not for PONG."""
+    for server in servers:
+        server.spawn()
+    for server in servers:
+        server.wait_for_start_line()
+
+
 class ProcessResult:
     """The exit status, output and duration of a finished process."""
 

@@ -18,18 +18,18 @@ from tests.framework.certificates import CertificateAuthority
 from tests.framework.cluster import Cluster, ClusterNode, paused
 from tests.framework.fixtures import MakeCluster
 from tests.framework.mutation import with_patches
+from tests.framework.poison import expect_poison_tracebacks
 from tests.framework.ports import Ports
-from tests.framework.process import COMMAND, run
+from tests.framework.process import COMMAND, run, spawn_all
+from tests.framework.users import log_in, mount_users_file, password_hash
 from tests.framework.waiting import DEADLINE_S, eventually
 from tests.framework.wire import ConnectionClosed, ErrorReply, Wire, command
-from tests.integration.clusters.test_stuck import with_tracebacks
-from tests.integration.security.test_users_file import hashed, log_in, mount, spawn
 
 Patch = Callable[[], None]
 
 _ALL = "~* &* +@all"
-_OPERATOR = f"on {hashed('ops')} {_ALL}"
-_GRANTED = f"on {hashed('new')} {_ALL}"
+_OPERATOR = f"on {password_hash('ops')} {_ALL}"
+_GRANTED = f"on {password_hash('new')} {_ALL}"
 _LONG_MS = 180_000
 """A wait that outlasts a case."""
 _STEADY = "--election-timeout-ms=2000"
@@ -112,7 +112,7 @@ class Scenario:
         # Without a leader, it would allow status commands after two election timeouts.
         node.options += ("--election-timeout-ms=10000",)
         with paused(cluster["n2"], cluster["n3"]):
-            spawn(node)
+            spawn_all(node)
             probes = self._send_probes(node)
         return self._check(*probes)
 
@@ -131,9 +131,9 @@ class Scenario:
         if self._case.state is State.EMPTIED:
             shutil.rmtree(node.data_dir / "log")
         if self._case.source is Source.FILE:
-            mount(node, self._file(1))  # the log must have the newer revision
+            mount_users_file(node, self._file(1))  # the log must have the newer revision
         node.options += ("--election-timeout-ms=200",)
-        spawn(node)
+        spawn_all(node)
         return found + self._check(*self._send_probes(node))
 
     def _run_restored(self) -> list[str]:
@@ -152,11 +152,11 @@ class Scenario:
         done = run(*with_patches(*self._patches), *COMMAND, *words, "--node-id=n1")
         assert done.status == 0, done
         if case.has_file:
-            mount(
+            mount_users_file(
                 node, self._file(2) + "user typo +nosuch\n" * (case.source is Source.INVALID_FILE)
             )
         node.options += ("--election-timeout-ms=500",)
-        spawn(node)
+        spawn_all(node)
         return self._check(*self._send_probes(node))
 
     def _run_degraded(self) -> list[str]:
@@ -167,7 +167,7 @@ class Scenario:
         self._start(cluster, leader="n2")
         connected = self._connect(node, self._case.user, "old")
         assert connected.send().outcome() == (OK, OK)
-        with with_tracebacks(*[node] * is_stuck):
+        with expect_poison_tracebacks(*[node] * is_stuck):
             assert leader.call("APPEND", "poison" if is_stuck else "k", "x") == 1
             if not is_stuck:
                 assert b"diverged" in leader.call("RAFT.COMPARE", "TRUST", "n2")
@@ -194,7 +194,7 @@ class Scenario:
             if self._case.has_file:
                 # Until the first valid file is committed, `requirepass` and ACL SETUSER apply.
                 text = "" if self._case.source is Source.FIRST_FILE else self._file(1)
-                node.options += (f"--users-file={mount(node, text)}",)
+                node.options += (f"--users-file={mount_users_file(node, text)}",)
         if is_probed:
             node = cluster["n1"]
             node.through = with_patches(*self._patches)
@@ -207,7 +207,7 @@ class Scenario:
     def _start(self, cluster: Cluster, leader: str) -> None:
         """Start a new cluster, and grant access."""
         case = self._case
-        spawn(*cluster)
+        spawn_all(*cluster)
         if case.source not in (Source.FILE, Source.INVALID_FILE):
 
             def creates_operator() -> bool:
@@ -229,7 +229,7 @@ class Scenario:
         """Revoke access, and create the user `next` in the same or a later entry."""
         case = self._case
         if case.has_file:
-            mount(leader, self._file(2))
+            mount_users_file(leader, self._file(2))
             leader.signal(signal.SIGHUP)
             eventually(lambda: log_in(leader, "next", "new") == OK, "the new users file")
             return
@@ -256,11 +256,11 @@ class Scenario:
 
     def _rules(self, *, is_revoked: bool) -> str:
         """Return the rules of the case's user."""
-        password = "nopass" if self._case.login is Login.ANONYMOUS else hashed("old")
+        password = "nopass" if self._case.login is Login.ANONYMOUS else password_hash("old")
         if not is_revoked:
             return f"on {password} {_ALL}"
         return {
-            Revocation.PASSWORD: f"on {hashed('changed')} {_ALL}",
+            Revocation.PASSWORD: f"on {password_hash('changed')} {_ALL}",
             Revocation.OFF: f"off {password} {_ALL}",
             Revocation.DELETION: "",
             Revocation.KEY: f"on {password} ~other:* &* +@all",
@@ -269,7 +269,7 @@ class Scenario:
 
     def _file(self, revision: int) -> str:
         """Return the users file before (1) or after (2) the revocation."""
-        users = {"default": f"on {hashed('unknown')} {_ALL}", "ops": _OPERATOR}
+        users = {"default": f"on {password_hash('unknown')} {_ALL}", "ops": _OPERATOR}
         if rules := self._rules(is_revoked=revision == 2):
             users[self._case.user] = rules
         if revision == 2:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import socket
 import ssl
 import urllib.request
@@ -20,15 +19,14 @@ from tests.campaigns.kubernetes.site import (
     documented,
     until,
 )
+from tests.framework.users import password_hash
 
 pytestmark = pytest.mark.nightly
 
 
 def users_file(revision: int, *passwords: str) -> str:
     """Return a users file in which the applications' user has these passwords."""
-    admin, *hashes = (
-        f"#{hashlib.sha256(each.encode()).hexdigest()}" for each in ("admin-password", *passwords)
-    )
+    admin, *hashes = map(password_hash, ("admin-password", *passwords))
     return (
         f"revision {revision}\nuser default off\nuser ops on {admin} ~* &* +@all\n"
         f"user app on {' '.join(hashes)} ~* &* +@all -@dangerous\n"

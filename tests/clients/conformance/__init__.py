@@ -6,6 +6,7 @@ harness.py              runs one scenario against several clients concurrently
 servers.py              starts the cluster that a scenario asks for
 driver.py               the suite's side of the driver protocol
 clients.py              finds and builds the clients
+conftest.py             builds the selected clients once per test module
 drivers/                one directory per client, with its side of the driver protocol
 mutants.py              deliberately broken clients, each of which must fail a scenario
 benchmark.py            10,000 waiters in each driver: `make bench-tasks`

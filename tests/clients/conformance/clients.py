@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import os
 from collections.abc import Sequence
 from enum import Enum, auto
 from pathlib import Path
@@ -10,6 +11,14 @@ from typing import NamedTuple
 
 DRIVERS = Path(__file__).parent / "drivers"
 NAMES = sorted(path.parent.name for path in DRIVERS.glob("*/client.py"))
+assert NAMES, f"no drivers in {DRIVERS}"
+REQUESTED = [
+    {"node": "typescript"}.get(name.strip(), name.strip())  # "node" is its name in 0.5.0
+    for name in os.environ.get("CONFORMANCE_CLIENTS", "").split(",")
+    if name.strip()
+]
+"""The names, or paths to other drivers, in CONFORMANCE_CLIENTS."""
+SELECTED = REQUESTED or NAMES
 
 
 class Feature(Enum):

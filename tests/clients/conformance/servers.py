@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -16,6 +15,7 @@ from tests.framework import certificates
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.ports import Ports
 from tests.framework.releases import check_out
+from tests.framework.users import password_hash
 from tests.framework.waiting import eventually
 
 
@@ -139,7 +139,7 @@ def write_users(directory: Path, revision: int, default_password: str, *password
     """Replace the users file. The user `shipping` has the commands that docs/production.md gives it."""
 
     def hashes(*texts: str) -> str:
-        return " ".join(f"#{hashlib.sha256(text.encode()).hexdigest()}" for text in texts)
+        return " ".join(map(password_hash, texts))
 
     lines = [f"revision {revision}", f"user default on {hashes(default_password)} ~* &* +@all"]
     if passwords:

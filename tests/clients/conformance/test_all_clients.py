@@ -6,13 +6,10 @@ Each scenario runs twice: `plain`, and `secure`, with a password and TLS.
 
 from __future__ import annotations
 
-import os
-from pathlib import Path
-
 import pytest
 
 from tests.clients.conformance import harness, mutants
-from tests.clients.conformance.clients import NAMES, Client, build
+from tests.clients.conformance.clients import REQUESTED, SELECTED, Client
 from tests.clients.conformance.scenarios import SCENARIOS
 from tests.framework.fetching import CannotFetch
 
@@ -22,33 +19,9 @@ pytestmark = [
     pytest.mark.timeout(1800),  # the first test fetches libraries
 ]
 
-REQUESTED = [
-    {"node": "typescript"}.get(name.strip(), name.strip())  # "node" is its name in 0.5.0
-    for name in os.environ.get("CONFORMANCE_CLIENTS", "").split(",")
-    if name.strip()
-]
-SELECTED = REQUESTED or NAMES
 VARIANTS = {f"{name}-plain": each for name, each in SCENARIOS.items() if not each.setup.tls} | {
     f"{name}-secure": each.secured() for name, each in SCENARIOS.items()
 }
-
-
-@pytest.fixture(scope="module")
-def clients(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Client | CannotFetch]:
-    """Each selected client, or the reason why it is not available."""
-    found: dict[str, Client | CannotFetch] = {}
-    for name in SELECTED:
-        if name in NAMES:
-            try:
-                found[name] = build(name, tmp_path_factory.mktemp(name))
-            except CannotFetch as error:
-                found[name] = error
-        elif os.path.isfile(name) and os.access(name, os.X_OK):
-            found[name] = Client(Path(name).name, [str(Path(name).absolute())])
-        else:
-            expected = f"one of {', '.join(NAMES)}, or the path of an executable"
-            pytest.exit(f"CONFORMANCE_CLIENTS: {name!r} is not {expected}", returncode=2)
-    return found
 
 
 @pytest.mark.parametrize("name", SELECTED)

@@ -12,9 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.clients.conformance.clients import Client
+from tests.clients.conformance.clients import REQUESTED, SELECTED, Client
 from tests.clients.conformance.faults import controls, matrix, onclose
-from tests.clients.conformance.test_all_clients import REQUESTED, SELECTED, clients  # noqa: F401 - a fixture
 from tests.framework.fetching import CannotFetch
 
 pytestmark = [pytest.mark.nightly, pytest.mark.e2e, pytest.mark.timeout(3600)]
@@ -39,7 +38,7 @@ def expect_no_failure(client: Client, capsys: pytest.CaptureFixture[str]) -> Non
 @pytest.mark.parametrize("name", SELECTED)
 def test_no_fault_misleads_client(
     name: str,
-    clients: dict[str, Client | CannotFetch],  # noqa: F811
+    clients: dict[str, Client | CannotFetch],
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     if isinstance(clients[name], CannotFetch):

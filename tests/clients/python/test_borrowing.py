@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextvars
 from functools import partial
 from typing import Any
 
@@ -12,75 +11,24 @@ import redis
 import redis.asyncio
 
 import resplock
-from resplock.client.runtime import naming
 from resplock.client.runtime.borrowing import routing
 from resplock.client.runtime.borrowing.pools import connections_of
+from tests.clients.python.identities import (
+    as_user,
+    connections_named,
+    holder_identities,
+    login_without_client_info,
+    observer_of,
+)
+from tests.clients.python.pools import DATABASE, fill_pool, selecting_pool
 from tests.clients.python.programs import Program, maybe_await, suspend
-from tests.clients.python.test_connections import connections_named
-from tests.clients.python.test_waiting import background, until_waiting
+from tests.clients.python.waiters import acquire_in_background, until_waiting
 from tests.framework.fixtures import MakeServer
 from tests.framework.process import ServerProcess
 from tests.framework.proxy import Fault, Proxy, proxy
 from tests.framework.waiting import DEADLINE_S, eventually
 
 pytestmark = pytest.mark.e2e
-
-DATABASE = contextvars.ContextVar("DATABASE", default=0)
-
-
-def connect(server: ServerProcess, db: int, **options: Any) -> Any:
-    return redis.Redis(port=server.port, db=db, protocol=3, decode_responses=True, **options)
-
-
-async def holders(program: Program, client: Any, name: str, observer: Any) -> list[tuple[str, str]]:
-    """Acquire directly and after a wait. Return each holder's user and name, as `observer` sees them."""
-    found = []
-
-    def describe() -> Any:
-        return observer.execute_command("LOCK.GET", name)
-
-    with observer:
-        async with program.lock(client, name) as lock:
-            assert await lock.reacquire()
-            found.append(describe())
-        observer.execute_command("LOCK.ACQUIRE", name, "other", "TTL", 0)
-        lock = program.lock(client, name, thread_local=False)
-        waiting = asyncio.create_task(background(program, lock))
-        await asyncio.to_thread(eventually, lambda: describe()["waiter_count"])
-        observer.execute_command("LOCK.RELEASE", name, "other")
-        assert await waiting
-        found.append(describe())
-        await lock.release()
-        assert describe() is None
-    return [(each["user"], each["client_name"]) for each in found]
-
-
-async def fill(pool: Any, count: int) -> None:
-    """Make the pool open `count` connections, and leave them idle."""
-    for each in [await maybe_await(pool.get_connection()) for _ in range(count)]:
-        await maybe_await(pool.release(each))
-
-
-def as_user(user: str) -> list[tuple[str, str]]:
-    return [(user, naming.default_name())] * 2
-
-
-def selecting_pool(program: Program, **settings: Any) -> Any:
-    class SyncPool(redis.ConnectionPool):
-        def get_connection(self) -> Any:
-            connection = super().get_connection()
-            connection.send_command("SELECT", DATABASE.get())
-            connection.read_response()
-            return connection
-
-    class AsyncPool(redis.asyncio.ConnectionPool):
-        async def get_connection(self) -> Any:
-            connection = await super().get_connection()
-            await connection.send_command("SELECT", DATABASE.get())
-            await connection.read_response()
-            return connection
-
-    return (AsyncPool if program.is_async else SyncPool)(**settings)
 
 
 @pytest.mark.parametrize("when", ["before_first_lock", "after_first_lock", "raw_command"])
@@ -91,7 +39,7 @@ async def test_select_applies(
         await maybe_await(r.ping())
         await program.lock(r, name).locked()
     await maybe_await(r.execute_command("select", 3) if when == "raw_command" else r.select(3))
-    assert await holders(program, r, name, connect(server, 3)) == as_user("default")
+    assert await holder_identities(program, r, name, observer_of(server, 3)) == as_user("default")
 
 
 async def test_select_of_each_new_client_of_a_pool_applies(
@@ -100,7 +48,9 @@ async def test_select_of_each_new_client_of_a_pool_applies(
     for db in (0, 3):
         client = program.module.Redis(connection_pool=r.connection_pool)
         await maybe_await(client.select(db))
-        assert await holders(program, client, name, connect(server, db)) == as_user("default")
+        assert await holder_identities(program, client, name, observer_of(server, db)) == as_user(
+            "default"
+        )
 
 
 @pytest.mark.parametrize("is_connected", [False, True], ids=["new", "existing"])
@@ -122,7 +72,7 @@ async def test_later_select_of_client_without_locks_applies(
     await maybe_await(
         other.pipeline(False).select(3).execute() if is_pipelined else other.select(3)
     )
-    assert await holders(program, r, name, connect(server, 3)) == as_user("default")
+    assert await holder_identities(program, r, name, observer_of(server, 3)) == as_user("default")
 
 
 async def test_select_of_single_connection_client_does_not_apply(
@@ -131,7 +81,9 @@ async def test_select_of_single_connection_client_does_not_apply(
     """Its connection is never in the pool, so 0.6.0 and 0.7.0 lock in the configured database."""
     client = program.client(server.port, single_connection_client=True)
     await maybe_await(client.select(3))
-    assert await holders(program, client, name, connect(server, 0)) == as_user("default")
+    assert await holder_identities(program, client, name, observer_of(server, 0)) == as_user(
+        "default"
+    )
 
 
 async def test_hold_in_selected_database_is_renewed_and_not_reported_lost(
@@ -142,7 +94,7 @@ async def test_hold_in_selected_database_is_renewed_and_not_reported_lost(
     assert await lock.acquire()
     assert not await maybe_await(lock.lost.wait(1.6))
     # A release during a renewal would borrow a second connection, which is still in database 0.
-    with connect(server, 3) as observer:
+    with observer_of(server, 3) as observer:
         assert observer.execute_command("LOCK.GET", name) is not None
         observer.execute_command("LOCK.BREAK", name)
     assert await maybe_await(lock.lost.wait(DEADLINE_S))
@@ -156,10 +108,10 @@ async def test_auth_and_select_apply(
     server.call("ACL", "SETUSER", user, "on", ">secret", "~*", *rules)
     client = program.client(server.port)
     await maybe_await(client.auth("secret", user))
-    assert await holders(program, client, name, connect(server, 0)) == as_user(user)
+    assert await holder_identities(program, client, name, observer_of(server, 0)) == as_user(user)
     client = program.client(server.port, username=user, password="secret")
     await maybe_await(client.select(3))
-    assert await holders(program, client, name, connect(server, 3)) == as_user(user)
+    assert await holder_identities(program, client, name, observer_of(server, 3)) == as_user(user)
 
 
 @pytest.mark.parametrize("is_late", [False, True], ids=["before_first_lock", "after_first_lock"])
@@ -172,7 +124,9 @@ async def test_auth_of_cluster_client_applies(
     if is_late:
         await program.lock(client, name).locked()
     await maybe_await(client.auth("secret", "in-cluster"))
-    assert await holders(program, client, name, connect(server, 0)) == as_user("in-cluster")
+    assert await holder_identities(program, client, name, observer_of(server, 0)) == as_user(
+        "in-cluster"
+    )
 
 
 @pytest.mark.parametrize("is_late", [False, True], ids=["before_first_lock", "after_first_lock"])
@@ -183,7 +137,10 @@ async def test_name_of_cluster_client_applies(
     if is_late:
         await program.lock(client, name).locked()
     await maybe_await(client.client_setname("billing"))
-    assert await holders(program, client, name, connect(server, 0)) == [("default", "billing")] * 2
+    assert (
+        await holder_identities(program, client, name, observer_of(server, 0))
+        == [("default", "billing")] * 2
+    )
 
 
 @pytest.mark.filterwarnings("ignore:.*lib_name:DeprecationWarning")
@@ -194,8 +151,8 @@ async def test_auth_is_the_only_login(make_server: MakeServer, program: Program)
     # redis-py can connect without a login only if it sends no HELLO or CLIENT SETINFO.
     client = program.client(server.port, protocol=2, lib_name=None, lib_version=None)
     await maybe_await(client.auth("secret"))
-    observer = connect(server, 0, password="secret")
-    assert await holders(program, client, "a", observer) == as_user("default")
+    observer = observer_of(server, 0, password="secret")
+    assert await holder_identities(program, client, "a", observer) == as_user("default")
 
 
 async def test_get_connection_override_applies_to_each_caller(
@@ -205,14 +162,16 @@ async def test_get_connection_override_applies_to_each_caller(
     client = program.keep(program.module.Redis.from_pool(pool))
     for db in (0, 3, 4):
         DATABASE.set(db)
-        assert await holders(program, client, name, connect(server, db)) == as_user("default")
+        assert await holder_identities(program, client, name, observer_of(server, db)) == as_user(
+            "default"
+        )
 
 
 async def test_pool_with_override_fails_over_from_silent_node(
     server: ServerProcess, program: Program, name: str
 ) -> None:
     DATABASE.set(3)
-    with proxy(server.port, lambda _: b"") as silent, connect(server, 3) as observer:
+    with proxy(server.port, lambda _: b"") as silent, observer_of(server, 3) as observer:
         pools = [selecting_pool(program, port=port) for port in (silent, server.port)]
         clients = [program.keep(program.module.Redis.from_pool(pool)) for pool in pools]
         async with program.lock(clients, name, blocking_timeout=0.5):
@@ -288,8 +247,8 @@ async def test_waiter_leaves_last_pooled_connection_to_holder(
         for _ in range(2)
     )
     assert await holder.acquire()
-    waiting = asyncio.create_task(background(program, waiter))
-    with connect(server, db) as observer:
+    waiting = asyncio.create_task(acquire_in_background(program, waiter))
+    with observer_of(server, db) as observer:
         await asyncio.to_thread(
             eventually, lambda: observer.execute_command("LOCK.GET", name)["waiter_count"]
         )
@@ -307,11 +266,11 @@ async def test_selected_connection_of_exhausted_pool_is_awaited(
     await maybe_await(client.select(3))
     busy = await maybe_await(pool.get_connection())
     lock = program.lock(client, name, thread_local=False)
-    acquiring = asyncio.create_task(background(program, lock))
+    acquiring = asyncio.create_task(acquire_in_background(program, lock))
     assert not (await asyncio.wait([acquiring], timeout=0.1))[0]
     await maybe_await(pool.release(busy))
     assert await acquiring
-    with connect(server, 3) as observer:
+    with observer_of(server, 3) as observer:
         assert observer.execute_command("LOCK.GET", name)
     await lock.release()
 
@@ -327,23 +286,18 @@ async def test_key_is_encoded_as_in_other_commands(
         assert await maybe_await(client.execute_command("LOCK.GET", key))
 
 
-def without_client_info(server: ServerProcess) -> dict[str, str]:
-    server.call("ACL", "SETUSER", "blind", "on", ">secret", "~*", "+@lock", "+select", "+ping")
-    return {"username": "blind", "password": "secret"}
-
-
 @pytest.mark.parametrize("max_connections", [1, 10], ids=["polling", "queued"])
 @pytest.mark.parametrize("is_held_in_both", [False, True])
 async def test_select_applies_to_waiter_without_client_info(
     server: ServerProcess, program: Program, name: str, max_connections: int, is_held_in_both: bool
 ) -> None:
     pool = program.module.BlockingConnectionPool(
-        port=server.port, db=2, max_connections=max_connections, **without_client_info(server)
+        port=server.port, db=2, max_connections=max_connections, **login_without_client_info(server)
     )
     client = program.keep(program.module.Redis.from_pool(pool))
     await maybe_await(client.select(3))
     lock = program.lock(client, name, thread_local=False)
-    with connect(server, 2) as configured, connect(server, 3) as selected:
+    with observer_of(server, 2) as configured, observer_of(server, 3) as selected:
         for each in (selected, configured)[: 1 + is_held_in_both]:
             each.execute_command("LOCK.ACQUIRE", name, "other", "TTL", 0)
         assert not await lock.acquire(blocking_timeout=0.3)
@@ -369,7 +323,7 @@ async def test_waiters_in_selected_database_leave_connections_to_holder(
         program.lock(client, name, thread_local=False, retry_timeout=0) for _ in range(5)
     )
     assert await holder.acquire()
-    waiting = {asyncio.create_task(background(program, each)): each for each in waiters}
+    waiting = {asyncio.create_task(acquire_in_background(program, each)): each for each in waiters}
     assert not (await asyncio.wait(waiting, timeout=0.5))[0]
     await holder.release()
     while waiting:
@@ -386,12 +340,12 @@ async def test_auth_beside_credential_provider_applies(
     provider = redis.UsernamePasswordCredentialProvider("provided", "secret")
     client = program.client(server.port, credential_provider=provider)
     await maybe_await(client.auth("secret", "chosen"))
-    direct, _ = await holders(program, client, name, connect(server, 0))
+    direct, _ = await holder_identities(program, client, name, observer_of(server, 0))
     assert direct[0] == "chosen"
 
 
 async def test_concurrent_releases_borrow_few_connections(server: ServerProcess, name: str) -> None:
-    client = redis.asyncio.Redis(port=server.port, **without_client_info(server))
+    client = redis.asyncio.Redis(port=server.port, **login_without_client_info(server))
     async with client:
         await client.ping()
         locks = [resplock.AsyncLock(client, f"{name}/{number}") for number in range(60)]
@@ -419,7 +373,9 @@ async def test_select_applies_to_user_that_may_select_only_that_database(
     server.call("ACL", "SETUSER", "third", "on", ">secret", "~*", "+@lock", "+select|3")
     client = program.client(server.port, username="third", password="secret")
     await maybe_await(client.select(3))
-    assert await holders(program, client, name, connect(server, 3)) == as_user("third")
+    assert await holder_identities(program, client, name, observer_of(server, 3)) == as_user(
+        "third"
+    )
 
 
 async def test_override_applies_to_user_that_may_select_only_that_database(
@@ -429,14 +385,16 @@ async def test_override_applies_to_user_that_may_select_only_that_database(
     DATABASE.set(3)
     pool = selecting_pool(program, port=server.port, username="third", password="secret")
     client = program.keep(program.module.Redis.from_pool(pool))
-    assert await holders(program, client, name, connect(server, 3)) == as_user("third")
+    assert await holder_identities(program, client, name, observer_of(server, 3)) == as_user(
+        "third"
+    )
 
 
 async def test_waiters_of_override_share_connection_without_client_info(
     server: ServerProcess, program: Program, name: str
 ) -> None:
     pool = selecting_pool(
-        program, port=server.port, max_connections=4, **without_client_info(server)
+        program, port=server.port, max_connections=4, **login_without_client_info(server)
     )
     client = program.keep(program.module.Redis.from_pool(pool))
     server.call("LOCK.ACQUIRE", name, "other", "TTL", 0)
@@ -444,7 +402,7 @@ async def test_waiters_of_override_share_connection_without_client_info(
     waiters = []
     for count in (1, 2, 3):  # only two could borrow
         lock = program.lock(client, name, thread_local=False)
-        waiters.append((lock, asyncio.create_task(background(program, lock))))
+        waiters.append((lock, asyncio.create_task(acquire_in_background(program, lock))))
         await until_waiting(server, name, count)
     server.call("LOCK.RELEASE", name, "other")
     for lock, waiting in waiters:
@@ -459,14 +417,16 @@ async def test_override_applies_to_concurrent_waiters(
     pool = selecting_pool(program, port=server.port)
     client = program.keep(program.module.Redis.from_pool(pool))
     await program.lock(client, name).locked()
-    with connect(server, 0) as first, connect(server, 3) as second:
+    with observer_of(server, 0) as first, observer_of(server, 3) as second:
         for each in (first, second):
             each.execute_command("LOCK.ACQUIRE", name, "other", "TTL", 0)
         waiters = []
         for db, observer in ((0, first), (3, second)):
             DATABASE.set(db)
             lock = program.lock(client, name, thread_local=False)
-            waiters.append((db, observer, lock, asyncio.create_task(background(program, lock))))
+            waiters.append(
+                (db, observer, lock, asyncio.create_task(acquire_in_background(program, lock)))
+            )
         for db, observer, lock, waiting in waiters:
             describe = partial(observer.execute_command, "LOCK.GET", name)
             await asyncio.to_thread(eventually, lambda get=describe: get()["waiter_count"] == 1)
@@ -479,7 +439,7 @@ async def test_override_applies_to_concurrent_waiters(
 async def test_exhausted_pool_is_not_a_node_failure(
     server: ServerProcess, name: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    login = without_client_info(server)
+    login = login_without_client_info(server)
     async with redis.asyncio.Redis(port=server.port, max_connections=2, **login) as client:
         await client.ping()
         locks = [resplock.AsyncLock(client, f"{name}/{i}", retry_timeout=0) for i in range(8)]
@@ -492,7 +452,7 @@ async def test_pool_that_was_full_is_not_used(
     server: ServerProcess, program: Program, name: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     client = program.client(server.port, max_connections=2)
-    await fill(client.connection_pool, 2)
+    await fill_pool(client.connection_pool, 2)
     pooled_id = await maybe_await(client.client_id())
     async with program.lock(client, name):
         assert b"cmd=client|info" in server.call("CLIENT", "LIST", "ID", pooled_id)
@@ -526,7 +486,7 @@ async def test_full_pool_lends_only_while_server_is_at_its_limit(
     ):  # the locks' connection gives way when the pool grows, and when it reconnects
         # A busy server may see the pool's login before the close.
         server.call("ACL", "SETUSER", user, "max-connections=3")
-        await fill(client.connection_pool, 2)
+        await fill_pool(client.connection_pool, 2)
         await until_open(2)
         server.call("ACL", "SETUSER", user, "max-connections=2")
         assert await is_borrowing()
@@ -560,7 +520,7 @@ async def test_borrowing_is_logged_once_with_its_remedy(
     caplog: pytest.LogCaptureFixture,
     remedy: str,
 ) -> None:
-    login = without_client_info(server)
+    login = login_without_client_info(server)
     for _ in range(2):  # as with a pool per request
         client = program.client(server.port, **(login if remedy == "+client|info" else {}))
         if remedy == "a plain pool":
@@ -578,8 +538,8 @@ async def test_repeated_wait_stays_in_selected_database(
     server: ServerProcess, program: Program, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(routing, "UNCERTAIN_WAIT_S", 0.1)
-    with Proxy([server.port]) as link, connect(server, 3) as observer:
-        client = program.client(link.port, **without_client_info(server))
+    with Proxy([server.port]) as link, observer_of(server, 3) as observer:
+        client = program.client(link.port, **login_without_client_info(server))
         await maybe_await(client.select(3))
         async with program.lock(client, name, at_least=1.5):
             pass
@@ -593,8 +553,8 @@ async def test_own_connection_cannot_end_hold_in_uncertain_database(
 ) -> None:
     """After a failure, the own connection is tried, but does not find the lock in database 0."""
     DATABASE.set(3)
-    with Proxy([server.port]) as link, connect(server, 3) as observer:
-        pool = selecting_pool(program, port=link.port, **without_client_info(server))
+    with Proxy([server.port]) as link, observer_of(server, 3) as observer:
+        pool = selecting_pool(program, port=link.port, **login_without_client_info(server))
         for command in ("LOCK.RENEW", "LOCK.RELEASE"):
             link.inject(command, Fault.CLOSE_BEFORE_COMMAND, once=True)
         async with program.lock(program.keep(program.module.Redis.from_pool(pool)), name) as lock:
@@ -609,7 +569,7 @@ async def test_borrowing_waiter_keeps_waiting_after_pool_is_closed(
     server.call("LOCK.ACQUIRE", name, "other", "TTL", 0)
     await maybe_await(r.auth("secret", "closing"))
     lock = program.lock(r, name, blocking_timeout=DEADLINE_S, thread_local=False)
-    waiting = asyncio.create_task(background(program, lock))
+    waiting = asyncio.create_task(acquire_in_background(program, lock))
     await until_waiting(server, name, 1)
     await maybe_await(r.connection_pool.disconnect())
     server.call("LOCK.RELEASE", name, "other")

@@ -8,16 +8,21 @@ from contextlib import nullcontext
 from typing import Any
 
 import pytest
-import redis.asyncio.cluster
-import redis.asyncio.sentinel
-import redis.cluster
-import redis.sentinel
+import redis
 
 import resplock
+from tests.clients.python.cluster_clients import (
+    CONNECT,
+    Connect,
+    cluster_client,
+    every_node,
+    every_node_borrowing,
+    follower,
+    sentinel_client,
+)
+from tests.clients.python.identities import connections_named
 from tests.clients.python.programs import Program, maybe_await
-from tests.clients.python.test_borrowing import selecting_pool
-from tests.clients.python.test_connections import connections_named
-from tests.clients.python.test_waiting import until_waiting
+from tests.clients.python.waiters import acquire_in_background, until_waiting
 from tests.framework.cluster import Cluster, ClusterNode, paused
 from tests.framework.fixtures import MakeCluster
 from tests.framework.tiers import sampled
@@ -29,50 +34,7 @@ pytestmark = pytest.mark.e2e
 TTL_S = 6.0
 """Longer than a failover with the slowest client takes."""
 
-Connect = Callable[[Program, Cluster], Any]
 End = Callable[[ClusterNode], object]
-
-
-def follower(program: Program, cluster: Cluster) -> Any:
-    """One client, connected to a follower."""
-    return program.client(cluster.followers()[0].port)
-
-
-def every_node(program: Program, cluster: Cluster) -> Any:
-    """A client for each node, the leader first."""
-    nodes = [cluster.leader(), *cluster.followers()]
-    return [program.client(node.port) for node in nodes]
-
-
-def every_node_borrowing(program: Program, cluster: Cluster) -> Any:
-    """Like `every_node`, with pools that locks must borrow from."""
-    nodes = [cluster.leader(), *cluster.followers()]
-    pools = [selecting_pool(program, host=node.host, port=node.port) for node in nodes]
-    return [program.keep(program.module.Redis.from_pool(pool)) for pool in pools]
-
-
-def cluster_client(program: Program, cluster: Cluster) -> Any:
-    module = redis.asyncio.cluster if program.is_async else redis.cluster
-    nodes = [module.ClusterNode(node.host, node.port) for node in cluster]
-    return program.keep(module.RedisCluster(startup_nodes=nodes))
-
-
-def sentinel_client(program: Program, cluster: Cluster) -> Any:
-    module = redis.asyncio.sentinel if program.is_async else redis.sentinel
-    nodes = [(node.host, node.port) for node in cluster]
-    sentinel = module.Sentinel(nodes)
-    for each in sentinel.sentinels:
-        program.keep(each)
-    return program.keep(sentinel.master_for("resplock"))
-
-
-CONNECT = [follower, every_node, cluster_client, sentinel_client, every_node_borrowing]
-
-
-async def in_background(program: Program, lock: Any) -> bool:
-    if program.is_async:
-        return await lock.lock.acquire()
-    return await asyncio.to_thread(lock.lock.acquire)
 
 
 async def until_renewed(witness: ClusterNode, name: str) -> None:
@@ -94,7 +56,7 @@ async def test_holder_and_waiter_survive_leader_exit(
     holder, waiter = (program.lock(client, name, TTL_S, thread_local=False) for _ in range(2))
     assert await holder.acquire()
     version = holder.version
-    waiting = asyncio.create_task(in_background(program, waiter))
+    waiting = asyncio.create_task(acquire_in_background(program, waiter))
     leader, witness = cluster.leader(), cluster.followers()[0]
 
     def info() -> dict[str, Any]:
@@ -125,7 +87,7 @@ async def test_renewal_and_acquire_fail_over_from_hung_leader(
     assert await holder.acquire()
     leader, witness = cluster.leader(), cluster.followers()[0]
     with paused(leader):
-        assert await in_background(program, late)
+        assert await acquire_in_background(program, late)
         await until_renewed(witness, name)
         assert not holder.lost
 
@@ -142,7 +104,7 @@ async def test_holder_and_waiter_survive_two_failovers(
     client = connect(program, cluster)
     holder, waiter = (program.lock(client, name, 2 * TTL_S, thread_local=False) for _ in range(2))
     assert await holder.acquire()
-    waiting = asyncio.create_task(in_background(program, waiter))
+    waiting = asyncio.create_task(acquire_in_background(program, waiter))
     first, witness = cluster.leader(), cluster.followers()[0]
     await until_waiting(witness, name)
     first.kill9()

@@ -11,8 +11,9 @@ import pytest
 import redis
 
 import resplock
+from tests.clients.python.identities import connections_named
 from tests.clients.python.programs import Program, maybe_await, suspend
-from tests.clients.python.test_waiting import background, until_waiting
+from tests.clients.python.waiters import acquire_in_background, until_waiting
 from tests.framework.fixtures import MakeServer
 from tests.framework.ports import Ports
 from tests.framework.process import ServerProcess
@@ -20,11 +21,6 @@ from tests.framework.proxy import Proxy, proxy
 from tests.framework.waiting import DEADLINE_S, eventually
 
 pytestmark = pytest.mark.e2e
-
-
-def connections_named(server: ServerProcess, name: str) -> list[str]:
-    lines = server.call("CLIENT", "LIST").decode().splitlines()
-    return [line.split()[0].removeprefix("id=") for line in lines if f" name={name} " in line]
 
 
 async def test_waiters_share_a_connection_and_keep_their_order_when_it_fails(
@@ -37,7 +33,7 @@ async def test_waiters_share_a_connection_and_keep_their_order_when_it_fails(
     locks = [program.lock(client, name, 600, thread_local=False) for _ in range(count)]
     tasks = []
     for lock in locks:
-        tasks.append(asyncio.create_task(background(program, lock)))
+        tasks.append(asyncio.create_task(acquire_in_background(program, lock)))
         await until_waiting(server, name, len(tasks))
     ids = connections_named(server, client_name)
     assert len(ids) < count / 2
@@ -87,7 +83,7 @@ async def test_holder_takes_last_connection_from_waiters(
     client = program.client(own_server.port, username="app", password="secret")
     holder, waiter = (program.lock(client, name, 30, thread_local=False) for _ in range(2))
     await holder.acquire()
-    waiting = asyncio.create_task(background(program, waiter))
+    waiting = asyncio.create_task(acquire_in_background(program, waiter))
     await until_waiting(own_server, name)
     await asyncio.to_thread(
         eventually, lambda: b"cmd=lock.check" in own_server.call("CLIENT", "LIST")
@@ -141,7 +137,7 @@ async def test_three_connections_serve_holder_waiter_and_application(
     await asyncio.to_thread(
         eventually, lambda: b"cmd=lock.check" in own_server.call("CLIENT", "LIST")
     )
-    waiting = asyncio.create_task(background(program, waiter))
+    waiting = asyncio.create_task(acquire_in_background(program, waiter))
     await until_waiting(own_server, name)
     await maybe_await(client.execute_command("LOCK.BREAK", name))
     assert await waiting
@@ -184,7 +180,7 @@ async def test_connection_class_with_own_io_sees_all_commands(
     )
     assert await lock.info() is None
     server.call("LOCK.ACQUIRE", name, "other", "TTL", 0)
-    waiting = asyncio.create_task(background(program, lock))
+    waiting = asyncio.create_task(acquire_in_background(program, lock))
     await until_waiting(server, name)
     server.call("LOCK.RELEASE", name, "other")
     assert await waiting

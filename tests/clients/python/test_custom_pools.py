@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
+from tests.clients.python.identities import connections_named
 from tests.clients.python.programs import Program, maybe_await
-from tests.clients.python.test_connections import connections_named
-from tests.clients.python.test_waiting import background, until_waiting
+from tests.clients.python.waiters import acquire_in_background, until_waiting
 from tests.framework.process import ServerProcess
 from tests.framework.waiting import eventually
 
@@ -22,7 +22,7 @@ async def acquire_after_wait(program: Program, server: ServerProcess, pool: Any,
     lock = program.lock(client, name, thread_local=False)
     server.call("LOCK.ACQUIRE", name, "other", "TTL", 0)
     assert await lock.locked()
-    waiting = asyncio.create_task(background(program, lock))
+    waiting = asyncio.create_task(acquire_in_background(program, lock))
     await until_waiting(server, name)
     server.call("LOCK.RELEASE", name, "other")
     assert await waiting

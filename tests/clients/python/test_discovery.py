@@ -11,10 +11,10 @@ import redis
 import resplock
 from resplock.client.protocol.discovery import REFRESH_INTERVAL_S, MemberList
 from resplock.client.runtime.nodes import Endpoint
+from tests.clients.python.endpoints import UNUSED_POOL, fail_over
+from tests.clients.python.identities import connections_named, holder_identities, observer_of
+from tests.clients.python.pools import DATABASE, selecting_pool
 from tests.clients.python.programs import Program, maybe_await
-from tests.clients.python.test_borrowing import DATABASE, connect, holders, selecting_pool
-from tests.clients.python.test_connections import connections_named
-from tests.clients.python.test_nodes import POOL, fail
 from tests.framework.cluster import Cluster
 from tests.framework.process import ServerProcess
 from tests.framework.proxy import Proxy
@@ -63,9 +63,9 @@ def test_denied_discovery_is_not_retried() -> None:
 
 
 def test_unreachable_members_alternate_with_the_configured_node() -> None:
-    endpoint = Endpoint(POOL)
+    endpoint = Endpoint(UNUSED_POOL)
     endpoint.members = discovered()
-    assert [fail([endpoint]).address for _ in range(4)] == [SECOND, None, THIRD, None]
+    assert [fail_over([endpoint]).address for _ in range(4)] == [SECOND, None, THIRD, None]
 
 
 @pytest.mark.e2e
@@ -101,7 +101,10 @@ async def test_get_connection_override_applies_on_discovered_node(
         DATABASE.set(first_db)
         assert not await program.lock(client, name, discover_nodes=True).locked()
     DATABASE.set(3)
-    assert await holders(program, client, name, connect(leader, 3)) == [("tenant", "billing")] * 2
+    assert (
+        await holder_identities(program, client, name, observer_of(leader, 3))
+        == [("tenant", "billing")] * 2
+    )
     await maybe_await(pool.disconnect())
     await asyncio.to_thread(
         eventually, lambda: not any(connections_named(node, "billing") for node in cluster)
@@ -127,7 +130,10 @@ def test_copy_of_pool_follows_its_attributes(cluster: Cluster, name: str) -> Non
         assert not resplock.Lock(client, name, discover_nodes=True).locked()
     with client:
         for pool.tenant in (1, 3):
-            with resplock.Lock(client, name), connect(cluster.leader(), pool.tenant) as observer:
+            with (
+                resplock.Lock(client, name),
+                observer_of(cluster.leader(), pool.tenant) as observer,
+            ):
                 assert observer.exists(name)
 
 

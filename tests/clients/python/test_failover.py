@@ -16,9 +16,10 @@ import redis
 import resplock
 from resplock.client.runtime.borrowing import routing
 from tests.clients.python.host_names import HOST, host_name
+from tests.clients.python.identities import login_without_client_info
+from tests.clients.python.pools import fill_pool
 from tests.clients.python.programs import Program, maybe_await
-from tests.clients.python.test_borrowing import fill, without_client_info
-from tests.clients.python.test_waiting import background, until_waiting
+from tests.clients.python.waiters import acquire_in_background, until_waiting
 from tests.framework.process import ServerProcess
 from tests.framework.proxy import Fault, Proxy
 from tests.framework.waiting import DEADLINE_S, eventually
@@ -142,10 +143,10 @@ async def test_each_address_of_host_name_is_a_node(
 async def test_used_pool_does_not_keep_locks_on_hung_address(
     server: ServerProcess, program: Program, name: str, setup: str
 ) -> None:
-    settings = {"max_connections": 2} if setup == "once_full" else without_client_info(server)
+    settings = {"max_connections": 2} if setup == "once_full" else login_without_client_info(server)
     with host_name(server.port, 2) as host:
         client = program.keep(program.module.Redis(host=HOST, port=host.port, **settings))
-        await fill(client.connection_pool, 2)
+        await fill_pool(client.connection_pool, 2)
         async with program.lock(client, name, TTL_S) as lock:
             host.nodes[0].freeze()
             assert await lock.reacquire()
@@ -162,7 +163,7 @@ async def test_borrowed_wait_fails_over_from_hung_node(
     monkeypatch.setattr(routing, "UNCERTAIN_WAIT_S", 0.5)
     with Proxy([server.port]) as first:
         ports = (first.port, server.port, server.port)
-        clients = [program.client(port, **without_client_info(server)) for port in ports]
+        clients = [program.client(port, **login_without_client_info(server)) for port in ports]
         for each in clients:
             await maybe_await(each.ping())
         async with program.lock(clients, name, at_least=2):
@@ -246,7 +247,7 @@ async def test_holder_and_waiter_continue_after_client_is_closed(
 ) -> None:
     holder, waiter = (program.lock(r, name, thread_local=False, retry_timeout=0) for _ in range(2))
     async with holder:
-        waiting = asyncio.create_task(background(program, waiter))
+        waiting = asyncio.create_task(acquire_in_background(program, waiter))
         await until_waiting(server, name)
         await maybe_await(r.aclose() if program.is_async else r.close())
         assert await holder.reacquire()

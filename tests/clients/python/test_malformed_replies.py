@@ -11,7 +11,7 @@ import redis.asyncio
 
 from tests.clients.python.fakes import VERSION, After, FakeLock, FakeRuntime, granted, renewed
 from tests.clients.python.programs import Program
-from tests.clients.python.test_waiting import until_waiting
+from tests.clients.python.waiters import until_waiting
 from tests.framework.process import ServerProcess
 
 NOT_MAPS = [None, b"OK", 1, [], [b"version"], [[], []], {}]

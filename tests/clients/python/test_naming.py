@@ -12,8 +12,8 @@ import redis
 
 from resplock.client.runtime import naming
 from tests import ROOT
+from tests.clients.python.cluster_clients import CONNECT, Connect
 from tests.clients.python.programs import Program, maybe_await
-from tests.clients.python.test_cluster import CONNECT, Connect
 from tests.framework.cluster import Cluster
 from tests.framework.process import COMMAND, ServerProcess, run
 from tests.framework.proxy import proxy

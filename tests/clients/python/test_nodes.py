@@ -19,6 +19,7 @@ from resplock.client.protocol.retries import (
 )
 from resplock.client.runtime.nodes import Endpoint, Node
 from resplock.client.runtime.resp import encode_command
+from tests.clients.python.endpoints import UNUSED_POOL, fail_over
 from tests.clients.python.fakes import (
     DISCONNECTED,
     IN_DOUBT,
@@ -32,37 +33,27 @@ from tests.clients.python.fakes import (
 MOVED = MovedError("1234 10.0.0.2:7380")
 
 
-POOL = redis.ConnectionPool()  # never connects
-
-
-def fail(endpoints: list[Endpoint], error: Exception = DISCONNECTED) -> Node:
-    """Fail the current node, and return the next one."""
-    node = Node(endpoints)
-    node.endpoint.failed(node, error)
-    return Node(endpoints)
-
-
 class TestNodeChoice:
     def test_moved_is_followed_until_its_target_fails(self) -> None:
-        endpoints = [Endpoint(POOL), Endpoint(POOL)]
-        assert fail(endpoints, MOVED).address == ("10.0.0.2", 7380)
-        assert [fail(endpoints).address for _ in range(2)] == [None, None]
+        endpoints = [Endpoint(UNUSED_POOL), Endpoint(UNUSED_POOL)]
+        assert fail_over(endpoints, MOVED).address == ("10.0.0.2", 7380)
+        assert [fail_over(endpoints).address for _ in range(2)] == [None, None]
 
     def test_client_list_rotates_on_failure(self) -> None:
-        endpoints = [Endpoint(POOL) for _ in range(3)]
-        assert [endpoints.index(fail(endpoints).endpoint) for _ in range(4)] == [1, 2, 0, 1]
+        endpoints = [Endpoint(UNUSED_POOL) for _ in range(3)]
+        assert [endpoints.index(fail_over(endpoints).endpoint) for _ in range(4)] == [1, 2, 0, 1]
 
     def test_hung_sentinel_is_tried_again_only_after_the_others(self) -> None:
         old, hung, other = nodes = [("127.0.0.1", port) for port in (1, 2, 3)]
         sentinel = redis.Sentinel(nodes)  # never connects
         pool = sentinel.master_for("resplock").connection_pool
         pool.proxy.master_address, endpoints = old, [Endpoint(pool)]
-        assert [fail(endpoints).address for _ in range(2)] == [hung, other]
-        assert fail(endpoints, MovedError("0 127.0.0.1:2")).address == hung
-        assert [fail(endpoints).address for _ in range(3)] == [other, None, hung]
+        assert [fail_over(endpoints).address for _ in range(2)] == [hung, other]
+        assert fail_over(endpoints, MovedError("0 127.0.0.1:2")).address == hung
+        assert [fail_over(endpoints).address for _ in range(3)] == [other, None, hung]
 
     def test_failures_of_several_connections_skip_no_node(self) -> None:
-        endpoints = [Endpoint(POOL) for _ in range(3)]
+        endpoints = [Endpoint(UNUSED_POOL) for _ in range(3)]
         for node in [Node(endpoints) for _ in range(5)]:
             node.endpoint.failed(node, DISCONNECTED)
         assert Node(endpoints).endpoint is endpoints[1]

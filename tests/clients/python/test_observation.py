@@ -9,15 +9,9 @@ from unittest.mock import patch
 import pytest
 import wrapt
 
+from tests.clients.python.identities import as_user, holder_identities, observer_of
+from tests.clients.python.pools import DATABASE, fill_pool, selecting_pool
 from tests.clients.python.programs import Program, maybe_await
-from tests.clients.python.test_borrowing import (
-    DATABASE,
-    as_user,
-    connect,
-    fill,
-    holders,
-    selecting_pool,
-)
 from tests.framework.process import ServerProcess
 from tests.framework.proxy import Proxy
 
@@ -31,7 +25,7 @@ async def test_client_per_request_needs_one_comparison(
     with Proxy([server.port]) as link:
         pool = program.client(link.port, db=1, username="web", password="secret").connection_pool
         for count in range(1, 5):
-            await fill(pool, count)  # the handshake of a new connection is not a change
+            await fill_pool(pool, count)  # the handshake of a new connection is not a change
             async with program.lock(program.module.Redis(connection_pool=pool), name):
                 pass
         assert link.commands().count([b"CLIENT", b"INFO"]) == 2
@@ -49,7 +43,9 @@ async def test_select_of_new_client_of_wrapped_pool_applies(
     for db in (0, 3):
         client = program.module.Redis(connection_pool=pool)
         await maybe_await(client.select(db))
-        assert await holders(program, client, name, connect(server, db)) == as_user("default")
+        assert await holder_identities(program, client, name, observer_of(server, db)) == as_user(
+            "default"
+        )
     await maybe_await(pool.disconnect())
 
 
@@ -91,4 +87,6 @@ async def test_override_with_metadata_of_original_applies(
         functools.update_wrapper(select, original)
     DATABASE.set(3)
     client = program.keep(program.module.Redis.from_pool(pool))
-    assert await holders(program, client, name, connect(server, 3)) == as_user("default")
+    assert await holder_identities(program, client, name, observer_of(server, 3)) == as_user(
+        "default"
+    )

@@ -11,8 +11,8 @@ import redis
 import resplock
 from resplock.client.protocol.named_owners import NamedOwners
 from resplock.client.runtime.sync_runtime import SyncRuntime
+from tests.clients.python.endpoints import fail_over
 from tests.clients.python.programs import Program, maybe_await
-from tests.clients.python.test_nodes import fail
 from tests.framework.process import ServerProcess
 from tests.framework.waiting import DEADLINE_S, eventually
 
@@ -66,7 +66,7 @@ def test_new_pool_keeps_discovery_and_drops_old_members() -> None:
     runtime = SyncRuntime(client)
     [old], owners = runtime.session().connections.endpoints, runtime.shared(NamedOwners)
     old.members.update(("127.0.0.1", 1), "a 127.0.0.1:1@2 myself\nb 127.0.0.1:3@4 master", 0.0)
-    assert fail([old]).address == ("127.0.0.1", 3)
+    assert fail_over([old]).address == ("127.0.0.1", 3)
     client.connection_pool = redis.ConnectionPool(host="127.0.0.1", port=5)
     [new] = runtime.session().connections.endpoints
     assert runtime.shared(NamedOwners) is owners, "a late release may still arrive"

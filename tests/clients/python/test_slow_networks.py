@@ -8,8 +8,8 @@ import time
 import pytest
 
 from tests.clients.python.host_names import HOST, host_name
+from tests.clients.python.pools import selecting_pool
 from tests.clients.python.programs import Program
-from tests.clients.python.test_borrowing import selecting_pool
 from tests.framework.process import ServerProcess
 from tests.framework.proxy import Proxy
 

@@ -9,7 +9,6 @@ import socket
 import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
 from unittest.mock import patch
 
 import pytest
@@ -21,29 +20,13 @@ from resplock.client.protocol import acquisition
 from resplock.client.runtime import pipeline, session
 from resplock.client.runtime.sync_driver import SyncSignal
 from tests.clients.python.programs import Program, maybe_await
+from tests.clients.python.waiters import acquire_in_background, until_waiting, waiter_count
 from tests.framework.fixtures import MakeServer
 from tests.framework.process import ServerProcess
 from tests.framework.proxy import Proxy
 from tests.framework.waiting import DEADLINE_S, eventually, now_ms
-from tests.framework.wire import by_field
 
 pytestmark = pytest.mark.e2e
-
-
-def waiter_count(server: ServerProcess, name: str) -> int:
-    info = server.call("LOCK.GET", name)
-    return by_field(info)["waiter_count"] if info is not None else 0
-
-
-async def background(program: Program, lock: Any) -> bool:
-    """Acquire the lock without blocking this task."""
-    if program.is_async:
-        return await lock.lock.acquire()
-    return await asyncio.to_thread(lock.lock.acquire)
-
-
-async def until_waiting(server: ServerProcess, name: str, count: int = 1) -> None:
-    await asyncio.to_thread(eventually, lambda: waiter_count(server, name) == count)
 
 
 async def until_waits_repeat(waiters: int) -> None:
@@ -62,7 +45,7 @@ async def test_release_promotes_waiter(server: ServerProcess, program: Program, 
     r = program.client(server.port)
     first, second = (program.lock(r, name, thread_local=False) for _ in range(2))
     await first.acquire()
-    waiting = asyncio.create_task(background(program, second))
+    waiting = asyncio.create_task(acquire_in_background(program, second))
     await until_waiting(server, name)
     version = first.version
     await first.release()
@@ -77,7 +60,7 @@ async def test_wait_outlasts_socket_timeout_of_client(
     r = program.client(server.port, socket_timeout=0.2)
     first, second = (program.lock(r, name, thread_local=False) for _ in range(2))
     await first.acquire()
-    waiting = asyncio.create_task(background(program, second))
+    waiting = asyncio.create_task(acquire_in_background(program, second))
     await asyncio.sleep(0.6)
     assert waiter_count(server, name) == 1
     await first.release()
@@ -107,10 +90,10 @@ async def test_repeated_wait_keeps_queue_position(
     r = program.client(proxy.port)
     holder, early, late = (program.lock(r, name, thread_local=False) for _ in range(3))
     await holder.acquire()
-    tasks = [asyncio.create_task(background(program, early))]
+    tasks = [asyncio.create_task(acquire_in_background(program, early))]
     await until_waiting(server, name)
     await until_waits_repeat(1)
-    tasks.append(asyncio.create_task(background(program, late)))
+    tasks.append(asyncio.create_task(acquire_in_background(program, late)))
     await until_waiting(server, name, 2)
     await until_waits_repeat(2)
     assert waiter_count(server, name) == 2
@@ -155,9 +138,9 @@ async def test_waiters_do_not_exhaust_connection_pool(
     options = {"thread_local": False, "blocking_timeout": DEADLINE_S}
     one, two = (program.lock(r, name, **options) for _ in range(2))
     await holder.acquire()
-    first = asyncio.create_task(background(program, one))
+    first = asyncio.create_task(acquire_in_background(program, one))
     await until_waiting(server, name)
-    second = asyncio.create_task(background(program, two))
+    second = asyncio.create_task(acquire_in_background(program, two))
     await until_waiting(server, name, 2)
     assert await maybe_await(r.ping())
     await holder.release()
@@ -187,7 +170,7 @@ async def test_client_unblock_raises_lock_error(
     server.call("LOCK.ACQUIRE", name, "somebody", "TTL", 0)
     client = program.client(server.port, client_name="waits")
     lock = program.lock(client, name)
-    waiting = asyncio.create_task(background(program, lock))
+    waiting = asyncio.create_task(acquire_in_background(program, lock))
     await until_waiting(server, name)
     lines = server.call("CLIENT", "LIST").decode().splitlines()
     ids = [re.search(r"id=(\d+)", line)[1] for line in lines if "name=waits" in line]

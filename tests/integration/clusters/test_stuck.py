@@ -7,8 +7,6 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
 from threading import Thread
 from typing import Any
 
@@ -16,41 +14,15 @@ import pytest
 
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.fixtures import MakeCluster, MakeServer
+from tests.framework.poison import POISONED_SERVER, expect_poison_tracebacks
 from tests.framework.process import COMMAND, ServerProcess, run
 from tests.framework.waiting import DEADLINE_S, eventually
 from tests.framework.wire import ErrorReply, by_field
 
-PLANTED = """
-import sys
-from resplock.operations import Append
-from resplock.state.redis.keys import key_commands
-
-real = key_commands.HANDLERS[Append]
-
-def append(table, operation, index):
-    outcome = real(table, operation, index)
-    if b"poison" in operation.name:
-        raise KeyError("planted")
-    return outcome
-
-key_commands.HANDLERS[Append] = append
-sys.argv = ["resplock", *sys.argv[4:]]
-from resplock.cli import main
-main()
-"""
-THROUGH = (sys.executable, "-c", PLANTED)
+THROUGH = (sys.executable, "-c", POISONED_SERVER)
 SKIPPED = (
     "ERR the command had no effect: it caused an internal error on every node, so it was skipped"
 )
-
-
-@contextmanager
-def with_tracebacks(*nodes: ServerProcess) -> Iterator[None]:
-    """Expect these nodes to log an error with its traceback."""
-    yield
-    for node in nodes:
-        assert "KeyError: 'planted'" in node.log()
-        node.log_file.write_text(node.log().replace("Traceback", "traceback"))
 
 
 def error_of(node: ServerProcess, *words: object) -> str:
@@ -80,7 +52,7 @@ def append_around_poison(node: ClusterNode) -> list[Any] | None:
 def test_command_that_fails_on_all_nodes_is_skipped(make_cluster: MakeCluster) -> None:
     cluster = make_cluster(3, through=dict.fromkeys(("n1", "n2", "n3"), THROUGH)).start()
     cluster.wait_for_newest_level()
-    with with_tracebacks(*cluster):
+    with expect_poison_tracebacks(*cluster):
         for node in cluster:
             answers = eventually(lambda node=node: append_around_poison(node), "definite replies")
             assert [answers[0], str(answers[1]), answers[2]] == [
@@ -101,7 +73,7 @@ def test_only_stuck_node_steps_down_and_resyncs(make_cluster: MakeCluster) -> No
     cluster = make_cluster(3, through={"n1": THROUGH}).start()
     cluster.wait_for_newest_level()
     cluster.move_leadership("n1")
-    with with_tracebacks(cluster["n1"]):
+    with expect_poison_tracebacks(cluster["n1"]):
         assert cluster["n2"].call("APPEND", "poison", "x") in (1, "INDOUBT")
         assert cluster["n2"].call("GET", "poison") == b"x"
         assert cluster.leader() is not cluster["n1"]
@@ -117,7 +89,7 @@ def test_node_that_is_stuck_repeatedly_compacts_its_log(make_cluster: MakeCluste
     cluster.wait_for_newest_level()
     cluster.move_leadership("n2")
     stuck = cluster["n1"]
-    with with_tracebacks(stuck):
+    with expect_poison_tracebacks(stuck):
         for count in (1, 2):
             cluster["n2"].call_when_available("APPEND", "poison", "x")
             eventually(lambda count=count: stuck.log().count("resynced the state") >= count)
@@ -136,7 +108,7 @@ def test_skip_needs_operator_while_node_is_down(make_cluster: MakeCluster) -> No
     leader = cluster.leader()
     client = Thread(target=leader.call, args=("APPEND", "poison", "x"))
     client.start()
-    with with_tracebacks(cluster["n1"], cluster["n2"]):
+    with expect_poison_tracebacks(cluster["n1"], cluster["n2"]):
         advice = eventually(lambda: advice_of(cluster), "the advice of a leader that stands still")
         assert "there is no connection to n3, which may have applied it" in advice
         index = int(advice.rpartition(" ")[2])
@@ -166,7 +138,7 @@ def test_command_applied_before_restart_needs_operator_to_skip(make_server: Make
     assert node.call("ACL", "SETUSER", "default", "off") == "OK"
     node.kill9()
     node.through = THROUGH
-    with with_tracebacks(node):
+    with expect_poison_tracebacks(node):
         node.start()
 
         def ask(*words: object) -> object:
@@ -189,7 +161,7 @@ def advice_in(health: object) -> str:
 
 def test_single_node_skips_failing_command(make_server: MakeServer) -> None:
     node = make_server(through=THROUGH).start()
-    with with_tracebacks(node):
+    with expect_poison_tracebacks(node):
         assert node.call("SET", "a", "b") == "OK"
         assert error_of(node, "APPEND", "poison", "x") == SKIPPED
         node.restart()
@@ -208,7 +180,7 @@ def test_node_that_snapshotted_skipped_command_resyncs(make_cluster: MakeCluster
     assert not isinstance(n3.call("RAFT.SNAPSHOT"), ErrorReply)
     for node in (n3, n1, n2):
         node.kill9()
-    with with_tracebacks(n1, n2):
+    with expect_poison_tracebacks(n1, n2):
         for node in (n1, n2):
             node.through = THROUGH
             node.start()

@@ -10,10 +10,10 @@ import pytest
 from resplock import limits
 from tests.framework.cluster import Cluster
 from tests.framework.fixtures import MakeCluster
-from tests.framework.process import ServerProcess
+from tests.framework.poison import POISONED_SERVER, expect_poison_tracebacks
+from tests.framework.process import ServerProcess, spawn_all
+from tests.framework.users import log_in
 from tests.framework.waiting import eventually
-from tests.integration.clusters.test_stuck import PLANTED, with_tracebacks
-from tests.integration.security.test_users_file import log_in, spawn
 
 _NO_RESYNC = """
 from resplock import compiled
@@ -21,7 +21,7 @@ compiled.use_pure_python()  # the compiled build would ignore the patch
 from resplock.node.recovery.state_health import StateHealth
 StateHealth.can_resync_from = lambda self, meta: False
 """
-STAYS_STUCK = (sys.executable, "-c", _NO_RESYNC + PLANTED)
+STAYS_STUCK = (sys.executable, "-c", _NO_RESYNC + POISONED_SERVER)
 """Runs a server that fails to apply APPEND to `poison`, and accepts no snapshot to recover from."""
 
 
@@ -49,7 +49,7 @@ def test_restart_without_leader_finds_change_in_long_log(make_cluster: MakeClust
             wire.pipeline(*[("SET", "k", "v")] * 500)
     for each in cluster:
         each.kill9()
-    spawn(node)
+    spawn_all(node)
     assert_only_new_password_reads_status(node)
 
 
@@ -63,7 +63,7 @@ def test_node_with_corrupt_log_rejects_revoked_requirepass(make_cluster: MakeClu
     for each in cluster:
         each.kill9()
     shutil.rmtree(node.data_dir / "log")
-    spawn(node)
+    spawn_all(node)
     assert log_in(node, "default", "revoked") == "CLUSTERDOWN"
 
 
@@ -76,12 +76,12 @@ def test_stuck_node_uses_changes_after_failing_command(
     cluster.move_leadership("n2")
     stuck = cluster["n1"]
     set_password(cluster, "ops", "old")
-    with with_tracebacks(stuck):
+    with expect_poison_tracebacks(stuck):
         assert cluster["n2"].call("APPEND", "poison", "x") == 1
         set_password(cluster, "ops", "new")
         eventually(lambda: log_in(stuck, "ops", "new") == "OK", "the new password")
         if restarts:
             stuck.kill9()
-            spawn(stuck)
+            spawn_all(stuck)
         assert_only_new_password_reads_status(stuck)
         assert stuck.status()["state"] == "stuck"

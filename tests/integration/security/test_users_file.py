@@ -6,8 +6,6 @@ import signal
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
-from hashlib import sha256
-from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -20,8 +18,9 @@ from tests.framework.cluster import Cluster
 from tests.framework.fixtures import MakeCluster, MakeServer
 from tests.framework.monitoring import fetch, scrape
 from tests.framework.ports import Ports
-from tests.framework.process import COMMAND, ServerProcess, run
+from tests.framework.process import COMMAND, ServerProcess, run, spawn_all
 from tests.framework.releases import check_out
+from tests.framework.users import log_in, mount_users_file, password_hash
 from tests.framework.waiting import eventually
 from tests.framework.wire import ConnectionClosed, ErrorReply, by_field
 
@@ -29,56 +28,22 @@ ADMIN = "admin-password"
 """The password of `default` in every file."""
 
 
-def hashed(password: str) -> str:
-    return "#" + sha256(password.encode()).hexdigest()
-
-
 def users(revision: int, *passwords: str, more: str = "") -> str:
     """Return a users file in which the user `app` has these passwords."""
     return (
         f"revision {revision}\n"
-        f"user default on {hashed(ADMIN)} ~* &* +@all\n"
-        f"user app on {' '.join(map(hashed, passwords))} ~app:* +@all -@dangerous\n{more}\n"
+        f"user default on {password_hash(ADMIN)} ~* &* +@all\n"
+        f"user app on {' '.join(map(password_hash, passwords))} ~app:* +@all -@dangerous\n{more}\n"
     )
 
 
-_versions = count()
-
-
-def mount(server: ServerProcess, text: str) -> Path:
-    """Replace a server's users file as the kubelet does, by swapping the symlink to its directory."""
-    secret = server.directory / "secret"
-    version = secret / f"..{next(_versions)}"
-    version.mkdir(parents=True)
-    (version / "users").write_text(text)
-    (secret / "..next").symlink_to(version.name)
-    (secret / "..next").rename(secret / "..data")
-    if not (secret / "users").is_symlink():
-        (secret / "users").symlink_to("..data/users")
-    return secret / "users"
-
-
 def configure(server: ServerProcess, text: str) -> None:
-    server.options += (f"--users-file={mount(server, text)}",)
+    server.options += (f"--users-file={mount_users_file(server, text)}",)
 
 
 def reload(server: ServerProcess, text: str) -> None:
-    mount(server, text)
+    mount_users_file(server, text)
     server.signal(signal.SIGHUP)
-
-
-def log_in(server: ServerProcess, user: str, password: str) -> str:
-    """Return `OK`, or the error code of AUTH."""
-    with server.wire(password="") as wire:
-        reply = wire.call("AUTH", user, password)
-    return reply.code if isinstance(reply, ErrorReply) else str(reply)
-
-
-def spawn(*servers: ServerProcess) -> None:
-    for server in servers:
-        server.spawn()
-    for server in servers:
-        server.wait_for_start_line()
 
 
 def wait_for_login(*servers: ServerProcess) -> None:
@@ -105,7 +70,7 @@ def wait_for(server: ServerProcess, status: str, committed: int) -> dict[str, st
 def start(cluster: Cluster, text: str) -> Cluster:
     for node in cluster:
         configure(node, text)
-    spawn(*cluster)
+    spawn_all(*cluster)
     wait_for_login(*cluster)
     return cluster
 
@@ -170,13 +135,15 @@ def test_rotation_over_tls_fails_no_client(make_cluster: MakeCluster, ports: Por
     follower, passwords = cluster.followers()[0], ["old"]
     with tls_load(tls_ports, passwords) as cycles:
         wait_for_cycles(cycles)
-        mount(follower, users(2, "old", "new"))  # without a signal, and not on the leader
+        mount_users_file(
+            follower, users(2, "old", "new")
+        )  # without a signal, and not on the leader
         for node in cluster:
             wait_for(node, "current" if node is follower else "stale", 2)
         passwords.append("new")
         wait_for_cycles(cycles)
         for node in cluster:
-            mount(node, users(3, "new"))
+            mount_users_file(node, users(3, "new"))
         for node in cluster:
             wait_for(node, "current", 3)
         wait_for_cycles(cycles)
@@ -208,8 +175,8 @@ def test_stale_file_and_requirepass_never_reinstate_password(make_cluster: MakeC
     assert stale.call("RAFT.SNAPSHOT") is not None
     for node in cluster:
         node.kill9()
-        mount(node, users(1, "old"))
-    spawn(*cluster)
+        mount_users_file(node, users(1, "old"))
+    spawn_all(*cluster)
     wait_for_login(*cluster)
     cluster.move_leadership(stale.id)
     assert "revision 2 is committed" in wait_for(stale, "stale", 2)["users_file_error"]
@@ -233,7 +200,7 @@ def test_forming_cluster_accepts_no_client(
             "CLUSTERDOWN"
         }
     assert log_in(first, "default", "revoked") == log_in(first, "app", "old") == "CLUSTERDOWN"
-    spawn(cluster["n2"], cluster["n3"])
+    spawn_all(cluster["n2"], cluster["n3"])
     eventually(lambda: fetch(metrics_port, "/readyz")[0] == 200, "n1 is ready")
     with first.wire() as wire:
         assert wire.call("SET", "k", "v").code == "NOAUTH"
@@ -244,25 +211,25 @@ def test_forming_cluster_accepts_no_client(
 
 
 def test_new_server_with_bad_file_stays_closed_until_fixed(standalone: ServerProcess) -> None:
-    mount(standalone, "revision 1\nuser default on >hunter2\n")
+    mount_users_file(standalone, "revision 1\nuser default on >hunter2\n")
     checked = run(
         *COMMAND, "serve", "--check", "--port=0", *standalone.options, cwd=standalone.directory
     )
     assert checked.status == 1
     assert "line 2" in checked.output
-    spawn(standalone)
+    spawn_all(standalone)
     with standalone.wire() as wire:
         reply = wire.call("SET", "k", "v")
         assert reply.code == "CLUSTERDOWN"
         assert "line 2" in reply
-        mount(standalone, users(1, "old"))
+        mount_users_file(standalone, users(1, "old"))
         wait_for_login(standalone)
         assert wire.call("SET", "k", "v").code == "NOAUTH"
     assert "hunter2" not in standalone.log() + checked.output + reply
 
 
 def test_bad_missing_or_conflicting_file_changes_nothing(standalone: ServerProcess) -> None:
-    spawn(standalone)
+    spawn_all(standalone)
     assert log_in(standalone, "app", "old") == "OK", "the first login waits for the commit"
     wait_for_login(standalone)
     before = standalone.call("ACL", "LIST")
@@ -270,20 +237,20 @@ def test_bad_missing_or_conflicting_file_changes_nothing(standalone: ServerProce
     assert "raise the revision" in wait_for(standalone, "conflict", 1)["users_file_error"]
     reload(standalone, users(2, "other", more="user broken +nosuch"))
     assert "line 4" in wait_for(standalone, "error", 1)["users_file_error"]
-    mount(standalone, "").unlink()
+    mount_users_file(standalone, "").unlink()
     standalone.restart()
     assert "No such file" in wait_for(standalone, "error", 1)["users_file_error"]
     assert standalone.call("ACL", "LIST") == before
 
 
 def test_file_owns_its_users_and_deletes_dropped_ones(standalone: ServerProcess) -> None:
-    spawn(standalone)
+    spawn_all(standalone)
     wait_for_login(standalone)
     for name in ("manual", "adopted"):
         assert standalone.call("ACL", "SETUSER", name, "on", ">pw", "+@all") == "OK"
     assert standalone.call("CONFIG", "SET", "maxmemory", 1) == "OK"
     eventually(lambda: str(standalone.call("APPEND", "k", "v" * 9000)).startswith("OOM"), "-OOM")
-    reload(standalone, users(2, "old", more=f"user adopted on {hashed('filed')} +@all"))
+    reload(standalone, users(2, "old", more=f"user adopted on {password_hash('filed')} +@all"))
     path = wait_for(standalone, "current", 2)["users_file"]
     assert log_in(standalone, "adopted", "pw") == "WRONGPASS"
     for words in (
@@ -304,7 +271,7 @@ def test_file_owns_its_users_and_deletes_dropped_ones(standalone: ServerProcess)
 @pytest.mark.slow
 def test_follower_commits_file_with_most_users(make_cluster: MakeCluster) -> None:
     cluster = start(make_cluster(2, "--election-timeout-ms=2000"), users(1, "old"))
-    rules = f"on {hashed('pw')} ~* +@all -@dangerous"
+    rules = f"on {password_hash('pw')} ~* +@all -@dangerous"
     more = "\n".join(f"user u{number} {rules}" for number in range(limits.USERS_MAX - 2))
     reload(cluster.followers()[0], users(2, "old", more=more))
     wait_for(cluster.leader(), "stale", 2)
@@ -313,20 +280,20 @@ def test_follower_commits_file_with_most_users(make_cluster: MakeCluster) -> Non
 
 
 def test_first_command_waits_for_file_without_password(standalone: ServerProcess) -> None:
-    mount(standalone, "revision 1\nuser default on nopass ~* +@all\n")
-    spawn(standalone)
+    mount_users_file(standalone, "revision 1\nuser default on nopass ~* +@all\n")
+    spawn_all(standalone)
     assert standalone.call("SET", "k", "v") == "OK"
 
 
 def test_restored_node_commits_newer_file_before_first_login(
     standalone: ServerProcess, make_server: MakeServer, ports: Ports
 ) -> None:
-    spawn(standalone)
+    spawn_all(standalone)
     wait_for_login(standalone)
     restored = make_server(port=ports.take())
     restore(standalone, restored)
     configure(restored, users(2, "new"))
-    spawn(restored)
+    spawn_all(restored)
     assert log_in(restored, "app", "old") == "WRONGPASS"
     assert log_in(restored, "app", "new") == "OK"
 
@@ -346,7 +313,7 @@ def test_backup_of_0_5_0_gets_users_file_before_first_login(
     restored = make_server("--requirepass=revoked", port=ports.take())
     restore(old, restored)
     configure(restored, users(1, "new"))
-    spawn(restored)
+    spawn_all(restored)
     assert log_in(restored, "app", "old") == log_in(restored, "default", "revoked") == "WRONGPASS"
     assert log_in(restored, "app", "new") == "OK"
 
@@ -354,24 +321,24 @@ def test_backup_of_0_5_0_gets_users_file_before_first_login(
 def test_restored_node_with_invalid_file_rejects_passwords_of_backup(
     standalone: ServerProcess, make_server: MakeServer, ports: Ports
 ) -> None:
-    spawn(standalone)
+    spawn_all(standalone)
     wait_for_login(standalone)
     restored = make_server(port=ports.take())
     restore(standalone, restored)
     configure(restored, users(2, "new", more="user broken +nosuch"))
     for _ in range(2):
-        spawn(restored)
+        spawn_all(restored)
         assert log_in(restored, "app", "old") == "CLUSTERDOWN"
         restored.kill9()
-    spawn(restored)
+    spawn_all(restored)
     reload(restored, users(2, "new"))
     eventually(lambda: log_in(restored, "app", "new") == "OK", "the corrected file")
     wait_for_login(restored)
     wait_for(restored, "current", 2)
     assert restored.call("SET", "k", "v") == "OK"
     restored.kill9()
-    mount(restored, users(3, "newer", more="user broken +nosuch"))
-    spawn(restored)
+    mount_users_file(restored, users(3, "newer", more="user broken +nosuch"))
+    spawn_all(restored)
     assert log_in(restored, "app", "new") == "OK", "only the first start after a restore waits"
 
 
@@ -379,7 +346,7 @@ def test_restored_node_with_invalid_file_rejects_passwords_of_backup(
 def test_node_that_joins_restored_cluster_needs_valid_file(
     standalone: ServerProcess, make_cluster: MakeCluster
 ) -> None:
-    spawn(standalone)
+    spawn_all(standalone)
     wait_for_login(standalone)
     cluster = make_cluster(2, "--auto-join", "--election-timeout-ms=2000")
     restore(standalone, cluster["n1"], "--node-id=n1")
@@ -396,7 +363,7 @@ def test_node_that_joins_restored_cluster_needs_valid_file(
         return "backup may contain revoked passwords" in reply
 
     eventually(is_waiting, "n2 has the backup's users")
-    mount(joined, users(2, "new"))
+    mount_users_file(joined, users(2, "new"))
     eventually(lambda: log_in(joined, "app", "new") == "OK", "the corrected file")
 
 
@@ -405,12 +372,12 @@ def test_verifying_node_checks_status_logins_against_its_file(
     standalone: ServerProcess, make_cluster: MakeCluster
 ) -> None:
     """It cannot commit the file until it has heard from the other listed nodes."""
-    spawn(standalone)
+    spawn_all(standalone)
     wait_for_login(standalone)
     restored = make_cluster(3, "--auto-join")["n1"]
     restore(standalone, restored, "--node-id=n1")
     configure(restored, users(2, "new"))
-    spawn(restored)
+    spawn_all(restored)
     assert log_in(restored, "app", "old") == "WRONGPASS"
     assert log_in(restored, "app", "new") == "OK"
     restored.password = ADMIN
@@ -422,17 +389,17 @@ def test_committed_revision_with_rules_in_comment_does_not_stop_node(
     make_server: MakeServer, ports: Ports, tmp_path: Path
 ) -> None:
     """0.6.0 accepted such a file."""
-    text = users(1, "old", more=f"user typo on {hashed('pw')} # ~* +@all")
+    text = users(1, "old", more=f"user typo on {password_hash('pw')} # ~* +@all")
     server, restored = make_server(port=ports.take()), make_server(port=ports.take())
     server.settings = {"PYTHONPATH": str(check_out("0.6.0", tmp_path, "resplock"))}
     configure(server, text)
     configure(restored, text)
-    spawn(server)
+    spawn_all(server)
     wait_for_login(server)
     restore(server, restored)
     server.settings = {}
     for node in (server, restored):
-        spawn(node)
+        spawn_all(node)
         wait_for_login(node)
         assert node.call("SET", "k", "v") == "OK"
         assert "line 4: word 5: a lone #" in wait_for(node, "error", 1)["users_file_error"]
@@ -444,8 +411,8 @@ def test_node_without_leader_checks_status_logins_against_newer_file(
     cluster = start(make_cluster(3), users(1, "old"))
     for node in cluster:
         node.kill9()
-    mount(node, users(2, "new"))
-    spawn(node)
+    mount_users_file(node, users(2, "new"))
+    spawn_all(node)
     assert log_in(node, "app", "old") == "WRONGPASS"
     assert log_in(node, "app", "new") == "OK"
     assert node.call("SET", "k", "v").code == "CLUSTERDOWN"
@@ -459,12 +426,12 @@ def test_nopass_default_beside_requirepass_is_reported(
     checked = run(*COMMAND, "serve", "--check", "--port=0", *server.options, cwd=server.directory)
     assert checked.status == 0
     assert "clients need no password" in checked.output
-    spawn(server)
+    spawn_all(server)
     eventually(lambda: "clients need no password" in server.log(), "the warning")
 
 
 def test_acl_load_says_how_to_reload_file(standalone: ServerProcess) -> None:
-    spawn(standalone)
+    spawn_all(standalone)
     wait_for_login(standalone)
     assert "SIGHUP" in standalone.call("ACL", "LOAD")
 
@@ -485,8 +452,10 @@ def test_file_waits_for_level_16_beside_0_5_0_nodes(
     def restart(id: str, settings: dict[str, str]) -> ServerProcess:
         node = cluster[id]
         assert node.terminate() == 0
-        node.settings = {"RESPLOCK_USERS_FILE": str(mount(node, users(1, "old")))} | settings
-        spawn(node)
+        node.settings = {
+            "RESPLOCK_USERS_FILE": str(mount_users_file(node, users(1, "old")))
+        } | settings
+        spawn_all(node)
         return node
 
     with restart("n1", {}).wire(password="") as wire:

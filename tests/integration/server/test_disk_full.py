@@ -9,27 +9,10 @@ import pytest
 from tests.framework.fixtures import MakeServer
 from tests.framework.histories.load import holds_of
 from tests.framework.process import ServerProcess, with_file_size_limit
-from tests.framework.wire import ConnectionClosed, by_field
+from tests.framework.wire import by_field
+from tests.integration.server.full_disk import BATCH, fill_disk
 
 MEGABYTE = 1 << 20
-OWNER = "o" * 4_000
-"""Long, so that the disk fills up soon. The log's files have up to 8 MB each."""
-BATCH = 50
-
-
-def fill(server: ServerProcess, locks_max: int) -> dict[str, int]:
-    """Take locks until the connection ends; returns the versions that were acknowledged."""
-    granted: dict[str, int] = {}
-    with server.wire() as wire:
-        try:
-            while len(granted) < locks_max:
-                keys = [f"k{len(granted) + number}" for number in range(BATCH)]
-                replies = wire.pipeline(*[("LOCK.ACQUIRE", key, OWNER, "TTL", 0) for key in keys])
-                for key, reply in zip(keys, map(by_field, replies), strict=True):
-                    granted[key] = reply["version"]
-        except (ConnectionClosed, ConnectionError):
-            return granted
-    raise AssertionError(f"{locks_max} locks found room")
 
 
 def assert_exited_with_disk_full(server: ServerProcess, what: str) -> None:
@@ -52,7 +35,7 @@ def test_full_disk_exits_and_restart_keeps_acknowledged_locks(
 ) -> None:
     server = make_server(f"--snapshot-entries={snapshot_entries}").start()
     resource.prlimit(server.pid, resource.RLIMIT_FSIZE, (most, most))
-    granted = fill(server, 20_000)
+    granted = fill_disk(server, 20_000)
     assert len(granted) > 300
     assert_exited_with_disk_full(server, what)
     server.start()

@@ -12,7 +12,7 @@ from tests.framework.fixtures import MakeServer
 from tests.framework.process import COMMAND, run
 from tests.framework.waiting import eventually
 from tests.framework.wire import by_field
-from tests.integration.server.test_disk_full import fill
+from tests.integration.server.full_disk import fill_disk
 
 PIPES = """
 import os, sys
@@ -49,7 +49,7 @@ def test_server_serves_and_exits_with_unwritable_stderr(
     loses = through != THROUGH["a reader that hangs"]  # a stalled reader may still read the lines
     assert (b"log_lines_lost:0\r\n" in server.call("INFO", "stats")) != loses
     resource.prlimit(server.pid, resource.RLIMIT_FSIZE, (1 << 20, 1 << 20))
-    fill(server, 20_000)
+    fill_disk(server, 20_000)
     assert server.wait(10) == 1
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests import ROOT
-from tests.release.installs.test_real_builds import VERSIONS
+from tests.release.installs.machine import PYTHON_RANGE
 
 UNSUPPORTED = {
     "too old": "sys.version_info = (3, 10, 0)",
@@ -58,7 +58,7 @@ def test_make_names_reason_for_rejecting_python(reason: str, checkout: Path) -> 
     done = make(checkout, "PYTHON=python3")
     assert done.returncode != 0
     assert reason in done.stderr
-    assert "CPython {} to {}".format(*VERSIONS) in done.stderr
+    assert "CPython {} to {}".format(*PYTHON_RANGE) in done.stderr
 
 
 def test_make_replaces_unsupported_venv_using_supported_python(checkout: Path) -> None:
@@ -72,7 +72,7 @@ def test_make_replaces_unsupported_venv_using_supported_python(checkout: Path) -
 
 
 def test_metadata_and_messages_have_same_python_range() -> None:
-    oldest, newest = VERSIONS
+    oldest, newest = PYTHON_RANGE
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     assert project["requires-python"] == f">={oldest},<3.{int(newest[2:]) + 1}"
     for name in (

@@ -17,11 +17,10 @@ import pytest
 from tests import ROOT
 from tests.framework.cluster import Cluster
 from tests.framework.waiting import eventually
-from tests.release.installs.machine import Machine, commit, copy_sources
+from tests.release.installs.machine import PYTHON_RANGE, Machine, commit, copy_sources
 
 pytestmark = pytest.mark.nightly
 
-VERSIONS = ("3.11", "3.14")
 SCRIPT = "redis.call('RPUSH', KEYS[1], ARGV[1]) return redis.call('LLEN', KEYS[1])"
 
 
@@ -61,7 +60,7 @@ def test_history_works_on_sqlite_3_26(tmp_path: Path) -> None:
 
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("build", ["pure Python", "compiled"])
-@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize("version", PYTHON_RANGE)
 def test_installed_cluster_survives_failover(version: str, build: str, tmp_path: Path) -> None:
     clone = tmp_path / "clone"
     copy_sources(clone)

@@ -15,7 +15,7 @@ from bench.output.dataset import COMPILED_CLUSTER, ETCD, REDIS, REDISRAFT, Datas
 from bench.output.report import Point, Run, confidence_interval
 from bench.systems.servers import PURE_PYTHON, BenchError
 from tests.framework.releases import COMMITS
-from tests.repository.bench.test_endurance import timeline_of
+from tests.repository.bench.timelines import timeline_of
 
 SVG = "{http://www.w3.org/2000/svg}"
 TIMELINE = timeline_of([1] * 5)

@@ -4,7 +4,7 @@
     python -m tests.simulation.sim 17             replay one seed, with a readable trace
     python -m tests.simulation.sim.mutants        list the mutants and the seeds that detect them
 
-tests/README.md describes the phases of a run, and lists the rules by number (I1, H1, pitfall 1).
+README.md describes the phases of a run, and spec/rules.md lists the rules by number (I1, H1, pitfall 1).
 
 The seed determines everything: the settings, the workload, and which faults occur when. Nothing depends on a
 real clock, set order or `hash()`, so a run is byte-for-byte identical on any machine.
@@ -15,6 +15,7 @@ Running:
     campaign         the command line, which runs many seeds
     knobs            the parameters of a run, drawn from its seed
     small_limits     the internal limits that a seed lowers
+    scripted_log     passes scripted entries to a checker, for the tests of the checkers
 
 Packages:
 

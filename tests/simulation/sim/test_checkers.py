@@ -18,50 +18,29 @@ from resplock.operations import (
     InDoubt,
     LoggedQuery,
     Rename,
-    Senders,
     SetString,
 )
 from resplock.raft.messages import AppendRequest
 from resplock.script import script_sha1
-from resplock.state.table import LockTable
 from resplock.types import lock_name
-from tests.simulation.sim.checkers.attribution import AttributionChecker, sender_of
-from tests.simulation.sim.checkers.entry import AppliedEntry
+from tests.simulation.sim.checkers.attribution import AttributionChecker
 from tests.simulation.sim.checkers.linearizable import Step, is_linearizable
 from tests.simulation.sim.checkers.model_check import ModelChecker
 from tests.simulation.sim.environment.faults import Operator
 from tests.simulation.sim.environment.world import S, Violation, World
 from tests.simulation.sim.knobs import REORDERED_INFLIGHT_MAX, Knobs, draw
+from tests.simulation.sim.scripted_log import ScriptedLog
 from tests.simulation.sim.simulation import Simulation
 from tests.simulation.sim.workloads.acquire_options import wait_us
 from tests.unit.raft.cluster import Cluster
+from tests.unit.state.harness import A, B
 from tests.unit.state.string_model import RELEASE
 
 pytestmark = pytest.mark.fast
 
-A, B = lock_name(0, b"a"), lock_name(0, b"b")
-
-
-class Log:
-    """Applies one command per entry, and passes each entry to a checker."""
-
-    def __init__(self, check, level=levels.NEWEST):
-        self.table = LockTable()
-        self.table.raise_level(level)
-        self.table.collects_events = True
-        self._check, self._index = check, 0
-
-    def apply(self, client, operation, stamp_ms=1):
-        self._index += 1
-        table, senders = self.table, Senders((sender_of(client, "connection"),))
-        outcomes = table.apply(self._index, stamp_ms, [operation], senders)
-        results = outcomes, table.take_ended_waits(), table.take_events()
-        self._check(AppliedEntry(self._index, stamp_ms, [operation], *results), table)
-        return outcomes[0]
-
 
 def log_in_which_c2_copies():
-    log = Log(AttributionChecker(lambda _: b"c2", is_always_known=True).check)
+    log = ScriptedLog(AttributionChecker(lambda _: b"c2", is_always_known=True).check)
     log.apply(b"c1", Acquire(A, b"c1", 1_000))
     return log
 
@@ -86,7 +65,7 @@ class TestAttributionOfCopiedHold:
 @pytest.mark.parametrize("is_loaded", [False, True])
 def test_unknown_script_expires_its_overdue_keys_only_from_level_16(monkeypatch, is_loaded, level):
     monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 1)
-    log = Log(ModelChecker([A, B], has_others=False).check_entry, level)
+    log = ScriptedLog(ModelChecker([A, B], has_others=False).check_entry, level)
     if is_loaded:
         log.apply(b"c1", Eval(RELEASE, (A,), (b"v1",)))
     log.apply(b"c1", SetString(A, b"v1", 10))
@@ -97,7 +76,7 @@ def test_unknown_script_expires_its_overdue_keys_only_from_level_16(monkeypatch,
 
 def test_model_applies_expire_overdue_with_unknown_keys(monkeypatch):
     monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 1)
-    log = Log(ModelChecker([A, B], has_others=True).check_entry)
+    log = ScriptedLog(ModelChecker([A, B], has_others=True).check_entry)
     log.apply(b"c1", SetString(A, b"v1", 10))
     log.apply(b"c1", SetString(B, b"v2", 20))
     log.apply(b"", ExpireOverdue((lock_name(0, b"other"), B)), stamp_ms=100)

@@ -14,9 +14,9 @@ from tests.simulation.sim.checkers.model_check import ModelChecker
 from tests.simulation.sim.environment.world import Violation
 from tests.simulation.sim.knobs import Knobs
 from tests.simulation.sim.mutants.memory_limits import oom_command_is_not_rolled_back
+from tests.simulation.sim.scripted_log import ScriptedLog
 from tests.simulation.sim.simulation import Simulation
-from tests.simulation.sim.test_checkers import A, B, Log
-from tests.unit.state.harness import C
+from tests.unit.state.harness import A, B, C
 from tests.unit.state.string_model import TAKE
 
 COMMANDS = [
@@ -38,7 +38,7 @@ def log(monkeypatch):
         memory.check_entry(process, entry, table)
         model.check_entry(memory.without_rejections(entry), table)
 
-    log = Log(check)
+    log = ScriptedLog(check)
     log.apply(b"c1", ops.SetString(A, b"v1", 10))
     log.apply(b"c1", ops.SetString(C, b"v1"))
     log.apply(b"", ops.SetMemoryLimits((ops.NodeMemoryLimit("n1", 1),)))

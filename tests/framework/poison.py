@@ -1,0 +1,37 @@
+"""A server that hits an internal error when it applies APPEND to a key whose name contains `poison`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from tests.framework.process import ServerProcess
+
+POISONED_SERVER = """
+import sys
+from resplock.operations import Append
+from resplock.state.redis.keys import key_commands
+
+real = key_commands.HANDLERS[Append]
+
+def append(table, operation, index):
+    outcome = real(table, operation, index)
+    if b"poison" in operation.name:
+        raise KeyError("planted")
+    return outcome
+
+key_commands.HANDLERS[Append] = append
+sys.argv = ["resplock", *sys.argv[4:]]
+from resplock.cli import main
+main()
+"""
+"""The program, for a command prefix of `python -c`."""
+
+
+@contextmanager
+def expect_poison_tracebacks(*nodes: ServerProcess) -> Iterator[None]:
+    """Expect these nodes to log an error with its traceback."""
+    yield
+    for node in nodes:
+        assert "KeyError: 'planted'" in node.log(), f"{node.log_file} lacks the injected error"
+        node.log_file.write_text(node.log().replace("Traceback", "traceback"))
