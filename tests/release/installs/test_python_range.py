@@ -84,7 +84,8 @@ def test_metadata_and_messages_have_same_python_range() -> None:
 
 
 def test_make_help_lists_targets_that_have_recipes(checkout: Path) -> None:
-    targets = re.findall(r"^  make (\S+)", make(checkout, "help-all").stdout, re.MULTILINE)
+    listed = make(checkout, "help-all", "bench-list").stdout
+    targets = re.findall(r"^  make (\S+)", listed.replace("make bench-NAME", ""), re.MULTILINE)
     assert {"run", "test", "bench-complexity"} <= set(targets)
     rules = make(checkout, "--print-data-base", "help-all").stdout
     for target in targets:
