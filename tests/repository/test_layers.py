@@ -6,6 +6,7 @@ import ast
 import re
 import subprocess
 import sys
+from functools import cache
 from pathlib import Path
 
 from tests import ROOT
@@ -18,6 +19,7 @@ def test_import_contracts_hold() -> None:
     assert outcome.returncode == 0, outcome.stdout + outcome.stderr
 
 
+@cache
 def imports_in(directory: str) -> list[tuple[Path, str]]:
     """Return each import below a directory, with its file. `from a import b` counts as `a.b`."""
     found = []
@@ -34,6 +36,29 @@ def is_in(name: str, *packages: str) -> bool:
     """Return whether a dotted name is in one of these packages, which must exist."""
     assert all(ROOT.joinpath(*each.split(".")).is_dir() for each in packages)
     return any(f"{name}.".startswith(f"{each}.") for each in packages)
+
+
+def test_nothing_imports_from_test_module() -> None:
+    """What tests share belongs in a harness beside them, in a conftest.py or in tests/framework."""
+    modules = {
+        ".".join(path.relative_to(ROOT).with_suffix("").parts)
+        for path in ROOT.glob("tests/**/test_*.py")
+    }
+    assert __name__ in modules
+    assert [
+        (path, name)
+        for path, name in imports_in("tests") + imports_in("scripts")
+        if name in modules or name.rpartition(".")[0] in modules
+    ] == []
+
+
+def test_only_integration_tests_import_from_their_folder() -> None:
+    """What suites share belongs in tests/framework."""
+    assert [
+        (path, name)
+        for path, name in imports_in("tests") + imports_in("scripts")
+        if is_in(name, "tests.integration") and not path.is_relative_to("tests/integration")
+    ] == []
 
 
 def test_framework_imports_no_suite() -> None:

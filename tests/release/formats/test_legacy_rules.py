@@ -22,6 +22,7 @@ STATE = Path(store.__file__).parent
 SOURCES = {
     path.relative_to(STATE).as_posix(): path.read_text() for path in sorted(STATE.rglob("*.py"))
 }
+assert SOURCES
 FLAGS = set(vars(LegacyRules(levels.FIRST)))
 RECORD = "run `python -m tests.release.formats.recordings scenarios`"
 WITHOUT_EFFECT = {

@@ -24,7 +24,9 @@ def combine(sdk: str, tests: str, release: str, directory: Path) -> Path:
     for path in combined.glob(tests):
         path.unlink()
     released = check_out(release, directory, sdk) / sdk
-    for path in released.glob(tests):
+    paths = list(released.glob(tests))
+    assert paths, f"{release} has no {sdk}/{tests}"
+    for path in paths:
         shutil.copy(path, combined / path.relative_to(released))
     return combined
 
