@@ -36,6 +36,7 @@
 #   make spec              The models in spec/, checked by Spin and replayed on the real classes.
 #   make safety            Real nodes under faults for ten minutes, with Redis as a control.
 #   make overload          Real nodes under redis-benchmark and redis-cli --pipe for eight minutes.
+#   make holders           Who keeps a lock through each event of docs/disruptions.md. Needs root.
 #   make drills            The documented operator procedures, and outages under load. Needs root.
 #   make access            Revoked access on real nodes in every state, with every login method.
 #   make history           The lock history, compared with the journals of real clients while nodes fail.
@@ -280,6 +281,10 @@ safety: $(DEV_READY) $(COMPILED)
 overload: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis
 	@exec $(BIN)/python -m tests.campaigns.overload $(ARGS)
+
+holders: $(DEV_READY) $(COMPILED) fetch-redis fetch-gcc
+	@command -v ip >/dev/null || scripts/apt-install iproute2 || true
+	@exec $(BIN)/python -m tests.campaigns.holders $(ARGS)
 
 compat: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis

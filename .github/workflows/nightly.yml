@@ -13,7 +13,7 @@ jobs:
         # tests/repository/tooling/test_catalog.py checks that each gate is in one job, and that no job is too long.
         gates:
           - sim sim-client sim-joining sim-pipelines checkers explore spec
-          - slow macos safety overload bench-endurance upgrades history access
+          - slow macos safety overload holders bench-endurance upgrades history access
           - conformance old-clients deployments python-versions
           - compat-production compat redis-suites recipes
           - compat-redisson

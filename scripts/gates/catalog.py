@@ -66,7 +66,8 @@ _RELEASE_AND_NIGHTLY = (
     Gate("sim-pipelines", 2, "make sim-pipelines ARGS='--seeds 100 --start {seed}'"),
     Gate("safety", 16, "make safety ARGS='--seed {seed}'"),
     Gate("overload", 9, "make overload ARGS='--seed {seed}'"),
-    _nightly_tier("upgrades", 16),
+    Gate("holders", 8, "make holders"),
+    _nightly_tier("upgrades", 12),
 )
 
 RELEASE = (
@@ -76,11 +77,11 @@ RELEASE = (
     *_CI_WITH_BUILD,
     Gate(
         "sim-slice",
-        12,
+        10,
         "make sim ARGS='--seeds 40 --start {seed}' && make sim-client ARGS='--seeds 20 --start {seed}'",
     ),
     *_RELEASE_AND_NIGHTLY,
-    Gate("old-clients-slice", 13, f"make old-clients ARGS='-k {LAST_RELEASE}'"),
+    Gate("old-clients-slice", 11, f"make old-clients ARGS='-k {LAST_RELEASE}'"),
     Gate("smoke-packages", 5, "make smoke-packages"),
 )
 

@@ -1,0 +1,52 @@
+"""Measure the latency of short commands on a node, and how far it has applied the log."""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from typing import Any
+
+from tests.campaigns.holders.verdict import Progress, Record
+from tests.framework.cluster import ClusterNode
+from tests.framework.wire import ConnectionClosed, ErrorReply, Wire
+
+_COMMANDS = {"read": ("LOCK.CHECK", "probe", 1), "write": ("SET", "probe", "value")}
+
+
+class Monitor:
+    """One connection to a node, which is reopened after a failure. Only one thread may use it."""
+
+    def __init__(self, node: ClusterNode, record: Record) -> None:
+        self._node, self._record = node, record
+        self._wire: Wire | None = None
+
+    def probe(self, name: str) -> None:
+        """Time one of `verdict.PROBES`."""
+        key, sent_s = (self._node.id, name), time.monotonic()
+        reply = self._call(*_COMMANDS[name])
+        if isinstance(reply, ErrorReply):
+            self._record.probe_errors.setdefault(key, reply)
+        else:
+            latency_s = time.monotonic() - sent_s
+            self._record.latency_s[key] = max(latency_s, self._record.latency_s.get(key, 0))
+
+    def sample_progress(self) -> None:
+        status = self._call("RAFT.STATUS")
+        if not isinstance(status, ErrorReply):
+            indexes = status[b"commit_index"], status[b"last_applied"]
+            self._record.progress.append(Progress(time.monotonic(), self._node.id, *indexes))
+
+    def _call(self, *words: object) -> Any:
+        """Return the reply, or an `ErrorReply` that describes the connection's failure."""
+        try:
+            self._wire = self._wire or self._node.wire(protocol=3)
+            return self._wire.call(*words)
+        except (OSError, ConnectionClosed) as error:
+            self.close()
+            return ErrorReply(repr(error))
+
+    def close(self) -> None:
+        if self._wire:
+            with suppress(OSError):
+                self._wire.close()
+        self._wire = None

@@ -1,0 +1,161 @@
+"""One cluster with default settings, its clients, and the record of what happens to them."""
+
+from __future__ import annotations
+
+import itertools
+import threading
+import time
+import traceback
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager
+from functools import partial
+from pathlib import Path
+
+from bench.systems.slow_syncs import SlowDisk
+from tests.campaigns.drills.memory import call
+from tests.campaigns.holders.clients import CLIENTS, DISTURBANCES, TTL_S, Client
+from tests.campaigns.holders.monitor import Monitor
+from tests.campaigns.holders.verdict import NODES, PROBES, Disturbance, Fate, Record
+from tests.framework.cluster import Cluster, ClusterNode
+from tests.framework.network import Network
+from tests.framework.waiting import eventually
+
+_POLL_INTERVAL_S = 0.1
+_AFTERMATH_S = 6
+"""Longer than the leader takes to release a failed node's ONCLOSE locks."""
+_RECOVERY_DEADLINE_S = 120
+
+
+class Site:
+    """An event calls `start`, prepares its data, and then acts inside `observed`."""
+
+    nodes: Cluster
+    network: Network
+    """Exists only after `start(has_network=True)`."""
+    disks: dict[str, SlowDisk]
+    """Exists only after `start(has_slow_disks=True)`."""
+
+    def __init__(self, directory: Path, checkout: Path | None) -> None:
+        """checkout: the directory from which the nodes import resplock; None for this one."""
+        self.record = Record()
+        self.cleanup = ExitStack()
+        self._directory, self._checkout = directory, checkout
+        self._clients: list[tuple[Client, Fate]] = []
+        self._serials = itertools.count()
+        self._threads: list[threading.Thread] = []
+        self._stopping = threading.Event()
+
+    def start(self, *, has_network: bool = False, has_slow_disks: bool = False) -> Cluster:
+        """Start the nodes on loopback, in network namespaces, or on disks that can slow down."""
+        hosts, through = None, None
+        if has_network:
+            self.network = Network(NODES)
+            self.cleanup.callback(self.network.down)
+            self.network.up()
+            hosts, through = self.network.hosts, self.network.through
+        elif has_slow_disks:
+            self.disks = {id: SlowDisk(self._directory / f"{id}.delay") for id in NODES}
+            through = {id: disk.prefix for id, disk in self.disks.items()}
+        self.nodes = Cluster(self._directory, len(NODES), hosts=hosts, through=through)
+        self.cleanup.callback(self._discard_nodes)
+        for node in self.nodes:
+            options = [each for each in node.options if not each.startswith("--election-timeout")]
+            node.options = (*options, "--no-protected-mode") if has_network else tuple(options)
+            if self._checkout:
+                node.settings = {"PYTHONPATH": str(self._checkout.resolve())}
+        self.nodes.start().wait_for_newest_level()
+        return self.nodes
+
+    def _discard_nodes(self) -> None:
+        logged = [node.id for node in self.nodes if "Traceback" in node.log()]
+        exited = [node.id for node in self.nodes if not node.running]
+        self.record.errors += [f"{id} logged a traceback" for id in logged]
+        self.record.errors += [f"{id} is not running" for id in exited]
+        self.nodes.discard()
+        for node in self.nodes:
+            node.wipe()
+
+    @contextmanager
+    def observed(self) -> Iterator[None]:
+        """Start the clients before the block. After it, let the cluster recover, and verify them."""
+        self.nodes.wait_until_healthy(_RECOVERY_DEADLINE_S)
+        try:
+            for node in self.nodes:
+                self.add_clients(node)
+                time.sleep(TTL_S / 3 / len(NODES))  # spreads the renewals over their interval
+            for node in self.nodes:
+                self._repeat(self._monitor(node).sample_progress)
+                for name in PROBES:
+                    self._repeat(partial(self._monitor(node).probe, name))
+            term = self._term()
+            self.record.start_s = time.monotonic()
+            yield
+            self.nodes.wait_until_healthy(_RECOVERY_DEADLINE_S)
+            time.sleep(_AFTERMATH_S)
+            self.record.elections = self._term() - term
+        finally:
+            self._stopping.set()
+            for thread in self._threads:
+                thread.join()
+        for client, fate in self._clients:
+            _check(client.verify, fate)
+            fate.is_verified = fate.disturbance is None
+
+    def add_clients(self, node: ClusterNode) -> None:
+        """Start one client of each kind on a node, as soon as it serves."""
+        nodes = [node, *(each for each in self.nodes if each is not node)]
+        first, *others = CLIENTS
+
+        def start(kind: type[Client]) -> bool:
+            with ExitStack() as cleanup:
+                client = kind(nodes, f"{kind.__name__}:{node.id}:{next(self._serials)}", cleanup)
+                self.cleanup.enter_context(cleanup.pop_all())
+            fate = Fate(kind.kind, node.id)
+            self._clients.append((client, fate))
+            self.record.fates.append(fate)
+            self._repeat(partial(_check, client.poll, fate))
+            return True
+
+        def serves() -> bool:
+            try:
+                return start(first)
+            except DISTURBANCES:
+                return False
+
+        eventually(serves, f"{node.id} grants a lock")
+        for kind in others:
+            start(kind)
+
+    def mark_failed(self, node: ClusterNode) -> None:
+        """Record that a node is about to stop or be cut off. That never excuses its later clients."""
+        for fate in self.record.fates:
+            if fate.node == node.id:
+                fate.node_failed_s = min(fate.node_failed_s, time.monotonic())
+
+    def _monitor(self, node: ClusterNode) -> Monitor:
+        return self.cleanup.enter_context(closing(Monitor(node, self.record)))
+
+    def _term(self) -> int:
+        return max(call(node, "RAFT.STATUS")[b"term"] for node in self.nodes)
+
+    def _repeat(self, step: Callable[[], None]) -> None:
+        """Call `step` periodically in a new thread, until the end of `observed`."""
+
+        def run() -> None:
+            try:
+                while not self._stopping.wait(_POLL_INTERVAL_S):
+                    step()
+            except Exception:  # noqa: BLE001 - fails the event
+                self.record.errors.append(traceback.format_exc())
+
+        self._threads.append(threading.Thread(target=run, daemon=True))
+        self._threads[-1].start()
+
+
+def _check(step: Callable[[], None], fate: Fate) -> None:
+    """Run a step of a client that is still undisturbed, and record its first disturbance."""
+    if fate.disturbance is None:
+        try:
+            step()
+        except DISTURBANCES as error:
+            fate.disturbance = Disturbance(time.monotonic(), str(error) or type(error).__name__)
