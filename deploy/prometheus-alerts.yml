@@ -151,6 +151,14 @@ groups:
           summary: "{{ $value | humanizePercentage }} of locks expire instead of being released."
           runbook: docs/runbooks.md#resplockholdsexpire
 
+      # Silent by default, because elected leaders hold locks for weeks. Replace +Inf with your threshold, in seconds.
+      - alert: ResplockLockHeldTooLong
+        expr: max by (job) (resplock_oldest_lock_age_seconds) > +Inf
+        labels: {severity: warning}
+        annotations:
+          summary: "A lock has been held for {{ $value | humanizeDuration }}."
+          runbook: docs/runbooks.md#resplocklockheldtoolong
+
       - alert: ResplockManyClients
         expr: resplock_clients / resplock_clients_max > 0.9
         for: 1m

@@ -130,5 +130,6 @@ restore: false
 metrics:
   serviceMonitor: false
   alerts: true # a PrometheusRule, together with the ServiceMonitor
+  lockAgeAlertSeconds: 0 # alert if a lock is held for longer than this; 0 for never
   interval: 15s
   labels: {} # the labels by which your Prometheus selects both

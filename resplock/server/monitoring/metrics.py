@@ -64,8 +64,12 @@ class StartupMetrics:
 class NodeMetrics:
     """The metrics of one server."""
 
-    def __init__(self, context: ServerContext, started_unix_ms: int) -> None:
+    def __init__(
+        self, context: ServerContext, started_unix_ms: int, lock_age_ms: int | None = None
+    ) -> None:
+        """lock_age_ms: the age of the oldest held lock; None if it is unknown."""
         self._context = context
+        self._lock_age_ms = lock_age_ms
         self._started_unix_ms = started_unix_ms
 
     def collect(self) -> Iterator[Metric]:
@@ -77,6 +81,12 @@ class NodeMetrics:
         yield from _membership(context)
         yield from _consistency(context)
         yield from _locks(context)
+        if self._lock_age_ms is not None:
+            yield _gauge(
+                "oldest_lock_age_seconds",
+                "Age of the oldest held lock in the last background scan, in seconds; 0 if there was none.",
+                self._lock_age_ms / 1000,
+            )
         yield from _memory(context)
         yield from _disk(context)
         yield from _history(context)

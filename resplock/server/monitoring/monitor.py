@@ -16,6 +16,7 @@ from resplock.server.clocks import unix_ms
 from resplock.server.handlers import ServerContext
 from resplock.server.health import Health
 from resplock.server.monitoring.http import HttpConnections, Response
+from resplock.server.monitoring.lock_age import LockAgeMonitor
 from resplock.server.monitoring.metrics import NodeMetrics, StartupMetrics
 
 _STARTING = Health("loading", "this node is starting")
@@ -30,6 +31,7 @@ class MonitoringServer:
         self._connections = HttpConnections(self.handle)
         self._started_unix_ms = unix_ms()
         self._context: ServerContext | None = None
+        self._lock_age: LockAgeMonitor | None = None
         self._condition: Health | None = _STARTING
         """The fixed condition during startup and shutdown; None in between, when `_context` provides it."""
 
@@ -42,13 +44,16 @@ class MonitoringServer:
         return monitor
 
     def close(self) -> None:
-        """Close the port and its connections."""
+        """Close the port and its connections, and stop the background scan."""
         self._listener.close()
         self._connections.close()
+        if self._lock_age is not None:
+            self._lock_age.close()
 
     def mark_serving(self, context: ServerContext) -> None:
         """Start reporting the server's live state. Call this once clients can connect."""
         self._context, self._condition = context, None
+        self._lock_age = LockAgeMonitor(context.engine.node)
 
     def mark_stopping(self) -> None:
         """Make /readyz fail, so that load balancers stop sending clients."""
@@ -71,7 +76,8 @@ class MonitoringServer:
         if self._context is None:
             text = generate_latest(StartupMetrics(self._started_unix_ms))
         else:
-            text = generate_latest(NodeMetrics(self._context, self._started_unix_ms))
+            age_ms = None if self._lock_age is None else self._lock_age.age_ms
+            text = generate_latest(NodeMetrics(self._context, self._started_unix_ms, age_ms))
         return Response(text, content_type=CONTENT_TYPE_PLAIN_0_0_4)
 
     def _current_condition(self) -> Health:

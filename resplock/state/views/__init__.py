@@ -1,4 +1,4 @@
-"""Read-only views of the state machine, for LOCK.GET and LOCK.LIST.
+"""Read-only views of the state machine, for LOCK.GET, LOCK.LIST and metrics.
 
 Pure.
 
@@ -6,5 +6,6 @@ Pure.
     lock_list      pages of locks, with a stable cursor
     element_info   a collection key, such as a hash, presented as a lock
     plain_data     heuristics for keys that are not locks
+    oldest_lock    a scan for the age of the oldest held lock
     holder_client  the user, client name and address of a holder
 """

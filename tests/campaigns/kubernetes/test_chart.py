@@ -376,6 +376,14 @@ def test_alerts_are_ours_and_select_only_their_release(tmp_path: Path) -> None:
         assert re.sub(r"\{.*?\}", "", rule["expr"]) == re.sub(r"\{.*?\}", "", original["expr"])
 
 
+@pytest.mark.parametrize(("seconds", "threshold"), [(0, "+Inf"), (2_592_000, "2592000")])
+def test_lock_age_alert_takes_threshold_from_values(seconds: int, threshold: str) -> None:
+    objects = render(f"metrics: {{serviceMonitor: true, lockAgeAlertSeconds: {seconds}}}")
+    rules = objects["PrometheusRule/resplock"]["spec"]["groups"][0]["rules"]
+    (rule,) = (each for each in rules if each["alert"] == "ResplockLockHeldTooLong")
+    assert rule["expr"].endswith(f'{{job="locks/resplock"}}) > {threshold}')
+
+
 @pytest.mark.skipif(not shutil.which("promtool"), reason="needs Prometheus")
 @pytest.mark.parametrize(("earlier_release", "fires"), [("resplock", True), ("unrelated", False)])
 def test_alert_fires_if_release_is_renamed(

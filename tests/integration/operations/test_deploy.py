@@ -90,7 +90,11 @@ def find(program: str) -> str:
     )
 
 
-@pytest.mark.parametrize("name", NAMES)
+LOCK_AGE = "ResplockLockHeldTooLong"
+"""The only alert that needs a threshold before it can fire."""
+
+
+@pytest.mark.parametrize("name", [each for each in NAMES if each != LOCK_AGE])
 def test_each_alert_fires(name: str, tmp_path: Path) -> None:
     interval, end = ("4m", "80h") if name == "ResplockUpdateUnfinished" else ("1m", "50m")
     assert fires(name, FIRING[name], interval, end, tmp_path)
@@ -167,7 +171,29 @@ def test_stall_alert_needs_recent_long_sync(values: str, is_firing: bool, tmp_pa
     assert fires("ResplockDiskStalls", series, "1m", "50m", tmp_path) == is_firing
 
 
-def fires(name: str, series: dict[str, str], interval: str, end: str, tmp_path: Path) -> bool:
+@pytest.mark.parametrize(
+    ("threshold", "values", "is_firing"),
+    [
+        ("+Inf", "31536000x60", False),
+        ("3600", "3600x60", False),
+        ("3600", "3601x60", True),
+        ("3600", "3601x45 0x15", False),
+    ],
+    ids=["default", "at the threshold", "above it", "released"],
+)
+def test_lock_age_alert_needs_threshold(
+    threshold: str, values: str, is_firing: bool, tmp_path: Path
+) -> None:
+    rules = tmp_path / ALERTS.name
+    rules.write_text(ALERTS.read_text().replace("> +Inf", f"> {threshold}"))
+    series = {'resplock_oldest_lock_age_seconds{instance="n1"}': values}
+    series['resplock_oldest_lock_age_seconds{instance="n2"}'] = "0x60"
+    assert fires(LOCK_AGE, series, "1m", "50m", tmp_path, rules) == is_firing
+
+
+def fires(
+    name: str, series: dict[str, str], interval: str, end: str, tmp_path: Path, rules: Path = ALERTS
+) -> bool:
     """Return whether an alert fires at the end."""
     test = {
         "interval": interval,
@@ -182,7 +208,7 @@ def fires(name: str, series: dict[str, str], interval: str, end: str, tmp_path: 
     }
     file = tmp_path / "tests.json"  # which is YAML, too
     file.write_text(
-        json.dumps({"rule_files": [str(ALERTS)], "evaluation_interval": interval, "tests": [test]})
+        json.dumps({"rule_files": [str(rules)], "evaluation_interval": interval, "tests": [test]})
     )
     done = subprocess.run(
         [find("promtool"), "test", "rules", str(file)], capture_output=True, text=True

@@ -289,7 +289,7 @@ class FakeEngine:
             priorities=PriorityPolicy(core, PeerLinks(core), disks, 1, 500),
             recovery=SimpleNamespace(
                 checker=SimpleNamespace(last=None, finished_ms=0),
-                health=SimpleNamespace(failure=None),
+                health=SimpleNamespace(failure=None, is_intact=True),
             ),
             not_ready_reason=None,
             connection_lease=ConnectionLease(core, 1, limits.NODE_GONE_MS, mock.Mock()),

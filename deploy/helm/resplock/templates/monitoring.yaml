@@ -23,6 +23,9 @@ spec:
 {{- range $rule := $group.rules }}
 {{- /* Restrict each rule to this release. */}}
 {{- $expr := regexReplaceAll "\\{job=~\"[^\"]*\"\\}" $rule.expr (printf "{job=%q}" $job) }}
+{{- if and (eq $rule.alert "ResplockLockHeldTooLong") $.Values.metrics.lockAgeAlertSeconds }}
+{{- $expr = replace "+Inf" ($.Values.metrics.lockAgeAlertSeconds | int64 | toString) $expr }}
+{{- end }}
 {{- $_ := set $rule "expr" (regexReplaceAll "\\bresplock_\\w+" $expr (printf "${0}{job=%q}" $job)) }}
 {{- end }}
 {{- end }}

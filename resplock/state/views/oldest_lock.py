@@ -1,0 +1,98 @@
+"""Finds the age of the oldest held lock, in steps of bounded size.
+
+Pure, and local to a node. A lock's age is the time since the grant to its oldest current holder, which
+renewals preserve. It is measured in Unix time, like the `acquired_at` of LOCK.GET: the replicated clock does
+not advance on an idle follower, and the elements of a collection do not record it.
+
+The state does not say which command created a key. So a key counts as a lock if LOCK.LIST shows it, and it
+either expires or uses a feature that only the LOCK commands have. Any other key may be a counter.
+
+Invariant: a pass visits every key that exists from its first step to its last. It keeps only a position
+between steps, so the state may change or be replaced by a snapshot.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import final
+
+from resplock.limits import SLOTS
+from resplock.state.components import sorted_slots
+from resplock.state.components.records import Lock, Mode
+from resplock.state.store import Store
+from resplock.state.views.plain_data import MODE_FIELD, WRITE_MEMBER, is_plain_data
+from resplock.types import LockName
+
+
+@final
+class OldestLockScan:
+    """Repeated passes over all keys, in the order of their hash slots."""
+
+    __slots__ = ("_keys_per_step", "_oldest_ms", "_position", "_slot", "age_ms")
+
+    def __init__(self, keys_per_step: int) -> None:
+        self._keys_per_step = keys_per_step
+        self._slot = 0
+        self._position = 0
+        """The first position in `_slot` that the pass has not visited; see `sorted_slots.position_of`."""
+        self._oldest_ms = 0
+        """The highest age that the current pass has seen."""
+        self.age_ms: int | None = None
+        """The highest age that the last complete pass saw; 0 if it saw no lock, and None before it ends."""
+
+    def step(self, table: Store, unix_ms: int) -> bool:
+        """Visit the next keys, and return whether that completed a pass.
+
+        A slot without an index is visited as a whole, so a step can exceed `keys_per_step` by up to
+        `sorted_slots.LARGE_SLOT_THRESHOLD` keys.
+        """
+        keys_left = self._keys_per_step
+        while keys_left > 0:
+            slot = table.locks.next_used_slot(self._slot)
+            if slot == SLOTS:
+                self.age_ms = self._oldest_ms
+                self._slot = self._position = self._oldest_ms = 0
+                return True
+            if slot != self._slot:
+                self._slot, self._position = slot, 0
+            records = self._next_records(table, keys_left)
+            keys_left -= len(records)
+            for name, lock in records:
+                self._oldest_ms = max(self._oldest_ms, _age_ms(table, name, lock, unix_ms))
+        return False
+
+    def _next_records(self, table: Store, count: int) -> list[tuple[LockName, Lock]]:
+        """Advance past all keys of a small slot, or past `count` keys of a large one, and return them."""
+        slot = self._slot
+        if table.locks.count(slot) <= sorted_slots.LARGE_SLOT_THRESHOLD:
+            self._slot, self._position = slot + 1, 0
+            return table.locks.records(slot)
+        # In name order, a client that creates numbered keys could stay ahead of the pass forever.
+        pairs = list(islice(table.sorted_slots.positions_from(slot, self._position), count + 1))
+        if len(pairs) > count:
+            # Names can share a position, so the next step may repeat some. It must still advance.
+            self._position = max(pairs.pop()[0], self._position + 1)
+        else:
+            self._slot, self._position = slot + 1, 0
+        return [(name, lock) for _, name in pairs if (lock := table.locks.get(name)) is not None]
+
+
+def _age_ms(table: Store, name: LockName, lock: Lock, unix_ms: int) -> int:
+    """Return the age of a held lock, or 0 for any other key. The cost is the same for any holder count."""
+    if not lock.holds:
+        return 0
+    hold = lock.holds[0]
+    is_collection = lock.mode >= Mode.HASH
+    uses_lock_features = not is_collection and (lock.extra is not None or bool(hold.metadata))
+    if not (hold.deadline_ms or uses_lock_features) or is_plain_data(table, name, lock):
+        return 0
+    if not is_collection:
+        return unix_ms - hold.acquired_at
+    collection = table.collections.get(name)
+    assert collection is not None, "key is missing its collection"
+    # The key and its reserved element can outlast every holder, if readers overlap.
+    reserved = MODE_FIELD if lock.mode is Mode.HASH else WRITE_MEMBER
+    for owner, element in collection.elements.items():
+        if owner != reserved:
+            return unix_ms - element.acquired_at
+    return 0
