@@ -1,45 +1,70 @@
 package resplock;
 
+import static java.util.Objects.requireNonNull;
+
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.BooleanSupplier;
 
 /**
  * The future of an acquire, or a stage that is derived from it.
  *
  * <p>A stage that is canceled or times out never runs its function, and so would never close the
  * lock. Ending any stage therefore cancels the acquire, as with the futures of {@code HttpClient}.
+ * The request is withdrawn first, because the stage's dependents may run for a long time.
  */
 final class AcquireFuture<T> extends CompletableFuture<T> {
-  /** Null in the acquire's own future. */
-  private final AcquireFuture<?> root;
+  /** What all stages of one acquire share. */
+  private static final class Request {
+    final Acquisition acquisition;
+    final AcquireFuture<HeldLock> future = new AcquireFuture<>(this);
 
-  private AcquireFuture(AcquireFuture<?> root) {
-    this.root = root;
+    /** Set by the first of two rivals: the delivery of the result, and a stage that is ending. */
+    final AtomicBoolean isDecided = new AtomicBoolean();
+
+    Request(Acquisition acquisition) {
+      this.acquisition = acquisition;
+    }
+
+    void deliver(HeldLock lock, Throwable failure) {
+      if (isDecided.getAndSet(true)) {
+        return;
+      }
+      if (failure != null) {
+        future.completeExceptionally(failure);
+      } else if (!future.complete(lock)) {
+        acquisition.withdraw();
+      }
+    }
+
+    /** Returns false if the result is being delivered, or the request is already withdrawn. */
+    boolean withdraw() {
+      if (isDecided.getAndSet(true)) {
+        return false;
+      }
+      acquisition.withdraw();
+      return true;
+    }
+  }
+
+  private final Request request;
+
+  private AcquireFuture(Request request) {
+    this.request = request;
   }
 
   static CompletableFuture<HeldLock> of(Acquisition acquisition) {
-    var future = new AcquireFuture<HeldLock>(null);
-    future.whenComplete(
-        (lock, failure) -> {
-          if (lock == null || lock != acquisition.result.getNow(null)) {
-            acquisition.withdraw();
-          }
-        });
-    acquisition.result.whenCompleteAsync(
-        (lock, failure) -> {
-          if (failure == null) {
-            future.complete(lock);
-          } else {
-            future.completeExceptionally(failure);
-          }
-        },
-        Threads.COMPLETIONS);
-    return future;
+    var request = new Request(acquisition);
+    // For the methods that bypass the overrides, such as completeAsync.
+    request.future.whenComplete((lock, failure) -> request.withdraw());
+    acquisition.result.whenCompleteAsync(request::deliver, Threads.COMPLETIONS);
+    return request.future;
   }
 
   @Override
   public <U> CompletableFuture<U> newIncompleteFuture() {
-    return new AcquireFuture<>(root == null ? this : root);
+    return new AcquireFuture<>(request);
   }
 
   /** Hides the common pool, whose tasks {@code join} would otherwise run; see {@link Blocking}. */
@@ -50,22 +75,26 @@ final class AcquireFuture<T> extends CompletableFuture<T> {
 
   @Override
   public boolean cancel(boolean mayInterruptIfRunning) {
-    return cancelRootIf(super.cancel(mayInterruptIfRunning));
+    return end(() -> super.cancel(mayInterruptIfRunning));
   }
 
   @Override
   public boolean complete(T value) {
-    return cancelRootIf(super.complete(value));
+    return end(() -> super.complete(value));
   }
 
   @Override
   public boolean completeExceptionally(Throwable failure) {
-    return cancelRootIf(super.completeExceptionally(failure));
+    requireNonNull(failure, "failure");
+    return end(() -> super.completeExceptionally(failure));
   }
 
-  private boolean cancelRootIf(boolean hasEnded) {
-    if (hasEnded && root != null) {
-      root.cancel(false);
+  private boolean end(BooleanSupplier completion) {
+    boolean hasWithdrawn = !isDone() && request.withdraw();
+    boolean hasEnded = completion.getAsBoolean();
+    // Last, or this stage would end with the cancellation instead of its own result.
+    if ((hasWithdrawn || hasEnded) && !request.future.isDone()) {
+      request.future.cancel(false);
     }
     return hasEnded;
   }

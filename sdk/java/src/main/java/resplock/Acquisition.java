@@ -185,9 +185,9 @@ final class Acquisition {
       onExpiredGrant();
       return;
     }
-    attempt.hold.start();
+    HeldLock lock = attempt.hold.start();
     end();
-    result.complete(new HeldLock(attempt.hold));
+    result.complete(lock);
   }
 
   private void onExpiredGrant() {
@@ -252,6 +252,6 @@ final class Acquisition {
     List<String> words = List.of("LOCK.CANCEL", name, undone.owner, "REQUEST", undone.request);
     Runnable lastResort =
         undone.hold == null && undone.exchange instanceof Wait wait ? wait::disconnect : () -> {};
-    new Cancellation(engine, words, lastResort, then).start();
+    Cleanup.cancel(engine, words, lastResort, then);
   }
 }

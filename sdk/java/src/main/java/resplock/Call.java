@@ -83,8 +83,15 @@ final class Call extends Exchange implements CommandRoute.Follower {
   @Override
   public void onRouteChange() {
     // The failure of a connection arrives as the outcome of its copy.
-    if (followed != null && followed.isOpen() && followed != engine.commands.latest()) {
+    if (followed == null || !followed.isOpen() || followed == engine.commands.latest()) {
+      return;
+    }
+    // A new dial means that another call has lost patience first. That is a failure of this call
+    // too, or a less patient one could postpone its retry timeout forever.
+    if (engine.commands.latest().isReady() || recordFailure(followed.noReply(), 0)) {
       follow();
+    } else {
+      end(new Outcome(followed, 0, lastFailure()));
     }
   }
 

@@ -13,7 +13,7 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Queue;
 import java.util.Set;
-import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
 
 /**
  * A pipelined RESP3 connection. It connects in the background, and never reconnects, resends or
@@ -79,7 +79,7 @@ final class Connection {
   private final Queue<Command> unanswered = new ArrayDeque<>();
   private int pipelined;
   private boolean isFlushDue;
-  private Future<?> handshake;
+  private FutureTask<Void> handshake;
   private Transport transport;
   private SelectionKey key;
 
@@ -90,7 +90,10 @@ final class Connection {
     heardAt = dialAt;
     dialTimer.set(
         Time.until(dialAt),
-        () -> handshake = Threads.WORKERS.submit(new Handshake(settings, this)::run));
+        () -> {
+          handshake = new FutureTask<>(new Handshake(settings, this)::run, null);
+          Threads.runOnWorker(handshake);
+        });
   }
 
   /** Sends a command as soon as the connection is ready and has room. */
@@ -135,7 +138,7 @@ final class Connection {
       Transport.closeQuietly(transport.channel);
     } else if (handshake != null) {
       // An interrupt can block, because it closes the channel that a callback is reading.
-      Threads.WORKERS.execute(() -> handshake.cancel(true));
+      Threads.runOnWorker(() -> handshake.cancel(true));
     }
   }
 

@@ -24,8 +24,8 @@ final class Engine {
    */
   private static final long IDLE_TIMEOUT = 5 * MINUTE;
 
-  /** Beyond this, abandoned requests are left to expire. */
-  private static final int MAX_CANCELLATIONS = 100_000;
+  /** Beyond this, abandoned requests and unreleased locks are left to expire. */
+  private static final int MAX_CLEANUPS = 100_000;
 
   final Settings settings;
   final CommandRoute commands;
@@ -33,10 +33,12 @@ final class Engine {
   final Watches watches = new Watches(this);
   final Warning failedRenewals;
   final Warning losses;
+  final Warning leaks;
+  final Warning earlyReleases;
 
   private final WeakReference<LockClient> client;
   private final Set<Acquisition> acquisitions = new LinkedHashSet<>();
-  private final Set<Cancellation> cancellations = new HashSet<>();
+  private final Set<Cleanup> cleanups = new HashSet<>();
   private final Set<Hold> holds = new HashSet<>();
   private int releases;
 
@@ -52,6 +54,8 @@ final class Engine {
     waits = new WaitRoute(settings, commands);
     failedRenewals = new Warning(settings.logger());
     losses = new Warning(settings.logger());
+    leaks = new Warning(settings.logger());
+    earlyReleases = new Warning(settings.logger());
   }
 
   /** Ends all acquisitions. The future completes when their cleanup has ended. Thread-safe. */
@@ -77,8 +81,8 @@ final class Engine {
     return !isClosing && acquisitions.add(acquisition);
   }
 
-  boolean admit(Cancellation cancellation) {
-    return cancellations.size() < MAX_CANCELLATIONS && cancellations.add(cancellation);
+  boolean admit(Cleanup cleanup) {
+    return cleanups.size() < MAX_CLEANUPS && cleanups.add(cleanup);
   }
 
   void add(Hold hold) {
@@ -90,8 +94,8 @@ final class Engine {
     onWorkChanged();
   }
 
-  void remove(Cancellation cancellation) {
-    cancellations.remove(cancellation);
+  void remove(Cleanup cleanup) {
+    cleanups.remove(cleanup);
     onWorkChanged();
   }
 
@@ -113,7 +117,7 @@ final class Engine {
   }
 
   private void closeUnusedConnections() {
-    boolean isSettled = acquisitions.isEmpty() && cancellations.isEmpty() && releases == 0;
+    boolean isSettled = acquisitions.isEmpty() && cleanups.isEmpty() && releases == 0;
     if (isSettled && holds.isEmpty() && isAbandoned()) {
       waits.disconnect();
       commands.disconnect();
@@ -132,7 +136,7 @@ final class Engine {
 
   private void finishClosing() {
     closeTimer.cancel();
-    List.copyOf(cancellations).forEach(Cancellation::giveUp);
+    List.copyOf(cleanups).forEach(Cleanup::giveUp);
     waits.disconnect();
     closed.complete(null);
   }

@@ -121,7 +121,7 @@ final class Handshake {
     if (checksVersion) {
       transport.enqueue(List.of("INFO", "server"));
     }
-    expectSuccess(firstReply());
+    expectLogin(firstReply());
     if (selects) {
       expectSuccess(transport.take());
     }
@@ -146,6 +146,22 @@ final class Handshake {
           ? e
           : new IOException(e.getMessage() + "; if that is a TLS port, use rediss://", e);
     }
+  }
+
+  private void expectLogin(Object reply) throws Failures.ErrorReply {
+    if (reply instanceof Failures.ErrorReply error
+        && settings.credentials() == null
+        && node.url.hasOnlyUser()
+        && Failures.isFinal(error)
+        && (error.code.equals("WRONGPASS")
+            || error.getMessage().contains(node.url.login().user()))) {
+      // This omits the server's text, which can quote the name.
+      throw new Failures.ErrorReply(
+          error.code
+              + " the login failed, and the URL has a user name but no password; if that name is"
+              + " the password, add the missing colon: redis://:PASSWORD@host");
+    }
+    expectSuccess(reply);
   }
 
   private void checkVersion(Object info)

@@ -2,12 +2,14 @@ package resplock;
 
 import static java.util.Objects.requireNonNull;
 
+import java.lang.ref.Reference;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 
 /**
  * One acquisition of a lock. It is renewed in the background until it is closed or lost. It does
- * not belong to a thread, so any thread may close it.
+ * not belong to a thread, so any thread may close it. If it is garbage collected instead, the lock
+ * is still renewed, and the client logs a warning.
  *
  * <p>The lock is <em>lost</em> if it is force-released with {@code LOCK.BREAK}, if its {@linkplain
  * LockOptions.Builder#maxHold maximum hold time} passes, or if no renewal succeeds within 98% of
@@ -21,7 +23,7 @@ import java.util.function.Consumer;
  * {@linkplain #fencingToken fencing token} fully protects a resource.
  */
 public final class HeldLock implements AutoCloseable {
-  private final Hold hold;
+  final Hold hold;
 
   HeldLock(Hold hold) {
     this.hold = hold;
@@ -43,8 +45,12 @@ public final class HeldLock implements AutoCloseable {
    * seen:
    *
    * <pre>{@code
-   * UPDATE orders SET status = :status, fence = :token WHERE id = 42 AND fence <= :token
+   * UPDATE orders SET fence = :token WHERE id = 42 AND fence <= :token
    * }</pre>
+   *
+   * <p>Start each transaction with that statement, <b>before reading</b>, and roll back if it
+   * matches no row. Take the lock <b>outside the transaction</b>, so that the commit precedes the
+   * release. Otherwise, the next holder can read the old data, and overwrite your update.
    *
    * <p>The concurrent holders of a semaphore or a shared lock have different tokens, so they cannot
    * share one fence. With {@linkplain #slot slots}, keep a fence for each slot.
@@ -95,31 +101,41 @@ public final class HeldLock implements AutoCloseable {
    */
   public void onLost(Consumer<? super LockLostException> listener) {
     requireNonNull(listener, "listener");
+    String name = name(); // a reference to this handle would hide its leak
     hold.ended.thenAccept(
         reason -> {
           if (reason != null) {
-            Threads.WORKERS.execute(() -> listener.accept(new LockLostException(name(), reason)));
+            Threads.runOnWorker(() -> listener.accept(new LockLostException(name, reason)));
           }
         });
   }
 
   /**
    * Releases the lock, and waits for the server's confirmation. This also works on an interrupted
-   * thread, which stays interrupted. Further calls send nothing, and have the same outcome.
+   * thread, which stays interrupted. Further calls send nothing, and report a loss or a rejection
+   * again, but not an outage.
    *
    * @throws LockLostException if the lock was lost, so that another holder may have overlapped the
    *     work
    * @throws ReleaseFailedException if the release was not confirmed; the lock expires within its
-   *     TTL
+   *     TTL. During an outage, the client keeps trying to release it in the background.
    */
   @Override
   public void close() {
-    Blocking.join(hold.release()).check(name());
+    Blocking.join(release()).check(name());
   }
 
   /** Like {@link #close}, but does not block. Canceling the future does not stop the release. */
   public CompletableFuture<Void> closeAsync() {
-    return hold.release().thenAcceptAsync(result -> result.check(name()), Threads.COMPLETIONS);
+    return release().thenAcceptAsync(result -> result.check(name()), Threads.COMPLETIONS);
+  }
+
+  private CompletableFuture<Hold.Release> release() {
+    try {
+      return hold.release();
+    } finally {
+      Reference.reachabilityFence(this); // or an optimized caller could appear to leak this handle
+    }
   }
 
   @Override

@@ -5,6 +5,7 @@ import static resplock.Time.NEVER;
 import static resplock.Time.SECOND;
 
 import java.io.IOException;
+import java.lang.ref.WeakReference;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeoutException;
@@ -33,6 +34,11 @@ final class Hold {
         throw new ReleaseFailedException(name, failure);
       }
     }
+
+    /** Returns the result for later callers, to whom a past outage says nothing about the lock. */
+    Release afterward() {
+      return Failures.isFinal(failure) ? this : new Release(loss, null);
+    }
   }
 
   final String name;
@@ -53,6 +59,9 @@ final class Hold {
   private final EventLoop.Timer timer = new EventLoop.Timer();
   private final EventLoop.Timer maxHoldTimer = new EventLoop.Timer();
   private Call renewal;
+
+  /** The application's handle. Null once its leak has been reported. */
+  private WeakReference<HeldLock> handle;
 
   /** When the maximum hold time passes. */
   private volatile long maxHoldEnd = NEVER;
@@ -111,11 +120,14 @@ final class Hold {
     }
     if (isReleasing.compareAndSet(false, true)) {
       EventLoop.execute(this::sendRelease);
+    } else if (released.isDone()) {
+      return released.thenApply(Release::afterward);
     }
     return released;
   }
 
-  void start() {
+  /** Starts the renewals, and returns the application's handle. */
+  HeldLock start() {
     engine.add(this);
     if (maxHold != NEVER) {
       maxHoldEnd = Time.now() + maxHold;
@@ -127,6 +139,9 @@ final class Hold {
           timer.set(untilRenewal(), this::renew);
           engine.watches.add(this);
         });
+    var lock = new HeldLock(this);
+    handle = new WeakReference<>(lock);
+    return lock;
   }
 
   /** Ends a hold that the application has never seen. */
@@ -171,6 +186,27 @@ final class Hold {
               "failed to renew " + Failures.quote(name) + ", retrying", failure);
         };
     renewal.start(this::onRenewed);
+    reportLeak();
+  }
+
+  /** Only warns, because an application may mean to hold a lock for as long as it runs. */
+  private void reportLeak() {
+    if (handle != null && handle.refersTo(null)) {
+      String message =
+          "the lock %s is still being renewed, but its HeldLock was garbage collected without"
+              + " close(); use withLock or withLockAsync, which always release";
+      if (engine.leaks.log(message.formatted(Failures.quote(name)))) {
+        handle = null;
+      }
+    }
+  }
+
+  /** Warns that the work under this lock is still running at its release. Thread-safe. */
+  void reportEarlyRelease() {
+    String message =
+        "withLock released %s before the future that its work returned was done;"
+            + " use withLockAsync to hold the lock until then";
+    EventLoop.execute(() -> engine.earlyReleases.log(message.formatted(Failures.quote(name))));
   }
 
   private void onRenewed(Outcome outcome) {
@@ -213,19 +249,22 @@ final class Hold {
       call.deadline = Time.now() + timeLeft(); // after that, the lock expires anyway
       call.retryTimeout =
           Math.min(call.retryTimeout, Math.max(timeLeft(), Connection.REPLY_TIMEOUT));
-      call.start(outcome -> finishRelease(judge(outcome.failure(), call.isInDoubt())));
+      call.start(
+          outcome -> {
+            Exception failure = outcome.failure();
+            finishRelease(call, Failures.isFinal(failure), judge(failure, call.isInDoubt()));
+          });
       return;
     }
     // The server may still have the lost lock, and a release also ends its lock-delay.
     var limit = new EventLoop.Timer();
-    Runnable finish =
-        () -> {
+    var lost = new Release(loss, null);
+    limit.set(Cleanup.CALLER_TIMEOUT, () -> finishRelease(call, false, lost));
+    call.start(
+        outcome -> {
           limit.cancel();
-          call.stop();
-          finishRelease(new Release(loss, null));
-        };
-    limit.set(Cancellation.CLEANUP_TIMEOUT, finish);
-    call.start(outcome -> finish.run());
+          finishRelease(call, Failures.isFinal(outcome.failure()), lost);
+        });
   }
 
   private static Release judge(Exception failure, boolean isInDoubt) {
@@ -235,7 +274,11 @@ final class Hold {
     return new Release(null, failure);
   }
 
-  private void finishRelease(Release result) {
+  private void finishRelease(Call call, boolean hasFinalReply, Release result) {
+    call.stop();
+    if (!hasFinalReply) {
+      Cleanup.release(engine, call.words, timeLeft());
+    }
     engine.trackRelease(-1);
     released.complete(result);
   }

@@ -7,12 +7,10 @@ import java.net.InetAddress;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
-import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.function.Function;
 import javax.net.ssl.SSLContext;
@@ -43,8 +41,8 @@ public final class LockClient implements AutoCloseable {
   private static final int MAX_NAME_BYTES = 1024;
 
   private final Engine engine;
-  private final Map<ReentrantDistributedLock.Key, ReentrantDistributedLock.Entry> reentrantHolds =
-      new ConcurrentHashMap<>();
+  private final ReentrantDistributedLock.Entries reentrantHolds =
+      new ReentrantDistributedLock.Entries();
 
   LockClient(Settings settings) {
     engine = new Engine(settings, new WeakReference<>(this));
@@ -142,8 +140,8 @@ public final class LockClient implements AutoCloseable {
    * #acquire(String, LockOptions)}.
    *
    * <p>Until the future completes, {@code cancel} or {@code orTimeout} on it, or on a stage created
-   * by its methods, withdraws the request, even if it was just granted. A timeout of {@code get}
-   * does not.
+   * by its methods, withdraws the request, even if it was just granted, before any dependent stage
+   * runs. A timeout of {@code get} does not, so the lock would leak.
    *
    * <p><b>Prefer {@link #withLockAsync(String, LockOptions, Function)}.</b> Once this future has
    * completed, the lock is renewed until you close it. It therefore leaks if the stage that would
@@ -170,6 +168,10 @@ public final class LockClient implements AutoCloseable {
    * such as a computation or most JDBC calls, should call {@link HeldLock#ensureHeld} between
    * steps. An interrupt from elsewhere does not end the lock, which is renewed until the work
    * returns.
+   *
+   * <p>The work must be finished when it returns. If it returns a future that is not done, the lock
+   * is released anyway, with a warning: use {@link #withLockAsync}. Call this method outside a
+   * database transaction, so that the commit precedes the release.
    *
    * @throws E if the work throws it, and the lock was not lost
    * @throws LockLostException if the lock was lost. An exception thrown by {@code work} is attached
@@ -240,8 +242,8 @@ public final class LockClient implements AutoCloseable {
    * {@link HeldLock#ensureHeld}.
    *
    * <p>{@code work} is called on a pool of eight threads, which completes the futures of all
-   * clients, so it should not block. A blocked pool delays other futures, but never a renewal or a
-   * loss notification.
+   * clients, so it should not block. A blocked pool delays other futures until it has added
+   * threads, but never a renewal or a loss notification.
    */
   public <T> CompletableFuture<T> withLockAsync(
       String name,
@@ -413,7 +415,7 @@ public final class LockClient implements AutoCloseable {
      * Presents a client certificate. Both PEM files are read again for each connection.
      *
      * @param certificateFile the certificate, followed by any intermediate certificates
-     * @param keyFile an unencrypted PKCS #8 key ({@code BEGIN PRIVATE KEY})
+     * @param keyFile an unencrypted key, in the format PKCS #8, PKCS #1 (RSA) or SEC 1 (EC)
      */
     public Builder clientCertificate(Path certificateFile, Path keyFile) {
       this.certificateFile = requireNonNull(certificateFile, "certificateFile");
@@ -431,8 +433,9 @@ public final class LockClient implements AutoCloseable {
     }
 
     /**
-     * Sets the logger for warnings about failovers, failed renewals and lost locks, at most one of
-     * each per 10 seconds. The default is the system logger {@code resplock}.
+     * Sets the logger for warnings about failovers, failed renewals, and locks that are lost,
+     * leaked or released too early: at most one of each per 10 seconds. The default is the system
+     * logger {@code resplock}.
      */
     public Builder logger(System.Logger logger) {
       this.logger = requireNonNull(logger, "logger");

@@ -25,7 +25,7 @@ record NodeUrl(boolean isTls, Credentials login, String host, int port, int data
     var urls = new ArrayList<NodeUrl>();
     for (String text : texts) {
       String where = "urls[" + urls.size() + "]: ";
-      NodeUrl url = parse(text, where);
+      NodeUrl url = parse(text.strip(), where);
       urls.add(url);
       if (url.database != urls.get(0).database) {
         throw new IllegalArgumentException(where + "all URLs must have the same database");
@@ -68,6 +68,11 @@ record NodeUrl(boolean isTls, Credentials login, String host, int port, int data
       throw new IllegalArgumentException(
           where + "invalid percent-encoding; write a % in the user or password as %25");
     }
+  }
+
+  /** Returns whether the user name may be a password, as redis-cli reads {@code NAME@HOST}. */
+  boolean hasOnlyUser() {
+    return login != null && login.password().isEmpty() && !login.user().equals("default");
   }
 
   @Override

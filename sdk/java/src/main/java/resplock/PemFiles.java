@@ -7,18 +7,13 @@ import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
-import java.security.KeyFactory;
 import java.security.KeyStore;
 import java.security.PrivateKey;
 import java.security.cert.Certificate;
 import java.security.cert.CertificateException;
 import java.security.cert.CertificateFactory;
-import java.security.spec.InvalidKeySpecException;
-import java.security.spec.PKCS8EncodedKeySpec;
-import java.util.Base64;
 import java.util.List;
 import java.util.regex.MatchResult;
-import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import javax.net.ssl.KeyManager;
 import javax.net.ssl.KeyManagerFactory;
@@ -33,8 +28,6 @@ import javax.net.ssl.TrustManagerFactory;
 final class PemFiles implements Settings.TlsSource {
   private static final Pattern CERTIFICATE =
       Pattern.compile("-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----");
-  private static final Pattern PRIVATE_KEY =
-      Pattern.compile("-----BEGIN PRIVATE KEY-----([^-]+)-----END");
 
   private record Loaded(List<String> texts, SSLContext context) {}
 
@@ -86,14 +79,7 @@ final class PemFiles implements Settings.TlsSource {
   private KeyManager[] keyManagers(String chainText, String keyText)
       throws IOException, GeneralSecurityException {
     Certificate[] chain = certificates(chainText, certificateFile);
-    Matcher block = PRIVATE_KEY.matcher(keyText);
-    if (!block.find()) {
-      throw new InvalidKeySpecException(
-          keyFile + " has no unencrypted PKCS #8 key; convert it with `openssl pkey`");
-    }
-    var encoded = new PKCS8EncodedKeySpec(Base64.getMimeDecoder().decode(block.group(1)));
-    PrivateKey key =
-        KeyFactory.getInstance(chain[0].getPublicKey().getAlgorithm()).generatePrivate(encoded);
+    PrivateKey key = PemKey.parse(keyText, keyFile, chain[0].getPublicKey());
     char[] password = {}; // the store exists only in memory
     KeyStore store = emptyStore();
     store.setKeyEntry("client", key, password, chain);

@@ -1,6 +1,7 @@
 package resplock;
 
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletionException;
@@ -42,10 +43,28 @@ import java.util.concurrent.locks.Lock;
  * </table>
  */
 public final class ReentrantDistributedLock implements Lock {
-  record Key(Thread thread, String name) {}
+  /**
+   * One client's entries for the current thread, by name. A thread that exits drops its own, so
+   * that their leak is noticed.
+   */
+  static final class Entries {
+    private final ThreadLocal<Map<String, Entry>> byName = ThreadLocal.withInitial(HashMap::new);
+
+    private Entry get(String name) {
+      return byName.get().get(name);
+    }
+
+    private void put(String name, Entry entry) {
+      byName.get().put(name, entry);
+    }
+
+    private void remove(String name) {
+      byName.get().remove(name);
+    }
+  }
 
   /** One thread's hold. Only that thread uses it. */
-  static final class Entry {
+  private static final class Entry {
     private final HeldLock lock;
     private final LockOptions options;
     private int count = 1;
@@ -57,12 +76,11 @@ public final class ReentrantDistributedLock implements Lock {
   }
 
   private final LockClient client;
-  private final Map<Key, Entry> entries;
+  private final Entries entries;
   private final String name;
   private final LockOptions options;
 
-  ReentrantDistributedLock(
-      LockClient client, Map<Key, Entry> entries, String name, LockOptions options) {
+  ReentrantDistributedLock(LockClient client, Entries entries, String name, LockOptions options) {
     this.client = client;
     this.entries = entries;
     this.name = name;
@@ -125,7 +143,7 @@ public final class ReentrantDistributedLock implements Lock {
   public void unlock() {
     Entry entry = ownEntry();
     if (--entry.count == 0) {
-      entries.remove(key());
+      entries.remove(name);
       entry.lock.close();
     }
   }
@@ -145,7 +163,7 @@ public final class ReentrantDistributedLock implements Lock {
    * count. To check for a loss, use {@code heldLock().isHeld()}.
    */
   public int getHoldCount() {
-    Entry entry = entries.get(key());
+    Entry entry = entries.get(name);
     return entry == null ? 0 : entry.count;
   }
 
@@ -171,7 +189,7 @@ public final class ReentrantDistributedLock implements Lock {
   }
 
   private void enter(HeldLock lock) {
-    entries.put(key(), new Entry(lock, options));
+    entries.put(name, new Entry(lock, options));
   }
 
   private boolean reenterInterruptibly() throws InterruptedException {
@@ -182,7 +200,7 @@ public final class ReentrantDistributedLock implements Lock {
   }
 
   private boolean reenter() {
-    Entry entry = entries.get(key());
+    Entry entry = entries.get(name);
     if (entry == null) {
       return false;
     }
@@ -197,14 +215,10 @@ public final class ReentrantDistributedLock implements Lock {
   }
 
   private Entry ownEntry() {
-    Entry entry = entries.get(key());
+    Entry entry = entries.get(name);
     if (entry == null) {
       throw new IllegalMonitorStateException("this thread has not locked " + Failures.quote(name));
     }
     return entry;
-  }
-
-  private Key key() {
-    return new Key(Thread.currentThread(), name);
   }
 }

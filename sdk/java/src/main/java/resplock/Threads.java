@@ -1,10 +1,9 @@
 package resplock;
 
+import static resplock.Time.MILLISECOND;
 import static resplock.Time.SECOND;
 
 import java.util.concurrent.BlockingQueue;
-import java.util.concurrent.ExecutorService;
-import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
@@ -15,18 +14,27 @@ import java.util.concurrent.TimeUnit;
 final class Threads {
   static final long IDLE_TIMEOUT = 2 * SECOND;
 
+  private static final long START_RETRY_DELAY = 100 * MILLISECOND;
+
   /**
    * Runs handshakes, lookups, loggers and loss listeners. It has no queue, so none can delay
    * another.
    */
-  static final ExecutorService WORKERS =
-      pool("resplock-worker", 0, Integer.MAX_VALUE, new SynchronousQueue<>());
+  static final ThreadPoolExecutor WORKERS = pool("resplock-worker", 0, new SynchronousQueue<>());
 
-  /** Completes the application's futures. Its queue has at most one task for each of them. */
-  static final ExecutorService COMPLETIONS =
-      pool("resplock-async", 8, 8, new LinkedBlockingQueue<>());
+  static final CompletionPool COMPLETIONS = new CompletionPool();
 
   private Threads() {}
+
+  /** Runs a task on a worker: immediately, or as soon as the JVM can start a thread again. */
+  static void runOnWorker(Runnable task) {
+    try {
+      WORKERS.execute(task);
+    } catch (OutOfMemoryError e) {
+      EventLoop.execute(
+          () -> new EventLoop.Timer().set(START_RETRY_DELAY, () -> runOnWorker(task)));
+    }
+  }
 
   /**
    * Returns a daemon thread that retains neither the thread locals nor the class loader of its
@@ -39,11 +47,15 @@ final class Threads {
     return thread;
   }
 
-  private static ExecutorService pool(
-      String name, int core, int max, BlockingQueue<Runnable> queue) {
+  static ThreadPoolExecutor pool(String name, int core, BlockingQueue<Runnable> queue) {
     var pool =
         new ThreadPoolExecutor(
-            core, max, IDLE_TIMEOUT, TimeUnit.NANOSECONDS, queue, task -> daemon(name, task));
+            core,
+            Integer.MAX_VALUE,
+            IDLE_TIMEOUT,
+            TimeUnit.NANOSECONDS,
+            queue,
+            task -> daemon(name, task));
     pool.allowCoreThreadTimeOut(true);
     return pool;
   }

@@ -5,6 +5,11 @@ import java.io.IOException;
 import java.nio.ByteBuffer;
 import java.nio.channels.SocketChannel;
 import java.security.GeneralSecurityException;
+import java.security.cert.CertificateParsingException;
+import java.security.cert.X509Certificate;
+import java.util.Collection;
+import java.util.List;
+import java.util.Locale;
 import java.util.concurrent.atomic.AtomicBoolean;
 import javax.crypto.Cipher;
 import javax.net.ssl.SSLContext;
@@ -14,12 +19,16 @@ import javax.net.ssl.SSLEngineResult.HandshakeStatus;
 import javax.net.ssl.SSLEngineResult.Status;
 import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLParameters;
+import javax.net.ssl.SSLPeerUnverifiedException;
 
 /**
  * A transport that encrypts. Trust and key managers run only in {@link #handshake}, on a worker.
  */
 final class TlsTransport extends Transport {
   private static final AtomicBoolean isWarm = new AtomicBoolean();
+
+  /** The type of a subject alternative name. */
+  private static final Integer DNS_NAME = 2;
 
   private final SSLEngine engine;
   private ByteBuffer incoming = ByteBuffer.allocate(2 * BUFFER_BYTES).flip();
@@ -30,9 +39,11 @@ final class TlsTransport extends Transport {
     // Certificates do not have the final dot of an absolute name.
     engine = context.createSSLEngine(url.host().replaceFirst("\\.$", ""), url.port());
     engine.setUseClientMode(true);
-    SSLParameters parameters = engine.getSSLParameters();
-    parameters.setEndpointIdentificationAlgorithm("HTTPS"); // verifies the host name
-    engine.setSSLParameters(parameters);
+    if (!hasUnderscore()) {
+      SSLParameters parameters = engine.getSSLParameters();
+      parameters.setEndpointIdentificationAlgorithm("HTTPS"); // verifies the host name
+      engine.setSSLParameters(parameters);
+    }
   }
 
   /**
@@ -63,6 +74,34 @@ final class TlsTransport extends Transport {
       }
       onProgress.run();
     }
+    if (hasUnderscore()) {
+      verifyHostName();
+    }
+  }
+
+  /** The JDK's verification rejects every such host name, although containers often have one. */
+  private boolean hasUnderscore() {
+    return engine.getPeerHost().contains("_");
+  }
+
+  /** Requires a DNS name that equals the host, or has a wildcard as its first label (RFC 9525). */
+  private void verifyHostName() throws IOException {
+    String host = engine.getPeerHost().toLowerCase(Locale.ROOT);
+    // As in OpenSSL, at least two labels must follow a wildcard.
+    String wildcard = host.replaceFirst("^[^.]+(?=\\.[^.]+\\.)", "*");
+    var certificate = (X509Certificate) engine.getSession().getPeerCertificates()[0];
+    try {
+      Collection<List<?>> names = certificate.getSubjectAlternativeNames();
+      for (List<?> name : names == null ? List.<List<?>>of() : names) {
+        if (name.get(0).equals(DNS_NAME)
+            && List.of(host, wildcard).contains(name.get(1).toString().toLowerCase(Locale.ROOT))) {
+          return;
+        }
+      }
+    } catch (CertificateParsingException e) {
+      throw new SSLException("the server's certificate has invalid names", e);
+    }
+    throw new SSLPeerUnverifiedException("the server's certificate has no name matching " + host);
   }
 
   /** Keeps later connections from resuming this session. */

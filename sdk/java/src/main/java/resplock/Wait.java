@@ -40,6 +40,7 @@ final class Wait extends Exchange {
   private final class Copy extends Connection.Command {
     long startedAt;
     long timesOutAt;
+    boolean isAcknowledged;
 
     Copy() {
       super(true); // after a failover, all waiters must be back within the server's grace period
@@ -63,8 +64,9 @@ final class Wait extends Exchange {
 
     @Override
     void onOutcome(Outcome outcome) {
+      isAcknowledged = "WAITING".equals(outcome.value());
       // The route reports a failed connection, also to waits that have been acknowledged.
-      if (latest == this && connection.isOpen() && !"WAITING".equals(outcome.value())) {
+      if (latest == this && connection.isOpen() && !isAcknowledged) {
         onResult(connection, outcome.value());
       }
     }
@@ -147,7 +149,7 @@ final class Wait extends Exchange {
    * reply.
    */
   private void recordWaiting() {
-    if (latest.startedAt != 0 && Time.since(latest.startedAt) > Connection.REPLY_TIMEOUT) {
+    if (latest.isAcknowledged && Time.since(latest.startedAt) > Connection.REPLY_TIMEOUT) {
       forgetFailures();
       earliestTimeout = latest.timesOutAt;
     }

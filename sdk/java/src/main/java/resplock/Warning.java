@@ -4,6 +4,7 @@ import static resplock.Time.SECOND;
 
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
 
 /**
  * Logs one kind of failure at a limited rate. The logger runs on a worker, so it cannot hold up a
@@ -22,16 +23,22 @@ final class Warning {
   }
 
   void log(String event, Exception failure) {
+    log(event + ": " + Failures.redact(failure));
+  }
+
+  /** Returns false if the message is suppressed. */
+  boolean log(String message) {
     if (Time.now() < quietUntil || !writing.isDone()) {
       suppressed++;
-      return;
+      return false;
     }
     String skipped = suppressed == 0 ? "" : " (" + suppressed + " similar warnings suppressed)";
-    String message = event + ": " + Failures.redact(failure) + skipped;
     quietUntil = Time.now() + INTERVAL;
     suppressed = 0;
-    // Deferred, so that a failure to start a thread cannot abort the caller's retry.
-    EventLoop.defer(() -> writing = Threads.WORKERS.submit(() -> write(message)));
+    var task = new FutureTask<Void>(() -> write(message + skipped), null);
+    writing = task;
+    Threads.runOnWorker(task);
+    return true;
   }
 
   private void write(String message) {

@@ -1,6 +1,7 @@
 package resplock;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -61,6 +62,27 @@ class AcquireTest extends Fixture {
     assertEquals("NOPERM", error.code());
     assertTrue(Arrays.toString(error.getStackTrace()).contains("rejectionIsNotRetried"));
     assertEquals(1, node.received(command).size());
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"-WRONGPASS invalid\r\n", "-ERR unknown command HELLO 3 AUTH S3cret\r\n"})
+  void rejectedLoginWithoutPasswordMentionsColon(String reply) throws Exception {
+    FakeNode node = node().on("HELLO", reply);
+    LockClient client = closing(builder().urls(node.url().replace("//", "//S3cret@")).build());
+    var error = assertThrows(CommandRejectedException.class, () -> client.acquire("k"));
+    assertContains("redis://:PASSWORD@", error);
+    assertTrue(reply.startsWith("-" + error.code() + " "));
+    assertFalse((error + " " + warnings).contains("S3cret"));
+    assertEquals(List.of("AUTH", "S3cret", ""), node.received("HELLO").get(0).subList(2, 5));
+  }
+
+  @Test
+  void wrongPasswordDoesNotMentionColon() throws Exception {
+    String url = node().on("HELLO", "-WRONGPASS invalid\r\n").url().replace("//", "//app:x@");
+    LockClient client = closing(LockClient.create(url));
+    assertContains(
+        "WRONGPASS invalid",
+        assertThrows(CommandRejectedException.class, () -> client.acquire("k")));
   }
 
   @ParameterizedTest

@@ -27,6 +27,12 @@ class ConfigurationTest extends Fixture {
         NodeUrl.parseAll(List.of("rediss://a%40b:p+:%C3%A9@[::1]:7379/3", "redis://:x@locks_1/3")));
   }
 
+  @Test
+  void whitespaceAroundUrlIsIgnored() {
+    assertEquals(
+        NodeUrl.parseAll(List.of("redis://h:1")), NodeUrl.parseAll(List.of(" redis://h:1 \r\n")));
+  }
+
   @ParameterizedTest
   @ValueSource(
       strings = {

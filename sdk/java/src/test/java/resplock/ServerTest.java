@@ -10,6 +10,9 @@ import static resplock.Time.NEVER;
 
 import java.io.IOException;
 import java.io.UncheckedIOException;
+import java.net.InetAddress;
+import java.net.InetSocketAddress;
+import java.nio.channels.SocketChannel;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -289,6 +292,25 @@ class ServerTest extends Fixture {
     waiter.thread.interrupt();
     holder.close();
     assertTrue(waiter.get());
+  }
+
+  @Test
+  void reachedQuotaIsNamed() throws Exception {
+    var port = Integer.parseInt(SERVER.url().replaceAll(".*:", ""));
+    try (var channel =
+        SocketChannel.open(new InetSocketAddress(InetAddress.getLoopbackAddress(), port))) {
+      var admin = new Transport(channel);
+      admin.enqueue(List.of("ACL SETUSER app on >x ~* +@all max-locks=1".split(" ")));
+      admin.flush();
+      assertEquals("OK", admin.take());
+    }
+    String url = SERVER.url().replace("//", "//app:x@");
+    LockClient limited = closing(builder().urls(url).retryTimeout(Duration.ofMillis(100)).build());
+    try (HeldLock lock = limited.acquire(name)) {
+      assertContains(
+          "reached the quota max-locks",
+          assertThrows(ClusterUnavailableException.class, () -> limited.acquire(name + "/2")));
+    }
   }
 
   @Test
