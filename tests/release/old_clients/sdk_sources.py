@@ -19,7 +19,7 @@ RELEASES = [release for release in COMMITS if LEVELS[release] >= LEVELS["0.6.0"]
 
 def combine(sdk: str, tests: str, release: str, directory: Path) -> Path:
     """Return a copy of the folder `sdk`, in which the files that match `tests` come from the release."""
-    generated = shutil.ignore_patterns("node_modules", "dist", "build")
+    generated = shutil.ignore_patterns("node_modules", "dist", "build", "target")
     combined = shutil.copytree(ROOT / sdk, directory / "combined", ignore=generated)
     for path in combined.glob(tests):
         path.unlink()
