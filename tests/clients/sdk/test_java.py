@@ -48,10 +48,16 @@ SNIPPET_CLASS = """
 import java.nio.file.*; import java.time.*; import java.util.*; import java.util.concurrent.*;
 import resplock.*;
 class %s {
-  public static void main(String[] urls) throws InterruptedException {
-    Executor executor = ForkJoinPool.commonPool();
-    try (LockClient client = LockClient.create(urls)) { %s }
+  public static void main(String[] urls) throws Exception {
+    ExecutorService executor = Executors.newCachedThreadPool();
+    try (LockClient client = LockClient.create(urls)) {
+      executor.submit(() -> { run(urls, client, executor); return null; }).get();
+    } finally {
+      executor.shutdown();
+    }
   }
+  static void run(String[] urls, LockClient client, ExecutorService executor)
+      throws InterruptedException { %s }
 }
 """
 
@@ -62,6 +68,12 @@ def java(tmp_path_factory: pytest.TempPathFactory) -> str:
     directory = tmp_path_factory.mktemp("java")
     for name, text in SNIPPETS.items():
         (directory / f"{name}.java").write_text(SNIPPET_CLASS % (name, block(PAGE, text)))
+    # This leader's executor is shut down while the work ends after a loss.
+    work = "Thread.sleep(Long.MAX_VALUE);"
+    stopped = block(PAGE, SNIPPETS["Election"]).replace(
+        work, f"try {{ {work} }} finally {{ executor.shutdownNow(); }}"
+    )
+    (directory / "Stopped.java").write_text(SNIPPET_CLASS % ("Stopped", stopped))
     (directory / "Demo.java").write_text(block(PAGE, "class Demo"))
     programs = [PROGRAMS / "ManyWaiters.java", PROGRAMS / "OwnContext.java"]
     return shlex.join(java_toolchain.build(directory, *directory.glob("*.java"), *programs))
@@ -105,7 +117,8 @@ def wait_for_waiters(node: ClusterNode, name: str, count: int) -> None:
 
 
 def test_every_example_is_run() -> None:
-    whole_files = ("Demo", "LockConfiguration", "JobTest")  # test_java_package.py has the last
+    # test_java_spring.py and test_java_package.py run the last three.
+    whole_files = ("Demo", "LockConfiguration", "LockAdapters", "Counters", "JobTest")
     assert PAGE.read_text().count("```java") == len(SNIPPETS) + len(whole_files)
 
 
@@ -151,6 +164,18 @@ def test_paused_leader_is_interrupted_and_campaigns_again(
     wait_for_output(first, "campaigning again: .* was lost")
     wait_for_waiters(node, "scheduler/leader", 1)
     assert first.printed().count("leading") == 1
+
+
+def test_leader_that_is_shut_down_after_loss_does_not_campaign_again(
+    java: str, site: Site, node: ClusterNode
+) -> None:
+    url = "$RESPLOCK_URL/1"  # other tests leave this lock behind in database 0
+    leader = site.host(f"{java} Stopped {url}")
+    wait_for_output(leader, "leading with token")
+    with node.wire() as wire:
+        wire.call("SELECT", 1)
+        wire.call("LOCK.BREAK", "scheduler/leader")
+    assert output(leader).count("leading") == 1
 
 
 @pytest.mark.slow
