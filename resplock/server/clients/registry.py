@@ -26,6 +26,7 @@ from resplock.config import Settings
 from resplock.errors import CommandError
 from resplock.node import Node
 from resplock.operations import Moved, User
+from resplock.resp.redaction import REDACTED
 from resplock.resp.replies import Encoder
 from resplock.resp.values import ErrorValue
 from resplock.server.clients import isolation
@@ -360,9 +361,11 @@ class Clients:
             access = self.auth.authenticate(user, password)
         except CommandError:
             self.warn("authentication failed: invalid username or password", connection)
-            self.record_denial(connection, "auth", b"AUTH", user)
+            # An unknown name may be a password, as in the URL redis://password@host.
+            name = user if self.auth.get(user) is not None else REDACTED
+            self.record_denial(connection, "auth", b"AUTH", name)
             if self._failed_logins.try_acquire(now_ms()):
-                record_failed_login(connection, user)
+                record_failed_login(connection, name)
             raise
         self._check_connection_limit(connection, access.user)
         connection.authenticate(access)

@@ -201,6 +201,19 @@ def test_audit_log_redacts_passwords(server: FakeServer, log: list[Any]) -> None
     ]
 
 
+@pytest.mark.parametrize("login", ["AUTH {} x", "HELLO 2 AUTH {} x"])
+def test_no_log_names_an_unknown_user(server: FakeServer, log: list[Any], login: str) -> None:
+    """In the URL redis://S3cret@host, the password is in the place of the user."""
+    client = server.connect()
+    call(server, client, "ACL SETUSER app on >right")
+    for user in ("S3cret", "app"):
+        assert str(call(server, client, login.format(user))).startswith("WRONGPASS")
+    assert [each["user"] for each in log if each.get("failed")] == ["(redacted)", "app"]
+    denials = str(call(server, client, "ACL LOG"))
+    assert "app" in denials
+    assert "S3cret" not in denials + str(log)
+
+
 def test_deleting_and_recreating_user_closes_old_clients(server: FakeServer) -> None:
     """A lagging node applies both changes in one event-loop iteration."""
     client, admin = server.connect(), server.connect()
