@@ -265,8 +265,9 @@ class Engine(TurnIO):
         if core.was_rolled_back:
             self._fatal(
                 StorageError(
-                    f"{core.id} was resumed from an old memory image: it lacks commands that it has "
-                    "acknowledged to other nodes. Restart it to resync from the leader."
+                    f"{core.id} lacks commands that were acknowledged in its name: it was resumed from an "
+                    "old memory image, or a duplicate has run on a copy of its data directory. Stop any "
+                    "duplicate, and restart this node to resync from the leader."
                 )
             )
         self.schedule()

@@ -1,11 +1,15 @@
 """Connect to a member, and reconnect whenever the session ends.
 
 I/O layer. Each member has one task, which sleeps while its session is open.
+
+The process that replies at a member's address is that member. While it has a session, another process with
+the same UUID is a copy of its disk, and is rejected; see `check_newcomer`.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
@@ -14,7 +18,14 @@ from resplock.addresses import split_host
 from resplock.raft.entries import Member
 from resplock.server.clocks import now_ms
 from resplock.server.peers import handshake
-from resplock.server.peers.handshake import ConnectionKind, HandshakeRejected, Hello, Unreachable
+from resplock.server.peers.handshake import (
+    ConnectionKind,
+    HandshakeRejected,
+    Hello,
+    Rejection,
+    RejectionCode,
+    Unreachable,
+)
 from resplock.server.peers.links import Link, Session
 from resplock.server.peers.stream import Destination, Stream
 from resplock.server.tasks import raise_task_error
@@ -31,16 +42,52 @@ class Dialer:
         self._peers = peers
         self._wake = asyncio.Event()
         self._unreachable_since_ms = now_ms()
+        self._check: asyncio.Task[None] | None = None
+        """The latest probe that `check_newcomer` has started."""
+        self._duplicate = 0
+        """The incarnation that the latest such probe has shown to be a duplicate, or 0."""
         self._task = asyncio.get_running_loop().create_task(self._run())
         self._task.add_done_callback(raise_task_error)
 
     def stop(self) -> None:
         """Stop dialing. An existing session stays open."""
         self._task.cancel()
+        if self._check is not None:
+            self._check.cancel()
 
     def wake(self) -> None:
         """Dial immediately, because the member is known to be up."""
         self._wake.set()
+
+    def check_newcomer(self, session: Session, newcomer: Hello) -> Rejection | None:
+        """Reject an inbound connection from another process with the UUID of the dialed `session`.
+
+        The newcomer is either a duplicate, or the member after a power loss, which closes no connections. A
+        probe of the member's address tells them apart, and in the second case ends the session immediately.
+        """
+        known = session.peer_hello
+        if newcomer.server.uuid != known.server.uuid or newcomer.incarnation == known.incarnation:
+            return None
+        if self._check is None or self._check.done():
+            self._check = asyncio.ensure_future(self._probe_for(session, newcomer.incarnation))
+            self._check.add_done_callback(raise_task_error)
+        id, address = self.member.id, self.member.peer_address
+        if newcomer.incarnation != self._duplicate:
+            return Rejection(RejectionCode.NOT_READY, f"checking whether {id} has restarted")
+        return Rejection(
+            RejectionCode.DUPLICATE_ID,
+            f"this is a duplicate of {id}, which is running at {address}. Stop the duplicate: it was started "
+            f"on a copy of the data directory of {id}",
+        )
+
+    async def _probe_for(self, session: Session, newcomer: int) -> None:
+        # Without a reply, the session times out by itself, unless its process was only paused.
+        with contextlib.suppress(Unreachable):
+            found = (await probe_member(self._peers, self.member)).incarnation
+            self._duplicate = newcomer if found == session.incarnation else 0
+            if found == newcomer:
+                session.end("the peer restarted")
+                self.wake()
 
     async def _run(self) -> None:
         failures = 0
@@ -51,6 +98,10 @@ class Dialer:
                 session = await self._connect()
             except Unreachable as error:
                 self._record_error(error)
+                if _is_duplicate_rejection(error):
+                    # The node that runs at this node's address then logs the duplicate too.
+                    with contextlib.suppress(Unreachable):
+                        await probe_member(self._peers, self._peers.identity.member)
             else:
                 started_ms = now_ms()
                 await session.ended.wait()
@@ -112,7 +163,7 @@ class Dialer:
         if isinstance(error, HandshakeRejected):
             if error.rejection.is_removal:
                 self._peers.events.removed(error.rejection.text)
-            if error.rejection.code == handshake.RejectionCode.NOT_READY:
+            if error.rejection.code == RejectionCode.NOT_READY:
                 return  # the peer will be ready soon
         elif elapsed_ms < limits.PEER_STABLE_SESSION_MS:
             return
@@ -131,12 +182,26 @@ async def dial_member(peers: Peers, member: Member, kind: ConnectionKind) -> tup
     return await _dial(peers, member, await _resolve(peers, member), kind, session=0)
 
 
-async def _resolve(peers: Peers, member: Member) -> Destination:
+async def probe_member(peers: Peers, member: Member) -> Hello:
+    """Return the handshake of the process at a member's address. Raises Unreachable."""
+    return await peers.probe(*_split_address(member), member.id)
+
+
+def _is_duplicate_rejection(error: Unreachable) -> bool:
+    return (
+        isinstance(error, HandshakeRejected) and error.rejection.code == RejectionCode.DUPLICATE_ID
+    )
+
+
+def _split_address(member: Member) -> tuple[str, int]:
     try:
-        host, port = split_host(member.peer_address)
+        return split_host(member.peer_address)
     except ValueError as error:
         raise Unreachable(f"{member.peer_address!r} is not a valid address") from error
-    return await peers.resolve(host, port)
+
+
+async def _resolve(peers: Peers, member: Member) -> Destination:
+    return await peers.resolve(*_split_address(member))
 
 
 async def _dial(

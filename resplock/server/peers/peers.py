@@ -436,6 +436,7 @@ class Peers:
         because it was removed.
         """
         if peer_hello.kind is ConnectionKind.PROBE:
+            self._warn_if_duplicate(stream, peer_hello)
             report = self.on_probe(peer_hello)
             if isinstance(report, Rejection):
                 return report
@@ -470,7 +471,7 @@ class Peers:
             peer_hello
         )
         if rejection is not None and rejection.code == RejectionCode.NOT_READY:
-            stream.reject(rejection)  # not logged: its certificate is still being looked up
+            stream.reject(rejection)  # not logged: the peer is still being checked
             return None
         if rejection is not None:
             return rejection
@@ -480,6 +481,15 @@ class Peers:
         if peer_hello.kind is ConnectionKind.SNAPSHOT:
             return self.on_snapshot_stream(stream, peer_hello)
         return self._accept(stream, peer_hello)
+
+    def _warn_if_duplicate(self, stream: Stream, peer_hello: Hello) -> None:
+        me = self.identity
+        if peer_hello.server.uuid == me.member.uuid and peer_hello.incarnation != me.incarnation:
+            self.warnings.warn_peer(
+                "a duplicate of this node is running on a copy of its data directory: stop the duplicate",
+                me.member.id,
+                duplicate_at=stream.host,
+            )
 
     def _adopt_cluster(self, cluster_id: str) -> None:
         logger.info("joined a cluster", cluster=cluster_id)
@@ -507,6 +517,8 @@ class Peers:
                 f"a member with the ID {id} (uuid {uuid}) is already connected, and this server has uuid "
                 f"{peer_hello.server.uuid}: node IDs must be unique",
             )
+        if link.dialed is not None and id in self._dialers:
+            return self._dialers[id].check_newcomer(link.dialed, peer_hello)
         return None
 
     def _accept(self, stream: Stream, peer_hello: Hello) -> Rejection | None:

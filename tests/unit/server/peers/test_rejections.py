@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from msgspec.structs import replace
+from structlog.testing import capture_logs
 
 from resplock import levels
 from resplock.raft.configurations import tombstone
@@ -81,6 +82,41 @@ async def test_duplicate_id_is_rejected_while_configured_member_is_connected() -
         two.peers.close()
         await eventually(lambda: ("up", "n2", twin.identity.incarnation) in one.events)
         assert one.events_of("seen")[-1] == ("seen", twin.member)
+
+
+@on_uvloop
+async def test_disk_copy_is_rejected_while_original_runs() -> None:
+    async with nodes("n1", "n2") as (one, two), nodes("n2", acquainted=False) as (copy,):
+        await eventually(lambda: one.peers.link(two.id).dialed)
+        copy.peers.identity = replace(copy.identity, member=two.member)
+        with capture_logs() as logs:
+            copy.set_members(one)
+            await eventually(lambda: any("duplicate of this node" in log["event"] for log in logs))
+        naming = {log["event"] for log in logs if "duplicate of n2" in log.get("error", "")}
+        assert naming == {"rejected a peer", "peer rejected this node"}
+        assert one.send(two, 1)
+        await eventually(lambda: two.received_from("n1") == [1])
+        assert copy.events_of("up") == one.events_of("down") == []
+        two.peers.close()
+        await eventually(lambda: ("up", "n2", copy.identity.incarnation) in one.events)
+
+
+@on_uvloop
+async def test_restart_after_power_loss_is_not_taken_for_a_duplicate() -> None:
+    """The old process's connections stay open and never time out."""
+    async with nodes("n1", "n2", acquainted=False) as (one, old):
+        one.set_members(old)
+        await one.linked(old)
+        old.peers.listener.close()
+        again = Node("n2")
+        try:
+            with capture_logs() as logs:
+                await again.start(old.port)
+                again.set_members(one)
+                await eventually(lambda: ("up", "n2", again.identity.incarnation) in one.events)
+            assert "duplicate" not in str(logs)
+        finally:
+            again.peers.close()
 
 
 @on_uvloop
