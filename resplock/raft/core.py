@@ -32,7 +32,14 @@ from resplock.raft import (
 )
 from resplock.raft.config import RaftConfig
 from resplock.raft.configurations import ChangeRejection
-from resplock.raft.entries import Configuration, Entry, HardState, SkippedRange, SnapshotMeta
+from resplock.raft.entries import (
+    Configuration,
+    Entry,
+    HardState,
+    Member,
+    SkippedRange,
+    SnapshotMeta,
+)
 from resplock.raft.leadership_transfer import TransferRejection
 from resplock.raft.log import entry_bytes
 from resplock.raft.log_reports import AckWatermark, LogReport
@@ -423,6 +430,14 @@ class RaftCore(Replica):
     def mark_stale(self) -> None:
         """Restore `has_stale_log` at startup, if the previous process exited before it had caught up."""
         stale_disk.mark_stale(self)
+
+    def suspected_voters(self) -> list[Member]:
+        """Return the peers whose logs may be stale. A new report, passed to `check_report`, decides."""
+        return stale_disk.suspected_voters(self)
+
+    def check_report(self, uuid: str, report: LogReport) -> None:
+        """Process the report in a peer's reply to a probe. It affects only `stale_voters`."""
+        stale_disk.check_report(self, uuid, report)
 
     def stale_voters(self) -> list[NodeId]:
         """Return the voters whose logs are known to be stale, including this server."""

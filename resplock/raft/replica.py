@@ -117,6 +117,7 @@ class Replica:
         "votes_received",
         "voting_peers",
         "was_caught_up",
+        "was_reported_stale",
         "was_rolled_back",
         "watermarks",
     )
@@ -164,6 +165,8 @@ class Replica:
         """The latest report from each peer since startup, by UUID."""
         self.reported_at: dict[str, int] = {}
         """The tick at which each of `reports` arrived."""
+        self.was_reported_stale: dict[str, bool] = {}
+        """Whether each peer's log ended before its watermark, as of its latest handshake or probe."""
 
         self.role = Role.LEARNER
         self.leader_id: NodeId | None = None

@@ -35,6 +35,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from resplock.raft.entries import Member
 from resplock.raft.events import CaughtUp, StaleLogDetected
 from resplock.raft.log_reports import WATERMARKS_MAX, AckWatermark, LogReport
 from resplock.raft.messages import TERM_JUMP_MAX
@@ -85,6 +86,7 @@ def on_log_report(replica: Replica, uuid: str, peer_report: LogReport) -> None:
     replica.reports[uuid] = peer_report
     replica.reported_at[uuid] = replica.now
     merge_watermarks(replica, peer_report.watermarks)
+    check_report(replica, uuid, peer_report)
     if replica.has_stale_log:
         _forfeit_vote(replica)
     else:
@@ -122,26 +124,48 @@ def may_elect(replica: Replica) -> bool:
     return not replica.has_stale_log
 
 
+def check_report(replica: Replica, uuid: str, peer_report: LogReport) -> None:
+    """Record whether a report that has just arrived shows a stale log. For diagnostics only."""
+    replica.was_reported_stale[uuid] = _is_behind(replica, uuid, peer_report)
+
+
+def _is_behind(replica: Replica, uuid: str, peer_report: LogReport) -> bool:
+    return peer_report.last_position < replica.watermarks.get(uuid, _ZERO_POSITION)
+
+
+def suspected_voters(replica: Replica) -> list[Member]:
+    """Return the peers that reported less on connecting than their watermarks now show.
+
+    That alone is no evidence of a stale log: the peer may have acknowledged the rest since, to a leader that
+    this server cannot hear. A report is ignored once this server has had a leader, for the same reason.
+    """
+    if replica.role is Role.LEADER:
+        return []
+    last_leader_at = max(replica.last_leader_contact, replica.stepped_down_at)
+    return [
+        member
+        for member in replica.membership.configuration.voters
+        if member.uuid in replica.reports
+        and replica.reported_at[member.uuid] >= last_leader_at
+        and _is_behind(replica, member.uuid, replica.reports[member.uuid])
+    ]
+
+
 def stale_voters(replica: Replica) -> list[NodeId]:
     """Return the voters whose logs are known to be stale, including this server. For diagnostics only.
 
-    A peer's report is ignored once there has been a leader since, which may have caught the peer up.
+    A peer counts only if its watermark was already known when its latest report arrived.
     """
-    is_leader = replica.role is Role.LEADER
-    last_leader_at = max(replica.last_leader_contact, replica.stepped_down_at)
-    stale: list[NodeId] = []
-    for member in replica.membership.configuration.voters:
-        peer_report = replica.reports.get(member.uuid)
-        if member.uuid == replica.config.uuid:
-            if replica.has_stale_log:
-                stale.append(member.id)
-        elif peer_report is not None and not is_leader:
-            is_current = replica.reported_at[member.uuid] >= last_leader_at
-            if is_current and peer_report.last_position < replica.watermarks.get(
-                member.uuid, _ZERO_POSITION
-            ):
-                stale.append(member.id)
-    return stale
+    suspected = suspected_voters(replica)
+    return [
+        member.id
+        for member in replica.membership.configuration.voters
+        if (
+            replica.has_stale_log
+            if member.uuid == replica.config.uuid
+            else member in suspected and replica.was_reported_stale[member.uuid]
+        )
+    ]
 
 
 def on_leader_commit(replica: Replica, index: Index, term: Term) -> None:

@@ -25,12 +25,13 @@ import msgspec
 import structlog
 
 from resplock import limits
-from resplock.addresses import split_host
 from resplock.errors import StorageError
 from resplock.raft.core import RaftCore
 from resplock.raft.log_reports import AckWatermark
+from resplock.server.clocks import now_ms
 from resplock.server.disk.files import replace_file, storage_errors, sync_directory
 from resplock.server.peers import Peers, Unreachable
+from resplock.server.peers.dialer import probe_member
 from resplock.server.tasks import in_thread, raise_task_error
 
 logger = structlog.get_logger()
@@ -60,6 +61,8 @@ class AckWatermarkStore:
         self._fatal = fatal
         self._stored: tuple[AckWatermark, ...] = ()
         self._task: asyncio.Task[None] | None = None
+        self._recheck: asyncio.Task[None] | None = None
+        self._next_recheck_ms = 0
 
     def load(self) -> None:
         """Load both files from the previous run. Call this before connecting to peers."""
@@ -79,6 +82,24 @@ class AckWatermarkStore:
         elif stored.format == FORMAT:
             self._stored = stored.marks
             self._core.merge_watermarks(stored.marks)
+
+    def poll(self) -> None:
+        """Update the file `stale`. Without a leader, also ask peers that may be stale for a new report."""
+        self.store_staleness()
+        core = self._core
+        if core.leader_id is not None or now_ms() < self._next_recheck_ms:
+            return
+        if (self._recheck is None or self._recheck.done()) and core.suspected_voters():
+            self._next_recheck_ms = now_ms() + limits.PEER_QUERY_INTERVAL_MS
+            self._recheck = asyncio.get_running_loop().create_task(self._recheck_suspects())
+            self._recheck.add_done_callback(raise_task_error)
+
+    async def _recheck_suspects(self) -> None:
+        for member in self._core.suspected_voters():
+            with contextlib.suppress(Unreachable):
+                reply = await probe_member(self._peers, member)
+                if reply.log is not None and reply.server.uuid == member.uuid:
+                    self._core.check_report(member.uuid, reply.log)
 
     def store_staleness(self) -> None:
         """Create or delete the file `stale`, durably. Call this before a stale node accepts entries."""
@@ -103,9 +124,9 @@ class AckWatermarkStore:
 
     async def close(self) -> None:
         """Stop the periodic task, and update both files one last time."""
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        for task in filter(None, (self._task, self._recheck)):
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
         self.store_staleness()
         await self.store()
 
@@ -120,10 +141,9 @@ class AckWatermarkStore:
         core = self._core
         for member in core.configuration.voters:
             if member.id == core.leader_id and not core.is_leader:
-                # A probe is a connection that only exchanges handshakes. ValueError: a malformed address.
-                with contextlib.suppress(Unreachable, ValueError):
-                    host, port = split_host(member.peer_address)
-                    reply = await self._peers.probe(host, port, member.id)
+                # A probe is a connection that only exchanges handshakes.
+                with contextlib.suppress(Unreachable):
+                    reply = await probe_member(self._peers, member)
                     if reply.log is not None:
                         core.merge_watermarks(reply.log.watermarks)
 

@@ -97,6 +97,7 @@ class Nodes:
         core.watermarks = dict(sorted(core.watermarks.items()))
         core.reports = dict(sorted(core.reports.items()))
         core.reported_at = dict(sorted(core.reported_at.items()))
+        core.was_reported_stale = dict.fromkeys(core.reports, False)  # only for diagnostics
         # Without its memo, pickle writes equal values as equal bytes, however they are shared.
         pickler = pickle.Pickler(flat := io.BytesIO())
         pickler.fast = True

@@ -200,7 +200,25 @@ def test_no_leader_is_elected_if_all_servers_restart_from_old_images(
     assert [cluster.core(id).has_stale_log for id in order] == [True, True, False]
     cluster.tick(count=100)
     assert cluster.leaders() == []
+    for core in cluster.cores():  # a report may have arrived before the watermark that it lacks
+        for member in core.suspected_voters():
+            core.check_report(member.uuid, cluster.core(member.id).log_report())
     assert all(core.stale_voters() == sorted(order[:2]) for core in cluster.cores())
+
+
+def test_peer_that_has_acknowledged_more_since_its_report_is_not_stale(cluster: Cluster) -> None:
+    """n3 hears from no leader, and learns of n2's progress only from a later handshake."""
+    cluster.crash("n3")
+    cluster.restart("n3")
+    cut_off = cluster.core("n3")
+    cut_off.on_log_report("u-n2", cluster.core("n2").log_report())
+    cluster.isolate("n3")
+    cluster.commit("n1")
+    cut_off.on_log_report("u-n1", cluster.core("n1").log_report())
+    assert cut_off.stale_voters() == []
+    assert [member.id for member in cut_off.suspected_voters()] == ["n2"]
+    cut_off.check_report("u-n2", cluster.core("n2").log_report())
+    assert cut_off.stale_voters() == []
 
 
 def test_election_waits_for_crashed_leader_while_follower_is_stale(cluster: Cluster) -> None:

@@ -17,7 +17,7 @@ from resplock.server.ack_watermarks import STALE_FILE, WATERMARKS_FILE, AckWater
 from resplock.server.disk.datadir import DataDirectory
 from resplock.types import NodeId
 from tests.unit.raft.cluster import Cluster
-from tests.unit.server.peers.nodes import Node, nodes, on_uvloop
+from tests.unit.server.peers.nodes import Node, eventually, nodes, on_uvloop
 
 pytestmark = pytest.mark.standard
 
@@ -124,6 +124,21 @@ async def test_watermarks_are_fetched_from_leader(tmp_path: Path) -> None:
         assert core.log_report().watermarks == MARKS
         leader.peers.close()
         await asking.fetch_from_leader()  # the leader does not reply
+
+
+@on_uvloop
+async def test_leaderless_node_probes_a_peer_that_may_be_stale(tmp_path: Path) -> None:
+    async with nodes(Node("n1", "u-n1"), "n2", acquainted=False) as (stale, asking):
+        cluster = Cluster(3)
+        core = cluster.core("n2")
+        first, *others = core.configuration.voters
+        voters = (replace(first, peer_address=stale.member.peer_address), *others)
+        core.membership.configuration = Configuration(voters)
+        core.on_log_report("u-n1", stale.report)
+        core.merge_watermarks(MARKS[:1])
+        assert core.stale_voters() == []
+        store_for(tmp_path, cluster, "n2", asking).poll()
+        await eventually(lambda: core.stale_voters() == ["n1"])
 
 
 @on_uvloop
