@@ -237,8 +237,11 @@ def _resolve_from_cluster(
         configured = getattr(settings, name)
         if name in explicit and configured != value and configured not in WILDCARD_HOSTS:
             flag = "--" + name.replace("_", "-")
+            advice = f"omit {flag} to use the listed value"
+            if name == "host":
+                advice += ", or use --host 0.0.0.0 to listen on all addresses"
             raise ConfigError(
-                f"{flag} {configured} conflicts with --cluster, where {settings.node_id} is {own}"
+                f"{flag} {configured} conflicts with --cluster, where {settings.node_id} is {own}: {advice}"
             )
     # Keep listening on all addresses; the listed host is only the one that others connect to.
     if settings.host in WILDCARD_HOSTS and "host" in explicit:

@@ -36,7 +36,7 @@ from resplock.server.client_ports import ClientPorts, bind_ports
 from resplock.server.client_service import ClientService
 from resplock.server.clients.registry import Clients
 from resplock.server.clocks import unix_ms
-from resplock.server.datadir_watcher import DataDirectoryWatcher
+from resplock.server.datadir_watcher import DataDirectoryWatcher, Writers
 from resplock.server.departures import Departures
 from resplock.server.disk import snapshot_files
 from resplock.server.disk.ballast import BallastKeeper
@@ -252,12 +252,14 @@ class Server:
         await service.open(ports, self._stopping)
         if self._monitor is not None:
             self._monitor.mark_serving(context)
-        datadir_watcher = DataDirectoryWatcher(engine)
+        datadir_watcher = DataDirectoryWatcher(
+            engine, self._directory.path, self._state_files, self._fail
+        )
 
         def poll() -> None:
             datadir_watcher.poll()
             auto_join.rivals.poll()
-            watermark_store.store_staleness()
+            watermark_store.poll()
             service.poll()
             history.poll()
             settle_withheld_limit(node, self._budget)
@@ -566,6 +568,14 @@ class Server:
         except StorageError as error:
             self._fail(error)
         self._cluster = cluster
+
+    def _state_files(self) -> Writers:
+        """Return the files outside the log and the snapshots without which this node would not start."""
+        path = self._directory.path
+        writers: Writers = {path / "identity": self._directory.rewrite_identity}
+        if self._cluster.cluster_id:
+            writers[path / bootstrap.CLUSTER_FILE] = partial(self._persist_cluster, self._cluster)
+        return writers
 
     def _allow_level(self, level: int) -> None:
         """Persist that the directory may contain data of this feature level. Raises UnsupportedFormat."""

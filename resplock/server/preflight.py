@@ -18,7 +18,7 @@ import msgspec
 from resplock import limits
 from resplock.addresses import split_host
 from resplock.config import Settings
-from resplock.errors import ConfigError, DirectoryInUse, ResplockError
+from resplock.errors import ConfigError, DirectoryInUse, ResplockError, StorageError
 from resplock.node.messages import decode, encode
 from resplock.raft.entries import Member
 from resplock.server.client_ports import bind_ports
@@ -31,6 +31,7 @@ from resplock.server.disk.budget import (
     reserve_bytes,
     size_warnings,
 )
+from resplock.server.disk.files import NOT_PERMITTED, storage_errors, sync_directory
 from resplock.server.disk.space import INODES_MIN, disk_space
 from resplock.server.membership import bootstrap, peer_port
 from resplock.server.membership.formation import ClusterFile
@@ -117,8 +118,10 @@ def _check_data_directory(settings: Settings) -> tuple[PreflightResult, bool]:
                 return PreflightResult(
                     subject, f"{existing}: not writable by this user", True
                 ), False
+            _check_usable(path, existing)
             return PreflightResult(subject, f"{path}: new"), False
         datadir.inspect(path, NodeId(settings.node_id))
+        _check_usable(path, path)
         cluster = bootstrap.read_cluster(path)
     except DirectoryInUse:
         return PreflightResult(subject, f"{path}: used by a running node"), True
@@ -126,6 +129,20 @@ def _check_data_directory(settings: Settings) -> tuple[PreflightResult, bool]:
         return PreflightResult(subject, str(error), is_problem=True), False
     member = f" of cluster {cluster.cluster_id}" if cluster else ""
     return PreflightResult(subject, f"{path}: has the data of {settings.node_id}{member}"), False
+
+
+def _check_usable(path: Path, existing: Path) -> None:
+    """Raise StorageError if a start would fail on permissions, or on a file system without directory syncs.
+
+    existing: the data directory `path`, or its nearest parent if it does not exist yet.
+    """
+    if (denied := datadir.find_inaccessible(path)) is not None:
+        raise StorageError(
+            f"{denied}: belongs to uid {denied.stat().st_uid}, and this user lacks permission to use it. "
+            + NOT_PERMITTED.format(uid=os.geteuid())
+        )
+    with storage_errors(existing, "sync it"):
+        sync_directory(existing)
 
 
 def _check_disk_space(settings: Settings) -> PreflightResult:

@@ -150,7 +150,10 @@ class TestResolvedSettings:
             ),
             ({"cluster": THREE, "port": 0}, "--port 0 conflicts with --cluster"),
             ({"cluster": THREE, "peer_port": 1}, "--peer-port 1 conflicts with --cluster"),
-            ({"cluster": THREE, "host": "10.0.0.2"}, "--host 10.0.0.2 conflicts with --cluster"),
+            (
+                {"cluster": THREE, "host": "10.0.0.2"},
+                "omit --host to use the listed value, or use --host 0.0.0.0",
+            ),
             ({"cluster": THREE, "join": Address("a", 1, 2)}, "specify only one of them"),
             ({"cluster": THREE, "announce_port": 1}, "--announce-port 1 conflicts with --cluster"),
             ({"cluster": THREE, "announce_host": "a"}, "--announce-host cannot be used with"),

@@ -192,6 +192,10 @@ class DataDirectory:
         """Persist a new UUID for the server, keeping its node ID. Raises StorageError."""
         self._write_identity(uuid.uuid4().hex, self.level)
 
+    def rewrite_identity(self) -> None:
+        """Write the identity file again, after it was deleted. Raises StorageError."""
+        self._write_identity(self.uuid, self.level)
+
     def allow_level(self, level: int) -> None:
         """Persist that the directory may contain data of this feature level. Call before writing such data.
 
@@ -234,6 +238,23 @@ def inspect(path: Path, node_id: NodeId) -> None:
         except BlockingIOError:
             raise DirectoryInUse(f"{path}: is in use by another process.") from None
     _check_owner(path, _read_identity(path / "identity"), node_id)
+
+
+def find_inaccessible(path: Path) -> Path | None:
+    """Return a part of a data directory whose permissions would keep this user's node from starting."""
+    log = path / "log"
+    # All other files are only read, and replaced or deleted through their directories.
+    written = (path / "lock", log / "mark", log / "vote", log / "rocksdb" / "LOCK")
+    directories = (path, log, log / "rocksdb", snapshots_directory(path))
+    for directory in filter(os.path.isdir, directories):
+        if not os.access(directory, os.R_OK | os.W_OK | os.X_OK):
+            return directory
+        for file in sorted(filter(os.path.isfile, directory.iterdir())):
+            is_used = directory != path or file.name in _KNOWN_NAMES - {"ballast"}
+            mode = os.R_OK | os.W_OK if file in written else os.R_OK
+            if is_used and not os.access(file, mode):
+                return file
+    return None
 
 
 def _check_owner(path: Path, identity: Identity, node_id: NodeId) -> None:

@@ -34,6 +34,14 @@ READ_ONLY = (
     "and ReadWritePaths."
 )
 CHECK_PATH = "Check the path."
+FILE_DELETED = (
+    "A file was deleted while the node was running: exclude the data directory from cleanup jobs, then start "
+    "again. The node verifies its log at startup."
+)
+NO_DIRECTORY_SYNC = (
+    "The file system cannot sync directories, so a power failure could lose files. Use a local file system, "
+    "such as ext4 or XFS."
+)
 DISK_FAILED = (
     "The state of the data on disk is now unknown, so the operation is not retried. Check the kernel "
     "log for device errors, then start again."
@@ -117,10 +125,17 @@ def sync_data(fd: int) -> None:
 
 
 def sync_directory(path: Path) -> None:
-    """Sync a directory, which makes the creation, renaming and removal of its files durable."""
+    """Sync a directory, which makes the creation, renaming and removal of its files durable.
+
+    Raises OSError, or StorageError if the file system does not support this.
+    """
     fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(fd)
+    except OSError as error:
+        if error.errno in (errno.EINVAL, errno.ENOTSUP, errno.ENOSYS):
+            raise StorageError(f"{path}: {error.strerror}. {NO_DIRECTORY_SYNC}") from error
+        raise
     finally:
         os.close(fd)
 

@@ -21,7 +21,8 @@ the process must exit.
 RocksDB's compaction also reads data that the log no longer needs. If it finds corruption there, RocksDB
 rejects all writes. The startup checks cannot see such corruption, so it is recorded for the next start.
 
-If the directory is deleted or moved, the log continues in memory only; see `missing`.
+A deleted write-ahead log (WAL) file is replaced from memory; see `replace_deleted_wal`. If the log loses
+any other file that the next start needs, it continues in memory only; see `missing`.
 
     <data directory>/
       log/rocksdb/   entries and hard state (resplock.server.disk.records)
@@ -95,6 +96,14 @@ def exit_process(error: StorageError) -> None:
     logs.exit_with_error(error)
 
 
+def log_replaced_file(path: Path) -> None:
+    """Report that a file in the data directory was deleted, and that its data is written again."""
+    _log.warning(
+        "replacing a deleted file from memory: exclude the data directory from cleanup jobs",
+        path=str(path),
+    )
+
+
 def snapshots_directory(directory: Path) -> Path:
     """Return the snapshot directory of a data directory."""
     return directory / "snapshots"
@@ -149,6 +158,8 @@ class Log:
         """A log file that was deleted or moved, or None. Once it is set, nothing is durable, so nothing may
         be acknowledged. The process keeps running, because its memory may be the last copy of the data.
         """
+        self.may_lack_wal = False
+        """Set by the background thread if `replace_deleted_wal` should be called."""
         self._failure: StorageError | None = None
         """The error of a failed write or sync. Every later write raises it again."""
         self.is_closed = False
@@ -415,6 +426,7 @@ class Log:
 
     def _reopen_rocks(self) -> None:
         self.sync()
+        self.replace_deleted_wal()
         if self.abandon_lost_files():
             return  # the open database is the last copy of the entries
         try:
@@ -439,16 +451,38 @@ class Log:
             self.rocks.preallocate_wal(self._write_buffer_bytes)
         except StorageError as error:
             self._fail(error)
+        self._check_files()  # a spare WAL file is only missed once it has been seen
 
     def abandon_lost_files(self) -> bool:
         """Switch to memory-only operation if the log's files are missing. Return whether they are."""
-        self.missing = self.missing or self._find_missing()
+        # After a failed write, it is too late to replace the live WAL.
+        self.missing = self.missing or self._find_missing() or self._find_missing_live_wal()
         if self.missing is None:
             return False
         if not isinstance(self.rocks, AbandonedRocks):
             self.rocks = AbandonedRocks(self.rocks)
+            # Otherwise a directory that was only moved would seem to have lost acknowledged entries.
+            self.mark.freeze()
             self._fallback_directory = _make_fallback_directory()
         return True
+
+    def replace_deleted_wal(self) -> None:
+        """Replace any WAL files that were deleted, typically by a cleanup job for `*.log`.
+
+        Their entries are still in RocksDB's memtables. Raises StorageError, as `sync` does.
+        """
+        self.may_lack_wal = False
+        if self.missing is not None or self._failure is not None:
+            return
+        deleted = self.rocks.deleted_wal_files()
+        if not deleted or self._find_missing():
+            return
+        try:
+            self.rocks.replace_wal_files(deleted)
+        except StorageError as error:
+            self._fail(error)
+        for path in deleted:
+            log_replaced_file(path)
 
     def sync_mark(self) -> None:
         """Make the mark durable. Called by the background thread, which blocks for one sync."""
@@ -473,6 +507,7 @@ class Log:
                 stack.enter_context(contextlib.suppress(StorageError))
             stack.callback(self._close_rocks)
             if self._failure is None:
+                self.replace_deleted_wal()
                 if not self.is_synced:
                     self._sync()
                 self.mark.sync()
@@ -500,8 +535,10 @@ class Log:
         """Return a log file that was deleted or moved, and so would be missing at the next start, or None."""
         if self.mark.is_missing():
             return self.mark.path
-        others = (self._vote.path, self.rocks.path / "CURRENT")
-        return next((path for path in others if is_missing(path)), None)
+        return self._vote.path if is_missing(self._vote.path) else self.rocks.find_missing()
+
+    def _find_missing_live_wal(self) -> Path | None:
+        return next(filter(self.rocks.is_live_wal, self.rocks.deleted_wal_files()), None)
 
     def _close_rocks(self) -> None:
         try:
@@ -592,6 +629,14 @@ class Log:
             term=self._hard_state.term,
         )
 
+    def _check_files(self) -> None:
+        """Check for deleted files. Runs in the background thread."""
+        if self.missing is None:
+            if missing := self._find_missing():
+                self.missing = missing
+            elif self.rocks.deleted_wal_files():
+                self.may_lack_wal = True
+
     def _start_mark_thread(self, fatal: Callable[[StorageError], None]) -> None:
         def run() -> None:
             while not self._stop.wait(WATERMARK_SYNC_INTERVAL_MS / 1000):
@@ -601,7 +646,7 @@ class Log:
                     self._failure = error
                     fatal(error)
                     return
-                self.missing = self.missing or self._find_missing()
+                self._check_files()
 
         self._mark_thread = threading.Thread(target=run, name="resplock-mark", daemon=True)
         self._mark_thread.start()

@@ -37,7 +37,8 @@ REJOIN_ADVICE = (
     "new directory from a backup, or, with --accept-data-loss, from what is left in this one."
 )
 CORRUPTION_ADVICE = (
-    "The disk may be failing: check the kernel log, and copy the directory before anything else. "
+    "The disk may be failing, or a file was deleted: check the kernel log and any cleanup jobs, and copy the "
+    "directory before anything else. "
     f"{REJOIN_ADVICE}"
 )
 _NEWER_RELEASE_ADVICE = "Start the release that wrote it, or a later one."
@@ -142,8 +143,8 @@ def verify_log(
             text = _describe_loss(log_path, max(entries.last_index, found.meta.index), mark)
             if not accept_loss:
                 raise LostEntries(
-                    f"{text} The disk has lost or corrupted them. {REJOIN_ADVICE} Locks that were "
-                    "granted could then be granted again."
+                    f"{text} The disk has lost or corrupted them, or a file was deleted. {REJOIN_ADVICE} "
+                    "Locks that were granted could then be granted again."
                 )
             _log.warning("continuing without the lost entries", reason=text)
         hard_state = newer(in_log, in_file)

@@ -23,6 +23,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -41,7 +42,15 @@ from rocksdict import (
 
 from resplock.errors import CorruptLog, StorageError, UnsupportedFormat
 from resplock.server.disk import wal
-from resplock.server.disk.files import DISK_FULL_ERRNOS, UNREADABLE_ERRNOS, advice
+from resplock.server.disk.files import (
+    DISK_FULL_ERRNOS,
+    FILE_DELETED,
+    UNREADABLE_ERRNOS,
+    advice,
+    create_file,
+    is_missing,
+    storage_errors,
+)
 from resplock.server.disk.space import disk_space
 
 __all__ = ["AbandonedRocks", "Rocks", "WriteBatch", "log_options", "new_batch"]
@@ -82,7 +91,7 @@ _READING = (_OPEN, _READ)
 start determines what is on disk.
 """
 _FILLER_KEY = b"~"
-"""The key that `preallocate_wal` writes and deletes. It is outside the ranges of the log's keys."""
+"""The key for writes that only make RocksDB switch WAL files. It is outside the ranges of the log's keys."""
 _FILLER_BYTES = 1 << 20
 _COMPACTION_POLL_S = 0.02
 _DEFERRED_FILES_MAX = 1000
@@ -139,13 +148,11 @@ def _translate(path: Path, action: str, text: str) -> StorageError:
     is_unreadable = action in _READING and any(
         os.strerror(code) in text for code in UNREADABLE_ERRNOS
     )
-    if code is None and (
-        is_unreadable
-        or text.startswith("Corruption")
-        # A file that the database needs is missing.
-        or "does not exist" in text
-        or "No such file" in text
-    ):
+    lacks_file = "does not exist" in text or "No such file" in text
+    if lacks_file and action not in _READING:
+        # The file may have been a spare. Only the next start can tell whether it had any data.
+        return StorageError(f"{path}: cannot {action}: {text}. {FILE_DELETED}")
+    if code is None and (is_unreadable or lacks_file or text.startswith("Corruption")):
         return CorruptLog(f"cannot {action}: RocksDB reports: {text}")
     return StorageError(f"{path}: cannot {action}: {text}. {advice(code, path)}")
 
@@ -165,6 +172,10 @@ class Rocks:
         """
         self.path = path
         self._options = options
+        self._files_lock = threading.Lock()
+        """Keeps `reopen`, which replaces files, apart from the checks for deleted files in other threads."""
+        self._wal_numbers: set[int] = set()
+        """The WAL files that existed when `deleted_wal_files` first saw the newest one."""
         with _rocks_errors(path, _OPEN):
             copy_bytes = sum(file.stat().st_size for file in path.glob("*.sst"))
             self._defers_compactions = not disk_space(path).has_room(copy_bytes + reserve_bytes)
@@ -275,11 +286,71 @@ class Rocks:
 
         Raises StorageError if a flush has failed, so this never retries a failed write.
         """
-        self.close()
-        self._defers_compactions = False
-        self._options.set_disable_auto_compactions(False)
-        with _rocks_errors(self.path, _OPEN):
-            self.database = Rdict(str(self.path), self._options, column_families={})
+        with self._files_lock:
+            self.close()
+            self._defers_compactions = False
+            self._options.set_disable_auto_compactions(False)
+            self._wal_numbers = set()
+            with _rocks_errors(self.path, _OPEN):
+                self.database = Rdict(str(self.path), self._options, column_families={})
+
+    def find_missing(self) -> Path | None:
+        """Return a deleted file that the next open would need, other than a WAL file. Thread-safe."""
+        current = self.path / "CURRENT"
+        if is_missing(current):
+            return current
+        # An I/O error does not show that a file is gone.
+        with self._files_lock, contextlib.suppress(StorageError):
+            missing = [path for path in self._needed_files() if is_missing(path)]
+            # RocksDB stops needing a file before it deletes it, and never reuses the name.
+            return next((path for path in missing if path in self._needed_files()), None)
+        return None
+
+    def _needed_files(self) -> list[Path]:
+        """Return the current MANIFEST and SST files."""
+        with _rocks_errors(self.path, _READ):
+            manifest = (self.path / "CURRENT").read_text().strip()
+            tables = [file["name"].lstrip("/") for file in self.database.live_files()]
+        return [self.path / name for name in (manifest, *tables)]
+
+    def deleted_wal_files(self) -> list[Path]:
+        """Return the WAL files that were deleted, as far as earlier calls show. Thread-safe.
+
+        A write in another thread can cause a false positive.
+        """
+        with self._files_lock, contextlib.suppress(StorageError, OSError):
+            oldest_live = self._oldest_live_wal()
+            present = {int(file.stem) for file in wal.files(self.path)}
+            # RocksDB recycles a spare by renaming it, so one disappears whenever a newer file appears.
+            if max(present, default=0) > max(self._wal_numbers, default=0):
+                self._wal_numbers = present
+            deleted = self._wal_numbers - present
+            if max(present | deleted, default=0) < oldest_live:
+                deleted.add(oldest_live)  # it was created and deleted between two calls
+            return [wal.file(self.path, number) for number in sorted(deleted)]
+        return []
+
+    def is_live_wal(self, file: Path) -> bool:
+        """Return whether a WAL file is in use, rather than a spare that waits to be recycled."""
+        return int(file.stem) >= self._oldest_live_wal()
+
+    def _oldest_live_wal(self) -> int:
+        """Return the number of the oldest WAL file in use; until the first flush, only a lower bound."""
+        with _rocks_errors(self.path, _READ):
+            return self.database.property_int_value("rocksdb.min-log-number-to-keep") or 0
+
+    def replace_wal_files(self, deleted: list[Path]) -> None:
+        """Make the data of deleted WAL files durable again, from the memtables. Blocks for one flush."""
+        # RocksDB will recycle each of them, and rejects all writes if it cannot open one.
+        for file in deleted:
+            with storage_errors(file, "create it"):
+                if is_missing(file):
+                    create_file(file, b"")
+        if any(self.is_live_wal(file) for file in deleted):
+            with _rocks_errors(self.path, "write to the log"):
+                # An empty memtable would not be flushed, and RocksDB would keep using the deleted file.
+                self.database.delete(_FILLER_KEY)
+                self.database.flush(True)
 
     def get(self, key: bytes) -> bytes | None:
         """Return the value under a key, or None."""
@@ -319,6 +390,12 @@ class AbandonedRocks(Rocks):
     def __init__(self, rocks: Rocks) -> None:
         self.path = rocks.path
         self.database = rocks.database
+
+    def find_missing(self) -> Path | None:
+        return None
+
+    def deleted_wal_files(self) -> list[Path]:
+        return []
 
     def preallocate_wal(self, write_buffer_bytes: int = WRITE_BUFFER_BYTES) -> None:
         pass

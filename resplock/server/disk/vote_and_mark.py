@@ -203,6 +203,11 @@ class MarkFile:
         self.write(term, index)
         self._sync()
 
+    def freeze(self) -> None:
+        """Keep all later marks out of the file, because their entries are not stored."""
+        self._bytes.close()
+        self._bytes = mmap.mmap(-1, _FILE_BYTES)
+
     def is_missing(self) -> bool:
         """Return whether the file was deleted, moved, or replaced by another file.
 

@@ -40,6 +40,11 @@ def files(directory: Path) -> list[Path]:
     return sorted(path for path in directory.glob("*.log") if path.stem.isdigit())
 
 
+def file(directory: Path, number: int) -> Path:
+    """Return the path of the WAL file with this number."""
+    return directory / f"{number:06d}.log"
+
+
 def newest_sequence(directory: Path) -> int:
     """Return the highest sequence number of any complete batch in a database's WAL, or 0."""
     found = (newest_sequence_in(path.read_bytes(), int(path.stem)) for path in files(directory))

@@ -70,7 +70,7 @@ from resplock.server.peers import Peers, Unreachable
 
 logger = structlog.get_logger()
 
-_FILE = "cluster"
+CLUSTER_FILE = "cluster"
 _QUARANTINE_DIRECTORIES_MAX = 3
 _PROBE_EVERY_S = 0.1
 
@@ -93,7 +93,7 @@ def read_cluster(directory: Path) -> ClusterFile | None:
 
     Raises StorageError or UnsupportedFormat.
     """
-    path = directory / _FILE
+    path = directory / CLUSTER_FILE
     with storage_errors(path, "read the cluster file"):
         try:
             data = path.read_bytes()
@@ -131,7 +131,7 @@ def stored_address(directory: Path) -> Address | None:
 def write_cluster(directory: Path, cluster: ClusterFile) -> None:
     """Store the cluster file durably. Raises StorageError."""
     assert cluster.cluster_id, "a node without a cluster has no file"
-    path = directory / _FILE
+    path = directory / CLUSTER_FILE
     data = msgspec.json.encode(msgspec.structs.replace(cluster, crc32=_crc(cluster))) + b"\n"
     with storage_errors(path, "write the cluster file"):
         replace_file(path, data)
@@ -432,6 +432,7 @@ def _next_quarantine_path(path: Path) -> Path:
         if not quarantine.exists():
             return quarantine
     raise StorageError(
-        f"{path}: its data has been corrupted {_QUARANTINE_DIRECTORIES_MAX} times, so the disk is failing. "
-        f"Check the kernel log, then move damaged-1 to {quarantine.name} away and start again."
+        f"{path}: its data has been corrupted {_QUARANTINE_DIRECTORIES_MAX} times, so the disk is failing or "
+        f"files are being deleted. Check the kernel log and any cleanup jobs, then move damaged-1 to "
+        f"{quarantine.name} away and start again."
     )

@@ -57,6 +57,7 @@ from resplock.server.disk.datadir import IGNORED_NAMES, DataDirectory, locked
 from resplock.server.disk.files import make_directory, storage_errors, sync_directory
 from resplock.server.disk.log import Log, snapshots_directory
 from resplock.server.disk.snapshot_files import SnapshotWriter
+from resplock.server.disk.vote_and_mark import MarkFile, VoteFile
 from resplock.server.membership.bootstrap import write_cluster
 from resplock.server.membership.formation import new_cluster
 from resplock.server.membership.provenance import (
@@ -249,6 +250,11 @@ def _read(source: Path, copy: Path, accept_loss: bool) -> tuple[LockTable, Snaps
         for part in (source / "log", snapshots_directory(source)):
             if part.exists():
                 shutil.copytree(part, copy / part.name, copy_function=_copy_file)
+    if accept_loss:
+        # These only reveal a loss, so a log that lacks them still has all of its entries.
+        for name, create in (("mark", MarkFile.create), ("vote", VoteFile.create)):
+            if not (copy / "log" / name).exists():
+                create(copy / "log" / name)
     try:
         log = Log.open(copy, accept_loss=accept_loss)
         try:

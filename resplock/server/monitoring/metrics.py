@@ -145,7 +145,7 @@ def _server(context: ServerContext) -> Iterator[Metric]:
     )
     yield _gauge(
         "directory_deleted",
-        "Whether the data directory was deleted or moved while the node was running.",
+        "Whether the data directory, or an irreplaceable file in it, was deleted or moved.",
         context.engine.log.missing is not None,
     )
     level = context.engine.node.table.feature_level

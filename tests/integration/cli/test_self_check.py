@@ -2,20 +2,28 @@
 
 from __future__ import annotations
 
+import asyncio
+import errno
 import fcntl
+import os
 import socket
+import stat
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from resplock.config import Settings
+from resplock.errors import StorageError
+from resplock.server import preflight
 from resplock.server.disk.datadir import DataDirectory
 from resplock.types import NodeId
 from tests.framework import certificates
 from tests.framework.fixtures import MakeCluster
+from tests.framework.platforms import needs_linux
 from tests.framework.ports import free_ports
-from tests.framework.process import COMMAND, environment, run
+from tests.framework.process import COMMAND, environment, run, unprivileged
 
 
 def check(*flags: object, node_id: str = "n1") -> tuple[int, dict[str, str]]:
@@ -41,6 +49,39 @@ def test_check_passes_for_new_node_and_creates_nothing(tmp_path: Path) -> None:
         {"settings": "valid", "data directory": f"{directory}: new", "ports": "free"},
     )
     assert not directory.exists()
+
+
+@needs_linux
+@pytest.mark.parametrize(("name", "mode"), [("log/mark", 0o400), ("log/rocksdb/CURRENT", 0o000)])
+def test_check_names_a_file_that_the_node_cannot_use(tmp_path: Path, name: str, mode: int) -> None:
+    DataDirectory.open(tmp_path, NodeId("n1")).close()
+    (tmp_path / name).chmod(mode)
+    serve = (
+        *unprivileged(),
+        *COMMAND,
+        "serve",
+        "--node-id=n1",
+        "--port=0",
+        f"--data-dir={tmp_path}",
+    )
+    checked = run(*serve, "--check")
+    assert checked.status == 1
+    assert f"{tmp_path / name}: belongs to uid {os.geteuid()}" in checked.output
+
+
+def test_check_and_start_name_a_file_system_without_directory_syncs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fsync(fd: int) -> None:
+        if stat.S_ISDIR(os.fstat(fd).st_mode):
+            raise OSError(errno.EINVAL, os.strerror(errno.EINVAL))
+
+    monkeypatch.setattr(os, "fsync", fsync)
+    results = asyncio.run(preflight.check(Settings(data_dir=tmp_path / "data", port=0)))
+    (problem,) = (result.text for result in results if result.is_problem)
+    assert "cannot sync directories" in problem
+    with pytest.raises(StorageError, match="cannot sync directories"):
+        DataDirectory.open(tmp_path / "data", NodeId("n1"))
 
 
 def test_check_prints_effective_settings_without_secrets(tmp_path: Path, join: str) -> None:

@@ -177,6 +177,18 @@ def test_tainted_snapshot_is_bypassed_by_older_snapshot(tmp_path: Path) -> None:
     assert [name for name, _ in restored_table(path).locks] == [lock_name(0, b"a")]
 
 
+@pytest.mark.parametrize("name", ["mark", "vote"])
+def test_log_without_mark_or_vote_needs_accept_data_loss(tmp_path: Path, name: str) -> None:
+    path = make(tmp_path / "data")
+    with opened(path) as log:
+        payload = encode_batch([Acquire(lock_name(0, b"a"), b"me")])
+        log.save(None, [Entry(1, 1, 1, EntryKind.BATCH, 5_000, payload)])
+    (path / "log" / name).unlink()
+    with pytest.raises(StorageError, match="--accept-data-loss"):
+        restored_table(path)
+    assert restored_table(path, accept_loss=True).locks.get(lock_name(0, b"a")) is not None
+
+
 def test_tainted_snapshot_alone_needs_accept_data_loss(tmp_path: Path) -> None:
     path = with_skip(tmp_path / "data", is_tainted=True, level=levels.NEWEST)
     with pytest.raises(StorageError, match=r"log index 2, which .* skipped.*--accept-data-loss"):

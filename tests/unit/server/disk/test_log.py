@@ -381,6 +381,66 @@ class TestFailures:
         assert not elsewhere.exists()
         assert not path.exists()
 
+    def test_moved_directory_still_opens_after_writes_in_memory(self, path: Path) -> None:
+        """Those writes were never acknowledged, so the log has lost nothing."""
+        moved = path.with_name("moved")
+        with opened(path) as log:
+            log.save(None, singles(1, 5))
+            path.rename(moved)
+            assert log.abandon_lost_files()
+            log.save(None, singles(6, 9))
+        with opened(moved) as log:
+            assert all_entries(log) == singles(1, 5)
+
+    def test_write_that_misses_a_spare_wal_file_is_not_corruption(self, path: Path) -> None:
+        with opened(path, write_buffer_bytes=2 << 20) as log:
+            log.prepare_files()
+            min((path / "log/rocksdb").glob("*.log")).unlink()
+            with pytest.raises(StorageError, match="A file was deleted") as caught:  # noqa: PT012
+                for first in range(1, 10):
+                    log.save(None, [run(first, payload=bytes(1 << 19))])
+            saved = log.last_index
+        assert "corrupt" not in str(caught.value) + log_module.read_corruption(path)
+        with opened(path) as log:
+            assert log.last_index == saved > 0
+
+    @pytest.mark.parametrize("entries", [[], singles(1, 5)], ids=["empty memtable", "entries"])
+    @pytest.mark.parametrize("deleted", [slice(1), slice(1, 2), slice(2)], ids=str)
+    def test_deleted_wal_files_are_replaced(
+        self, path: Path, deleted: slice, entries: list[Entry]
+    ) -> None:
+        with opened(path, write_buffer_bytes=2 << 20) as log:
+            log.prepare_files()
+            log.rocks.stop_compactions()  # they would delete files while `crashed` copies them
+            log.save(None, entries)
+            for file in sorted((path / "log/rocksdb").glob("*.log"))[deleted]:
+                file.unlink()
+            log.replace_deleted_wal()
+            log.save(None, [run(log.last_index + 1)])
+            with opened(crashed(path, path.with_name("crashed"))) as restarted:
+                assert state_of(restarted) == state_of(log)
+            for _ in range(12):  # until RocksDB has recycled both files
+                log.save(None, [run(log.last_index + 1, payload=bytes(1 << 19))])
+            assert not log.abandon_lost_files()
+
+    def test_wal_files_are_replaced_before_closing(self, path: Path) -> None:
+        with opened(path, write_buffer_bytes=2 << 20) as log:
+            log.prepare_files()
+            log.save(None, singles(1, 5))
+            for file in (path / "log/rocksdb").glob("*.log"):
+                file.unlink()
+        with opened(path) as log:
+            assert all_entries(log) == singles(1, 5)
+
+    @pytest.mark.standard
+    def test_flushes_and_compactions_are_not_taken_for_deletions(self, path: Path) -> None:
+        with opened(path, write_buffer_bytes=1 << 20) as log, capture_logs() as logs:
+            for first in range(1, 100):
+                log.save(None, [run(first, payload=bytes(1 << 17))])
+                log.replace_deleted_wal()
+                assert not log.abandon_lost_files()
+        assert logs == []
+
     def test_replaced_mark_is_detected_by_content_not_inode(self, path: Path) -> None:
         """Some file systems change the inode numbers of open files."""
         with opened(path) as log:
