@@ -27,8 +27,8 @@ _STATE_FIELDS = """
           `loading` (applying its log), `leaderless` (there is no leader), `unlinked` (disconnected from the
           leader), `removed`, `claimed` (another cluster lists this node as a member, so it does not take part
           in consensus), `differing` (its state has diverged from the other nodes), `stuck` (it failed to
-          apply a command because of an internal error), or `deleted` (its data directory was deleted or moved
-          while it was running).
+          apply a command because of an internal error), or `deleted` (its data directory, or a file that it
+          cannot replace, was deleted or moved while it was running).
         - state_ms (integer): How long the node has been in this state, in milliseconds.
 """
 
