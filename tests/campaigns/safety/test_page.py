@@ -15,7 +15,7 @@ BUGS_PAGE = (DOCS / "safety-bugs.md").read_text()
 TRIGGERS = ("Default use", "Optional features", "Several faults")
 README = Path(__file__).with_name("README.md")
 CHECKS, _, BUG_TESTS = README.read_text().partition("\n## Tests of past safety bugs\n")
-TEST_DEFINITIONS = {".py": "def {}(", ".go": "func {}(", ".ts": '("{}",'}
+TEST_DEFINITIONS = {".py": "def {}(", ".go": "func {}(", ".ts": '("{}",', ".java": "void {}("}
 
 
 def rows_of(text: str) -> list[list[str]]:
