@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"time"
 )
@@ -13,15 +14,14 @@ import (
 const (
 	maxWait  = 10 * time.Minute // the server's limit on WAIT
 	maxTries = 3                // the requests of a TryAcquire whose grants keep expiring
-	// The server remembers a REQUEST for this long, so a later cancellation is useless.
-	cancelTimeout = 10 * time.Minute
 )
 
 var (
 	// errExpiredGrant means that a grant ended before the caller got it, so the acquire can start again.
 	errExpiredGrant = fmt.Errorf("%w: each grant expired before its reply arrived; use a longer TTL", ErrUnavailable)
 	// errOverdue ends a call whose time limit has passed, and whose replies are no longer expected.
-	errOverdue = errors.New("no reply within the time limit")
+	errOverdue     = errors.New("no reply within the time limit")
+	errNotReleased = errors.New("Release was not called")
 )
 
 // Acquire waits for the named lock. The caller must call [Lock.Release].
@@ -29,12 +29,25 @@ var (
 // ctx limits only the wait, and has no effect on a lock that was returned. The error matches ctx.Err(),
 // [ErrHeld] after [Options.Wait], [ErrUnavailable] or [ErrClosed], or wraps a [*ServerError].
 func (c *Client) Acquire(ctx context.Context, name string, options *Options) (*Lock, error) {
-	return c.acquire(ctx, name, options, (*acquisition).wait)
+	return c.warnIfLeaked(c.acquire(ctx, name, options, (*acquisition).wait))
 }
 
 // TryAcquire is like [Client.Acquire], but fails with [ErrHeld] instead of waiting.
 func (c *Client) TryAcquire(ctx context.Context, name string, options *Options) (*Lock, error) {
-	return c.acquire(ctx, name, options, (*acquisition).try)
+	return c.warnIfLeaked(c.acquire(ctx, name, options, (*acquisition).try))
+}
+
+// warnIfLeaked returns its arguments, and logs if the lock is garbage collected while it is held. The lock is
+// still renewed after that, because its work may be running.
+func (c *Client) warnIfLeaked(lock *Lock, err error) (*Lock, error) {
+	if err == nil && c.leaks.logger != nil {
+		runtime.AddCleanup(lock, func(h *hold) {
+			if h.err() == nil {
+				h.client.leaks.log("lock", h.name, errNotReleased)
+			}
+		}, lock.hold)
+	}
+	return lock, err
 }
 
 // acquisition is the state of one call of Acquire or TryAcquire.
@@ -146,7 +159,7 @@ func (a *acquisition) sendTry(ctx context.Context, r *request) (any, error) {
 // Each attempt has a new owner and REQUEST, so a delayed command can never affect a later attempt.
 func (a *acquisition) request(ctx context.Context, send func(context.Context, *request) (any, error)) (*Lock, error) {
 	r := &request{call: a.client.newCall(), id: rand.Text()}
-	lock := &Lock{client: a.client, name: a.name, owner: a.client.name + ":" + r.id, ttl: a.TTL}
+	lock := &Lock{&hold{client: a.client, name: a.name, owner: a.client.name + ":" + r.id, ttl: a.TTL}}
 	r.args = slices.Concat([]string{"LOCK.ACQUIRE", a.name, lock.owner, "REQUEST", r.id}, a.args)
 	r.deadline, r.isWellFormed = a.deadline, a.isWellFormed
 	reply, err := send(ctx, r)
@@ -199,48 +212,6 @@ func (a *acquisition) isWellFormed(reply any) bool {
 		return field[int64](reply, "version") > 0 && (!a.Slot || hasSlot && slot >= 0)
 	}
 	return false
-}
-
-// cancel withdraws a request that the server may have queued, may have granted, or may receive later.
-// waitConn is the wait connection that may still have its waiter, or nil.
-//
-// It blocks briefly, and then continues in the background: a frozen node may execute the request when it
-// resumes, and no client would release that lock.
-func (c *Client) cancel(name, owner, request string, waitConn *conn) {
-	// The last resort: a disconnect also removes the waiter. The other waiters resume their positions.
-	disconnect := func() {
-		if waitConn != nil {
-			waitConn.close(errors.New("another wait could not be canceled"))
-		}
-	}
-	select {
-	case c.canceling <- struct{}{}:
-	default:
-		disconnect()
-		return
-	}
-	ctx, finish := context.WithTimeout(c.closed, cancelTimeout)
-	send := func(args ...string) error {
-		call := c.newCall()
-		call.patience, call.retryTimeout = cleanupTimeout, 0
-		_, err := c.send(ctx, call, args...)
-		return err
-	}
-	c.attempts.Add(1)
-	go func() {
-		defer func() { finish(); <-c.canceling; c.attempts.Done() }()
-		err := send("LOCK.CANCEL", name, owner, "REQUEST", request)
-		if err != nil {
-			disconnect()
-		}
-		if err != nil && isFinal(err) && !hasCode(err, "OOM") { // after OOM, there is nothing to undo
-			// Below feature level 16, REQUEST is an error. At least one of the older commands fails. They
-			// cannot affect a later hold, because no other request has this owner.
-			_ = send("LOCK.CANCEL", name, owner)
-			_ = send("LOCK.RELEASE", name, owner)
-		}
-	}()
-	sleep(ctx, cleanupTimeout)
 }
 
 func newHeldError(reply any) *HeldError {

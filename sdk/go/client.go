@@ -20,7 +20,6 @@ const (
 	minPatience  = 50 * time.Millisecond // the least that a call with little time left shortens it to
 	closeTimeout = 5 * time.Second       // how long Close retries cancellations
 	maxWatched   = 256                   // the server's limit for LOCK.WATCH on one connection
-	maxCanceling = 100_000               // cancellations in progress; beyond that, locks are left to expire
 )
 
 // Client is a connection to a cluster. Create one for the whole program.
@@ -39,9 +38,9 @@ type clientState struct {
 
 	closing, closed       context.Context // done when Close is called, and when it gives up on cancellations
 	setClosing, setClosed context.CancelFunc
-	attempts              sync.WaitGroup // acquires and cancellations in progress
-	canceling, watching   chan struct{}  // semaphores
-	failedRenewals        *warning
+	attempts              sync.WaitGroup // acquires and cleanups in progress
+	cleanups, watching    chan struct{}  // semaphores
+	failedRenewals, leaks *warning
 
 	// Open connections refer to these, but never to the Client, so that a dropped one can be collected.
 	watched  *watchedLocks
@@ -65,9 +64,10 @@ func New(config Config) (*Client, error) {
 		retryTimeout:    cmp.Or(config.RetryTimeout, 10*time.Second),
 		refreshInterval: refreshInterval,
 		waitSlice:       waitSlice,
-		canceling:       make(chan struct{}, maxCanceling),
+		cleanups:        make(chan struct{}, maxCleanups),
 		watching:        make(chan struct{}, maxWatched),
 		failedRenewals:  &warning{logger: config.Logger, message: "resplock: failed to renew a lock, retrying"},
+		leaks:           &warning{logger: config.Logger, message: "resplock: a held lock was garbage collected, and can no longer be released; use WithLock"},
 		watched:         new(watchedLocks),
 		users:           1,
 	}}
@@ -108,7 +108,7 @@ func (c *Client) MaxHold(limit time.Duration) *Client {
 // the errors of work and of [Lock.Release]. It matches [ErrLost] if the lock was lost before work returned.
 func (c *Client) WithLock(ctx context.Context, name string, options *Options,
 	work func(ctx context.Context, lock *Lock) error) (err error) {
-	lock, err := c.Acquire(ctx, name, options)
+	lock, err := c.acquire(ctx, name, options, (*acquisition).wait)
 	if err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (c *Client) WithLock(ctx context.Context, name string, options *Options,
 }
 
 // Close ends all waits with [ErrClosed], and rejects new ones. It blocks for up to 5 seconds while they
-// leave their queues. The error is always nil.
+// leave their queues. Failed releases are no longer retried. The error is always nil.
 //
 // Close never takes a lock away from running work: a held lock is renewed until its release, and the
 // connections close after the last one.
@@ -145,7 +145,7 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// startAttempt registers an acquire that Close must wait for. It returns false if the client is closed.
+// startAttempt registers an acquire or a background release that Close must wait for. It returns false if the client is closed.
 func (c *Client) startAttempt() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

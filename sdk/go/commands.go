@@ -195,6 +195,7 @@ func (d *delivery) next(ctx context.Context, notBefore time.Time) outcome {
 		cn                      *conn // nil during the backoff
 		replaced, ready, failed <-chan struct{}
 		window                  chan<- struct{}
+		isReplaced              bool // since the timer last fired
 	)
 	timer := time.NewTimer(d.patience)
 	defer timer.Stop()
@@ -235,25 +236,30 @@ func (d *delivery) next(ctx context.Context, notBefore time.Time) outcome {
 				return outcome{conn: cn, err: err}
 			}
 			follow()
-			timer.Reset(d.patience)
+			isReplaced = true
 		case <-replaced:
+			// The timer keeps running, or less patient calls could postpone it forever with their dials.
 			if cn.ctx.Err() == nil {
 				follow()
-				timer.Reset(d.patience)
+				isReplaced = true
 			} else {
 				replaced = nil // the failure arrives through another case
 			}
 		case <-timer.C:
 			d.shareLimit() // a lookup may have found more nodes
 			if cn != nil {
-				// A node that still replies to earlier commands is only busy.
+				// A node that still replies to earlier commands is only busy. A replacement has time left too,
+				// but only because it is new, so the wait counts toward the retry timeout.
 				s := cn.status()
-				if left := max(d.patience, 2*s.roundTrip) - s.overdue; left > 0 {
+				left := max(d.patience, 2*s.roundTrip) - s.overdue
+				if left <= 0 || isReplaced {
+					if err := d.timeOut(cn.noReply()); err != nil {
+						return outcome{err: err}
+					}
+				}
+				if isReplaced = false; left > 0 {
 					timer.Reset(left)
 					continue
-				}
-				if err := d.timeOut(cn.noReply()); err != nil {
-					return outcome{err: err}
 				}
 				d.route.suspect(cn)
 			}

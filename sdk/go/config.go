@@ -35,7 +35,7 @@ type Config struct {
 	// "default". It may be called concurrently, and must return when ctx ends. An error or a panic fails
 	// that connection, which is retried.
 	Credentials func(ctx context.Context) (user, password string, err error)
-	// Logger gets warnings about failovers and failed renewals, at most one of each per 10 seconds.
+	// Logger gets warnings about failovers, failed renewals and leaked locks, at most one of each per 10 seconds.
 	// Default: no logging.
 	Logger *slog.Logger
 }
@@ -132,9 +132,19 @@ func (n node) hello(ctx context.Context) ([]string, error) {
 	return []string{"HELLO", "3", "AUTH", cmp.Or(login.Username(), "default"), password, "SETNAME", n.clientName}, nil
 }
 
+// explain adds the likely cause to a rejected login. redis-cli reads redis://WORD@HOST as a password, so the
+// user name may be a secret, and is not quoted.
+func (n node) explain(err error) error {
+	if _, hasColon := n.login.Password(); hasColon || n.login.Username() == "" || n.credentials != nil || !hasCode(err, "WRONGPASS") {
+		return err
+	}
+	const hint = " The URL has a user name but no password; if that is the password, a colon is missing: redis://:PASSWORD@host"
+	return &ServerError{Code: "WRONGPASS", Message: err.(*ServerError).Message + hint}
+}
+
 // parseURL never quotes the URL in an error, because it may contain a password.
 func parseURL(text, name string, tlsConfig *tls.Config) (node, error) {
-	u, err := url.Parse(text)
+	u, err := url.Parse(strings.TrimSpace(text))
 	if errors.As(err, new(url.EscapeError)) {
 		return node{}, errors.New("invalid percent-encoding; write a % in the user or password as %25")
 	}

@@ -18,6 +18,14 @@ func TestURLSelectsCredentialsDatabaseAndTLS(t *testing.T) {
 	Expect(t, "login", hello, []string{"HELLO", "3", "AUTH", "app", "p@ss", "SETNAME", "me"})
 }
 
+func TestWhitespaceAroundURLIsIgnored(t *testing.T) {
+	for _, text := range []string{"redis://locks:7379 ", " redis://locks:7379/0\r\n"} {
+		n, err := parseURL(text, "me", nil)
+		ExpectError(t, err, nil)
+		Expect(t, "address and database", n.address+"/"+n.database, "locks:7379/0")
+	}
+}
+
 func TestBarePercentSignInPasswordIsExplained(t *testing.T) {
 	_, err := New(Config{URLs: []string{"redis://:100%secret@localhost"}})
 	if err == nil || !strings.Contains(err.Error(), "%25") || strings.Contains(err.Error(), "%se") {

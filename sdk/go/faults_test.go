@@ -257,3 +257,29 @@ func TestMalformedReplyDoesNotRenew(t *testing.T) {
 		ExpectCode(t, lock.renew(t.Context(), lock.newCall()), "NOTHELD")
 	}
 }
+
+// An election loop that is stopped while it steps down must not lead again.
+func TestCancellationAfterLossPreventsNextAcquire(t *testing.T) {
+	t.Parallel()
+	node := startFake(t, script{"LOCK.CHECK": {":0\r\n"}})
+	client := clientOf(t, node)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	lead := func(ctx context.Context, _ *Lock) error { <-ctx.Done(); stop(); return nil }
+	ExpectError(t, client.WithLock(ctx, "k", longTTL, lead), ErrLost)
+	ExpectError(t, client.WithLock(ctx, "k", longTTL, lead), context.Canceled)
+	Expect(t, "acquires", len(node.received("LOCK.ACQUIRE")), 1)
+}
+
+func TestGrantAfterCancellationDoesNotStartWork(t *testing.T) {
+	node := startFake(t, script{"LOCK.ACQUIRE": {delayed}, "LOCK.CANCEL": {granted + ":1\r\n"}})
+	client, result := clientOf(t, node), make(chan error)
+	ctx, cancel := context.WithCancel(t.Context())
+	go func() {
+		result <- client.WithLock(ctx, "k", nil, func(context.Context, *Lock) error { return errors.New("the work ran") })
+	}()
+	node.await(t, "LOCK.ACQUIRE", 1)
+	cancel()
+	ExpectError(t, <-result, context.Canceled)
+	node.await(t, "LOCK.CANCEL", 1)
+}

@@ -22,7 +22,7 @@ func (cn *conn) open(to node, asyncWait bool) (err error) {
 		}
 	}()
 	if err := cn.logIn(to); err != nil {
-		return err
+		return to.explain(err)
 	}
 	if to.database != "0" {
 		if err := cn.exchange("SELECT", to.database); err != nil {

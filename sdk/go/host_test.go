@@ -3,6 +3,7 @@ package resplock
 import (
 	"context"
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -59,4 +60,17 @@ func slowAfterAcquire(node *fakeNode) func() time.Duration {
 	return func() time.Duration {
 		return time.Duration(min(len(node.received("LOCK.ACQUIRE")), 1)) * 5 * time.Second
 	}
+}
+
+func TestReconnectFindsNodeAtNewAddress(t *testing.T) {
+	node := startFake(t, nil)
+	client := Connect(t, Config{URLs: []string{node.url}, RetryTimeout: 5 * time.Second})
+	var lookups atomic.Int32
+	client.nodes[0].host.lookup = func(context.Context, string) ([]net.IPAddr, error) {
+		if lookups.Add(1) == 1 {
+			return []net.IPAddr{{IP: net.IPv6loopback}}, nil // the node does not listen there
+		}
+		return []net.IPAddr{{IP: net.IPv4(127, 0, 0, 1)}}, nil
+	}
+	MustAcquire(t, client, "k", longTTL)
 }

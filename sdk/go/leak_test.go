@@ -40,3 +40,20 @@ func TestDroppedClientDisconnectsAfterItsLastLock(t *testing.T) {
 	}()
 	Eventually(t, "the disconnect", func() bool { runtime.GC(); return node.addOpen(0) == 0 })
 }
+
+func TestLeakedLockIsLoggedButNotReleased(t *testing.T) {
+	node, lines := startFake(t, nil), make(chan string, 10)
+	client := Connect(t, Config{URLs: []string{node.url}, Logger: loggerOf(func(line string) { lines <- line })})
+	released, _ := client.Acquire(t.Context(), "released", longTTL)
+	ExpectError(t, released.Release(), nil)
+	runtime.GC()
+	leaked, _ := client.TryAcquire(t.Context(), "leaked", longTTL)
+	state := leaked.hold
+	defer (&Lock{state}).Release()
+	Eventually(t, "the warning", func() bool { runtime.GC(); return len(lines) > 0 })
+	if line := <-lines; !strings.Contains(line, "lock=leaked") {
+		t.Fatal(line)
+	}
+	ExpectError(t, state.err(), nil)
+	Expect(t, "releases", len(node.received("LOCK.RELEASE")), 1)
+}

@@ -12,16 +12,16 @@ import (
 	"time"
 )
 
-const (
-	watchDelay     = 500 * time.Millisecond // a shorter hold costs only its acquire and release
-	cleanupTimeout = time.Second            // how long a caller waits to clean up what would expire anyway
-)
+const watchDelay = 500 * time.Millisecond // a shorter hold costs only its acquire and release
 
 var errNotRenewed = errors.New("it was not renewed in time")
 
 // Lock is one acquisition of a lock. It is renewed in the background until it is released or lost, and a
 // lost lock is never acquired again.
-type Lock struct {
+type Lock struct{ *hold }
+
+// hold is the state of a Lock. Background work refers only to this, so that a leaked Lock can be collected.
+type hold struct {
 	client      *Client
 	name, owner string
 	token       int64
@@ -33,7 +33,9 @@ type Lock struct {
 	end     context.CancelCauseFunc // the first call decides between released and lost
 	timer   *time.Timer             // starts maintain
 	stopped chan struct{}           // closed when maintain returns
-	release func() error
+
+	releaseOnce sync.Once
+	released    error // what later calls of Release return
 
 	mu       sync.Mutex
 	ttlStart time.Time // no later than the time at which the server last started the TTL
@@ -59,7 +61,9 @@ func (l *Lock) Context() context.Context { return l.ctx }
 // Err returns nil while the lock is held, and then an error that matches [ErrLost] or [ErrReleased].
 //
 // It reads the clock, so a process that was paused sees the loss even before the context has ended.
-func (l *Lock) Err() error {
+func (l *Lock) Err() error { return l.err() }
+
+func (l *hold) err() error {
 	if l.ctx.Err() == nil {
 		if time.Until(l.deadline()) <= 0 {
 			l.end(l.lossError(errNotRenewed))
@@ -70,16 +74,25 @@ func (l *Lock) Err() error {
 	return context.Cause(l.ctx)
 }
 
-// Release releases the lock. Further calls return the same result.
+// Release releases the lock. It takes no context, so that a canceled one cannot leak the lock.
 //
-// The error matches [ErrLost] if the lock had been lost. After any other error, the lock expires within its
-// TTL. Release takes no context, so that a canceled one cannot leak the lock.
-func (l *Lock) Release() error { return l.release() }
+// The error matches [ErrLost] if the lock had been lost. After [ErrUnavailable], the client retries in the
+// background until the lock expires or the client is closed, and further calls return nil. Otherwise, they
+// return the same result.
+func (l *Lock) Release() error {
+	var outage error
+	l.releaseOnce.Do(func() {
+		if l.released = l.sendRelease(); errors.Is(l.released, ErrUnavailable) && !errors.Is(l.released, ErrLost) {
+			outage, l.released = l.released, nil
+		}
+	})
+	return cmp.Or(outage, l.released)
+}
 
-func (l *Lock) start(ctx context.Context) {
+func (l *hold) start(ctx context.Context) {
 	l.client.addUsers(1) // until maintain returns, or is prevented from starting
 	l.ctx, l.end = context.WithCancelCause(context.WithoutCancel(ctx))
-	l.stopped, l.release = make(chan struct{}), sync.OnceValue(l.sendRelease)
+	l.stopped = make(chan struct{})
 	if limit := l.client.maxHold; limit != nil {
 		l.holdUntil = time.Now().Add(*limit)
 		timer := time.AfterFunc(*limit, l.exceedMaxHold)
@@ -88,14 +101,14 @@ func (l *Lock) start(ctx context.Context) {
 	l.timer = time.AfterFunc(min(watchDelay, time.Until(l.renewAt())), l.maintain)
 }
 
-func (l *Lock) exceedMaxHold() {
+func (l *hold) exceedMaxHold() {
 	l.end(l.lossError(fmt.Errorf("it reached its maximum hold time of %v", *l.client.maxHold)))
 }
 
-func (l *Lock) sendRelease() error {
+func (l *hold) sendRelease() error {
 	l.client.addUsers(1)
 	defer l.client.addUsers(-1)
-	_ = l.Err()        // a deadline that has passed is a loss
+	_ = l.err()        // a deadline that has passed is a loss
 	l.end(ErrReleased) // from here on, a rejected renewal is not
 	if l.timer.Stop() {
 		l.client.addUsers(-1)
@@ -104,11 +117,13 @@ func (l *Lock) sendRelease() error {
 	}
 	args := []string{"LOCK.RELEASE", l.name, l.owner, "VERSION", l.version()}
 	call := l.newCall()
-	if loss := l.Err(); loss != ErrReleased {
+	if loss := l.err(); loss != ErrReleased {
 		// The server may still have the lock, and this also ends its lock-delay.
 		ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 		defer cancel()
-		_, _ = l.client.send(ctx, call, args...)
+		if _, err := l.client.send(ctx, call, args...); !isFinal(err) {
+			l.client.retryRelease(l.deadline(), args)
+		}
 		return loss
 	}
 	call.deadline = l.deadline() // after that, the lock expires anyway
@@ -119,24 +134,26 @@ func (l *Lock) sendRelease() error {
 		return nil
 	case isGone(err):
 		return l.lossError(err)
+	case !isFinal(err):
+		l.client.retryRelease(call.deadline, args)
 	}
 	return fmt.Errorf("resplock: release %q: %w", l.name, err)
 }
 
 // maintain renews and watches the lock until it ends.
-func (l *Lock) maintain() {
+func (l *hold) maintain() {
 	defer close(l.stopped)
 	defer l.client.addUsers(-1)
 	watched := make(chan struct{})
 	go func() { l.watch(); close(watched) }()
-	for sleep(l.ctx, time.Until(l.renewAt())) && l.Err() == nil {
+	for sleep(l.ctx, time.Until(l.renewAt())) && l.err() == nil {
 		l.renewByDeadline()
 	}
 	<-watched
 }
 
 // renewByDeadline retries after any error, even a denied permission, until the lock is renewed or has ended.
-func (l *Lock) renewByDeadline() {
+func (l *hold) renewByDeadline() {
 	ctx, cancel := context.WithDeadline(l.ctx, l.deadline())
 	defer cancel()
 	call := l.newCall()
@@ -162,13 +179,13 @@ func (l *Lock) renewByDeadline() {
 }
 
 // newCall returns the call for a renewal or a release. It leaves time to try other nodes before the deadline.
-func (l *Lock) newCall() *call {
+func (l *hold) newCall() *call {
 	call := l.client.newCall()
 	call.patience, call.isUrgent = min(max(l.ttl/6, minPatience), replyTimeout), true
 	return call
 }
 
-func (l *Lock) renew(ctx context.Context, call *call) error {
+func (l *hold) renew(ctx context.Context, call *call) error {
 	call.isWellFormed = func(reply any) bool { return field[int64](reply, "version") == l.token }
 	_, err := l.client.send(ctx, call, "LOCK.RENEW", l.name, l.owner, "VERSION", l.version(), "TTL", milliseconds(l.ttl))
 	if err == nil {
@@ -180,7 +197,7 @@ func (l *Lock) renew(ctx context.Context, call *call) error {
 }
 
 // watch has the server report a loss immediately. If that fails, the next renewal detects the loss.
-func (l *Lock) watch() {
+func (l *hold) watch() {
 	c := l.client
 	select {
 	case c.watching <- struct{}{}:
@@ -196,7 +213,7 @@ func (l *Lock) watch() {
 }
 
 // watchOnce watches the lock on one connection. It returns true if another connection is needed.
-func (l *Lock) watchOnce() bool {
+func (l *hold) watchOnce() bool {
 	var used []*conn
 	defer func() {
 		for _, cn := range used {
@@ -229,7 +246,7 @@ func (l *Lock) watchOnce() bool {
 	return l.ctx.Err() == nil
 }
 
-// watchedLocks maps each watched owner to its *Lock.
+// watchedLocks maps each watched owner to its *hold.
 type watchedLocks struct{ sync.Map }
 
 // handlePush handles a lost-lock notification: "lock", event, database, key, owner, token and reason.
@@ -240,25 +257,25 @@ func (w *watchedLocks) handlePush(_ *conn, message push) {
 	owner, _ := message[4].(string)
 	if lock, ok := w.Load(owner); ok {
 		reason := strings.TrimSuffix(fmt.Sprintf("%v: %v", message[1], message[6]), ": ")
-		l := lock.(*Lock)
+		l := lock.(*hold)
 		l.end(l.lossError(errors.New(reason)))
 	}
 }
 
 // deadline returns the time until which the server cannot grant the lock to another owner. The margin
 // allows for clock drift.
-func (l *Lock) deadline() time.Time { return l.afterStart(l.ttl - l.ttl/50 - 2*time.Millisecond) }
+func (l *hold) deadline() time.Time { return l.afterStart(l.ttl - l.ttl/50 - 2*time.Millisecond) }
 
-func (l *Lock) renewAt() time.Time { return l.afterStart(l.ttl / 3) }
+func (l *hold) renewAt() time.Time { return l.afterStart(l.ttl / 3) }
 
-func (l *Lock) afterStart(d time.Duration) time.Time {
+func (l *hold) afterStart(d time.Duration) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.ttlStart.Add(d)
 }
 
-func (l *Lock) version() string { return strconv.FormatInt(l.token, 10) }
+func (l *hold) version() string { return strconv.FormatInt(l.token, 10) }
 
-func (l *Lock) lossError(reason error) error {
+func (l *hold) lossError(reason error) error {
 	return fmt.Errorf("resplock: %q: %w: %w", l.name, ErrLost, reason)
 }

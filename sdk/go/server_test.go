@@ -3,6 +3,7 @@ package resplock_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"sync"
@@ -158,6 +159,45 @@ func TestWithServer(t *testing.T) {
 	t.Run("wrong password is rejected", func(t *testing.T) {
 		_, err := as(t, ":wrong").Acquire(t.Context(), t.Name(), nil)
 		ExpectCode(t, err, "WRONGPASS")
+	})
+
+	t.Run("rejected login without a colon is explained", func(t *testing.T) {
+		for login, isExplained := range map[string]bool{"secret": true, "secret:": false, ":wrong": false} {
+			_, err := as(t, login).Acquire(t.Context(), "k", nil)
+			ExpectCode(t, err, "WRONGPASS")
+			Expect(t, "hint for "+login, strings.Contains(err.Error(), "redis://:PASSWORD@host"), isExplained)
+			Expect(t, "quotes the user", strings.Contains(err.Error(), "secret"), false)
+		}
+		Do(t, client, "ACL", "SETUSER", "open", "on", "nopass", "~*", "+@lock")
+		MustAcquire(t, as(t, "open"), t.Name(), nil)
+	})
+
+	t.Run("exhausted quota is named", func(t *testing.T) {
+		Do(t, client, "ACL", "SETUSER", "one", "on", ">pw", "~*", "+@lock", "max-locks=1")
+		limited := Connect(t, Config{URLs: []string{strings.Replace(url, "//", "//one:pw@", 1)}, RetryTimeout: time.Second / 2})
+		MustAcquire(t, limited, t.Name(), nil)
+		_, err := limited.TryAcquire(t.Context(), "second", nil)
+		ExpectCode(t, err, "BUSY")
+		Expect(t, "quota in "+err.Error(), strings.Contains(err.Error(), "limited to 1 locks"), true)
+	})
+
+	t.Run("concurrent nested locks finish", func(t *testing.T) {
+		const count = 32
+		var inside sync.WaitGroup
+		inside.Add(count)
+		results := make(chan error, count)
+		for i := range count {
+			go func() {
+				results <- client.WithLock(t.Context(), fmt.Sprint("outer", i), nil, func(ctx context.Context, _ *Lock) error {
+					inside.Done()
+					inside.Wait()
+					return client.WithLock(ctx, fmt.Sprint("inner", i), nil, func(context.Context, *Lock) error { return nil })
+				})
+			}()
+		}
+		for range count {
+			ExpectError(t, <-results, nil)
+		}
 	})
 
 	t.Run("user with only lock commands has a client name", func(t *testing.T) {

@@ -12,7 +12,7 @@
 
 import { randomUUID } from "node:crypto";
 import { Call } from "./call.js";
-import type { Cancellations } from "./cancellations.js";
+import type { Cleanups } from "./cleanups.js";
 import { hasCode, isLockGone, LockHeldError, UnavailableError } from "./errors.js";
 import { type Grant, localDeadline, renewal, renewalCall, renewalLimits } from "./lock.js";
 import type { Limits, Nodes } from "./nodes.js";
@@ -47,7 +47,7 @@ type Reply = { status: "granted"; version: number; slot?: number } | { status: "
 export class Acquisition {
   readonly #nodes: Nodes;
   readonly #waits: Waits;
-  readonly #cancellations: Cancellations;
+  readonly #cleanups: Cleanups;
   readonly #name: string;
   /** Unique to one attempt, so two tasks exclude each other, and a counter can number requests. */
   #owner = "";
@@ -65,12 +65,12 @@ export class Acquisition {
   /** Set once a grant has expired in transit. */
   #expiry: Error | undefined;
 
-  constructor(nodes: Nodes, waits: Waits, cancellations: Cancellations, name: string, options: LockOptions) {
+  constructor(nodes: Nodes, waits: Waits, cleanups: Cleanups, name: string, options: LockOptions) {
     if (typeof name !== "string") throw new TypeError(`a lock name must be a string, but is ${name}`);
     const waitMs = checkDuration("waitMs", options.waitMs ?? Infinity, 0);
     this.#nodes = nodes;
     this.#waits = waits;
-    this.#cancellations = cancellations;
+    this.#cleanups = cleanups;
     this.#name = name;
     this.#ttlMs = Math.ceil(checkDuration("ttlMs", options.ttlMs ?? 30_000, 100));
     this.#maxHoldMs = checkDuration("maxHoldMs", options.maxHoldMs ?? Infinity, 1);
@@ -148,7 +148,7 @@ export class Acquisition {
   async #cancel(): Promise<void> {
     const call = this.#call;
     this.#call = undefined;
-    if (call?.mayHaveExecuted) await this.#cancellations.cancel(this.#name, this.#owner, this.#requestId);
+    if (call?.mayHaveExecuted) await this.#cleanups.cancel(this.#name, this.#owner, this.#requestId);
   }
 
   /** The server remembers each request's reply, so every new attempt needs a new ID. */

@@ -17,6 +17,8 @@ export class Call {
   sentAt = Infinity;
   /** The last reason for a retry. */
   failure: Error | undefined;
+  /** Whether a finite wait for a reply keeps the process alive. */
+  keepsAlive = true;
   /** The copies that were sent and not rejected. */
   #executions = 0;
   readonly #outstanding = new Map<Channel, Request>();
@@ -78,7 +80,7 @@ export class Call {
 
   /**
    * Return how the next copy ends, or undefined after `timeoutMs`. Throws the interrupt's reason, or an
-   * error that a retry would not fix. A finite wait keeps the process alive.
+   * error that a retry would not fix.
    */
   async next(timeoutMs: number): Promise<Outcome | undefined> {
     if (this.#ended.length === 0) {
@@ -87,6 +89,7 @@ export class Call {
         this.#wake = resolve;
         // If the event loop was blocked, the reply may be in the socket. Immediates run after it is read.
         if (timeoutMs < Infinity) timer = setTimeout(() => setImmediate(resolve), Math.ceil(timeoutMs));
+        if (!this.keepsAlive) timer?.unref();
       });
       try {
         await this.interrupt.race(woken);

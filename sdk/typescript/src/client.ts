@@ -1,9 +1,12 @@
 /** The public API. */
 
+import { types } from "node:util";
 import { Acquisition } from "./acquisition.js";
-import { Cancellations } from "./cancellations.js";
+import { Cleanups } from "./cleanups.js";
 import { ClientClosedError, LockHeldError, LockLostError } from "./errors.js";
+import { LockHandle } from "./handle.js";
 import { HeldLock, type Lock } from "./lock.js";
+import { warnOnce } from "./log.js";
 import { Nodes } from "./nodes.js";
 import {
   CLIENT_OPTIONS,
@@ -23,7 +26,7 @@ type Work<T> = (lock: Lock) => T | PromiseLike<T>;
 
 /**
  * Disconnects a client that is garbage collected without `close`. Each call, held lock and pending
- * cancellation refers to its client, but the objects that are registered here must not.
+ * cleanup refers to its client, but the objects that are registered here must not.
  */
 const dropped = new FinalizationRegistry<[Waits, Nodes]>((parts) => {
   for (const part of parts) part.close();
@@ -34,7 +37,7 @@ export class Client implements AsyncDisposable {
   readonly #nodes: Nodes;
   readonly #watcher: Watcher;
   readonly #waits: Waits;
-  readonly #cancellations: Cancellations;
+  readonly #cleanups: Cleanups;
   /** What `close` must stop and wait for. */
   readonly #active = new Set<Acquisition | HeldLock>();
   /** The locks that the caller must release, and may forget. */
@@ -51,7 +54,7 @@ export class Client implements AsyncDisposable {
     this.#nodes = new Nodes(endpoints, retryTimeoutMs, callbacksOf(options));
     this.#watcher = new Watcher(this.#nodes);
     this.#waits = new Waits(this.#nodes, this.#watcher);
-    this.#cancellations = new Cancellations(this.#nodes, () => this.#waits.disconnect());
+    this.#cleanups = new Cleanups(this.#nodes, () => this.#waits.disconnect());
     dropped.register(this, [this.#waits, this.#nodes]);
   }
 
@@ -82,6 +85,11 @@ export class Client implements AsyncDisposable {
     } finally {
       stopListening?.();
     }
+    if (types.isGeneratorObject(result)) {
+      warnOnce(
+        "the work of withLock returned a generator, which runs after the release. Iterate inside the work, or use acquire in the generator.",
+      );
+    }
     await lock.release();
     return result;
   }
@@ -96,7 +104,7 @@ export class Client implements AsyncDisposable {
     const lock = await this.#acquire(name, options);
     this.#unscoped.add(lock);
     if (this.#closed) lock.unref();
-    return lock;
+    return new LockHandle(lock);
   }
 
   /** Like `acquire`, but return null instead of waiting. */
@@ -121,7 +129,7 @@ export class Client implements AsyncDisposable {
         this.#onIdle = resolve;
       });
       const disconnected = idle.then(async () => {
-        await this.#cancellations.flush();
+        await this.#cleanups.flush();
         this.#waits.close();
         this.#nodes.close();
       });
@@ -143,11 +151,11 @@ export class Client implements AsyncDisposable {
   async #acquire(name: string, options: LockOptions): Promise<HeldLock> {
     if (this.#closed) throw new ClientClosedError();
     checkOptions(options, LOCK_OPTIONS);
-    const acquisition = new Acquisition(this.#nodes, this.#waits, this.#cancellations, name, options);
+    const acquisition = new Acquisition(this.#nodes, this.#waits, this.#cleanups, name, options);
     const stopListening = forwardAbort(options.signal, acquisition);
     this.#active.add(acquisition);
     try {
-      const lock = new HeldLock(this.#nodes, await acquisition.run(), () => {
+      const lock = new HeldLock(this.#nodes, this.#cleanups, await acquisition.run(), () => {
         this.#watcher.delete(lock);
         this.#unscoped.delete(lock);
         this.#forget(lock);

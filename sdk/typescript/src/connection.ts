@@ -99,8 +99,12 @@ export class Connection implements Channel {
 
   #handshake(credentials: Endpoint["credentials"], lastStep: Step | undefined): void {
     const { database, clientName } = this.endpoint;
+    const lacksColon = this.endpoint.lacksColon && credentials === this.endpoint.credentials;
     const steps: Step[] = [
-      [credentials ? ["HELLO", 3, "AUTH", ...credentials] : ["HELLO", 3], (error) => error],
+      [
+        credentials ? ["HELLO", 3, "AUTH", ...credentials] : ["HELLO", 3],
+        (error) => (lacksColon ? withColonHint(error) : error),
+      ],
     ];
     // The name is optional, and a user may not be allowed to set it.
     if (clientName) steps.push([["CLIENT", "SETNAME", clientName], () => undefined]);
@@ -257,6 +261,14 @@ export class Connection implements Channel {
     this.roundTripMs = Math.min(this.roundTripMs ?? Infinity, this.lastDataAt - pending.sentAt);
     pending.request.onReply(reply);
   }
+}
+
+/** The user name may be a password, so it is not quoted. */
+function withColonHint(error: ServerError): ServerError {
+  if (error.code !== "WRONGPASS") return error;
+  return new ServerError(
+    `${error.message} The URL has a user name but no password; if that is the password, a colon is missing: redis://:PASSWORD@host`,
+  );
 }
 
 /** The callback's error may quote a secret, so it is only the cause, and never reaches the log. */

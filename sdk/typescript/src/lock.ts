@@ -7,7 +7,8 @@
  */
 
 import { backoffMs, Call } from "./call.js";
-import { isLockGone, LockLostError } from "./errors.js";
+import type { Cleanups } from "./cleanups.js";
+import { isLockGone, LockLostError, UnavailableError } from "./errors.js";
 import type { Limits, Nodes } from "./nodes.js";
 import { type Command, field } from "./resp.js";
 import { clearTimeout, Interrupt, now, setTimeout } from "./time.js";
@@ -40,8 +41,9 @@ export interface Lock extends AsyncDisposable {
    */
   throwIfLost(): void;
   /**
-   * Release the lock. Throws `LockLostError` if it was lost. After any other error, the lock expires
-   * by itself. Further calls have the same result.
+   * Release the lock. Throws `LockLostError` if it was lost. After `UnavailableError`, the client retries
+   * in the background until the lock expires or the client is closed, and later calls succeed. Otherwise,
+   * they have the same result.
    */
   release(): Promise<void>;
 }
@@ -81,6 +83,7 @@ export class HeldLock implements Lock {
   readonly token: number;
   readonly slot: number | undefined;
   readonly #nodes: Nodes;
+  readonly #cleanups: Cleanups;
   readonly #grant: Grant;
   readonly #onEnd: () => void;
   readonly #stopRenewal = new Interrupt();
@@ -98,12 +101,13 @@ export class HeldLock implements Lock {
   #release: Promise<void> | undefined;
 
   /** `onEnd` is called when the lock is lost, and when its release has finished. */
-  constructor(nodes: Nodes, grant: Grant, onEnd: () => void) {
+  constructor(nodes: Nodes, cleanups: Cleanups, grant: Grant, onEnd: () => void) {
     this.name = grant.name;
     this.owner = grant.owner;
     this.token = grant.token;
     this.slot = grant.slot;
     this.#nodes = nodes;
+    this.#cleanups = cleanups;
     this.#grant = grant;
     this.#onEnd = onEnd;
     this.#holdUntil = now() + grant.maxHoldMs;
@@ -207,7 +211,7 @@ export class HeldLock implements Lock {
     this.#stopRenewal.trigger(undefined);
   }
 
-  get #isHeld(): boolean {
+  get isHeld(): boolean {
     this.#checkDeadline();
     return !this.#loss && !this.#release;
   }
@@ -224,15 +228,15 @@ export class HeldLock implements Lock {
     const call = renewalCall(this.#grant, this.#stopRenewal);
     this.#renewal = call;
     this.#setTimer(this.#deadline, () => this.#expire());
-    while (this.#isHeld) {
+    while (this.isHeld) {
       try {
         await this.#nodes.send(renewal(this.#grant), call, limits);
-        if (this.#isHeld) this.#startTtl(call.sentAt);
+        if (this.isHeld) this.#startTtl(call.sentAt);
         this.#renewal = undefined;
         return;
       } catch (error) {
         if (isLockGone(error)) return this.lose(error);
-        if (!this.#isHeld) return;
+        if (!this.isHeld) return;
         call.failure = error as Error;
         onFailure(call.failure);
         await this.#stopRenewal.sleep(backoffMs(Infinity, limits.backoffMaxMs)).catch(() => {});
@@ -255,6 +259,10 @@ export class HeldLock implements Lock {
     try {
       await this.#nodes.send(command, call, { ...limits, isUrgent: true });
     } catch (error) {
+      if (error instanceof UnavailableError) {
+        this.#cleanups.retryRelease(command, this.#deadline);
+        if (!this.#loss) this.#release = Promise.resolve(); // for later calls, the error would be stale
+      }
       if (!this.#loss && !isLockGone(error)) throw error;
       // After a lost reply, a missing lock means that the earlier attempt released it.
       if (isLockGone(error) && !call.mayHaveExecuted) this.#loss ??= new LockLostError(this.name, error);

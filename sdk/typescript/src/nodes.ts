@@ -6,7 +6,7 @@
  */
 
 import { Backoff, type Call, type RetryPolicy } from "./call.js";
-import { Connection, REPLY_TIMEOUT_MS, SilenceError } from "./connection.js";
+import { type Channel, Connection, REPLY_TIMEOUT_MS, SilenceError } from "./connection.js";
 import { Dialer } from "./dialer.js";
 import { ClientClosedError, hasCode, isConnectionLimit, UnavailableError } from "./errors.js";
 import { Warning } from "./log.js";
@@ -19,6 +19,8 @@ const SILENCE_MAX_MS = 10_000;
 const CONNECTIONS_MAX = 4;
 /** Ends the requests that a connection has not sent when another takes its place. It is not a failure. */
 const REPLACED = new Error("the connection was replaced");
+/** Ends the requests of a silent connection that is closed to make room for another. */
+const EVICTED = new Error("the connection was closed to make room for another");
 
 export interface Limits extends Partial<RetryPolicy> {
   /** The silence after which the next node is tried too. */
@@ -112,6 +114,8 @@ export class Nodes {
   /** Send a command that does not block. Throws ServerError or UnavailableError. */
   async send(command: Command, call: Call, limits: Limits): Promise<unknown> {
     let backoff: Backoff | undefined;
+    /** The connections whose silence has counted as a failure. */
+    let silent: WeakSet<Channel> | undefined;
     try {
       for (let pauseUntil = 0; ; ) {
         const connection = now() < pauseUntil ? undefined : this.shared();
@@ -121,13 +125,19 @@ export class Nodes {
         );
         if (outcome && !outcome.failure) return outcome.reply;
         let failure: Error;
-        if (outcome) {
+        if (outcome?.failure === EVICTED) {
+          // If this did not count, less patient calls could postpone the timeout forever with their dials.
+          if (silent?.has(outcome.channel)) continue;
+          failure = call.failure = new SilenceError(outcome.channel as Connection);
+        } else if (outcome) {
           failure = outcome.failure;
           if (failure === REPLACED) continue;
           // BUSY is about a limit of the user or about the command, and not about the connection.
           if (!hasCode(failure, "BUSY")) (outcome.channel as Connection).retire(failure);
         } else if (connection && this.#patienceLeftMs(connection, limits) === 0) {
           failure = call.failure = new SilenceError(connection);
+          silent ??= new WeakSet();
+          silent.add(connection);
           this.failOver(connection);
         } else {
           pauseUntil = 0;
@@ -138,7 +148,8 @@ export class Nodes {
         const delayMs = backoff.nextMs(failure);
         if (delayMs === undefined)
           return await lateReply(call, limits.timeoutMs ?? REPLY_TIMEOUT_MS, failure);
-        pauseUntil = outcome || connection === this.#shared ? now() + delayMs : 0;
+        const mustPause = outcome ? outcome.failure !== EVICTED : connection === this.#shared;
+        pauseUntil = mustPause ? now() + delayMs : 0;
       }
     } finally {
       call.withdraw();
@@ -154,7 +165,7 @@ export class Nodes {
     for (const each of this.#connections) if (each.isClosed) this.#connections.delete(each);
     if (this.#connections.size >= CONNECTIONS_MAX) {
       const quietest = [...this.#connections].reduce((a, b) => (b.silenceMs > a.silenceMs ? b : a));
-      quietest.close(REPLACED);
+      quietest.close(EVICTED);
       this.#connections.delete(quietest);
     }
     const connection = new Connection(this.dialer, route.endpoint, SILENCE_MAX_MS);

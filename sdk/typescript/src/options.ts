@@ -3,11 +3,8 @@
 import { hostname } from "node:os";
 import { basename } from "node:path";
 import type { ConnectionOptions } from "node:tls";
-import type { Logger } from "./log.js";
+import { type Logger, warnOnce } from "./log.js";
 import type { Command } from "./resp.js";
-
-const WARNED_OPTIONS_MAX = 100;
-const warnedOptions = new Set<string>();
 
 export interface Credentials {
   /** Default: `default`. */
@@ -85,6 +82,8 @@ export interface Endpoint {
   address: string;
   tls: ConnectionOptions | undefined;
   credentials: [user: string, password: string] | undefined;
+  /** The URL is `redis://WORD@HOST`, which redis-cli reads as a password, and this client as a user. */
+  lacksColon?: true;
   database: number;
   clientName: string;
 }
@@ -106,6 +105,7 @@ export function parseEndpoint(text: string, { tls, name = defaultName() }: Clien
     address: `${url.hostname}:${url.port || 6379}`, // as in every other client of redis:// URLs
     tls: usesTls ? { ...tls } : undefined,
     credentials: user || password ? [user || "default", password] : undefined,
+    ...(user && !/\/\/[^/]*:[^/]*@/.test(text) ? { lacksColon: true } : {}),
     database: Number(path.slice(1)),
     clientName: name.replace(/[^!-~]/g, "_"), // the server accepts only these characters
   };
@@ -146,12 +146,6 @@ export function callbacksOf({ credentials, logger }: ClientOptions): Callbacks {
   if (typeof logger?.warn === "function") callbacks.logger = logger;
   else if (logger) warnOnce('ignoring the option "logger", which must have a warn method');
   return callbacks;
-}
-
-function warnOnce(message: string): void {
-  if (warnedOptions.has(message) || warnedOptions.size >= WARNED_OPTIONS_MAX) return;
-  warnedOptions.add(message);
-  process.emitWarning(message, "ResplockWarning");
 }
 
 export function checkDuration(option: string, value: number, min: number): number {

@@ -1,6 +1,7 @@
 /** Application code that fails, fakes timers, or forgets to close its client. */
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
@@ -8,6 +9,9 @@ import { runInNewContext } from "node:vm";
 import { Client, ServerError, type UnavailableError } from "../src/index.js";
 import { Warning } from "../src/log.js";
 import { FakeNode, GRANTED, hangUp, RENEWED, rejection, setUp, skewClock } from "./fake-node.js";
+
+setFlagsFromString("--expose-gc");
+const collectGarbage = runInNewContext("gc");
 
 const LONG = { ttlMs: 600_000 };
 const FAILURES: Record<string, () => Promise<never>> = {
@@ -88,8 +92,6 @@ test("fake timers do not stop retries", async (t) => {
 });
 
 test("dropped client disconnects after its last lock", { timeout: 60_000 }, async (t) => {
-  setFlagsFromString("--expose-gc");
-  const collectGarbage = runInNewContext("gc");
   const node = await FakeNode.start(t);
   node.script("LOCK.ACQUIRE", rejection("held"), GRANTED);
   await new Client(node.url).acquire("a", LONG).then(async (lock) => {
@@ -104,4 +106,67 @@ test("dropped client disconnects after its last lock", { timeout: 60_000 }, asyn
     collectGarbage();
     await nextTurn();
   }
+});
+
+test("leaked lock is named in a warning, but not released", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  const { node, client } = await setUp(t);
+  await (await client.acquire("released", LONG)).release();
+  const kept = await client.acquire("kept", LONG);
+  const signal = await client.acquire("leaked", { maxHoldMs: 2_000 }).then((lock) => lock.signal);
+  while (warn.mock.callCount() === 0 && !signal.aborted) {
+    collectGarbage();
+    await nextTurn();
+  }
+  assert.equal(signal.aborted, false);
+  assert.equal(node.commands("LOCK.RELEASE").length, 1);
+  await kept.release();
+  assert.deepEqual(
+    warn.mock.calls.map((call) => `${call.arguments[0]}`.split('"')[1]),
+    ["leaked"],
+  );
+});
+
+test("work that returns a generator gets a warning", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  const { client } = await setUp(t);
+  await client.withLock("a", async () => [1].values());
+  assert.equal(warn.mock.callCount(), 0);
+  const rows = await client.withLock("a", async function* () {
+    yield 1;
+  });
+  assert.match(`${warn.mock.calls[0]?.arguments[0]}`, /generator/);
+  assert.equal((await rows.next()).value, 1);
+});
+
+test("grant that arrives with the abort is canceled, and starts no work", async (t) => {
+  const { node, client } = await setUp(t);
+  const controller = new AbortController();
+  node.script("LOCK.ACQUIRE", () => {
+    controller.abort();
+    return GRANTED;
+  });
+  const outcome = client.withLock("a", { signal: controller.signal }, () => assert.fail("the work ran"));
+  await assert.rejects(outcome, { name: "AbortError" });
+  await node.received("LOCK.CANCEL");
+});
+
+test("concurrent nested locks finish", async (t) => {
+  const { client } = await setUp(t);
+  const numbers = [...Array(32).keys()];
+  const nested = (n: number) => client.withLock(`outer${n}`, () => client.withLock(`inner${n}`, () => n));
+  assert.deepEqual(await Promise.all(numbers.map(nested)), numbers);
+});
+
+test("abort after a loss keeps an election loop from leading again", async (t) => {
+  const { node, client } = await setUp(t);
+  node.script("LOCK.CHECK", ":0\r\n");
+  const shutdown = new AbortController();
+  const campaign = () =>
+    client.withLock("a", { signal: shutdown.signal }, ({ signal }) =>
+      once(signal, "abort").then(() => shutdown.abort()),
+    );
+  await assert.rejects(campaign(), { name: "LockLostError" });
+  await assert.rejects(campaign(), { name: "AbortError" });
+  assert.equal(node.commands("LOCK.ACQUIRE").length, 1);
 });

@@ -76,3 +76,31 @@ test("errors name the likely mistake", async (t) => {
     /^URIError: the password (?!.*secret).*%25/,
   );
 });
+
+test("whitespace around a URL is ignored", () => {
+  for (const url of ["redis://locks:7379 ", " redis://locks:7379/0\r\n"]) {
+    assert.deepEqual(parseEndpoint(url, {}), parseEndpoint("redis://locks:7379", {}));
+  }
+});
+
+test("rejected login without a colon is explained, without quoting the user", async (t) => {
+  const { node } = await setUp(t);
+  node.script("HELLO", "-WRONGPASS invalid username-password pair or user is disabled.\r\n");
+  const failure = (login: string, options = {}) =>
+    new Client(node.url.replace("//", `//${login}@`), options).acquire("a").catch((error) => error);
+  const { code, message } = await failure("S3cret");
+  assert.equal(code, "WRONGPASS");
+  assert.match(message, /redis:\/\/:PASSWORD@host/);
+  assert.doesNotMatch(message, /S3cret/);
+  assert.deepEqual(await node.received("HELLO"), ["HELLO", "3", "AUTH", "S3cret", ""]);
+  const credentials = () => ({ password: "wrong" });
+  for (const other of [failure("app:"), failure(":wrong"), failure("app", { credentials })]) {
+    assert.doesNotMatch((await other).message, /colon/);
+  }
+});
+
+test("exhausted quota is named", async (t) => {
+  const { node, client } = await setUp(t, { retryTimeoutMs: 0 });
+  node.script("LOCK.ACQUIRE", "-BUSY user 'app' is limited to 1 locks\r\n");
+  await assert.rejects(client.tryAcquire("a"), /limited to 1 locks/);
+});

@@ -2,7 +2,8 @@
  * Cancel abandoned requests, which the server may have queued, may have granted, or may receive later.
  *
  * If no node replies, the cancellation is retried in the background: a frozen node may execute the
- * request when it resumes, and no client would release that lock.
+ * request when it resumes, and no client would release that lock. Failed releases are retried in the same
+ * queue, which ends with the client, and never keeps the process alive.
  */
 
 import { Call } from "./call.js";
@@ -21,17 +22,18 @@ const BACKGROUND_MS = 600_000;
 const RETRY_DELAY_MS = 1_000;
 /** Further locks are left to expire. */
 const PENDING_MAX = 10_000;
+/** The deadline of an attempt in the background. It has passed, so each node is tried once. */
+const BACKGROUND = 0;
 
-interface Request {
-  name: string;
-  owner: string;
-  id: number;
-  abandonedAt: number;
+interface Retry {
+  /** Return false if another attempt is needed. */
+  attempt(): Promise<boolean>;
+  until: number;
 }
 
-export class Cancellations {
+export class Cleanups {
   readonly #nodes: Nodes;
-  readonly #pending: Request[] = [];
+  readonly #pending: Retry[] = [];
   readonly #firstAttempts = new Set<Promise<void>>();
   readonly #onFailure: () => void;
 
@@ -43,11 +45,14 @@ export class Cancellations {
 
   /** Never throws. */
   cancel(name: string, owner: string, id: number): Promise<void> {
-    const request = { name, owner, id, abandonedAt: now() };
+    const retry: Retry = {
+      attempt: () => this.#tryCancel(name, owner, id, BACKGROUND),
+      until: now() + BACKGROUND_MS,
+    };
     return new Promise((resolve) => {
       const timer = setTimeout(resolve, FOREGROUND_MS);
-      const attempt = this.#try(request, now() + FIRST_ATTEMPT_MS).then((isDone) => {
-        if (!isDone) this.#postpone(request);
+      const attempt = this.#tryCancel(name, owner, id, now() + FIRST_ATTEMPT_MS).then((isDone) => {
+        if (!isDone && !this.#postpone(retry)) this.#onFailure();
         this.#firstAttempts.delete(attempt);
         clearTimeout(timer);
         resolve();
@@ -56,32 +61,34 @@ export class Cancellations {
     });
   }
 
+  /** Repeat a failed release until the lock's deadline. Its owner is never reused, so a late copy is harmless. */
+  retryRelease(command: Command, until: number): void {
+    this.#postpone({ attempt: () => this.#send(command, BACKGROUND).then(() => true, isFinal), until });
+  }
+
   /** Wait until each cancellation has been tried. */
   async flush(): Promise<void> {
     await Promise.all(this.#firstAttempts);
   }
 
-  #postpone(request: Request): void {
-    if (this.#pending.length >= PENDING_MAX) this.#onFailure();
-    else if (this.#pending.push(request) === 1) void this.#retry();
+  /** Return false if the queue is full. */
+  #postpone(retry: Retry): boolean {
+    if (this.#pending.length >= PENDING_MAX) return false;
+    if (this.#pending.push(retry) === 1) void this.#retry();
+    return true;
   }
 
-  /** Send one cancellation at a time, so that an outage does not cause a storm of connections. */
+  /** Send one command at a time, so that an outage does not cause a storm of connections. */
   async #retry(): Promise<void> {
-    for (let request = this.#pending[0]; request; request = this.#pending[0]) {
-      const isTooOld = now() - request.abandonedAt > BACKGROUND_MS;
-      if (isTooOld || (await this.#try(request, 0))) this.#pending.shift();
+    for (let retry = this.#pending[0]; retry; retry = this.#pending[0]) {
+      if (now() >= retry.until || (await retry.attempt())) this.#pending.shift();
       else await new Interrupt().sleep(RETRY_DELAY_MS, { keepsAlive: false });
     }
   }
 
   /** Return false if the cancellation must be retried. */
-  async #try({ name, owner, id }: Request, deadline: number): Promise<boolean> {
-    const send = (...command: Command) =>
-      this.#nodes.send(command, new Call(), { patienceMs: TIMEOUT_MS, timeoutMs: TIMEOUT_MS, deadline }).then(
-        () => true,
-        (error) => (error instanceof ServerError ? false : Promise.reject(error)),
-      );
+  async #tryCancel(name: string, owner: string, id: number, deadline: number): Promise<boolean> {
+    const send = (...command: Command) => this.#send(command, deadline);
     try {
       if (!(await send("LOCK.CANCEL", name, owner, "REQUEST", id))) {
         // Servers before 0.6.0 reject REQUEST. The owner is never reused, so this is safe to repeat.
@@ -90,7 +97,21 @@ export class Cancellations {
       }
       return true;
     } catch (error) {
-      return !(error instanceof UnavailableError);
+      return isFinal(error);
     }
   }
+
+  /** Return false if the server rejects the command. */
+  #send(command: Command, deadline: number): Promise<boolean> {
+    const call = new Call();
+    call.keepsAlive = deadline !== BACKGROUND;
+    return this.#nodes.send(command, call, { patienceMs: TIMEOUT_MS, timeoutMs: TIMEOUT_MS, deadline }).then(
+      () => true,
+      (error) => (error instanceof ServerError ? false : Promise.reject(error)),
+    );
+  }
+}
+
+function isFinal(error: unknown): boolean {
+  return !(error instanceof UnavailableError);
 }
