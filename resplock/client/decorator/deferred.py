@@ -10,6 +10,7 @@ import asyncio
 import concurrent.futures
 import contextlib
 import inspect
+import logging
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterator
 from functools import partial
 from types import (
@@ -23,6 +24,8 @@ from types import (
 from typing import Any
 
 from resplock.client.decorator.references import is_a, reachable
+
+logger = logging.getLogger("resplock.client")
 
 _RESUMABLE_FLAGS = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 _PREFIXES = {GeneratorType: "gi", CoroutineType: "cr", AsyncGeneratorType: "ag"}
@@ -43,6 +46,7 @@ class ResultCheck:
 
     def __init__(self, function: Callable[..., Any], *, is_async: bool) -> None:
         self._is_async = is_async
+        self._has_warned = False
         self._name = getattr(function, "__qualname__", "the decorated function")
         self._bodies = _resumable_bodies(function)
         if is_async:  # its own coroutine is awaited under the lock
@@ -52,6 +56,7 @@ class ResultCheck:
         """Raise TypeError if `result` has code left to run, after preventing that code from running."""
         deferred = self._find(result)
         if deferred is None:
+            self._warn_if_running(result)
             return
         if is_a(deferred, (Generator, AsyncGenerator)):
             kind, advice = "a generator", _GENERATOR_ADVICE
@@ -64,6 +69,16 @@ class ResultCheck:
         elif is_a(deferred, (Generator, Coroutine)):
             deferred.close()
         raise TypeError(f"{self._name} returned {kind}, which would run without the lock; {advice}")
+
+    def _warn_if_running(self, result: Any) -> None:
+        """Warn once about a job in an executor. It is not rejected, because it may not need the lock."""
+        if is_a(result, concurrent.futures.Future) and not (self._has_warned or result.done()):
+            self._has_warned = True
+            logger.warning(
+                "%s returned an unfinished Future, whose job continues without the lock; wait for its "
+                "result inside the function, or apply locked to the job",
+                self._name,
+            )
 
     def _find(self, result: Any) -> Any:
         """Return the unfinished generator or awaitable that `result` is or wraps, or None."""

@@ -10,7 +10,7 @@ import inspect
 import itertools
 import sys
 from collections.abc import AsyncIterator, Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from datetime import timedelta
 from types import SimpleNamespace
 from typing import Any
@@ -330,6 +330,18 @@ class TestResults:
         assert decorated(finished) is finished
         with pytest.raises(TypeError, match="awaitable"):
             decorated(pending)
+
+    def test_unfinished_pool_job_is_returned_with_one_warning(
+        self, client: Any, name: str, caplog: pytest.LogCaptureFixture
+    ) -> None:
+        decorated = resplock.locked(client, name)(lambda future: future)
+        pending, finished = Future(), Future()
+        finished.set_result(1)
+        assert decorated(finished) is finished
+        assert not caplog.text
+        assert decorated(pending) is decorated(pending) is pending
+        assert not pending.cancelled()
+        assert caplog.text.count("returned an unfinished Future") == 1
 
     async def test_async_function_may_return_awaitable_data(
         self, async_client: Any, name: str
