@@ -80,10 +80,14 @@ class Target:
         """Return a one-line description of the error for an operator."""
         import redis
 
+        from resplock.client.protocol.retries import missing_colon_hint  # imports redis-py
+
         if isinstance(error, redis.AuthenticationError):
             if self.arguments.get("password"):
                 return "wrong user or password"
-            return "authentication required; specify --password"
+            return "authentication required; specify --password" + missing_colon_hint(
+                self.arguments
+            )
         if is_denied(error):
             return "the node has no password and accepts only local clients; see --protected-mode"
         cause = error.__cause__ or error.__context__

@@ -14,6 +14,7 @@ from typing import Any, TypeAlias
 import redis
 
 from resplock.cli.common.target import Target
+from resplock.client.protocol.retries import missing_colon_hint
 from resplock.errors import ResplockError
 
 Command: TypeAlias = tuple[bytes | str | int, ...]
@@ -114,7 +115,9 @@ class Server:
         try:
             yield
         except redis.AuthenticationError as error:
-            raise MigrationError(f"{self}: the URL has no valid user and password") from error
+            reason = "the URL has no valid user and password"
+            reason += missing_colon_hint(self.address.arguments)
+            raise MigrationError(f"{self}: {reason}") from error
         except (redis.RedisError, OSError) as error:
             # The error for an unknown command quotes its arguments, which can be a password or an owner.
             reason = self.address.explain(error).partition(", with args beginning")[0]

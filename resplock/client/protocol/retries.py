@@ -175,6 +175,26 @@ def explain(error: Exception, command: Send, node: str) -> None:
         )
 
 
+def missing_colon_hint(settings: Mapping[str, Any]) -> str:
+    """Return the text to append to a failed login with these redis-py connection settings, or "".
+
+    redis-cli reads `redis://secret@host` as a password, and redis-py as a user name. The text therefore
+    omits that name.
+    """
+    if not settings.get("username") or settings.get("password"):
+        return ""
+    return (
+        " (there is a user name but no password; if a URL is missing the colon before its password, "
+        "write redis://:PASSWORD@host)"
+    )
+
+
+def explain_login(error: Exception, settings: Mapping[str, Any]) -> None:
+    """Add the likely cause to the message of a failed login. Other errors stay unchanged."""
+    if isinstance(error, exceptions.AuthenticationError) and (hint := missing_colon_hint(settings)):
+        error.args = (str(error).rstrip(".") + hint,)
+
+
 # --- backoff -------------------------------------------------------------------------------------
 
 BACKOFF_INITIAL_S = 0.02

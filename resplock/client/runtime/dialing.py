@@ -19,7 +19,7 @@ from redis.backoff import NoBackoff
 from redis.exceptions import ResponseError
 
 from resplock.client.protocol.effects import Arg, Args, clock
-from resplock.client.protocol.retries import is_node_error
+from resplock.client.protocol.retries import explain_login, is_node_error
 from resplock.client.runtime import naming, tls
 from resplock.client.runtime.cluster_pools import find_pool
 from resplock.client.runtime.driver import Driver, resolved
@@ -70,6 +70,8 @@ async def _connect(driver: Driver, pipeline: Pipeline) -> None:
 
 
 def _with_likely_cause(error: Exception, pipeline: Pipeline) -> Exception:
+    login = {name: getattr(pipeline.connection, name, None) for name in ("username", "password")}
+    explain_login(error, login)
     is_tls = isinstance(pipeline.connection, (redis.SSLConnection, redis.asyncio.SSLConnection))
     is_cut_off = any(each in str(error) for each in ("closed by server", "reset by peer"))
     if is_tls or not (is_cut_off or isinstance(error, exceptions.InvalidResponse)):

@@ -8,6 +8,7 @@ import socketserver
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
 import hiredis
@@ -18,6 +19,7 @@ from redis.backoff import ConstantBackoff
 import resplock
 from tests.clients.python.fakes import DISCONNECTED, NO_REPLY, After, FakeLock, FakeRuntime, granted
 from tests.clients.python.programs import Program
+from tests.framework.process import COMMAND, ServerProcess, run
 from tests.framework.waiting import DEADLINE_S
 
 OOM = "command not allowed when used memory > 'maxmemory'."
@@ -86,6 +88,49 @@ async def test_memory_limit_is_reported_without_retry(program: Program) -> None:
             await lock.acquire()
     assert f"OOM {OOM}" in str(raised.value)
     assert received == [b"LOCK.ACQUIRE"]
+
+
+@pytest.mark.e2e
+async def test_quota_is_named(program: Program, own_server: ServerProcess) -> None:
+    own_server.call("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all", "max-locks=1")
+    client = program.client(own_server.port, username="app", password="secret")
+    async with program.lock(client, "a"):
+        with pytest.raises(redis.ResponseError, match="is limited to 1 locks"):
+            await program.lock(client, "b", retry_timeout=0).acquire()
+
+
+@pytest.mark.e2e
+@pytest.mark.usefixtures("both_paths")
+@pytest.mark.parametrize("login", ["S3cret", "S3cret:wrong"])
+async def test_failed_login_without_password_mentions_missing_colon(
+    program: Program, server: ServerProcess, login: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("DEBUG", "resplock.client")
+    client = program.keep(program.module.from_url(f"redis://{login}@127.0.0.1:{server.port}"))
+    with pytest.raises(redis.AuthenticationError) as raised:
+        await program.lock(client, "a").acquire()
+    assert str(raised.value).count("redis://:PASSWORD@host") == (":" not in login)
+    assert "S3cret" not in f"{raised.value} {caplog.text}"
+
+
+@pytest.mark.e2e
+@pytest.mark.parametrize(
+    "words",
+    [
+        "run --lock a true",
+        "status",
+        "history a",
+        "backup {file}",
+        "migrate --from {url} --to {url} *",
+    ],
+    ids=lambda words: words.split()[0],
+)
+def test_commands_mention_missing_colon(server: ServerProcess, tmp_path: Path, words: str) -> None:
+    url = f"redis://S3cret@127.0.0.1:{server.port}"
+    arguments = words.format(url=url, file=tmp_path / "backup").split()
+    done = run(*COMMAND, *arguments, settings={"RESPLOCK_URL": url})
+    assert "redis://:PASSWORD@host" in done.errors
+    assert "S3cret" not in done.output + done.errors
 
 
 @pytest.mark.parametrize(

@@ -22,6 +22,7 @@ from resplock.client.protocol.effects import Args, Priority, Send, clock
 from resplock.client.protocol.retries import (
     Unsent,
     explain,
+    explain_login,
     is_interrupt,
     is_node_error,
     is_throttled,
@@ -78,6 +79,7 @@ class Borrower:
                 raise reply
             reply = ConnectionError(f"the connection to {node.name} failed: {reply}")
         explain(reply, command, node.name)
+        explain_login(reply, pool.connection_kwargs)
         # Neither the end of a slice nor an exhausted pool says anything about the node.
         if is_unsent:  # other callers may have returned their connections since the error
             is_normal = pools.is_exhausted(pool) or pools.is_exhaustion(reply)
