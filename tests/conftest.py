@@ -67,14 +67,16 @@ def _short_gc_pauses() -> Iterator[None]:
 
 
 @pytest.fixture(autouse=True)
-def _no_pending_cancellations() -> Iterator[None]:
+def _no_background_retries() -> Iterator[None]:
     """Stop the client's background retries to a test's server, whose port a later test may use."""
     yield
     if drivers := sys.modules.get("resplock.client.runtime.sync_driver"):
         from resplock.client.protocol.abandoned import PendingCancellations
+        from resplock.client.protocol.renewal import PendingReleases
 
         for session in list(drivers.current_driver().sessions.values()):
             session.shared(PendingCancellations).clear()
+            session.shared(PendingReleases).clear()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

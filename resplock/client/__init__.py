@@ -4,7 +4,9 @@
     elections.py   Election
     locks.py       Lock, Semaphore, RWLock and MultiLock: thin wrappers that run rules
     lock_base.py   the base class of all locks
+    supervision.py the background work for a held lock
     runtime/       connections, threads and tasks: the I/O that rules request
+    runtime_api.py the interface that the threads and asyncio runtimes implement
     ownership.py   which thread, task or `with` block may use and release a hold
     call_sites.py  identifying a `with` block by its stack frame
     protocol/      the rules: which commands to send, and what their replies mean

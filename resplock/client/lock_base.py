@@ -13,17 +13,16 @@ import random
 import socket
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Generic, Literal, Protocol, TypeVar
+from typing import Any, Generic, Literal, TypeVar
 
 from redis.exceptions import LockError, LockNotOwnedError
 
 from resplock.client.call_sites import CallSite, calling_frame
-from resplock.client.ownership import Attempt, Caller, HoldRecord, HoldRegistry
+from resplock.client.ownership import Attempt, Caller, HoldRecord
 from resplock.client.process import PerProcess
-from resplock.client.protocol.abandoned import Cancellation, PendingCancellations
+from resplock.client.protocol.abandoned import RETRY_S, Cancellation, PendingCancellations
 from resplock.client.protocol.acquisition import (
     Acquisition,
-    Connections,
     DeadlockError,
     Grant,
     LockTimeoutError,
@@ -36,10 +35,9 @@ from resplock.client.protocol.commands import (
     parse_lock_info,
     with_options,
 )
-from resplock.client.protocol.contention import ContendedCallback, ContentionMonitor
-from resplock.client.protocol.effects import Dependencies, Mutex, PushConnection, Steps, clock
+from resplock.client.protocol.contention import ContendedCallback
+from resplock.client.protocol.effects import Args, Dependencies, Steps, clock
 from resplock.client.protocol.hold import Hold
-from resplock.client.protocol.loss_listener import LossListener
 from resplock.client.protocol.named_owners import NamedOwners
 from resplock.client.protocol.options import (
     TTL_MAX_S,
@@ -48,45 +46,14 @@ from resplock.client.protocol.options import (
     ParsedOptions,
     to_seconds,
 )
-from resplock.client.protocol.renewal import HoldRules, HoldTimer, Scheduler
+from resplock.client.protocol.renewal import HoldRules, PendingReleases
 from resplock.client.protocol.retries import send_with_retries
+from resplock.client.runtime_api import Runtime
+from resplock.client.supervision import Supervisor
 
 logger = logging.getLogger("resplock.client")
 
 LostT = TypeVar("LostT")
-
-_Shared = TypeVar("_Shared")
-
-
-class Runtime(Scheduler, Connections, Protocol[LostT]):
-    """The operations that are implemented differently for threads and for asyncio."""
-
-    def enable_discovery(self) -> None:
-        """Let all locks of this client fail over to the other members of the cluster."""
-
-    def may_poll(self) -> bool:
-        """Return whether background work other than renewals is safe in this process."""
-
-    def mutex(self) -> Mutex:
-        """Return a new, unlocked mutex."""
-
-    def from_any_thread(self, action: Callable[[], None]) -> Callable[[], None]:
-        """Return a thread-safe function that runs `action` in the same context as `call_at` does."""
-
-    def push_connection(self) -> PushConnection:
-        """Return a new push connection."""
-
-    def shared(self, kind: Callable[[], _Shared]) -> _Shared:
-        """Return the instance of `kind` that all locks of this client share."""
-
-    def hold_registry(self, *, thread_local: bool) -> HoldRegistry[LostT]:
-        """Return a registry for a new lock object. With `thread_local`, threads see only their own holds."""
-
-    def new_lost(self, hold: Hold | None) -> LostT:
-        """Return the value of `lock.lost` for `hold`, which is None before the first acquisition."""
-
-    def notify(self, lost: LostT, callbacks: list[Callable[[Any], object]]) -> None:
-        """Wake all waiters on `lost`, and run the callbacks without blocking the caller."""
 
 
 class LockBase(Generic[LostT]):
@@ -106,12 +73,21 @@ class LockBase(Generic[LostT]):
         self._raise_on_release_error = options.raise_on_release_error
         self._dependencies = dependencies or DEFAULT_DEPENDENCIES
         self._rules = HoldRules(
-            self._target, options.settings, self._dependencies, partial(runtime.shared, NamedOwners)
+            self._target,
+            options.settings,
+            self._dependencies,
+            partial(runtime.shared, NamedOwners),
+            partial(_retry_release, runtime, self._dependencies),
         )
-        self._lost_callbacks: list[Callable[[Any], object]] = []
-        self._contended_callbacks: list[ContendedCallback] = []
-        self._monitors: dict[Hold, ContentionMonitor] = {}
         self._registry = runtime.hold_registry(thread_local=options.thread_local)
+        self._supervisor = Supervisor(
+            self,
+            runtime,
+            self._dependencies,
+            self._target.names,
+            renew=self._rules.renew if options.settings.renews else None,
+            is_thread_local=not self._registry.is_shared,
+        )
         if options.discover_nodes:
             runtime.enable_discovery()
 
@@ -191,7 +167,7 @@ class LockBase(Generic[LostT]):
         or after `max_hold`. The callback runs in its own thread. With the asyncio classes, it runs in the
         event loop and may be a coroutine function.
         """
-        self._lost_callbacks.append(callback)
+        self._supervisor.lost_callbacks.append(callback)
 
     def on_contended(self, callback: ContendedCallback) -> None:
         """Register `callback(waiters)`, to be called when other clients wait for this lock while it is held.
@@ -200,10 +176,10 @@ class LockBase(Generic[LostT]):
         seconds). The callback is called once per acquisition, and again only after the queue was seen empty.
         It runs like an `on_lost` callback. Clients that poll instead of joining the queue are not detected.
         """
-        self._contended_callbacks.append(callback)
+        self._supervisor.contended_callbacks.append(callback)
         for record in self._registry.open_records():
             if (hold := record.hold) is not None:
-                self._monitor_contention(hold)
+                self._supervisor.monitor_contention(hold)
 
     # --- rules: generators, see `effects` --------------------------------------------------------
 
@@ -272,9 +248,9 @@ class LockBase(Generic[LostT]):
 
     def _retry_in_background(self, cancellation: Cancellation) -> None:
         """Keep sending a cancellation that no server has replied to, without delaying the caller."""
-        pending = self._runtime.shared(PendingCancellations)
-        if pending.add(cancellation, self._runtime.clock()):
-            self._runtime.start(pending.retry(self._dependencies), lambda: None)
+        pending, until = self._runtime.shared(PendingCancellations), self._runtime.clock() + RETRY_S
+        if not pending.add(cancellation, until, self._runtime, self._dependencies):
+            cancellation.on_failure()
 
     def _reject_second_hold(self, own: Hold | None, deadline: float) -> None:
         """Raise LockError if the caller already has the hold `own` and a second one cannot work: the lock is
@@ -419,73 +395,17 @@ class LockBase(Generic[LostT]):
             hold.limit_ttl(grant.sent_at, hold.ttl_s)
         try:
             record = HoldRecord(caller, hold, self._runtime.new_lost(hold))
-            timer = self._new_timer(hold, record)
+            timer = self._supervisor.new_timer(hold, record)
             if is_named:
                 hold.has_named_owner = True
                 self._runtime.shared(NamedOwners).add(hold, self._target.names, grant.sent_at)
             self._registry.add(caller, record, site)
             timer.reset()  # only now, because it may report a loss immediately
-            if self._contended_callbacks:
-                self._monitor_contention(hold)
+            if self._supervisor.contended_callbacks:
+                self._supervisor.monitor_contention(hold)
         except BaseException:
             hold.end()
             raise
-
-    def _new_timer(self, hold: Hold, record: HoldRecord[LostT]) -> HoldTimer:
-        """Return the timer for the hold's renewals, and set up its loss notification."""
-        renew = self._rules.renew if self._settings.renews else None
-        watch = partial(self._watch, record) if self._runtime.may_poll() else None
-        timer = HoldTimer(hold, self._runtime, renew, watch)
-
-        def on_end() -> None:
-            timer.stop()
-            if (monitor := self._monitors.pop(hold, None)) is not None:
-                monitor.stop()
-            if not hold.is_ended:  # it was lost, not released
-                self._runtime.notify(record.lost, list(self._lost_callbacks))
-
-        hold.on_end = self._runtime.from_any_thread(on_end)
-        hold.on_shortened = timer.reset
-        return timer
-
-    def _monitor_contention(self, hold: Hold) -> None:
-        monitor = ContentionMonitor(
-            hold, self._target.names, self._runtime, self._contended_callbacks
-        )
-        self._monitors.setdefault(hold, monitor).start()
-        if not hold.is_held:  # `on_end` may have run before the monitor was added
-            self._monitors.pop(hold, None)
-
-    def _watch(self, record: HoldRecord[LostT], hold: Hold) -> None:
-        """Start the checks that are not worth their cost for a short hold."""
-        self._listen(hold)
-        if not self._registry.is_shared and record.may_be_orphaned:
-            self._warn_when_orphaned(record, hold)
-
-    def _warn_when_orphaned(self, record: HoldRecord[LostT], hold: Hold) -> None:
-        """Log a warning once the thread that holds the lock has exited.
-
-        Renewal continues. The work may have moved to another thread, and stopping would allow two holders.
-        """
-        if not hold.is_held:
-            return
-        if record.has_caller_exited:
-            logger.warning(
-                "the thread that acquired lock %r exited without releasing it; if another thread should "
-                "release it, create the lock with thread_local=False",
-                hold.title,
-            )
-        else:
-            when = self._runtime.clock() + hold.check_interval_s
-            self._runtime.call_at(when, partial(self._warn_when_orphaned, record, hold))
-
-    def _listen(self, hold: Hold) -> None:
-        """Add the hold to the client's loss listener, and start the listener if necessary."""
-        runtime, listener = self._runtime, self._runtime.shared(LossListener)
-        if listener.add(hold, self._target.names):
-            listener.job = runtime.start(
-                listener.listen(runtime.push_connection(), self._dependencies), lambda: None
-            )
 
     def _hold(self, caller: Caller | None) -> Hold | None:
         """Return the hold that the caller sees, which may be lost, or None after its release."""
@@ -499,6 +419,13 @@ class LockBase(Generic[LostT]):
             hint = self._ownership_hint(caller)
             raise LockError(f"{text}.{hint}" if hint else text, lock_name=self.title)
         return hold
+
+
+def _retry_release(
+    runtime: Runtime[Any], dependencies: Dependencies, command: Args, until: float
+) -> None:
+    if runtime.may_poll():
+        runtime.shared(PendingReleases).add(command, until, runtime, dependencies)
 
 
 def new_id() -> str:

@@ -55,6 +55,8 @@ class SyncLock(LockBase[Lost]):
     def release(self) -> None:
         """Release the lock.
 
+        If no server is available, this raises redis-py's error, and the client retries in the background.
+
         Raises:
             LockNotOwnedError: The lock was lost before the release.
             LockError: The lock was not acquired, was already released, or belongs to another thread.
@@ -65,7 +67,8 @@ class SyncLock(LockBase[Lost]):
         """Add `additional_time` seconds to the lock's remaining time, and return True.
 
         With `replace_ttl`, set the remaining time to `additional_time` instead. Automatic renewal never
-        shortens the remaining time, and resumes when most of it has elapsed.
+        shortens the remaining time, and resumes when most of it has elapsed. Like a renewal, this call is
+        retried until the lock's local deadline, regardless of `retry_timeout`.
 
         Raises:
             LockNotOwnedError: The lock was lost.

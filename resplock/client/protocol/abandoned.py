@@ -8,31 +8,22 @@ background: a frozen node may execute the acquire when it resumes, and no client
 from __future__ import annotations
 
 import math
-import threading
-from collections import deque
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from redis.exceptions import OutOfMemoryError
 
 from resplock import limits
+from resplock.client.protocol.background import RetryQueue
 from resplock.client.protocol.commands import Name, parse_lock_info, release, text
-from resplock.client.protocol.effects import Args, Attempts, Dependencies, Send, Sleep, Steps
+from resplock.client.protocol.effects import Args, Send, Steps
 from resplock.client.protocol.named_owners import NamedOwners
-from resplock.client.protocol.retries import (
-    COMMAND_ERRORS,
-    ErrorKind,
-    RetryBackoff,
-    classify,
-    is_node_error,
-)
+from resplock.client.protocol.retries import COMMAND_ERRORS, ErrorKind, classify, is_node_error
 
 TIMEOUT_S = 1.0
 """The reply timeout of each command. It bounds the delay for the caller that abandons the attempt."""
 RETRY_S = limits.REPLY_CACHE_TTL_MS / 1000
 """How long a cancellation is retried. After that, the server no longer remembers a granted request."""
-PENDING_MAX = 10_000
-"""The number of cancellations that one client retries. Further locks are left to expire."""
 
 
 class Cancellation(NamedTuple):
@@ -105,72 +96,24 @@ class Cancellation(NamedTuple):
         return ("LOCK.CANCEL", self.names[0], self.owner, "REQUEST", self.request)
 
 
-def _try(
-    args: Args, deadline: float = math.inf, attempts: Attempts | None = None
-) -> Steps[Exception | None]:
+def _try(args: Args, deadline: float = math.inf) -> Steps[Exception | None]:
     """Send a command once, and return its error, if any."""
     try:
-        yield Send(args, TIMEOUT_S, deadline=deadline, attempts=attempts)
+        yield Send(args, TIMEOUT_S, deadline=deadline)
     except COMMAND_ERRORS as error:
         return error
     return None
 
 
-class PendingCancellations:
-    """The cancellations of one client that no server has replied to. `add` and `clear` are thread-safe."""
+class PendingCancellations(RetryQueue[Cancellation]):
+    """The cancellations of one client that no server has replied to."""
 
-    def __init__(self) -> None:
-        self._pending: deque[tuple[Cancellation, float]] = deque()
-        """Each cancellation with the time at which its retries stop. It stays queued while it is sent."""
-        self._is_retrying = False
-        self._mutex = threading.Lock()
+    def _command(self, item: Cancellation) -> Send:
+        return Send(item.command, TIMEOUT_S)
 
-    def is_empty(self) -> bool:
-        return not self._pending
-
-    def add(self, cancellation: Cancellation, now: float) -> bool:
-        """Queue a cancellation. Return whether the caller must start `retry`."""
-        with self._mutex:
-            if has_room := len(self._pending) < PENDING_MAX:
-                self._pending.append((cancellation, now + RETRY_S))
-            must_start, self._is_retrying = not self._is_retrying, True
-        if not has_room:
-            cancellation.on_failure()
-        return must_start
-
-    def clear(self) -> None:
-        """Give up all queued cancellations."""
-        with self._mutex:
-            self._pending.clear()
-
-    def retry(self, dependencies: Dependencies) -> Steps[None]:
-        """Send the queued cancellations in order, until none is left."""
-        backoff = RetryBackoff(dependencies.rng)
-        handled: Cancellation | None = None
-        last, attempts = None, Attempts()
-        try:
-            while (cancellation := self._next(handled, dependencies.clock())) is not None:
-                # Retries share one `Attempts`, so that a late reply to an earlier one still counts.
-                if cancellation is not last:
-                    last, attempts = cancellation, Attempts()
-                error = yield from _try(cancellation.command, attempts=attempts)
-                if error is not None and is_node_error(error):
-                    yield Sleep(backoff.next_s(dependencies.clock()))
-                else:
-                    handled = cancellation
-                    # OOM means that the server had no trace of the request, and so nothing to undo.
-                    if error is not None and not isinstance(error, OutOfMemoryError):
-                        cancellation.on_failure()
-                        if not cancellation.has_named_owner:
-                            yield from cancellation.fall_back(None, was_queued=True)
-        except BaseException:  # the task was canceled, so the next `add` must start another one
-            self._is_retrying = False
-            raise
-
-    def _next(self, handled: Cancellation | None, now: float) -> Cancellation | None:
-        """Drop `handled` and the expired cancellations, and return the oldest one that is left."""
-        with self._mutex:
-            while self._pending and (self._pending[0][0] is handled or self._pending[0][1] <= now):
-                self._pending.popleft()
-            self._is_retrying = bool(self._pending)
-            return self._pending[0][0] if self._pending else None
+    def _on_rejected(self, item: Cancellation, error: Exception) -> Steps[None]:
+        # OOM means that the server had no trace of the request, and so nothing to undo.
+        if not isinstance(error, OutOfMemoryError):
+            item.on_failure()
+            if not item.has_named_owner:
+                yield from item.fall_back(None, was_queued=True)

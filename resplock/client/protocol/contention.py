@@ -10,10 +10,10 @@ import logging
 import threading
 from collections.abc import Callable
 
+from resplock.client.protocol.background import Cancellable, Scheduler
 from resplock.client.protocol.commands import Name, fields
 from resplock.client.protocol.effects import REPLY_TIMEOUT_S, Send, Steps
 from resplock.client.protocol.hold import Hold
-from resplock.client.protocol.renewal import Cancellable, Scheduler
 from resplock.client.protocol.retries import COMMAND_ERRORS, ErrorKind, classify, unwrap
 
 logger = logging.getLogger("resplock.client")
@@ -66,7 +66,10 @@ class ContentionMonitor:
     def _start_poll(self) -> None:
         with self._mutex:
             if self._hold.is_held:
-                self._pending = self._scheduler.start(self._poll(), self._schedule)
+                try:
+                    self._pending = self._scheduler.start(self._poll(), self._schedule)
+                except RuntimeError:  # no thread can be started, so skip this poll
+                    self._schedule()
 
     def _poll(self) -> Steps[None]:
         """Read the length of the longest queue. After a transient error, wait for the next poll."""
@@ -75,6 +78,8 @@ class ContentionMonitor:
             for name in self._names:
                 reply = yield Send(("LOCK.GET", name), REPLY_TIMEOUT_S)
                 waiters = max(waiters, 0 if reply is None else int(fields(reply)["waiter_count"]))
+        except RuntimeError:  # no thread could be started for a connection
+            return
         except COMMAND_ERRORS as error:
             if classify(error) is ErrorKind.FINAL:
                 self._is_denied = True

@@ -15,6 +15,7 @@ from collections.abc import Callable
 from typing import Any
 
 from resplock.client import uwsgi
+from resplock.client.protocol.background import Cancellable
 from resplock.client.protocol.commands import Name, text
 from resplock.client.protocol.effects import (
     REPLY_TIMEOUT_S,
@@ -29,7 +30,6 @@ from resplock.client.protocol.effects import (
 )
 from resplock.client.protocol.hold import Hold
 from resplock.client.protocol.logs import describe
-from resplock.client.protocol.renewal import Cancellable
 from resplock.client.protocol.retries import (
     ErrorKind,
     RetryBackoff,

@@ -3,6 +3,9 @@
 Pure: see `effects`. Every command includes the hold's owner and fencing token, so a delayed or duplicated
 command never affects another hold. Holds that have the same token are covered by `named_owners`. An
 extension also has a SEQUENCE, so that no duplicate of an earlier renewal can undo it.
+
+Invariant: a release is retried in the background only for a generated owner, which never acquires again. A
+named owner's next acquisition could have the same fencing token.
 """
 
 from __future__ import annotations
@@ -10,11 +13,11 @@ from __future__ import annotations
 import math
 import threading
 from collections.abc import Callable, Sequence
-from typing import Any, Protocol
 
 from redis.exceptions import LockNotOwnedError, ResponseError
 
 from resplock.client.protocol import logs
+from resplock.client.protocol.background import Cancellable, RetryQueue, Scheduler
 from resplock.client.protocol.commands import AnyTarget, Name, check_renewal, release, renew
 from resplock.client.protocol.effects import (
     PATIENCE_S,
@@ -47,7 +50,7 @@ _BACKOFF_FRACTION = 1 / 12
 """The longest pause between renewal attempts, as a fraction of the TTL."""
 _ATTEMPT_MIN_S = 0.05
 _CLEANUP_TIMEOUT_S = 1.0
-"""The reply timeout for releasing a hold that is already lost."""
+"""The reply timeout for releasing a hold that is already lost, and in the background."""
 
 _WATCH_DELAY_S = 0.5
 """The delay before a hold is watched for loss. A shorter hold costs only its acquire and release."""
@@ -62,7 +65,10 @@ class HoldRules:
         settings: LockSettings,
         dependencies: Dependencies,
         named_owners: Callable[[], NamedOwners],
+        retry_release: Callable[[Args, float], None],
     ) -> None:
+        """retry_release: sends a command in the background, until a reply or the given local time."""
+        self._retry_release = retry_release
         self._named_owners = named_owners
         self._target = target
         self._settings = settings
@@ -180,7 +186,8 @@ class HoldRules:
         """Release the hold. Raises LockNotOwnedError if it was lost.
 
         After any other error or an interruption, the server may still have the hold. The hold is no longer
-        renewed, and the release can be retried.
+        renewed, and the release can be retried. If no server was available, that also happens in the
+        background.
         """
         # A hold that has already ended means a retry of `release`, whose first call may have succeeded.
         is_lost, may_be_released = hold.is_lost, hold.is_ended
@@ -192,19 +199,29 @@ class HoldRules:
             raise _not_owned(hold.title, hold.reason)
         gone: Exception | None = None
         timeout_s = patience_s(self._settings.retry_timeout_s)
+        names = list(self._target.names)
         try:
-            for name in self._target.names:
-                args = release(name, hold.token, hold.version)
+            while names:
+                args = release(names[0], hold.token, hold.version)
                 command = Send(args, timeout_s, priority=Priority.HOLDER, attempts=Attempts())
                 gone = (yield from self._release_one(command, hold, may_be_released)) or gone
-                self._released(hold, name)
-        except (*COMMAND_ERRORS, GeneratorExit):
+                self._released(hold, names.pop(0))
+        except COMMAND_ERRORS as error:
+            self._retry_in_background(hold, names, error)
+            raise
+        except GeneratorExit:
             raise
         except BaseException:  # an interrupt or a cancellation: try once more, briefly
             yield from self._release_lost(hold, retry_s=0)
             raise
         if gone is not None:
             raise _not_owned(hold.title, str(gone)) from gone
+
+    def _retry_in_background(self, hold: Hold, names: Sequence[Name], error: Exception) -> None:
+        """Hand over the release of `names`, if it has failed because no server was available."""
+        if is_node_error(error) and not hold.has_named_owner and hold.remaining_s > 0:
+            for name in names:
+                self._retry_release(release(name, hold.token, hold.version), hold.deadline)
 
     def _released(self, hold: Hold, name: Name) -> None:
         if hold.has_named_owner:
@@ -255,6 +272,7 @@ class HoldRules:
                 if classify(error) is not ErrorKind.HOLD_GONE:
                     delay_s = backoff.next_s(clock())
                     if not is_node_error(error) or clock() + delay_s >= deadline:
+                        self._retry_in_background(hold, names, error)
                         return
                     yield Sleep(delay_s)
                     continue
@@ -276,30 +294,15 @@ def _not_owned(title: str, reason: str | None) -> LockNotOwnedError:
     )
 
 
-class Cancellable(Protocol):
-    """The handle that `Scheduler.call_at` and `Scheduler.start` return."""
+class PendingReleases(RetryQueue[Args]):
+    """The releases of one client that no server has replied to. Closing the client ends their retries."""
 
-    def cancel(self) -> object: ...
-
-
-class Scheduler(Protocol):
-    """Runs timers and background work. `Runtime` extends this protocol."""
-
-    def clock(self) -> float:
-        """Return the monotonic time in seconds."""
-
-    def call_at(self, when: float, action: Callable[[], None]) -> Cancellable:
-        """Call `action`, which must not block, at the clock time `when`."""
-
-    def start(self, steps: Steps[Any], then: Callable[[], None]) -> Cancellable:
-        """Run a rule in the background, and then call `then` unless the rule was canceled."""
-
-    def run_callbacks(self, callbacks: Sequence[Callable[[Any], object]], argument: Any) -> None:
-        """Call the application's callbacks with `argument`, without blocking the caller."""
+    def _command(self, item: Args) -> Send:
+        return Send(item, _CLEANUP_TIMEOUT_S, priority=Priority.HOLDER)
 
 
 class HoldTimer:
-    """Schedules a hold's renewals, the check of its deadline, and the start of loss notifications.
+    """Schedules a hold's renewals, the check of its deadline, and the periodic call of `watch`.
 
     A single timer is set for the earliest of these events. Thread-safe.
     """
@@ -309,14 +312,20 @@ class HoldTimer:
         hold: Hold,
         scheduler: Scheduler,
         renew: Callable[[Hold], Steps[None]] | None,
-        listen: Callable[[Hold], None] | None,
+        watch: Callable[[Hold, bool], bool] | None,
     ) -> None:
-        """Create a stopped timer. `renew` is None without automatic renewal, and `listen` without pushes."""
+        """Create a stopped timer.
+
+        renew: None if automatic renewal is off.
+        watch: is told whether this is its first call, and returns whether to call it again. None if the
+            process must not poll.
+        """
         self._hold = hold
         self._scheduler = scheduler
         self._renew = renew
-        self._listen = listen
-        self._listen_at = math.inf if listen is None else scheduler.clock() + _WATCH_DELAY_S
+        self._watch = watch
+        self._has_watched = False
+        self._watch_at = math.inf if watch is None else scheduler.clock() + _WATCH_DELAY_S
         self._mutex = threading.RLock()
         self._renewal: Cancellable | None = None
         self._timer: Cancellable | None = None
@@ -340,16 +349,16 @@ class HoldTimer:
         if not hold.is_held:
             return
         is_next = self._renew is not None and self._renewal is None  # none is in progress
-        when = min(hold.renew_at if is_next else math.inf, hold.lost_at, self._listen_at)
+        when = min(hold.renew_at if is_next else math.inf, hold.lost_at, self._watch_at)
         if when < math.inf:
             self._timer = self._scheduler.call_at(when, self._check)
 
     def _check(self) -> None:
-        """Handle the timer: renew the hold, start listening for its loss, or detect a missed deadline."""
+        """Handle the timer: renew the hold, watch it, or detect a missed deadline."""
         with self._mutex:
             try:
                 self._start_renewal_if_due()
-                self._start_listening_if_due()
+                self._watch_if_due()
             finally:
                 self._set_timer()
 
@@ -365,10 +374,12 @@ class HoldTimer:
                 logs.failed_renewal.warn(now, hold.title, error)
                 self._renewal = self._scheduler.call_at(now + _pause_s(hold), self._renewed)
 
-    def _start_listening_if_due(self) -> None:
-        if self._listen and self._listen_at <= self._scheduler.clock() and self._hold.is_held:
-            self._listen_at = math.inf
-            self._listen(self._hold)
+    def _watch_if_due(self) -> None:
+        now = self._scheduler.clock()
+        if self._watch and self._watch_at <= now and self._hold.is_held:
+            is_first, self._has_watched, self._watch_at = not self._has_watched, True, math.inf
+            if self._watch(self._hold, is_first):
+                self._watch_at = now + max(self._hold.check_interval_s, _WATCH_DELAY_S)
 
     def _renewed(self) -> None:
         with self._mutex:

@@ -60,7 +60,7 @@ class AsyncLost(LostBase):
 
 
 class AsyncRuntime(RuntimeBase):
-    """Runs the rules of an asyncio client's locks. Implements `lock_base.Runtime`."""
+    """Runs the rules of an asyncio client's locks. Implements `runtime_api.Runtime`."""
 
     is_async = True
 

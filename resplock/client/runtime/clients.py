@@ -68,7 +68,7 @@ class PoolState(Lender):
 
 
 class RuntimeBase:
-    """The part of `lock_base.Runtime` that is the same for threads and asyncio."""
+    """The part of `runtime_api.Runtime` that is the same for threads and asyncio."""
 
     is_async: ClassVar[bool]
     clock = staticmethod(clock)

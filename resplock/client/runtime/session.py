@@ -24,6 +24,7 @@ from resplock.client.process import process_key
 from resplock.client.protocol.acquisition import OVERRUN_S
 from resplock.client.protocol.commands import Name
 from resplock.client.protocol.effects import Attempts, Priority, Send, SharedWait, clock
+from resplock.client.protocol.renewal import PendingReleases
 from resplock.client.protocol.retries import (
     Skipped,
     Unsent,
@@ -75,8 +76,13 @@ class Session:
         return True
 
     def close(self) -> None:
-        """Close the connections once they are unused. A held lock reconnects. Safe in a finalizer."""
+        """Stop retrying releases, and close the connections once they are unused. Safe in a finalizer.
+
+        A held lock reconnects.
+        """
         if self.driver.process == process_key() and not self.driver.is_closed:
+            if (releases := self.instances.pop(PendingReleases, None)) is not None:
+                releases.close()
             self.connections.close_when_unused()
 
     async def send(self, command: Send) -> Any:

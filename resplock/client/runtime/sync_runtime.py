@@ -21,6 +21,7 @@ from typing import Any, TypeVar
 from resplock.client import uwsgi
 from resplock.client.ownership import HoldRegistry
 from resplock.client.process import ForkedError, process_key, stop_if_forked
+from resplock.client.protocol.background import start_when_possible
 from resplock.client.protocol.effects import (
     Disconnect,
     LockMutex,
@@ -66,7 +67,7 @@ class Lost(LostBase):
 
 
 class SyncRuntime(RuntimeBase):
-    """Runs the rules of a sync client's locks. Implements `lock_base.Runtime`."""
+    """Runs the rules of a sync client's locks. Implements `runtime_api.Runtime`."""
 
     is_async = False
 
@@ -157,13 +158,17 @@ class SyncRuntime(RuntimeBase):
     def notify(self, lost: Lost, callbacks: list[Callable[[Lost], object]]) -> None:
         """Wake all waiters on `lost`, and run each callback in its own thread."""
         lost.set()
-        for callback in callbacks:
-            start_daemon("resplock-lost", partial(callback, lost))
+        self._start_each("resplock-lost", callbacks, lost)
 
     def run_callbacks(self, callbacks: Sequence[Callable[[Any], object]], argument: Any) -> None:
         """Run each callback in its own thread."""
+        self._start_each("resplock-callback", callbacks, argument)
+
+    def _start_each(
+        self, name: str, callbacks: Sequence[Callable[[Any], object]], argument: Any
+    ) -> None:
         for callback in callbacks:
-            start_daemon("resplock-callback", partial(callback, argument))
+            start_when_possible(self, partial(start_daemon, name, partial(callback, argument)))
 
 
 def _current_thread() -> threading.Thread:

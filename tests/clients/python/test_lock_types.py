@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 import redis
+import redis.asyncio
 from redis.exceptions import LockError, LockNotOwnedError
 
 import resplock
@@ -216,6 +217,29 @@ class TestElection:
         assert not leader.is_leader
         with pytest.raises(LockNotOwnedError):
             await leader.resign()
+
+    @pytest.mark.parametrize("iterations", range(3))
+    async def test_election_loop_that_is_canceled_after_loss_ends(
+        self, server: ServerProcess, name: str, iterations: int
+    ) -> None:
+        terms, is_lost = [], asyncio.Event()
+
+        async def lead() -> None:
+            while True:
+                async with resplock.AsyncElection(client, name, "web-1", max_hold=0.01) as election:
+                    terms.append(election.version)
+                    await election.lost.wait()
+                    is_lost.set()
+                    await asyncio.sleep(0)
+
+        async with redis.asyncio.Redis(port=server.port) as client:
+            task = asyncio.create_task(lead())
+            await is_lost.wait()
+            for _ in range(iterations):
+                await asyncio.sleep(0)
+            task.cancel()
+            await asyncio.wait([task], timeout=DEADLINE_S)
+        assert (task.cancelled(), len(terms)) == (True, 1)
 
     async def test_plain_lock_owner_is_reported_as_candidate(
         self, program: Program, r: Any, name: str

@@ -1,0 +1,110 @@
+"""The background work for a lock object's holds: timers, notifications, and warnings about leaked locks.
+
+Invariants:
+
+- Nothing here keeps the lock object alive, so that a lock which was discarded without a release is noticed.
+- A leaked lock is only reported, and still renewed. Its work may continue, and stopping would allow two
+  holders.
+"""
+
+from __future__ import annotations
+
+import logging
+import weakref
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Generic, TypeVar
+
+from resplock.client.ownership import HoldRecord
+from resplock.client.protocol.background import start_when_possible
+from resplock.client.protocol.commands import Name
+from resplock.client.protocol.contention import ContendedCallback, ContentionMonitor
+from resplock.client.protocol.effects import Dependencies, Steps
+from resplock.client.protocol.hold import Hold
+from resplock.client.protocol.loss_listener import LossListener
+from resplock.client.protocol.renewal import HoldTimer
+from resplock.client.runtime_api import Runtime
+
+logger = logging.getLogger("resplock.client")
+
+LostT = TypeVar("LostT")
+
+
+class Supervisor(Generic[LostT]):
+    """Runs the background work for the holds of one lock object."""
+
+    def __init__(
+        self,
+        lock: object,
+        runtime: Runtime[LostT],
+        dependencies: Dependencies,
+        names: tuple[Name, ...],
+        *,
+        renew: Callable[[Hold], Steps[None]] | None,
+        is_thread_local: bool,
+    ) -> None:
+        """`renew` is None if automatic renewal is off."""
+        self.lost_callbacks: list[Callable[[Any], object]] = []
+        self.contended_callbacks: list[ContendedCallback] = []
+        self._lock = weakref.ref(lock)
+        self._runtime = runtime
+        self._dependencies = dependencies
+        self._names = names
+        self._renew = renew
+        self._is_thread_local = is_thread_local
+        self._monitors: dict[Hold, ContentionMonitor] = {}
+
+    def new_timer(self, hold: Hold, record: HoldRecord[LostT]) -> HoldTimer:
+        """Return the stopped timer of a new hold, and set up its loss notification."""
+        watch = partial(self._watch, record) if self._runtime.may_poll() else None
+        timer = HoldTimer(hold, self._runtime, self._renew, watch)
+
+        def on_end() -> None:
+            timer.stop()
+            if (monitor := self._monitors.pop(hold, None)) is not None:
+                monitor.stop()
+            if not hold.is_ended:  # it was lost, not released
+                self._runtime.notify(record.lost, list(self.lost_callbacks))
+
+        hold.on_end = self._runtime.from_any_thread(on_end)
+        hold.on_shortened = timer.reset
+        return timer
+
+    def monitor_contention(self, hold: Hold) -> None:
+        """Report the hold's waiters to `contended_callbacks`."""
+        monitor = ContentionMonitor(hold, self._names, self._runtime, self.contended_callbacks)
+        self._monitors.setdefault(hold, monitor).start()
+        if not hold.is_held:  # `on_end` may have run before the monitor was added
+            self._monitors.pop(hold, None)
+
+    def _watch(self, record: HoldRecord[LostT], hold: Hold, is_first: bool) -> bool:
+        """Run the checks that are not worth their cost for a short hold. Return whether to repeat them."""
+        if is_first:
+            self._listen(hold)
+        if self._is_thread_local and record.may_be_orphaned and record.has_caller_exited:
+            logger.warning(
+                "the thread that acquired lock %r exited without releasing it; if another thread should "
+                "release it, create the lock with thread_local=False",
+                hold.title,
+            )
+            return False
+        is_meant_to_expire = self._renew is None and hold.ttl_s
+        if self._lock() is None and not is_meant_to_expire:
+            logger.warning(
+                "the object of lock %r was garbage-collected without a release, so the lock stays held; "
+                "use a with block, or keep a reference to the object",
+                hold.title,
+            )
+            return False
+        return True
+
+    def _listen(self, hold: Hold) -> None:
+        """Add the hold to the client's loss listener, and start the listener if necessary."""
+        runtime, listener = self._runtime, self._runtime.shared(LossListener)
+
+        def start() -> None:
+            steps = listener.listen(runtime.push_connection(), self._dependencies)
+            listener.job = runtime.start(steps, lambda: None)
+
+        if listener.add(hold, self._names):
+            start_when_possible(runtime, start)

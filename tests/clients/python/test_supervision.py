@@ -1,0 +1,135 @@
+"""The background work for a held lock: it reports a discarded lock, and outlasts a shortage of threads."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from typing import Any
+
+import pytest
+import redis
+
+import resplock
+from tests.clients.python.fakes import (
+    DISCONNECTED,
+    RELEASED,
+    FakeLock,
+    FakeRuntime,
+    granted,
+    renewed,
+)
+from tests.clients.python.programs import Program, suspend
+from tests.framework.process import ServerProcess
+from tests.framework.waiting import DEADLINE_S, eventually
+
+DISCARDED = "was garbage-collected without a release"
+NO_THREAD = RuntimeError("can't start new thread")
+
+
+class TestDiscardedLock:
+    @pytest.mark.parametrize("options", [{}, {"thread_local": False}, {"ttl": None}])
+    def test_discarded_lock_is_kept_with_one_warning(
+        self, options: Any, caplog: pytest.LogCaptureFixture
+    ) -> None:
+        runtime = FakeRuntime(granted(), otherwise=renewed())
+        lock = FakeLock(runtime, **options)
+        assert lock.acquire()
+        lost = lock.lost
+        runtime.advance(100)
+        assert not caplog.text
+        del lock
+        runtime.advance(100)
+        assert caplog.text.count(f"'lock' {DISCARDED}") == 1
+        assert not lost
+
+    def test_lock_that_is_meant_to_expire_gets_no_warning(
+        self, caplog: pytest.LogCaptureFixture
+    ) -> None:
+        runtime = FakeRuntime(granted())
+        assert FakeLock(runtime, auto_renew=False).acquire()
+        runtime.advance(100)
+        assert not caplog.text
+
+    @pytest.mark.e2e
+    async def test_real_runtimes_do_not_keep_lock_object_alive(
+        self, program: Program, r: Any, name: str, caplog: pytest.LogCaptureFixture
+    ) -> None:
+        assert await program.lock(r, name, None).acquire()
+        await asyncio.to_thread(eventually, lambda: f"{name!r} {DISCARDED}" in caplog.text)
+
+
+class ShortOfThreads(FakeRuntime):
+    """Cannot start background work during its first 25 seconds."""
+
+    def start(self, steps: Any, then: Any) -> Any:
+        if self.now < 1025:
+            raise NO_THREAD
+        return super().start(steps, then)
+
+
+class TestThreadShortage:
+    def test_loss_listener_starts_late(self) -> None:
+        runtime = ShortOfThreads(granted())
+        lock = FakeLock(runtime, ttl=None)
+        assert lock.acquire()
+        runtime.advance(30)
+        assert runtime.pushes.calls == ["LOCK.WATCH me"]
+
+    def test_contention_is_reported_late(self) -> None:
+        runtime, seen = ShortOfThreads(granted(), NO_THREAD, otherwise={"waiter_count": 2}), []
+        lock = FakeLock(runtime, ttl=None)
+        lock.on_contended(seen.append)
+        assert lock.acquire()
+        runtime.advance(40)
+        assert seen == [2]
+
+    def test_release_raises_its_own_error_and_is_retried_late(self) -> None:
+        runtime = ShortOfThreads(granted(), DISCONNECTED, NO_THREAD, otherwise=RELEASED)
+        lock = FakeLock(runtime, ttl=None, retry_timeout=0)
+        assert lock.acquire(token=None)
+        with pytest.raises(redis.ConnectionError):
+            lock.release()
+        runtime.advance(30)
+        assert runtime.sent[2:] == [runtime.sent[1]] * 2
+
+    @pytest.mark.e2e
+    def test_loss_callbacks_run_late(
+        self, server: ServerProcess, name: str, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        failures, told = [], []
+
+        def fail(thread: threading.Thread) -> None:
+            failures.append(thread.name)
+            raise NO_THREAD
+
+        with redis.Redis(port=server.port) as client:
+            lock = resplock.Lock(client, name)
+            lock.on_lost(told.append)
+            lock.on_lost(told.append)
+            assert lock.acquire()
+            with monkeypatch.context() as patch:
+                patch.setattr(threading.Thread, "start", fail)
+                suspend(monkeypatch, 100)
+                assert lock.lost
+                eventually(lambda: failures.count("resplock-lost") > 2)
+            eventually(lambda: told == [lock.lost] * 2)
+
+
+@pytest.mark.e2e
+def test_loss_callbacks_can_wait_for_each_other_and_for_locks(
+    server: ServerProcess, name: str
+) -> None:
+    count, done = 40, []
+    barrier = threading.Barrier(count, timeout=DEADLINE_S)
+
+    def nested(lost: resplock.Lost) -> None:
+        with resplock.Lock(client, f"{lost.name}/nested"):
+            barrier.wait()
+        done.append(lost)
+
+    with redis.Redis(port=server.port) as client:
+        for index in range(count):
+            lock = resplock.Lock(client, f"{name}/{index}", max_hold=0.01)
+            lock.on_lost(nested)
+            assert lock.acquire()
+        eventually(lambda: len(done) == count)
