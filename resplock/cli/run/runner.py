@@ -1,7 +1,7 @@
 """Acquire a lock, run a command under it, and release the lock.
 
 The main thread waits for the command and forwards signals (see `signal_forwarder`). The client's threads
-renew the lock, and one of them terminates the command if the lock is lost.
+renew the lock, and one more thread terminates the command if the lock is lost.
 
 Invariant: while this process runs, no other client is granted the lock until the work has stopped.
 
@@ -30,6 +30,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from enum import IntEnum
+from functools import partial
 from typing import NamedTuple, TypeVar
 
 from redis import AuthenticationError, RedisError
@@ -46,6 +47,7 @@ from resplock.client import Lock, Lost, Semaphore
 from resplock.client.protocol.abandoned import PendingCancellations
 from resplock.client.protocol.effects import clock
 from resplock.client.protocol.retries import is_node_error
+from resplock.client.runtime.threads import start_daemon
 
 Result = TypeVar("Result")
 
@@ -56,7 +58,7 @@ _POLL_INTERVAL_S = 0.1
 _NOTICE_DELAY_S = 1.0
 """How long background processes may keep the lock before a message reports it."""
 _LOSS_HANDLER_WAIT_S = 1.0
-"""How long the main thread waits for the client's thread to signal the command and report a loss."""
+"""How long the main thread waits for the loss handler to signal the command and report a loss."""
 _CANCELLATION_WAIT_S = 3.0
 """How long a signal's exit is delayed by a cancellation that no server has replied to."""
 
@@ -117,7 +119,6 @@ class Runner:
         """Whether the loss handler has started to terminate the command."""
         self._is_loss_handled = threading.Event()
         """Set once the command has been signaled and the loss has been reported."""
-        lock.on_lost(self._terminate_after_loss)
 
     def run(self) -> int:
         """Acquire the lock, run the command, and return the exit status.
@@ -252,6 +253,12 @@ class Runner:
         """Run the command and all other work under the lock. Return a status as `_run_with_lock` does."""
         options = self._options
         try:
+            # Not `on_lost`, which starts its thread at the loss. By then, the command may have used them all.
+            start_daemon("loss handler", partial(self._terminate_after_loss, self._lock.lost))
+        except RuntimeError as error:
+            _report(f"{self._command[0]}: {error}")
+            return launch.CANNOT_EXECUTE
+        try:
             tree = ProcessTree(self._command, self._environment(), self._signals, not options.close)
         except OSError as error:
             _report(f"{self._command[0]}: {error.strerror}")
@@ -355,11 +362,12 @@ class Runner:
     # --- loss of the lock -------------------------------------------------------------------------
 
     def _terminate_after_loss(self, lost: Lost) -> None:
-        """Terminate the command after the lock is lost, and report the loss. Runs on a client thread.
+        """Wait until the lock is lost, terminate the command, and report the loss. Runs in its own thread.
 
         The command gets SIGTERM first, because it may need its descendants to finish. They get SIGTERM
         halfway through the grace period, and all remaining processes get SIGKILL at its end.
         """
+        lost.wait()
         # The loss may come between the grant and the start of the command.
         self._has_started.wait()
         assert self._tree is not None

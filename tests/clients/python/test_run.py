@@ -456,6 +456,20 @@ class TestLock:
         assert running.end()[0] == 123
         assert run_to_its_end(*words(server, name, "--wait", "0", "true")).status == 0
 
+    def test_lost_lock_terminates_command_although_no_thread_can_start(
+        self, server: ServerProcess, name: str, start: Start
+    ) -> None:
+        """The command may be what has used up the limit on processes."""
+        patch = (
+            "def fail(_): raise RuntimeError('cannot start new thread')\n"
+            "after(ProcessTree, '__init__', lambda: setattr(threading.Thread, 'start', fail))"
+        )
+        run = ("--url", url(server.port), "--lock", name, "--ttl", "2", "--", *PYTHON, FOR_EVER)
+        running = start(*PYTHON, PATCHED, patch, *run)
+        running.says("started")
+        server.call("LOCK.BREAK", name)
+        assert running.end()[0] == 123
+
     def test_held_lock_with_wait_0_exits_with_124(self, server: ServerProcess, name: str) -> None:
         server.call("LOCK.ACQUIRE", name, "somebody", "TTL", 0)
         done = run_to_its_end(*words(server, name, "--wait", "0", "--", *PYTHON, "print(1)"))
