@@ -348,6 +348,39 @@ def test_documented_django_view_writes_with_token(client: Any) -> None:
     assert tokens[0] > 0
 
 
+ATOMIC_REQUESTS = """
+import sys, django, redis
+from django.conf import settings
+database = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:", "ATOMIC_REQUESTS": True}
+settings.configure(DATABASES={"default": database}, ROOT_URLCONF="__main__", ALLOWED_HOSTS=["*"])
+django.setup()
+from django.test import Client
+from django.urls import path
+def write(order_id, version):
+    transaction.on_commit(lambda: print("held:", client.execute_command("LOCK.CHECK", "orders/42", version)))
+exec(sys.argv[1])
+urlpatterns = [path("<int:order_id>", ship)]
+Client().post("/42")
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_exempt", [True, False], ids=["documented", "not exempt"])
+def test_documented_django_view_commits_before_release(
+    server: ServerProcess, is_exempt: bool
+) -> None:
+    framework("django")
+    view = documented("durable=True").replace("7379", str(server.port))
+    if not is_exempt:
+        view = view.replace("@transaction.non_atomic_requests", "")
+    command = [sys.executable, "-c", ATOMIC_REQUESTS, view]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    if is_exempt:
+        assert done.stdout == "held: 1\n", done.stderr
+    else:
+        assert "A durable atomic block cannot be nested" in done.stderr
+
+
 @pytest.mark.usefixtures("django")
 def test_django_choices_are_stable_keys(client: Any) -> None:
     from django.db.models import IntegerChoices, TextChoices
