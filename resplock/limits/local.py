@@ -86,7 +86,7 @@ applied, a command exists in several copies, even if it is then rejected.
 """
 WRITE_WINDOW_COMMANDS = 4096
 WRITE_WINDOW_BYTES_PER_COMMAND: Final = 1024
-"""Pipelined writes in flight from all of a node's clients: this many, or 4 MiB. Further ones wait."""
+"""Pipelined writes in flight from all of a node's clients: at most this many, or 4 MiB. Further ones wait."""
 QUOTA_WAIT_MS_MAX = 1_000
 """How long a command at `max-locks` or `max-waiters` waits for a follower's state, before it gets -BUSY."""
 PARSED_COMMANDS_MAX = 128 * 1024

@@ -9,6 +9,11 @@ A write leaves the window when the node has resolved it, whatever has become of 
 blocks is resolved once it is queued, so waiters cannot fill the window. Writes that peers forward to a leader
 count only on those peers, so every node's clients get a share.
 
+What a write costs depends on its command and on the nodes' CPU time, so no fixed size bounds the delay. The
+window therefore has room for as many writes as have left it within the last *period*: one election timeout,
+plus four syncs. By Little's law, a write then stays for about that long. The period is at least five times
+a write's round trips (see docs/multi-site.md), so neither distance nor slow disks keep the window small.
+
 Invariant: while a connection waits, the node has unresolved commands, or `_admit` is scheduled.
 """
 
@@ -25,6 +30,8 @@ from resplock.server.clients.turn_budget import TurnBudget
 
 _QUANTUM_MIN: Final = 16
 """With fewer commands at a time, the system calls for their replies would dominate."""
+_SIZE_MIN: Final = 128
+"""The room that the window has in addition, so that it can start and grow."""
 
 
 @final
@@ -38,15 +45,23 @@ class WriteWindow:
         self._charges: deque[tuple[int, int]] = deque()
         """(`Node.next_sequence` after the writes, their cost), oldest first."""
         self._used = 0
+        self._departures: deque[tuple[float, int]] = deque()
+        """(when writes left the window, their cost), oldest first."""
+        self._departed = 0
+        """Their total cost."""
         self._waiting: deque[Callable[[], None]] = deque()
         self._is_scheduled = False
         self._is_admitting = False
         """Whether the running connection has just left the queue, and may pass the others once."""
 
     @property
+    def _size(self) -> int:
+        return min(_SIZE_MIN + self._departed, limits.WRITE_WINDOW_COMMANDS)
+
+    @property
     def quantum(self) -> int:
         """The number of commands that a connection may parse at a time."""
-        fair_share = limits.WRITE_WINDOW_COMMANDS // (len(self._waiting) + 1)
+        fair_share = self._size // (len(self._waiting) + 1)
         memory_share = limits.PARSED_COMMANDS_MAX // max(len(self._connections), 1)
         return max(min(fair_share, memory_share), _QUANTUM_MIN)
 
@@ -71,18 +86,34 @@ class WriteWindow:
 
     def poll(self) -> None:
         """Schedule the waiting connections if there is room. Call this after each turn of the engine."""
-        if self._waiting and not self._is_scheduled and self._has_room():
+        # Also without waiting connections, so that the writes leave the window when they are resolved.
+        has_room = self._has_room() if self._charges else True
+        if has_room and self._waiting and not self._is_scheduled:
             self._is_scheduled = True
             self._turn_budget.defer(self._admit)
 
     def _has_room(self) -> bool:
-        charges, resolved = self._charges, self._node.resolved
+        charges, resolved, used = self._charges, self._node.resolved, self._used
         # Redirected commands give their sequence numbers back, so `resolved` may never reach a charge.
         is_idle = resolved == self._node.next_sequence
         while charges and (is_idle or charges[0][0] <= resolved):
             self._used -= charges.popleft()[1]
         assert charges or not self._used, "the window has leaked"
-        return self._used < limits.WRITE_WINDOW_COMMANDS
+        self._record_departures(used - self._used)
+        return self._used < self._size
+
+    def _record_departures(self, cost: int) -> None:
+        """Add writes that have just left the window, and forget those that no longer affect its size."""
+        departures, now_s = self._departures, monotonic()
+        if cost:
+            departures.append((now_s, cost))
+            self._departed += cost
+        period_ms = self._node.settings.election_timeout_ms + 4 * self._node.disks.slowest_ms
+        while departures and (
+            now_s - departures[0][0] > period_ms / 1000
+            or self._departed - departures[0][1] >= limits.WRITE_WINDOW_COMMANDS
+        ):
+            self._departed -= departures.popleft()[1]
 
     def _admit(self) -> None:
         deadline_s = monotonic() + limits.CLIENTS_MS_PER_TURN / 1000

@@ -21,7 +21,7 @@ from tests.unit.limits.probes.harness import (
     probe,
 )
 from tests.unit.server.clients.admission_world import World, errors_in, max_commands
-from tests.unit.server.fakes import FakeClient, FakeServer
+from tests.unit.server.fakes import FakeClient, FakeServer, open_write_window
 
 
 def stalled(session: Session, size: int) -> FakeClient:
@@ -93,7 +93,8 @@ def lacks_descriptors(n: int) -> bool:
 @probe("PIPELINE_BYTES_MAX")
 def pipeline_bytes(n: int) -> bool:
     session, commands = Session(), [padded(len(piece)) for piece in pieces(n, 30_000)]
-    session.client.send(*commands, b"DEL k\n")
+    with open_write_window():
+        session.client.send(*commands, b"DEL k\n")
     started = len(session.server.engine.waiting)
     session.server.settle()
     assert session.client.take() == [b"OK"] * len(commands) + [1]
@@ -250,6 +251,9 @@ def ttl_sample(n: int) -> bool:
 @probe("WRITE_WINDOW_COMMANDS", 64, is_threshold=True)
 def write_window(n: int) -> bool:
     return start_together(b"INCR k\n" * n, b"INCR k\n" * 3)
+
+
+probe("server.clients.write_window._SIZE_MIN", is_threshold=True)(write_window)
 
 
 @probe("WRITE_WINDOW_BYTES_PER_COMMAND", is_threshold=True)

@@ -37,7 +37,7 @@ from tests.unit.limits.probes.harness import (
     succeeds,
     words,
 )
-from tests.unit.server.fakes import FakeServer
+from tests.unit.server.fakes import FakeServer, open_write_window
 
 
 def library(name: str, description: str = "") -> str:
@@ -152,8 +152,9 @@ def keeps_connection(data: bytes) -> bool:
 
 def pipeline_depth(n: int) -> bool:
     session = Session()
-    session.client.send(b"INCR k\r\n" * n)
-    session.server.loop.run()
+    with open_write_window():
+        session.client.send(b"INCR k\r\n" * n)
+        session.server.loop.run()
     return len(session.server.engine.waiting) == n
 
 

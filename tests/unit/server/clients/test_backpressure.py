@@ -8,7 +8,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from resplock import limits
-from tests.unit.server.fakes import FakeClient, FakeServer, array
+from tests.unit.server.fakes import FakeClient, FakeServer, array, open_write_window
 
 DEPTH = limits.PIPELINE_DEPTH_MAX
 RENEW = array(b"LOCK.RENEW", b"a", b"me")
@@ -17,6 +17,12 @@ RENEW = array(b"LOCK.RENEW", b"a", b"me")
 @pytest.fixture(autouse=True)
 def log() -> Iterator[None]:
     with capture_logs():
+        yield
+
+
+@pytest.fixture(autouse=True)
+def full_size_write_window() -> Iterator[None]:
+    with open_write_window():
         yield
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from resplock import limits
+from resplock.server.clients import write_window
 from tests.unit.server.fakes import FakeClient, FakeServer, array, call
 
 WINDOW = 64
@@ -135,3 +136,50 @@ def test_pipelined_reads_are_not_parsed_far_ahead(monkeypatch: pytest.MonkeyPatc
     assert client.memory_bytes < 2 * len(pipeline)
     server.settle()
     assert client.take() == [None] * 200
+
+
+class Cluster:
+    """A flooded node in virtual time, whose writes take a round trip and some CPU time each."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.now_s = 0.0
+        monkeypatch.setattr(write_window, "monotonic", lambda: self.now_s)
+        self.server = FakeServer()
+
+    def flood(self, *, round_trip_s: float, command_s: float, rounds: int) -> list[int]:
+        """Return the writes in flight in each round."""
+        server, in_flight = self.server, []
+        clients = [send(server, INCR * 1_000) for _ in range(10)]
+        for _ in range(rounds):
+            in_flight.append(len(server.engine.waiting))
+            self.now_s += round_trip_s
+            for _ in range(0, in_flight[-1], 50):
+                self.now_s += 50 * command_s
+                server.engine.answer(50)
+                server.loop.run()
+            for client in clients:
+                client.send(INCR * len(client.take()))
+            server.loop.run()
+        server.settle()
+        return in_flight
+
+
+def test_window_admits_what_slow_node_applies_within_election_timeout(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    in_flight = Cluster(monkeypatch).flood(round_trip_s=0.001, command_s=0.001, rounds=10)
+    assert 500 < max(in_flight) < 1_000
+
+
+def test_window_reaches_full_size_between_distant_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The documented limit: two round trips of 10% of the election timeout each."""
+    in_flight = Cluster(monkeypatch).flood(round_trip_s=0.1, command_s=0.00002, rounds=8)
+    assert in_flight[-1] >= limits.WRITE_WINDOW_COMMANDS
+
+
+def test_window_starts_small_again_after_pause(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The next pipelines may have more expensive commands."""
+    cluster = Cluster(monkeypatch)
+    first = cluster.flood(round_trip_s=0.001, command_s=0, rounds=7)
+    cluster.now_s += 1
+    assert cluster.flood(round_trip_s=0.001, command_s=0, rounds=1) == first[:1] < first[-1:]
