@@ -26,12 +26,19 @@ _HELLO_NOAUTH = (
 )
 
 
-def ping(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
-    # PONG confirms a connection-scoped lock. After a long sync, sockets are read before the next turn.
+def _close_expired_holders(context: ServerContext) -> None:
+    """Call this before replying to a heartbeat, because the reply confirms a connection-scoped lock.
+
+    After a long sync, sockets are read before the next turn.
+    """
     lease = context.engine.node.connection_lease
     if lease.holders:
         lease.expire(context.engine.read_clock_ms())
         lease.close_ended()
+
+
+def ping(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
+    _close_expired_holders(context)
     message = call.values["message"]
     if connection.in_subscriber_mode:  # as in Redis, the reply has the shape of a message
         return [b"pong", message or b""]
@@ -152,6 +159,7 @@ def client_setinfo(_: ServerContext, connection: Connection, call: LocalCall) ->
 
 def client_alive(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
     context.clients.liveness.register(connection, call.values["silence"], call.values["owner"])
+    _close_expired_holders(context)
     return OK
 
 

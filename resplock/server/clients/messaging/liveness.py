@@ -59,17 +59,21 @@ class LivenessWatches:
         watch = LivenessWatch(client, timeout_ms)
         if owner is not None:
             self._lock_events.watch_owners(watch, [owner])
-            # A node that is cut off or behind would not learn of the loss.
-            self._lease.add(watch, watch.disconnect)
+            # A node that is cut off or behind would not learn of the loss. The lease belongs to the
+            # connection, so that repeating the command cannot extend it.
+            self._lease.add(client, client.disconnect)
+        else:
+            self._lease.remove(client)
         # Only now, so that BUSY leaves the earlier registration in place.
-        self.unregister(client)
+        if (earlier := self._watches.get(client)) is not None:
+            self._lock_events.remove(earlier)
         self._watches[client] = watch
 
     def unregister(self, client: Subscriber) -> None:
         """Cancel a client's registration."""
         if (watch := self._watches.pop(client, None)) is not None:
             self._lock_events.remove(watch)
-            self._lease.remove(watch)
+            self._lease.remove(client)
 
     def has_timed_out(self, client: Subscriber, idle_ms: int) -> bool:
         """Return whether `idle_ms` of silence exceeds the client's limit."""

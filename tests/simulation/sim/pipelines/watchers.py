@@ -25,7 +25,7 @@ _PENDING: Any = "PENDING"
 
 
 class Watcher(asyncio.Protocol):
-    """One connection, which acquires a lock and then sends PING until the server closes it."""
+    """One connection, which acquires a lock and then sends heartbeats until the server closes it."""
 
     def __init__(self, simulation: WatcherSimulation, name: str) -> None:
         self.name = name
@@ -34,12 +34,14 @@ class Watcher(asyncio.Protocol):
         rng = simulation.world.rng(name)
         key, wait = rng.choice(_KEYS), rng.choice(("", "WAIT 1000"))
         self._acquire = f"LOCK.ACQUIRE {key} {name} TTL {rng.choice(_TTLS_MS)} {wait}".split()
+        self._register = command("CLIENT", "ALIVE", "60000", name)
+        self._heartbeat = rng.choice((command("PING"), self._register))
         self._grants = simulation.grants[key]
         self._token = 0
 
     def connection_made(self, transport: Any) -> None:
         self.transport: Endpoint = transport
-        transport.write(command("CLIENT", "ALIVE", "60000", self.name))
+        transport.write(self._register)
 
     def connection_lost(self, error: Exception | None) -> None:
         self._simulation.safety.coverage["closed watchers"] += bool(self._token)
@@ -51,7 +53,7 @@ class Watcher(asyncio.Protocol):
             return
         if isinstance(reply, Exception):
             self.transport.close()
-        elif reply == b"PONG":
+        elif self._token:
             self._check_belief()
         elif reply != b"OK" and reply[1] == b"granted":
             self._token = reply[3]
@@ -60,7 +62,7 @@ class Watcher(asyncio.Protocol):
 
     def _send(self) -> None:
         if self._token:
-            self.transport.write(command("PING"))
+            self.transport.write(self._heartbeat)
         elif self._simulation.faults.is_stopped:
             self.transport.close()
         else:
@@ -69,4 +71,6 @@ class Watcher(asyncio.Protocol):
     def _check_belief(self) -> None:
         for token, granted_at in self._grants.items():
             if token > self._token and (late := self._world.now - granted_at) > _LATE_MAX:
-                raise Violation(f"H15: {self.name} gets PONG {late // MS} ms after a rival's grant")
+                raise Violation(
+                    f"H15: {self.name} gets a reply {late // MS} ms after a rival's grant"
+                )
