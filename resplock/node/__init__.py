@@ -46,6 +46,7 @@ The node and its roles:
     node.py                  Node: creates the other parts, routes events, and switches the state machine
     leader.py                the leader's role: proposing batches
     forwarder.py             the follower's role: forwarding requests to the leader
+    lease_renewals.py        renewing the connection lease through the leader
     applier.py               applying committed entries, and routing their outcomes
     apply_delay.py           how far a follower is behind, for its readiness
     snapshots.py             when to take a snapshot; sending and receiving one

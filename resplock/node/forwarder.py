@@ -20,15 +20,15 @@ from resplock.node.admin_requests import (
     with_leader,
 )
 from resplock.node.batches import TOO_LARGE, Batch
-from resplock.node.blocking.connection_lease import LeaseRenewal
 from resplock.node.cluster.admission import LEVEL_UNKNOWN, Admission
 from resplock.node.cluster.membership import PendingRequest
 from resplock.node.cluster.peers import PeerLink, PeerLinks, ReplyTimeout
+from resplock.node.lease_renewals import RenewingRead
 from resplock.node.messages import ForwardAdminRequest, ForwardCommands, ForwardQueries
 from resplock.node.requests.client_requests import ClientRequests
 from resplock.node.requests.contended_fast_path import fast_path_ranges_of
+from resplock.node.requests.forwarded_queries import ForwardedQueries
 from resplock.node.requests.query_window import QueryWindow
-from resplock.node.requests.reads import PendingQuery
 from resplock.node.requests.senders import senders_of
 from resplock.node.settings import NodeSettings
 from resplock.node.submissions import source_of
@@ -99,8 +99,7 @@ class Forwarder:
         self.pipeline = requests.pipeline
         self.reads = requests.reads
         self.disconnects = requests.disconnects
-        self.queries: dict[int, list[PendingQuery]] = {}
-        """The forwarded queries that await a reply, by message serial number, in order."""
+        self.queries = ForwardedQueries(self._next_serial)
         self.query_window = QueryWindow()
         self.requests: dict[int, PendingRequest] = {}
         """The forwarded operator requests that await a reply, by message serial number."""
@@ -176,11 +175,13 @@ class Forwarder:
         queued = self.reads.queued
         sent = 0
         while sent < len(queued) and self.query_window.has_room:
-            serial = self._next_serial()
-            part = self.queries[serial] = queued[sent : sent + limits.READS_FORWARDED_MAX]
-            queries = [query for _, query in part]
-            self.query_window.add(serial, queries, self.table)
-            leader.send(ForwardQueries(self.core.term, serial, queries, self.backlog.acl_index))
+            part = queued[sent : sent + limits.READS_FORWARDED_MAX]
+            for message in self.queries.add(part):
+                serial, queries, acl_index = message.serial, message.queries, self.backlog.acl_index
+                self.query_window.add(serial, queries, self.table)
+                leader.send(
+                    ForwardQueries(self.core.term, serial, queries, acl_index, message.lane)
+                )
             sent += len(part)
         if sent:
             self.reads.queued = queued[sent:]
@@ -269,7 +270,7 @@ class Forwarder:
                 self._forward_batch(self.backlog.take_batch(), leader)
         queued, self.reads.queued = self.reads.queued, []
         for client, query in queued:
-            if isinstance(client, LeaseRenewal):
+            if isinstance(client, RenewingRead):
                 self.reads.submit(client, query)
             else:
                 self.replies.append((client, [Moved(_slot_of(query), address)]))
@@ -344,21 +345,14 @@ class Forwarder:
     def on_results(self, serial: int, results: list[Result]) -> None:
         """Deliver the leader's results for the message `serial`, or `InDoubt` if their number is wrong.
 
-        The leader replies to queries in order. If an earlier query message is still outstanding, its reply
-        was lost, and all queries are retried.
+        If the reply to earlier queries of the same lane was lost, all queries are retried.
         """
-        if serial in self.queries:
-            if serial != next(iter(self.queries)):
+        if serial in self.queries.messages:
+            if self.queries.is_next(serial):
+                self.query_window.remove(serial)
+                self.queries.complete(serial, results, self.replies)
+            else:
                 self.requeue_idempotent()
-                return
-            pending_queries = self.queries.pop(serial)
-            self.query_window.remove(serial)
-            if len(results) != len(pending_queries):
-                results = [InDoubt()] * len(pending_queries)
-            self.replies.extend(
-                (client, [result])
-                for (client, _), result in zip(pending_queries, results, strict=True)
-            )
         elif serial in self.requests:
             client = self.requests.pop(serial).client
             self.replies.append((client, results if len(results) == 1 else [InDoubt()]))
@@ -367,7 +361,7 @@ class Forwarder:
 
     def on_not_proposed(self, serial: int) -> None:
         """Handle `NotProposed`: stop forwarding to a node that is not the leader of the message's term."""
-        if serial in self.queries or serial in self.requests:
+        if serial in self.queries.messages or serial in self.requests:
             self.rejected_by = self._view
             self.requeue_idempotent()
         elif batch := self.pipeline.on_not_proposed(serial):
@@ -378,7 +372,7 @@ class Forwarder:
         them had any effect.
         """
         self._required_acl_index = max(self._required_acl_index, acl_index)
-        if serial in self.queries:
+        if serial in self.queries.messages:
             self.requeue_queries()
         elif self.pipeline.on_not_proposed(serial):
             # The leader rejects all further commands of the old round, so the resubmitted ones need a new
@@ -408,9 +402,7 @@ class Forwarder:
 
     def requeue_queries(self) -> None:
         """Requeue outstanding queries ahead of newer ones."""
-        requeued = [pending_queries for part in self.queries.values() for pending_queries in part]
-        self.reads.queued[:0] = requeued
-        self.queries.clear()
+        self.reads.queued[:0] = self.queries.take_all()
         self.query_window.clear()
 
     # --- timeouts --------------------------------------------------------------------------------
@@ -445,7 +437,7 @@ class Forwarder:
         if self._oldest_command.is_overdue(self.pipeline.serial, now_ms):
             self.pipeline.mark_in_doubt()
         # Both dicts are ordered by serial number, so their first keys are their oldest messages.
-        oldest = min([*islice(self.queries, 1), *islice(self.requests, 1)], default=0)
+        oldest = min([*islice(self.queries.messages, 1), *islice(self.requests, 1)], default=0)
         if self._oldest_query.is_overdue(oldest, now_ms):
             self.requeue_idempotent()
 

@@ -336,9 +336,9 @@ class Leader:
             # The peer checked permissions before the latest user change, so it must check them again.
             case ForwardQueries(_, serial, _, acl_index) if acl_index < self.table.users.changed_at:
                 link.send(AclOutdated(serial, self.table.users.changed_at))
-            case ForwardQueries(_, serial, queries):
-                link.reads.expect(serial, len(queries))
-                self._reads.queued += [(link.reads, query) for query in queries]
+            case ForwardQueries(_, serial, queries, _, lane):
+                client = link.expect_reads(lane, serial, len(queries))
+                self._reads.queued += [(client, query) for query in queries]
             case ForwardAdminRequest(_, serial, request):
                 self.backlog.requests.append(PendingRequest(RemoteBatch(link, serial), request))
             case _:
@@ -350,7 +350,7 @@ class Leader:
         reads = self._reads
         waiting = {client for client, _ in reads.queued}
         for link in self._peers.links.values():
-            if link.reads in waiting:
+            if not waiting.isdisjoint(link.lanes.values()):
                 link.reject_outdated_reads(acl_index)
         reads.queued = [
             pending_query

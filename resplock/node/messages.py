@@ -65,6 +65,8 @@ class ForwardQueries(_LeaderRequest, frozen=True, gc=False, array_like=True, tag
     queries: Annotated[list[Query], Meta(min_length=1, max_length=READS_FORWARDED_MAX)]
     acl_index: Natural = 0
     """The log index of the last user change that the sender had applied when it checked permissions."""
+    lane: Natural = 0
+    """The reply may overtake those of other lanes; see `resplock.node.requests.forwarded_queries`."""
 
 
 class ForwardAdminRequest(_LeaderRequest, frozen=True, gc=False, array_like=True, tag=3):
@@ -278,6 +280,25 @@ class SyncLatency(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=25
     longest_ms: Natural
 
 
+class RenewLease(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=26):
+    """Asks the leader of `term` to renew the sender's connection lease.
+
+    Only for nodes that support level RELEASE_0_10.
+    """
+
+    term: Natural
+    requested_ms: Natural
+    """The time on the sender's own clock."""
+
+
+class LeaseRenewed(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=27):
+    """Replies to a `RenewLease`, once a quorum has confirmed the leader."""
+
+    requested_ms: Natural
+    commit_index: Natural
+    """Covers every entry that was committed when the request arrived."""
+
+
 NodeMessage: TypeAlias = (
     ForwardCommands
     | ForwardQueries
@@ -296,6 +317,8 @@ NodeMessage: TypeAlias = (
     | SurveyRequest
     | PeerReached
     | SyncLatency
+    | RenewLease
+    | LeaseRenewed
 )
 """The messages that a `Node` sends and receives."""
 FanoutMessage: TypeAlias = FanoutRequest | FanoutReply

@@ -28,6 +28,7 @@ from resplock.node.cluster.upgrade import Upgrade
 from resplock.node.forwarder import Forwarder
 from resplock.node.initial_token import clock_token, propose_floor
 from resplock.node.leader import Leader
+from resplock.node.lease_renewals import LeaseRenewals
 from resplock.node.memory_limits import MemoryLimitTracker
 from resplock.node.messages import (
     AclOutdated,
@@ -38,11 +39,13 @@ from resplock.node.messages import (
     ForwardCommands,
     ForwardQueries,
     LeaderPriority,
+    LeaseRenewed,
     MemoryLimit,
     NodeMessage,
     NotProposed,
     PeerReached,
     PinLeadership,
+    RenewLease,
     Results,
     ResyncCancel,
     ResyncRequest,
@@ -168,6 +171,9 @@ class Node:
             self.readiness,
             self.disks,
             FailureDetector(core.id, incarnation, settings.outage_ms),
+        )
+        self._lease_renewals = LeaseRenewals(
+            core, peers, self.connection_lease, self._reads, self._leader.failure_detector
         )
         self._forwarder = Forwarder(core, table, settings, peers, requests, admission)
         self._reply_lag = ReplyLag()
@@ -347,7 +353,7 @@ class Node:
         the unsent replies, so it repeats the queries only once it has read those.
         """
         link = self._peers.links.get(peer)
-        if link is not None and self._reads.withdraw(lambda client: client is link.reads):
+        if link is not None and self._reads.withdraw(link.is_reader):
             link.reject_outdated_reads(acl_index=0)
 
     def member_seen(self, member: Member) -> None:
@@ -363,7 +369,7 @@ class Node:
         match message:
             case Results(serial, packed, leader_index):
                 self._reply_lag.add(leader_index, self.resolved, self.core.applied_index)
-                self.connection_lease.on_leader_index(leader_index)
+                self._lease_renewals.on_leader_index(leader_index)
                 self._forwarder.on_results(serial, unpack(packed))
             # A reachability probe is a query that every node rejects, so its reply is a `NotProposed`. Probes
             # use a range of serial numbers that real requests never reach.
@@ -375,6 +381,8 @@ class Node:
                 self._forwarder.on_acl_outdated(serial, acl_index)
             case ForwardCommands() | ForwardQueries() | ForwardAdminRequest():
                 self._leader.on_forwarded_request(link, message)
+            case RenewLease() | LeaseRenewed():
+                self._lease_renewals.receive(link, message)
             case LeaderPriority():
                 self.priorities.on_announcement(peer, message)
             case PinLeadership(term):
@@ -472,6 +480,7 @@ class Node:
         self._is_late = self._is_proposal_postponed = False
         self.connection_lease.start_turn(now_ms)
         self._watch_leadership(now_ms)
+        self._lease_renewals.start_turn(now_ms)
         self.backlog.requeue_returned()
         self._submit_disconnects()
         replacement = self.recovery.resync_snapshot
@@ -670,7 +679,7 @@ class Node:
             or core.is_degraded
             or self._is_preparing
             or self._requests.has_outstanding
-            or forwarder.queries
+            or forwarder.queries.messages
             or forwarder.requests
         ):
             return 0
@@ -720,7 +729,7 @@ class Node:
         if self.table.journal is not None:
             self.table.journal.move_to(table)
         self.table = self.applier.table = self._forwarder.table = table
-        self.connection_lease.on_state_replaced()
+        self.connection_lease.on_state_replaced(table)
         self.recovery.set_table(table)
         self._leader.set_table(table)
         self.waiters.set_table(table, self._forwarder.last_pending_serial)

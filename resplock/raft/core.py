@@ -342,6 +342,21 @@ class RaftCore(Replica):
         self.reads.enqueue(read_id)
         return True
 
+    def start_round(self) -> int:
+        """Start a round of heartbeats on the leader, and return its number.
+
+        Once `confirmed_round` reaches that number, no later leader had been elected when the round started.
+        Unlike `read_index`, this does not wait until any entry is committed or applied.
+        """
+        assert self.role is Role.LEADER, "only a leader sends heartbeats"
+        replication.start_read_round(self)
+        return self.reads.round
+
+    @property
+    def confirmed_round(self) -> int:
+        """The latest round of heartbeats that a quorum has acknowledged."""
+        return self.reads.confirmed_round
+
     def send_to_all_followers(self) -> None:
         """Send the entries of the next `Ready` to all followers, even with `quorum_first`."""
         if self.role is Role.LEADER:

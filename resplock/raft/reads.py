@@ -23,11 +23,13 @@ from resplock.types import Index
 class ReadQueue:
     """A leader's pending reads, in submission order."""
 
-    __slots__ = ("_confirmed", "_lost", "_queued", "_rounds", "pending", "round")
+    __slots__ = ("_confirmed", "_lost", "_queued", "_rounds", "confirmed_round", "pending", "round")
 
     def __init__(self) -> None:
         self.round = 0
         """The latest round number. It only increases, so numbers are never reused."""
+        self.confirmed_round = 0
+        """The latest round that a quorum has acknowledged."""
         self.pending = 0
         """The number of reads that have not been handed out as confirmed or lost."""
         self._queued: list[int] = []
@@ -64,6 +66,7 @@ class ReadQueue:
     def confirm(self, round: int) -> None:
         """Confirm all rounds up to `round`, which a quorum has acknowledged."""
         assert round <= self.round
+        self.confirmed_round = max(self.confirmed_round, round)
         while self._rounds and self._rounds[0][0] <= round:
             _, index, read_ids = self._rounds.popleft()
             self._confirmed.extend([ReadState(read_id, index) for read_id in read_ids])

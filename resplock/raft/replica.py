@@ -74,6 +74,7 @@ class Replica:
         "installed",
         "is_degraded",
         "is_early_campaign_scheduled",
+        "is_muted",
         "is_removal_reported",
         "is_suspended",
         "is_voter",
@@ -199,6 +200,12 @@ class Replica:
         self.leader_clock_term = Term(0)
 
         # Peer connections and early elections (see `links`).
+        self.is_muted = False
+        """Whether the leader has lost contact with a quorum, but waits for followers that may be syncing.
+
+        It sends nothing meanwhile, so that followers whose replies do not reach it elect another leader as
+        early as if it had stepped down. No read or lease depends on this wait.
+        """
         self.links_down: set[NodeId] = set()
         """The disconnected peers. Never iterated, because set order is not deterministic."""
         self.is_early_campaign_scheduled = False

@@ -66,15 +66,26 @@ def tick(replica: Replica) -> None:
     if replica.transferee is not None:
         continue_transfer(replica)
     if replica.config.check_quorum and not _has_quorum_contact(replica):
-        replica.become_follower(replica.term, None)
+        # A follower can announce its first slow sync only once that has ended.
+        if _has_quorum_contact(replica, sync_ticks=2 * replica.config.election_ticks):
+            replica.is_muted = True
+        else:
+            replica.become_follower(replica.term, None)
 
 
-def _has_quorum_contact(replica: Replica) -> bool:
-    """Return whether the leader has heard from a quorum, counting itself, within an election timeout."""
-    now, grace = replica.now, replica.grace_ticks
-    contacts = [peer.last_active + grace.get(peer.id, 0) for peer in replica.voting_peers]
-    last_contact = replica.quorum_value(now, contacts)
-    return now - last_contact < replica.config.election_ticks
+def _has_quorum_contact(replica: Replica, sync_ticks: int = 0) -> bool:
+    """Return whether the leader has heard from a quorum, counting itself, within an election timeout.
+
+    sync_ticks: the least additional time for each connected follower that has entries to sync.
+    """
+    contacts = []
+    for peer in replica.voting_peers:
+        grace = replica.grace_ticks.get(peer.id, 0)
+        if peer.match_index < replica.log.last_index and peer.id not in replica.links_down:
+            grace = max(grace, sync_ticks)
+        contacts.append(peer.last_active + grace)
+    last_contact = replica.quorum_value(replica.now, contacts)
+    return replica.now - last_contact < replica.config.election_ticks
 
 
 def is_active(replica: Replica, progress: Progress) -> bool:
@@ -167,9 +178,13 @@ def continue_transfer(replica: Replica) -> None:
 def flush(replica: Replica) -> None:
     """Queue the heartbeats and appends that are due, for the next `Ready`."""
     if replica.reads.has_queued and not _confirm_by_lease(replica):
-        _start_read_round(replica)
+        start_read_round(replica)
     elif replica.heartbeat_due and replica.lease is not None:
-        _start_read_round(replica)  # the round ties each reply to a send time
+        start_read_round(replica)  # the round ties each reply to a send time
+    if replica.is_muted:
+        # Drop what is due, or send everything that was dropped.
+        replica.is_muted = not _has_quorum_contact(replica)
+        replica.heartbeat_due = replica.appends_due = not replica.is_muted
     if replica.heartbeat_due:
         replica.heartbeat_due = False
         _send_heartbeats(replica)
@@ -189,7 +204,8 @@ def _confirm_by_lease(replica: Replica) -> bool:
     return True
 
 
-def _start_read_round(replica: Replica) -> None:
+def start_read_round(replica: Replica) -> None:
+    """Start a round of heartbeats, which confirms the leader and the waiting reads."""
     replica.reads.start_round(replica.log.commit_index)
     if replica.lease is not None:
         replica.lease.record_round(replica.reads.round, replica.clock_ms)

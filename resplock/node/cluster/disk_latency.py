@@ -188,6 +188,10 @@ class DiskLatencies:
     def grace_ms(self, id: NodeId) -> int:
         """Return how much longer than an election timeout a connected peer may be silent."""
         latency = self._announced.get(id, _FAST)
+        # The leader's disk may have slowed down like this one, which it can announce only after the sync.
+        # An election on slow disks would take longer than that sync.
+        if id == self._core.leader_id and self.own.longest_ms > latency.longest_ms:
+            latency = self.own
         longest_ms = latency.longest_ms
         # No command commits while followers wait for their leader, or the leader for its transferee.
         delays_commands = not self._core.is_leader or self._core.transferee == id

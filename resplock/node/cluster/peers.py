@@ -37,9 +37,9 @@ class PeerLink:
         "_outbox",
         "incarnation",
         "is_up",
+        "lanes",
         "level",
         "peer",
-        "reads",
         "release",
         "round",
     )
@@ -65,7 +65,8 @@ class PeerLink:
         """The lowest round of forwarded commands that this node accepts. The peer starts a new round
         whenever its commands are rejected because it checked them against outdated ACL rules.
         """
-        self.reads = RemoteReads(self)
+        self.lanes: dict[int, RemoteReads] = {}
+        """The lanes in which the peer awaits the results of queries."""
         self._outbox = outbox
         self._core = core
 
@@ -79,20 +80,34 @@ class PeerLink:
         if self.is_up:
             self._outbox.append((self.peer, message))
 
+    def expect_reads(self, lane: int, serial: int, count: int) -> RemoteReads:
+        """Expect `count` results for the message `serial`, and return the client of its queries."""
+        reads = self.lanes.get(lane)
+        if reads is None:
+            reads = self.lanes[lane] = RemoteReads(self, lane)
+        reads.expect(serial, count)
+        return reads
+
+    def is_reader(self, client: object) -> bool:
+        """Return whether the peer awaits the results of this client's queries."""
+        return isinstance(client, RemoteReads) and self.lanes.get(client.lane) is client
+
     def reject_reads(self) -> None:
         """Reject the peer's outstanding queries, so that it resends them to the next leader.
 
         Results that are still to be delivered go to the old `RemoteReads`, so that they are not mistaken for
         the results of later queries.
         """
-        reads, self.reads = self.reads, RemoteReads(self)
-        reads.reject()
+        lanes, self.lanes = self.lanes, {}
+        for reads in lanes.values():
+            reads.reject()
 
     def reject_outdated_reads(self, acl_index: int) -> None:
         """Like `reject_reads`, but the peer repeats its queries here, once it has applied the user change
         at `acl_index`."""
-        reads, self.reads = self.reads, RemoteReads(self)
-        reads.reject_outdated(acl_index)
+        lanes, self.lanes = self.lanes, {}
+        for reads in lanes.values():
+            reads.reject_outdated(acl_index)
 
 
 @final
@@ -245,12 +260,13 @@ class RemoteBatch(RemoteClient):
 
 
 class RemoteReads(RemoteClient):
-    """All queries forwarded by one peer. They count as one client, so that their results stay in order."""
+    """The queries in one lane of a peer. They count as one client, so that their results stay in order."""
 
-    __slots__ = ("_expected", "_results")
+    __slots__ = ("_expected", "_results", "lane")
 
-    def __init__(self, link: PeerLink) -> None:
+    def __init__(self, link: PeerLink, lane: int) -> None:
         super().__init__(link)
+        self.lane = lane
         self._expected: deque[tuple[int, int]] = deque()
         """(serial number, number of queries) for each message that awaits its reply, oldest first."""
         self._results: list[Result] = []
@@ -267,6 +283,8 @@ class RemoteReads(RemoteClient):
             packed = pack_query_results(self._results[:count])
             self._link.send(Results(serial, packed, self._link.applied_index))
             del self._results[:count]
+            if not self._expected:
+                del self._link.lanes[self.lane]
 
     def reject(self) -> None:
         for serial, _ in self._expected:

@@ -7,6 +7,7 @@ is applied. A read waits until a quorum has confirmed the leader.
     backlog.py              commands that are not yet proposed or forwarded
     pipeline.py             in-flight batches
     reads.py                linearizable reads (ReadIndex)
+    forwarded_queries.py    the reads that await the leader's reply
     query_window.py         flow control for forwarded reads
     contended_fast_path.py  rejecting contended acquires without a log entry
     forwarded_outcomes.py   recovering the outcomes of forwarded batches from the local log

@@ -54,9 +54,7 @@ class ClientRequests:
         self.pipeline = Pipeline(self.replies, self.waiters)
         self.backlog = Backlog(core, self.pipeline, settings.retry_safe_prefix, self.disconnects)
         self.reads = Reads()
-        self.connection_lease = ConnectionLease(
-            core, incarnation, settings.outage_ms, self.reads.submit
-        )
+        self.connection_lease = ConnectionLease(core, incarnation, settings.outage_ms)
 
     @property
     def has_outstanding(self) -> bool:

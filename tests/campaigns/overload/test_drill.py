@@ -114,7 +114,7 @@ def slow_followers() -> None:
 
     def stall_once(forwarder: Forwarder, serial: int, results: list[object]) -> None:
         nonlocal has_stalled
-        if len(results) > 1 and serial in forwarder.queries and not has_stalled:
+        if len(results) > 1 and serial in forwarder.queries.messages and not has_stalled:
             has_stalled = True
             latest.pause()
             asyncio.get_running_loop().call_later(_STALL_S, latest.resume)

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import pytest
 
-from resplock import limits
+from resplock import levels, limits
 from resplock.node.admin_requests import TransferLeadership
 from resplock.node.cluster.peers import PeerLink
+from resplock.node.lease_renewals import LeaseRenewals
+from resplock.node.messages import LeaseRenewed, RenewLease
 from resplock.operations import AcquireOptions, NodeGone
 from resplock.raft.messages import Message
 from resplock.types import NodeId
 from tests.unit.node.clients import Waiter, execute, holder_of
 from tests.unit.node.poison import POISON, Bug, trio_with
 from tests.unit.node.servers import Caller, Server, Trio, acquire, led_by_n1
+from tests.unit.state.harness import new_table
 
 LONG_MS = 3 * limits.NODE_GONE_MS
 
@@ -30,6 +33,11 @@ def watch(server: Server) -> list[str]:
     reasons: list[str] = []
     server.node.connection_lease.add(object(), reasons.append)
     return reasons
+
+
+def link_to_older_leader(trio: Trio) -> None:
+    """Make n3 treat n1 as a 0.9.0 node."""
+    trio["n3"].node.link_up(NodeId("n1"), trio["n1"].incarnation, levels.RELEASE_0_9, "0.9.0")
 
 
 @pytest.mark.parametrize("id", ["n1", "n3"])
@@ -69,15 +77,17 @@ def test_watchers_survive_writes_and_failover(trio: Trio) -> None:
     assert not on_follower
 
 
-@pytest.mark.parametrize("source", ["replies", "heartbeats"])
+@pytest.mark.parametrize("source", ["renewals", "replies", "heartbeats"])
 def test_lagging_follower_closes_only_watchers(
     trio: Trio, monkeypatch: pytest.MonkeyPatch, source: str
 ) -> None:
     """source: what reveals the lag. Slow links delay heartbeats, and 0.8.0 replies have no index."""
     follower = trio["n3"]
+    if source != "renewals":
+        link_to_older_leader(trio)
     holder, watcher = hold(follower), watch(follower)
     trio.pass_time(1_000)
-    if source == "replies":
+    if source != "heartbeats":
         step, index = follower.node.step, follower.node.core.leader_commit_index
 
         def step_with_old_index(message: Message) -> None:
@@ -180,3 +190,68 @@ def test_replayed_node_gone_of_previous_process_closes_no_connection() -> None:
     servers.pass_time(1_000)
     assert holder_of(servers["n1"])
     assert not reasons
+
+
+def test_follower_of_older_leader_renews_with_reads(
+    trio: Trio, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr(LeaseRenewals, "receive")  # 0.9.0 cannot decode these messages
+    link_to_older_leader(trio)
+    reasons = hold(trio["n3"])
+    trio.pass_time(LONG_MS)
+    assert not reasons
+    trio.isolated = {"n3"}
+    trio.pass_time(limits.NODE_GONE_MS - 200)
+    assert len(reasons) == 1, "its own CLUSTERDOWN must not renew the lease"
+
+
+def test_repeated_or_foreign_renewal_does_not_extend_lease(trio: Trio) -> None:
+    follower = trio["n3"]
+    reasons = hold(follower)
+    trio.pass_time(1_000)
+    trio.isolated = {"n3"}
+    old = LeaseRenewed(follower.now_ms - 300, 0)
+    for _ in range(limits.NODE_GONE_MS // 100):
+        for message in (old, LeaseRenewed(follower.now_ms + LONG_MS, 0)):
+            follower.node.receive(NodeId("n1"), message)
+        trio.pass_time(100)
+    assert len(reasons) == 1
+
+
+def test_round_of_later_term_confirms_no_renewal(
+    trio: Trio, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    leader = trio["n1"]
+    leader.node.receive(NodeId("n3"), RenewLease(leader.node.core.term, 1))
+    leader.node.core.step_down()
+    received = []
+    monkeypatch.setattr(trio["n3"].node, "receive", lambda _, message: received.append(message))
+    trio.pass_time(2_000)
+    trio["n2"].node.submit_admin(Caller(), TransferLeadership(NodeId("n1")))
+    trio.pass_time(1_000)
+    round = leader.node.core.start_round()
+    trio.pass_time(100)
+    assert leader.node.core.confirmed_round == round
+    assert not [each for each in received if isinstance(each, LeaseRenewed)]
+
+
+@pytest.mark.parametrize("takes_snapshot", [False, True])
+def test_earlier_outage_closes_no_later_holder(takes_snapshot: bool) -> None:
+    """H16: the node applies its own `NodeGone` only after the new holder has connected."""
+    trio = led_by_n1()
+    follower = trio["n3"]
+    earlier = hold(follower)
+    trio.pass_time(500)
+    trio.isolated = {"n3"}
+    trio.pass_time(LONG_MS)
+    assert (len(earlier), holder_of(trio["n1"])) == (1, None)
+    trio.isolated, trio.drops_entries_to = set(), {"n3"}
+    trio.pass_time(300)
+    later = hold(follower)
+    trio.pass_time(300)
+    if takes_snapshot:
+        follower.node.connection_lease.on_state_replaced(new_table())
+    trio.drops_entries_to = set()
+    trio.pass_time(LONG_MS)
+    assert follower.node.core.applied_index == trio["n1"].node.core.applied_index
+    assert (later, holder_of(trio["n1"])) == ([], b"holder")

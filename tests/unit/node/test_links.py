@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from resplock import limits
-from resplock.node.cluster.peers import PeerLink, RemoteBatch, RemoteReads, ReplyTimeout
+from resplock.node.cluster.peers import PeerLink, RemoteBatch, ReplyTimeout
 from resplock.node.messages import NodeMessage, NotProposed, Results
 from resplock.operations import Done, Granted
 from resplock.types import NodeId
@@ -42,8 +42,7 @@ def test_rejected_batch_is_reported_as_not_proposed(fixture: Fixture) -> None:
 
 
 def test_replies_to_broken_link_are_dropped(fixture: Fixture) -> None:
-    run, reads = RemoteBatch(fixture.link, 9), fixture.link.reads
-    reads.expect(10, 1)
+    run, reads = RemoteBatch(fixture.link, 9), fixture.link.expect_reads(0, 10, 1)
     fixture.link.is_up = False
     run.deliver([Done()])
     run.reject()
@@ -54,7 +53,7 @@ def test_replies_to_broken_link_are_dropped(fixture: Fixture) -> None:
 
 def test_abort_sends_nothing_to_peer(fixture: Fixture) -> None:
     RemoteBatch(fixture.link, 9).abort()
-    fixture.link.reads.abort()
+    fixture.link.expect_reads(0, 10, 1).abort()
     assert fixture.take() == []
 
 
@@ -62,8 +61,7 @@ def test_abort_sends_nothing_to_peer(fixture: Fixture) -> None:
 
 
 def test_query_results_of_one_message_are_sent_together(fixture: Fixture) -> None:
-    reads = fixture.link.reads
-    reads.expect(9, 3)
+    reads = fixture.link.expect_reads(0, 9, 3)
     reads.deliver([1])
     reads.deliver([None])
     assert fixture.take() == []
@@ -72,9 +70,8 @@ def test_query_results_of_one_message_are_sent_together(fixture: Fixture) -> Non
 
 
 def test_query_results_are_split_by_request_message(fixture: Fixture) -> None:
-    reads = fixture.link.reads
     for serial, count in ((9, 2), (10, 1), (11, 2)):
-        reads.expect(serial, count)
+        reads = fixture.link.expect_reads(0, serial, count)
     reads.deliver([1, 2, 3, 4])
     assert fixture.take() == [Results(9, [1, 2]), Results(10, [3])]
     reads.deliver([5])
@@ -82,8 +79,7 @@ def test_query_results_are_split_by_request_message(fixture: Fixture) -> None:
 
 
 def test_pending_queries_are_returned_once(fixture: Fixture) -> None:
-    reads = fixture.link.reads
-    reads.expect(9, 1)
+    reads = fixture.link.expect_reads(0, 9, 1)
     reads.expect(10, 2)
     reads.deliver([1, 2])
     fixture.link.reject_reads()
@@ -94,11 +90,9 @@ def test_pending_queries_are_returned_once(fixture: Fixture) -> None:
 def test_late_result_of_returned_query_is_dropped(
     fixture: Fixture,
 ) -> None:
-    before = fixture.link.reads
-    before.expect(9, 1)
+    before = fixture.link.expect_reads(0, 9, 1)
     fixture.link.reject_reads()
-    after: RemoteReads = fixture.link.reads
-    after.expect(10, 1)
+    after = fixture.link.expect_reads(0, 10, 1)
     before.deliver(["late"])
     after.deliver([1])
     assert fixture.take() == [NotProposed(9), Results(10, [1])]

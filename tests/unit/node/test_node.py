@@ -454,7 +454,7 @@ def test_proposals_are_in_doubt_after_leadership_loss(trio: Trio) -> None:
     leader.turn()
     leader.node.submit(two, [acquire(key) for key in "cdef"])
     leader.turn()
-    trio.pass_time(1_500)
+    trio.pass_time(4 * leader.settings.election_timeout_ms)
     assert not leader.node.core.is_leader
     assert one.take() == [], "the next leader may still commit it"
     trio.pass_time(2 * leader.settings.election_timeout_ms)

@@ -17,6 +17,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -54,7 +55,7 @@ from resplock.operations import (
     WaitEnded,
 )
 from resplock.raft.entries import Configuration, Member, SnapshotMeta
-from resplock.server.clients import acl_changes
+from resplock.server.clients import acl_changes, write_window
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.registry import Clients
 from resplock.server.handlers import LocalHandlers, ServerContext
@@ -292,7 +293,7 @@ class FakeEngine:
                 health=SimpleNamespace(failure=None, is_intact=True),
             ),
             not_ready_reason=None,
-            connection_lease=ConnectionLease(core, 1, limits.NODE_GONE_MS, mock.Mock()),
+            connection_lease=ConnectionLease(core, 1, limits.NODE_GONE_MS),
             isolated_ms=None,
             is_loading=False,
             is_caught_up=True,
@@ -547,3 +548,8 @@ def ask_local(server: FakeServer, client: FakeClient, *argv: bytes) -> Any:
     server.loop.run()  # each slow command ends its turn
     [reply] = client.take()
     return reply
+
+
+def open_write_window() -> AbstractContextManager[object]:
+    """Give the write window its full size, as on a node that has just served a long pipeline."""
+    return mock.patch.object(write_window, "_SIZE_MIN", limits.WRITE_WINDOW_COMMANDS)

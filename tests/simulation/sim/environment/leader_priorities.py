@@ -16,6 +16,7 @@ from resplock.node.messages import (
     NodeMessage,
     PeerReached,
     PinLeadership,
+    RenewLease,
     SurveyRequest,
     SyncLatency,
 )
@@ -41,6 +42,7 @@ _MESSAGE_LEVELS = {
     SurveyRequest: levels.RELEASE_0_6,
     PeerReached: levels.RELEASE_0_6,
     SyncLatency: levels.RELEASE_0_8,
+    RenewLease: levels.RELEASE_0_10,
 }
 _SETTLE = 30 * S
 """Enough for a pin, the longest probation twice, and the elections in between."""
