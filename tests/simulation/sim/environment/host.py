@@ -106,6 +106,8 @@ class Host:
         self.sync_factor = 1
         self.sync_delay = 0
         """The time that a lastingly slow disk adds to each sync; see `slow_disks`."""
+        self.command_delay = 0
+        """The time that a machine which is short of CPU time takes to apply a command."""
         self.is_kept_down = False
         """Whether the machine stays off, although the operator tries to start it."""
         self.release = simulation.knobs.oldest_level
@@ -197,6 +199,8 @@ class Process(TurnIO):
         self._inbox: list[tuple[Callable[..., None], tuple[Any, ...]]] = []
         self._rounds = 0
         """The number of `Ready`s that were processed since virtual time last passed."""
+        self._busy_us = 0
+        """The time that this turn has spent on applying commands; see `Host.command_delay`."""
         self.resends = ResendChecker()
         self.sessions: dict[NodeId, Session] = {}
         """The open peer sessions, by peer ID."""
@@ -528,6 +532,10 @@ class Process(TurnIO):
             self.world.after(pause, self.call, self._hash_slice)
         if self.simulation.knobs.piece_pause and node.applier.has_long_entry:
             self._pause_after_piece()
+        if self._busy_us and not self.is_suspended:
+            self.suspend()
+            self.world.after(self._busy_us, self.resume)
+            self._busy_us = 0
         if node.has_pending_work and not self._is_turn_scheduled:
             self._is_turn_scheduled = True
             self.world.after(50, self.call, self._turn_again)
@@ -657,6 +665,10 @@ class Process(TurnIO):
         self._rounds += 1
         if self._rounds > _ROUNDS_MAX:
             raise Violation(f"{self.id} never becomes idle")
+        if ready.committed:  # with a delay, a turn applies one entry, or one piece of it
+            entry = ready.committed[0]
+            commands = min(entry.last - entry.first + 1, limits.OPERATIONS_PER_YIELD)
+            self._busy_us += commands * self.host.command_delay
         self.observer.advance(ready, self._is_late)
         self.simulation.safety.advanced(self, ready)
         self._crash_point()
@@ -664,7 +676,7 @@ class Process(TurnIO):
     def _is_late(self) -> bool:
         """Return whether this turn has used up its time for applying: always or never, depending on the
         run."""
-        return self.simulation.knobs.applied_per_turn == 1
+        return self.simulation.knobs.applied_per_turn == 1 or self.host.command_delay > 0
 
     def enforce_acl(self) -> None:
         self.gate.refresh()

@@ -9,13 +9,18 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from resplock.node import Node
+from resplock import limits
+from resplock.node import Node, lease_renewals
 from resplock.node.blocking.connection_lease import ConnectionLease
+from resplock.node.cluster.disk_latency import DiskLatencies
 from resplock.node.cluster.failure_detector import FailureDetector
 from resplock.node.forwarder import Forwarder
+from resplock.node.lease_renewals import LeaseRenewals, RenewingRead
 from resplock.node.requests import backlog, forwarded_outcomes
-from resplock.server import handlers
-from resplock.server.clients import scheduler
+from resplock.node.requests.forwarded_queries import ForwardedQueries
+from resplock.raft import replication
+from resplock.server.clients import scheduler, write_window
+from resplock.server.clients.messaging.liveness import LivenessWatches
 from resplock.server.clients.write_window import WriteWindow
 from resplock.server.handlers import connection as connection_handlers
 from resplock.server.peers.links import Link
@@ -83,7 +88,7 @@ def leader_keeps_holders_until_it_steps_down(patch: Patch) -> None:
     edit_source(patch, ConnectionLease.expire, "is_sole_voter", "is_leader")
 
 
-@mutant("H14", seed=4)
+@mutant("H14", seed=28)
 def follower_keeps_holders_until_it_is_isolated(patch: Patch) -> None:
     """As in 0.8.0, a follower's timer is independent of the leader's, and it ignores its own `NodeGone`."""
     real = Node.start_turn
@@ -97,16 +102,16 @@ def follower_keeps_holders_until_it_is_isolated(patch: Patch) -> None:
     patch.setattr(ConnectionLease, "on_applied", lambda lease, operations: None)
 
 
-@mutant("H14", seed=20)
-def rejected_read_renews_lease(patch: Patch) -> None:
-    """A node without a leader takes its own CLUSTERDOWN for contact with a quorum."""
-    edit_source(patch, ConnectionLease.on_renewal, "isinstance(result, Number)", "True")
+@mutant("H14", seed=28)
+def leader_renews_lease_without_quorum(patch: Patch) -> None:
+    """A deposed leader confirms renewals before a quorum has replied to its heartbeats."""
+    edit_source(patch, LeaseRenewals._confirm, "core.start_round()", "0")
 
 
 @mutant("H14", seed=4)
 def lease_is_never_renewed(patch: Patch) -> None:
     """A healthy node disconnects its holders."""
-    patch.setattr(ConnectionLease, "_renew", lambda lease, now_ms: None)
+    patch.setattr(LeaseRenewals, "_request", lambda renewals, now_ms: None)
 
 
 @mutant("H15", seed=19)
@@ -117,15 +122,70 @@ def lagging_follower_keeps_watchers(patch: Patch) -> None:
 
 @mutant("H15", seed=27)
 def lag_is_measured_by_heartbeats(patch: Patch) -> None:
-    """A follower ignores the index in the replies to its reads, and the heartbeats are late too."""
-    patch.setattr(ConnectionLease, "on_leader_index", lambda lease, index: None)
+    """A follower ignores the index in the replies to its renewals, and the heartbeats are late too."""
+    edit_source(
+        patch, LeaseRenewals.receive, "message.commit_index", "self._core.leader_commit_index"
+    )
 
 
-@mutant("H15", seed=35)
+@mutant("H15", seed=507)
 def ping_overtakes_lease_check(patch: Patch) -> None:
     """As in 0.8.0, a resumed node replies to PING before its next turn closes the connection."""
-    edit_source(patch, connection_handlers.ping, "if lease.holders:", "if False:")
-    patch.setitem(handlers.HANDLERS, "PING", connection_handlers.ping)
+    patch.setattr(connection_handlers, "_close_expired_holders", lambda context: None)
+
+
+@mutant("H15", seed=27)
+def repeated_registration_extends_lease(patch: Patch) -> None:
+    """As in 0.9.0, each CLIENT ALIVE starts a full lease."""
+    add = "self._lease.add(client, client.disconnect)"
+    edit_source(patch, LivenessWatches.register, add, f"self._lease.remove(client); {add}")
+
+
+@mutant("H16", seed=31)
+def write_window_has_fixed_size(patch: Patch) -> None:
+    """As in 0.9.0, a renewal waits behind 4,096 writes per node, whatever they cost."""
+    patch.setattr(write_window, "_SIZE_MIN", limits.WRITE_WINDOW_COMMANDS)
+
+
+@mutant("H16", seed=7)
+def lease_is_renewed_with_read(patch: Patch) -> None:
+    """As in 0.9.0, a renewal of the lease waits until the leader has applied its log."""
+
+    def request(renewals: LeaseRenewals, now_ms: int) -> None:
+        renewals._requested_ms = now_ms
+        renewals._reads.submit(RenewingRead(renewals, now_ms), lease_renewals._RENEWAL_QUERY)
+
+    patch.setattr(LeaseRenewals, "_request", request)
+
+
+@mutant("H16", seed=111)
+def leader_steps_down_during_first_slow_sync(patch: Patch) -> None:
+    """As in 0.9.0, the leader waits only for followers that have announced a slow sync."""
+    edit_source(patch, replication.tick, "2 * replica.config.election_ticks", "0")
+
+
+@mutant("H16", seed=119)
+def slow_follower_deposes_leader_in_first_slow_sync(patch: Patch) -> None:
+    """As in 0.9.0, followers wait only for a leader that has announced a slow sync."""
+    edit_source(patch, DiskLatencies.grace_ms, "id == self._core.leader_id", "False")
+
+
+@mutant("H16", seed=279)
+def waiting_leader_delays_election(patch: Patch) -> None:
+    """A leader that gets no replies keeps sending heartbeats while it waits for its followers' syncs."""
+    edit_source(patch, replication.tick, "replica.is_muted = True", "pass")
+
+
+@mutant("H16", seed=47)
+def earlier_outage_closes_new_holder(patch: Patch) -> None:
+    """As in 0.9.0, a node that catches up with its own `NodeGone` closes the holders that came later."""
+    edit_source(patch, ConnectionLease.on_applied, "id not in self._unlogged", "True")
+
+
+@mutant("H17", seed=23)
+def forwarded_reads_share_one_lane(patch: Patch) -> None:
+    """As in 0.9.0, all reads through a follower wait behind one DBSIZE."""
+    edit_source(patch, ForwardedQueries.add, "not keys_read_by(query)", "False")
 
 
 @mutant("H13", seed=5)

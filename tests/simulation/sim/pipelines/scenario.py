@@ -8,8 +8,6 @@ import sys
 from collections import Counter, defaultdict
 from collections.abc import Callable
 from dataclasses import replace
-from functools import partial
-from typing import Any
 
 import msgspec
 import pytest
@@ -20,112 +18,24 @@ from resplock.server.clients import connection as connection_module
 from resplock.server.clients.access_control.access import default_user
 from tests.simulation.sim import knobs as knobs_module
 from tests.simulation.sim.checkers.linearizable import NEVER
-from tests.simulation.sim.checkers.replicas import PublishingReplicaChecker, ReplicaChecker
-from tests.simulation.sim.environment.frontend import simulated_server
-from tests.simulation.sim.environment.host import Process
-from tests.simulation.sim.environment.world import MS, S, Violation, World, exponential_delay
+from tests.simulation.sim.checkers.replicas import PublishingReplicaChecker
+from tests.simulation.sim.environment.world import MS, S, World
 from tests.simulation.sim.knobs import Knobs
 from tests.simulation.sim.mutants.mutation import ACL_USERS, STRINGS, WORKERS
 from tests.simulation.sim.pipelines.clients import PipelineClient
 from tests.simulation.sim.pipelines.holders import Holder
-from tests.simulation.sim.pipelines.links import TcpNetwork
 from tests.simulation.sim.pipelines.mutants import MUTANTS
-from tests.simulation.sim.pipelines.tcp import Endpoint
+from tests.simulation.sim.pipelines.simulations import RECOVERY_MAX, LinkSimulation, RespSimulation
+from tests.simulation.sim.pipelines.steady_scenario import SteadySimulation
 from tests.simulation.sim.pipelines.watchers import Watcher
-from tests.simulation.sim.simulation import Report, Simulation
+from tests.simulation.sim.simulation import Report
 
 _FAULTS = ("kill", "power", "pause", "partition", "one-way", "sever", "transfer", "election")
 _FAULTY = 4 * S
-_RECOVERY_MAX = 5 * S
-"""Together, the two are less than `limits.FORWARD_TIMEOUT_MS`, which would hide a stall."""
 _CALM = 4 * S
 
 
-class LinkSimulation(Simulation):
-    """The main simulator's workloads and checks, on real links."""
-
-    network_type = TcpNetwork
-    network: TcpNetwork
-
-    def run(self, until_us: int = NEVER) -> Report:
-        with pytest.MonkeyPatch.context() as patch:
-            # Otherwise, the links would spend most of a run backing off.
-            patch.setattr(
-                limits,
-                "PEER_BACKOFF_MS_MAX",
-                self.rng.choice((40, 40, 40, limits.PEER_BACKOFF_MS_MAX)),
-            )
-            try:
-                return super().run(until_us)
-            finally:
-                with simulated_server(self.world):
-                    for host in self.hosts():
-                        host.kill()  # ends the tasks of its links
-
-    def _start(self) -> None:
-        super()._start()
-        self.safety.fault_free_since = NEVER
-        self._disturb_links()
-
-    def _disturb_links(self) -> None:
-        self.network.slow_handshakes = self.rng.choice((0.0, 0.2, 0.5))
-        self.network.disturbed_messages = self.rng.choice((0.02, 0.1, 0.2))
-        self._repeat(self.network.disturb_connection, self.rng.choice((100, 1000)) * MS)
-
-    def _repeat(self, action: Callable[[], None], mean_us: int) -> None:
-        if not self.faults.is_stopped:
-            action()
-            self.world.after(exponential_delay(self.rng, mean_us), self._repeat, action, mean_us)
-
-
-class _RespSimulation(LinkSimulation):
-    """Clients of one type on the server's own connection layer."""
-
-    client_type: Callable[[Any, str], Any]
-    checker_type = ReplicaChecker
-    requirepass = ""
-
-    def __init__(self, seed: int, log: Callable[[str], None] | None, knobs: Knobs) -> None:
-        super().__init__(seed, log, knobs)
-        self.safety = self.checker_type(self)
-        self._resp_clients: dict[Any, Process] = {}
-
-    def start_client(self) -> None:
-        """Connect a new client to a random node, unless the faults have stopped."""
-        if self.faults.is_stopped:
-            return
-        process = self.rng.choice(self.hosts()).process
-        if process is None:
-            self.world.after(50 * MS, self.start_client)
-            return
-        client = self.client_type(self, f"c{len(self._resp_clients)}@{process.id}")
-        self._resp_clients[client] = process
-        soon = partial(self.world.after, 0)
-        connection = process.frontend.connect()
-        server_end = Endpoint(self.network, process.id, connection, partial(soon, process.call))
-        Endpoint(self.network, client.name, client, soon).connect(server_end)
-
-    def process_ended(self, process: Process, power: bool) -> None:
-        super().process_ended(process, power)
-        for client, its_process in self._resp_clients.items():
-            if its_process is process:
-                client.transport.close()
-
-    def _expect_no_attachments(self) -> None:
-        self._expect_none(self._attached, 3 * _RECOVERY_MAX, "H9: closed connections keep locks")
-
-    def _attached(self) -> list[object]:
-        return [it for each in self.processes() for it in each.node.table.attached_incarnations()]
-
-    def _expect_none(self, find: Callable[[], list[object]], limit_us: int, problem: str) -> None:
-        for _ in range(limit_us // (250 * MS)):
-            self.world.run(self.world.now + 250 * MS)
-            if not find():
-                return
-        raise Violation(f"{problem} in a healed cluster: {find()}")
-
-
-class PipelineSimulation(_RespSimulation):
+class PipelineSimulation(RespSimulation):
     """Pipelining clients, while another user's rules change."""
 
     client_type = PipelineClient
@@ -155,7 +65,7 @@ class PipelineSimulation(_RespSimulation):
 
     def _finish(self) -> None:
         self._heal()
-        self._expect_none(self._unfinished, _RECOVERY_MAX, "H13: pipelines are stalled")
+        self._expect_none(self._unfinished, RECOVERY_MAX, "H13: pipelines are stalled")
         self._expect_no_attachments()
 
     def _unfinished(self) -> list[object]:
@@ -180,7 +90,7 @@ class ThrottledSimulation(PipelineSimulation):
         return msgspec.structs.replace(default_user(""), quotas=quotas)
 
 
-class HolderSimulation(_RespSimulation):
+class HolderSimulation(RespSimulation):
     """Holders of connection-scoped locks, while some nodes are cut off until the leader releases them."""
 
     client_type = Holder
@@ -227,7 +137,7 @@ class HolderSimulation(_RespSimulation):
         self._expect_no_attachments()
 
 
-class WatcherSimulation(_RespSimulation):
+class WatcherSimulation(RespSimulation):
     """Clients with CLIENT ALIVE whose locks expire, while one node lags or is paused."""
 
     client_type = Watcher
@@ -257,9 +167,7 @@ class WatcherSimulation(_RespSimulation):
 
     def _finish(self) -> None:
         self._heal()
-        self._expect_none(
-            self._connected, 3 * _RECOVERY_MAX, "H15: connections outlive their locks"
-        )
+        self._expect_none(self._connected, 3 * RECOVERY_MAX, "H15: connections outlive their locks")
 
     def _connected(self) -> list[object]:
         return [each.name for each in self._resp_clients if not each.transport.is_closing()]
@@ -267,7 +175,13 @@ class WatcherSimulation(_RespSimulation):
 
 def scenario_of(seed: int) -> type[LinkSimulation]:
     """Return the scenario that a seed runs."""
-    special = {0: LinkSimulation, 3: WatcherSimulation, 4: HolderSimulation, 5: ThrottledSimulation}
+    special = {
+        0: LinkSimulation,
+        3: WatcherSimulation,
+        4: HolderSimulation,
+        5: ThrottledSimulation,
+        7: SteadySimulation,
+    }
     return special.get(seed % 8, PipelineSimulation)
 
 
@@ -293,6 +207,8 @@ def simulate(
     )
     if scenario in (HolderSimulation, WatcherSimulation):
         knobs = replace(knobs, servers=rng.choice((3, 3, 5)), faults={}, faulty=_CALM + 8 * S)
+    elif scenario is SteadySimulation:
+        knobs = SteadySimulation.adapt(replace(knobs, servers=rng.choice((3, 3, 5))))
     with pytest.MonkeyPatch.context() as patch:
         if mutant is not None:
             MUTANTS[mutant].patch(patch)
