@@ -80,6 +80,7 @@ EXCLUDED_IN = {
 _HELPERS = {
     "logs": "resplock.client.protocol",
     "Hold": "resplock.client.protocol.hold",
+    "notices": "resplock.client.runtime.borrowing",
     "naming": "resplock.client.runtime",
     "default_name": "resplock.client.runtime.naming",
     "new_id": "resplock.client.lock_base",
