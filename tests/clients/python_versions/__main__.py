@@ -30,6 +30,10 @@ NEED_SERVER_PACKAGE = (
     "test_nodes.py::TestErrorKinds::test_every_server_error_code_is_classified",
     "test_import.py::test_package_and_server_do_not_import_redis_py[import resplock.server.app]",
     "test_frameworks.py::test_documented_fastapi_application_passes_its_tests",
+    *(
+        f"test_errors.py::test_commands_mention_missing_colon[{command}]"
+        for command in ("status", "backup", "migrate")
+    ),
 )
 """The tests that import the server's code, which these environments cannot run."""
 
