@@ -110,6 +110,8 @@ def is_in_slowlog(line: str) -> bool:
 
 def acl_log_entries(n: int) -> bool:
     session = Session()
+    for line in each("ACL SETUSER user@", n):  # ACL LOG merges the denials of unknown users
+        assert session.accepts(line)
     for line in each("AUTH user@ wrong", n):
         assert not session.accepts(line)
     return len(session.send(f"ACL LOG {n}")) == n

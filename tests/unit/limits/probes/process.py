@@ -49,6 +49,8 @@ def error_codes(n: int) -> bool:
 @probe("server.reporting.acl_log._MERGE_SEARCH_DEPTH")
 def merges_denials(n: int) -> bool:
     session = Session()
+    for line in each("ACL SETUSER user@", n):  # ACL LOG merges the denials of unknown users
+        assert session.accepts(line)
     for line in [*each("AUTH user@ wrong", n), "AUTH user0 wrong"]:
         assert not session.accepts(line)
     return len(session.send("ACL LOG 99")) == n
