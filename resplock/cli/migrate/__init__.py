@@ -4,7 +4,9 @@
     migration.py     the order of the steps, and the safety argument
     servers.py       connections, and which servers are accepted
     keys.py          a key's value and expiry, and comparisons of keys
-    reading.py       selecting and reading keys
+    selection.py     the patterns, and the filters that servers apply for them
+    scope.py         the keys and databases that the patterns omit
+    reading.py       finding and reading keys
     writing.py       creating keys in the target
     fit.py           the target's limits on sizes, memory and clock skew
     native_locks.py  the lock features that Redis cannot represent

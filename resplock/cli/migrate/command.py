@@ -6,6 +6,7 @@ import os
 import re
 import sys
 from contextlib import closing
+from dataclasses import replace
 from urllib.parse import urlsplit
 
 import click
@@ -14,6 +15,8 @@ from resplock.cli.common import urls
 from resplock.cli.common.parameters import CONTEXT
 from resplock.cli.common.target import Target
 from resplock.errors import ConfigError
+
+_CA_VARIABLES = ("RESPLOCK_TLS_CA_CERT_FILE", "RESPLOCK_CACERT")
 
 
 def _parse_url(context: click.Context, parameter: click.Parameter, url: str) -> Target:
@@ -27,7 +30,19 @@ def _parse_url(context: click.Context, parameter: click.Parameter, url: str) -> 
         urls.validate(targets[0])
     except ConfigError as error:
         raise click.BadParameter(f"{error}.", context, parameter) from error
-    return targets[0]
+    return _with_ca_from_environment(targets[0])
+
+
+def _with_ca_from_environment(target: Target) -> Target:
+    """Add the CA that the other commands use. Either side may be resplock, so this applies to both."""
+    variable = next(filter(os.environ.get, _CA_VARIABLES), None)
+    if variable is None or not target.is_tls or "ssl_ca_certs" in target.arguments:
+        return target
+    path = os.path.expanduser(os.environ[variable])
+    if not os.access(path, os.R_OK):  # the system's CAs may suffice
+        click.echo(f"warning: ignoring {variable}, because {path} is not readable", err=True)
+        return target
+    return replace(target, arguments={**target.arguments, "ssl_ca_certs": path})
 
 
 @click.command(context_settings=CONTEXT)
@@ -40,7 +55,8 @@ def _parse_url(context: click.Context, parameter: click.Parameter, url: str) -> 
     callback=_parse_url,
     metavar="URL",
     help="The source: redis://[[user]:password@]host:port[/db], or rediss://...?ssl_ca_certs=FILE for "
-    "TLS. Use RESPLOCK_FROM to keep a password out of process listings.",
+    "TLS; that file defaults to RESPLOCK_CACERT. Use RESPLOCK_FROM to keep a password out of process "
+    "listings.",
 )
 @click.option(
     "--to",
@@ -54,9 +70,17 @@ def _parse_url(context: click.Context, parameter: click.Parameter, url: str) -> 
 @click.option(
     "--dry-run",
     is_flag=True,
-    help="Only report what would not fit or would conflict. Applications may still use the source.",
+    help="Only report what would not fit or would conflict, and estimate the duration. Applications may "
+    "still use the source.",
 )
-def migrate(patterns: tuple[str, ...], source: Target, target: Target, dry_run: bool) -> None:
+@click.option(
+    "--allow-empty",
+    is_flag=True,
+    help="Succeed if the source has keys but none matches, as after the applications were drained.",
+)
+def migrate(
+    patterns: tuple[str, ...], source: Target, target: Target, dry_run: bool, allow_empty: bool
+) -> None:
     """Copy locks from Redis to resplock, or back.
 
     Copies the keys of one database that match any glob PATTERN, with their remaining TTLs. Applications must
@@ -79,7 +103,12 @@ def migrate(patterns: tuple[str, ...], source: Target, target: Target, dry_run: 
             closing(Server("source", source)) as source_server,
             closing(Server("target", target)) as target_server,
         ):
-            migration = Migration(source_server, target_server, list(map(os.fsencode, patterns)))
+            migration = Migration(
+                source_server,
+                target_server,
+                list(map(os.fsencode, patterns)),
+                allow_empty=allow_empty,
+            )
             click.echo(migration.dry_run() if dry_run else migration.run())
     except MigrationError as error:
         click.echo(f"resplock: {'dry run' if dry_run else 'migration'} failed: {error}", err=True)

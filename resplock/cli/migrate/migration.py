@@ -12,14 +12,16 @@ from __future__ import annotations
 
 import time
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import closing
 
 import click
 
-from resplock.cli.migrate import fit, keys, native_locks, writing
+from resplock.cli.migrate import fit, keys, native_locks, scope, writing
 from resplock.cli.migrate.keys import Keys, Problems, now_ms
-from resplock.cli.migrate.reading import Reading, Selection
+from resplock.cli.migrate.reading import Reading
+from resplock.cli.migrate.scope import count
+from resplock.cli.migrate.selection import Selection
 from resplock.cli.migrate.servers import MigrationError, Server, check_pair
 from resplock.cli.migrate.write_watch import WriteWatch
 from resplock.resp.quoting import quote
@@ -36,36 +38,61 @@ _STILL_WRITTEN = "the source is still being written; lock all applications out o
 class Migration:
     """A copy of the selected keys of one database. All methods can raise MigrationError."""
 
-    def __init__(self, source: Server, target: Server, patterns: Sequence[bytes]) -> None:
+    def __init__(
+        self, source: Server, target: Server, patterns: Sequence[bytes], *, allow_empty: bool
+    ) -> None:
+        """allow_empty: whether to succeed if the source has keys, but none is selected."""
         check_pair(source, target)
         self._source = source
         self._target = target
         self._selection = Selection(patterns)
+        self._allow_empty = allow_empty
 
     def dry_run(self) -> str:
         """Make the checks that precede the copy, and return a summary."""
         with closing(WriteWatch(self._source, self._selection)) as watch:
-            watch.start()  # only to find out whether the server allows it
-        originals, _ = self._prepare()
-        return f"dry run: {_count(len(originals))} can be copied"
+            watch.start()
+            source, target = self._prepare(is_dry_run=True)
+            watch.notifications()  # only to find out whether the subscription keeps up
+        writing.rehearse(self._target, source.keys)
+        if permanent := [name for name, key in source.keys.items() if not key.has_ttl]:
+            _report(
+                f"warning: {count(len(permanent))} without a TTL, such as {quote(min(permanent))}; a lock "
+                "whose release fails in the pause would never expire, so drain such locks first"
+            )
+        # `run` reads both sides, copies, and then scans the target and a resplock source again.
+        estimate_ms = max(source.elapsed_ms + target.elapsed_ms, _QUIET_MS)
+        estimate_ms += writing.estimate_ms(source.keys) + target.elapsed_ms
+        estimate_ms += source.elapsed_ms if self._source.is_resplock else 0
+        return (
+            f"dry run: {count(len(source.keys))} can be copied, in about {estimate_ms / 1000:.1f} s"
+        )
 
     def run(self) -> str:
         """Copy and verify the keys, and return a summary."""
         with closing(WriteWatch(self._source, self._selection)) as watch:
             watch.start()
             started_ms = now_ms()
-            originals, copies = self._prepare()
+            originals, copies = (side.keys for side in self._prepare(is_dry_run=False))
             _sleep_until(started_ms + _QUIET_MS)
             _reject(_STILL_WRITTEN, watch.written(originals))
             writing.write(self._target, originals, copies, _Progress("copying"))
             self._verify(originals, watch)
         seconds = (now_ms() - started_ms) / 1000
-        return f"copied and verified {_count(len(originals))} in {seconds:.1f} s"
+        return f"copied and verified {count(len(originals))} in {seconds:.1f} s"
 
-    def _prepare(self) -> tuple[Keys, Keys]:
-        """Return the keys of the source and of the target, or report all obstacles together."""
+    def _prepare(self, *, is_dry_run: bool) -> tuple[Reading, Reading]:
+        """Return readings of the source and of the target, or report all obstacles together."""
         source = self._read(self._source, "reading")
-        self._report_scope(source)
+        _report(f"selected {count(len(source.keys))}")
+        for line in scope.check(
+            self._source,
+            self._selection,
+            source,
+            allow_empty=self._allow_empty,
+            is_dry_run=is_dry_run,
+        ):
+            _report(line)
         target = self._read_target_without_leftovers(source.keys)
         problems = dict.fromkeys(target.problems, "conflicts with a key in the target")
         problems |= keys.conflicts(source.keys, target.keys) | source.problems
@@ -78,25 +105,7 @@ class Migration:
         if lines:
             headline = "nothing was copied; see docs/migrating.md#errors"
             raise MigrationError("\n".join([headline, *lines]))
-        return source.keys, target.keys
-
-    def _report_scope(self, source: Reading) -> None:
-        _report(f"selected {_count(len(source.keys))}")
-        if source.unselected:
-            example = quote(source.unselected_example)
-            if not source.keys and not source.problems:
-                raise MigrationError(
-                    f"no key matches the patterns, but the source has others, such as {example}; "
-                    "check the patterns, or skip the copy if the applications hold no locks"
-                )
-            _report(f"warning: the patterns omit {_count(source.unselected)}, such as {example}")
-        others = [
-            field[2:]
-            for field in self._source.info
-            if field[:2] == "db" and field[2:].isdigit() and int(field[2:]) != self._source.db
-        ]
-        if others:
-            _report(f"other databases with keys, which need their own runs: {', '.join(others)}")
+        return source, target
 
     def _read_target_without_leftovers(self, originals: Keys) -> Reading:
         target = self._read(self._target, "reading")
@@ -122,7 +131,11 @@ class Migration:
     def _verify(self, originals: Keys, watch: WriteWatch) -> None:
         # In this order, a key that has expired in the target must have expired in the source too.
         target = self._read(self._target, "verifying")
-        source = self._read(self._source, "verifying")
+        # Redis has reported every key that was created since the first scan, which saves a second one.
+        names = (
+            None if self._source.is_resplock else originals.keys() | watch.notifications().keys()
+        )
+        source = self._read(self._source, "verifying", names)
         changes = keys.changes(originals, source.keys, now_ms()) | source.problems
         _reject(_STILL_WRITTEN, watch.written(originals) | changes)
         omissions = keys.omissions(source.keys, target.keys)
@@ -133,8 +146,8 @@ class Migration:
             omissions | keys.conflicts(originals, target.keys) | target.problems,
         )
 
-    def _read(self, server: Server, verb: str) -> Reading:
-        return Reading(server, self._selection, _Progress(f"{verb} {server}"))
+    def _read(self, server: Server, verb: str, names: Iterable[bytes] | None = None) -> Reading:
+        return Reading(server, self._selection, _Progress(f"{verb} {server}"), names)
 
 
 class _Progress:
@@ -148,7 +161,7 @@ class _Progress:
     def __call__(self, done: int) -> None:
         if now_ms() >= self._reported_ms + _PROGRESS_INTERVAL_MS:
             self._reported_ms = now_ms()
-            _report(f"{self._step}: {_count(done)}")
+            _report(f"{self._step}: {count(done)}")
 
 
 def _report(line: str) -> None:
@@ -171,10 +184,6 @@ def _describe(problems: Problems) -> list[str]:
         more = len(names) - _EXAMPLES_MAX
         lines.append(f"  {reason}: {examples}" + (f" and {more:,} more" if more > 0 else ""))
     return lines
-
-
-def _count(number: int) -> str:
-    return f"{number:,} key{'' if number == 1 else 's'}"
 
 
 def _sleep_until(time_ms: float) -> None:

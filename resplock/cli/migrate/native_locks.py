@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from resplock.cli.migrate.keys import Problems
-from resplock.cli.migrate.reading import Selection
+from resplock.cli.migrate.selection import Selection
 from resplock.cli.migrate.servers import MigrationError, Server
 from resplock.errors import StorageError
 from resplock.server.disk.snapshot_files import read_stream

@@ -1,18 +1,21 @@
-"""Select and read a server's keys, with read-only commands."""
+"""Find and read a server's selected keys, with read-only commands."""
 
 from __future__ import annotations
 
 import math
-import re
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain
 from typing import Any
 
-from resplock import glob, limits
+from resplock import limits
 from resplock.cli.migrate.keys import Key, Keys, Problems, now_ms
+from resplock.cli.migrate.selection import Selection
 from resplock.cli.migrate.servers import Command, Server
 
-_SCAN_COUNT = 1000
+_PAGE_KEYS = 1000
+_REDIS_SCAN_COUNT = 10_000
+"""Large, because millions of keys need many round trips, but not so large that other clients stall."""
 _GROUP_KEYS = 100
 _FOR_EACH_KEY = """
 local replies = {}
@@ -29,59 +32,36 @@ _READ_COMMANDS: dict[str, Command] = {
     "zset": ("ZRANGE", 0, -1, "WITHSCORES"),
     "list": ("LRANGE", 0, -1),
 }
-_REDISSON_KEY = re.compile(
-    rb"redisson_lock_(?:token|queue|timeout):(.+)"
-    rb"|(\{.+\})(?::timeout|:[^:]+:\d+:rwlock_timeout:\d+)",
-    re.DOTALL,
-)
-"""Matches the keys in which Redisson stores part of a lock's state, and captures the lock's name."""
-
-
-class Selection:
-    """The keys that match any of some glob patterns."""
-
-    def __init__(self, patterns: Sequence[bytes]) -> None:
-        self._matchers = [glob.compile(pattern) for pattern in patterns]
-
-    def __contains__(self, name: bytes) -> bool:
-        return any(matches(name) for matches in self._matchers)
-
-    def needs(self, name: bytes) -> bool:
-        """Return whether a key is part of a selected Redisson lock."""
-        match = _REDISSON_KEY.fullmatch(name)
-        if match is None:
-            return False
-        # Redisson wraps the lock name in braces, unless the name already contains them.
-        lock = match[1] or match[2]
-        return lock in self or lock[1:-1] in self
 
 
 class Reading:
     """One pass over the selected keys of a server. It is not atomic."""
 
     def __init__(
-        self, server: Server, selection: Selection, on_progress: Callable[[int], None]
+        self,
+        server: Server,
+        selection: Selection,
+        on_progress: Callable[[int], None],
+        names: Iterable[bytes] | None = None,
     ) -> None:
-        """Read the keys. Raises MigrationError."""
+        """Read the keys. With `names`, read only those, which saves the scan. Raises MigrationError."""
+        started_ms = now_ms()
         self._server = server
         self._has_field_ttls = not server.is_resplock
         self.keys: Keys = {}
         self.problems: Problems = {}
         """The keys that cannot be copied."""
-        self.unselected = 0
-        self.unselected_example = b""
-        for page in _scan(server):
-            names = []
+        for page in _scan(server, selection.scan_pattern) if names is None else [list(names)]:
+            selected = []
             for name in page:
                 if name in selection:
-                    names.append(name)
+                    selected.append(name)
                 elif selection.needs(name):
                     self.problems[name] = "part of a selected Redisson lock, but matches no pattern"
-                else:
-                    self.unselected += 1
-                    self.unselected_example = name
-            self._read(names)
-            on_progress(len(self.keys))
+            for group in _groups(selected, _PAGE_KEYS):
+                self._read(group)
+                on_progress(len(self.keys))
+        self.elapsed_ms = now_ms() - started_ms
 
     def _read(self, names: list[bytes]) -> None:
         values = self._read_strings(names)
@@ -161,14 +141,20 @@ class Reading:
                 self.problems[name] = "hash fields with their own TTLs"
 
 
-def _groups(names: list[bytes]) -> list[list[bytes]]:
-    return [names[start : start + _GROUP_KEYS] for start in range(0, len(names), _GROUP_KEYS)]
+def first_key(server: Server, pattern: bytes, accepts: Callable[[bytes], bool]) -> bytes | None:
+    """Scan until a key matches the pattern and is accepted. Raises MigrationError."""
+    return next(filter(accepts, chain.from_iterable(_scan(server, pattern))), None)
 
 
-def _scan(server: Server) -> Iterator[list[bytes]]:
+def _groups(names: list[bytes], size: int = _GROUP_KEYS) -> list[list[bytes]]:
+    return [names[start : start + size] for start in range(0, len(names), size)]
+
+
+def _scan(server: Server, pattern: bytes) -> Iterator[list[bytes]]:
+    count = _PAGE_KEYS if server.is_resplock else _REDIS_SCAN_COUNT
     cursor = b"0"
     while True:
-        cursor, names = server.call("SCAN", cursor, "COUNT", _SCAN_COUNT)
+        cursor, names = server.call("SCAN", cursor, "MATCH", pattern, "COUNT", count)
         yield names
         if cursor == b"0":
             return

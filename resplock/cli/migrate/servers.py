@@ -38,6 +38,10 @@ class MigrationError(ResplockError):
     """The migration cannot continue. The message has no passwords, and no values of keys."""
 
 
+class RejectedError(MigrationError):
+    """A server replied to a command with an error."""
+
+
 class Server:
     """One RESP2 connection, opened on first use. All methods can raise MigrationError."""
 
@@ -103,6 +107,15 @@ class Server:
         return dict(line.split(":", 1) for line in lines if ":" in line)
 
     @property
+    def database_sizes(self) -> dict[int, int]:
+        """The number of keys in each database that had any at the start of the migration."""
+        return {
+            int(field[2:]): int(value.partition(",")[0].removeprefix("keys="))
+            for field, value in self.info.items()
+            if field[:2] == "db" and field[2:].isdigit()
+        }
+
+    @property
     def is_resplock(self) -> bool:
         return "resplock_version" in self.info
 
@@ -121,7 +134,8 @@ class Server:
         except (redis.RedisError, OSError) as error:
             # The error for an unknown command quotes its arguments, which can be a password or an owner.
             reason = self.address.explain(error).partition(", with args beginning")[0]
-            raise MigrationError(f"{self}: {reason}") from error
+            kind = RejectedError if isinstance(error, redis.ResponseError) else MigrationError
+            raise kind(f"{self}: {reason}") from error
 
 
 def check_pair(source: Server, target: Server) -> None:

@@ -17,6 +17,8 @@ from resplock.state.components import token_keys
 _BATCH_KEYS = 1000
 _MARGIN_MS = 100
 """Added to each TTL, to cover the drift of this machine's clock during the copy."""
+_STRING_MS, _COLLECTION_MS = 0.12, 0.4
+"""The time per key in docs/figures.md#migration."""
 _SCRIPT_ELEMENTS_MAX = 100
 _CREATE = b"""
 if redis.call('EXISTS', KEYS[1]) == 1 then return end
@@ -37,6 +39,32 @@ def write(target: Server, keys: Keys, copies: Keys, on_progress: Callable[[int],
         # The final comparison reports a key that another client has created in the meantime.
         target.pipeline([each for each in commands if each], tolerate="BUSYKEY")
         on_progress(start + len(batch))
+
+
+def rehearse(target: Server, keys: Keys) -> None:
+    """Raise MigrationError if the target would deny the commands of `write`. Changes nothing.
+
+    A server checks permissions when it queues a command in a transaction, so this queues one of each kind.
+    """
+    commands: dict[object, Command] = {}
+    for name, key in keys.items():
+        kind = (key.type, key.has_ttl, len(key.value) > _SCRIPT_ELEMENTS_MAX)
+        if kind not in commands and (command := _command(name, key, None, now_ms())):
+            commands[kind] = command
+            if command[0] == b"EVAL":  # the commands in the script need permissions too
+                verb, *arguments = _add_command(key)
+                commands[verb] = (verb, name, *arguments)
+                if key.has_ttl:
+                    commands["ttl"] = (b"PEXPIRE", name, 1)
+    # MULTI is sent by itself: if it is denied, the commands would be executed.
+    if commands and target.pipeline([("MULTI",)], tolerate="")[0] is not None:
+        target.pipeline(list(commands.values()))
+        target.close()  # which discards the transaction, and needs no permission
+
+
+def estimate_ms(keys: Keys) -> float:
+    """Estimate how long it takes to create the keys and to read them back."""
+    return sum(_STRING_MS if key.type == "string" else _COLLECTION_MS for key in keys.values())
 
 
 def _command(name: bytes, key: Key, copy: Key | None, sent_ms: float) -> Command | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import signal
+import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -65,14 +66,18 @@ def url(port: int) -> str:
 
 
 def migrate(
-    source: str, target: str, *words: str, meanwhile: Callable[[Any], object] | None = None
+    source: str,
+    target: str,
+    *words: str,
+    meanwhile: Callable[[Any], object] | None = None,
+    **variables: str,
 ) -> Result:
     """Run the command. `meanwhile` gets its process."""
     with tempfile.NamedTemporaryFile("a+") as output:
         process = spawn(
             [*COMMAND, "migrate", "--from", source, *(words or ["*"])],
             cwd="/",
-            settings={"RESPLOCK_TO": target},
+            settings={"RESPLOCK_TO": target, **variables},
             stdout=output,
             stderr=output,
         )
@@ -202,11 +207,49 @@ def test_copies_only_matching_keys_and_reports_the_rest(pair: Pair) -> None:
 
 def test_mistyped_pattern_fails_unless_source_is_empty(pair: Pair) -> None:
     source, target = pair
-    assert_succeeded(migrate(source.url, target.url, "shiping:*"))
+    result = migrate(source.url, target.url, "shiping:*")
+    assert_succeeded(result)
+    assert "warning: no keys to copy" in result.output
     source.set("shipping:1", "owner")
     result = migrate(source.url, target.url, "shiping:*")
     assert result.status == 1
-    assert re.search("no key matches.*shipping:1", result.output)
+    assert re.search("no key matches.*shipping:1.*--allow-empty", result.output)
+
+
+def test_allow_empty_accepts_drained_applications(pair: Pair) -> None:
+    source, target = pair
+    source.set("cache", 1)
+    result = migrate(source.url, target.url, "--allow-empty", "job*")
+    assert_succeeded(result)
+    assert "warning: no keys to copy" in result.output
+
+
+@both_directions
+def test_fails_if_only_an_unnamed_database_has_matching_keys(pair: Pair) -> None:
+    source, target = pair
+    for name, db in (("cache", 1), ("job", 3)):
+        with Client(source.port, db=db) as other:
+            other.set(name, "me")
+    assert_failed(migrate(source.url, target.url, "--allow-empty", "job*"), "database 3 has .job")
+    assert_succeeded(migrate(source.url + "/0", target.url + "/0", "job*"))
+
+
+def test_other_databases_without_matching_keys_do_not_fail_an_empty_copy(pair: Pair) -> None:
+    source, target = pair
+    source.set("cache", 1)
+    source.move("cache", 1)
+    assert_succeeded(migrate(source.url, target.url, "job*"))
+
+
+@each_release
+@both_directions
+def test_server_side_filter_omits_no_selected_key(pair: Pair) -> None:
+    source, target = pair
+    names = {b"a-z]1", b"x^\\[!", b"\xff\x80*?", b"jobs:7:lock", b"a-z]2:more"}
+    source.mset(dict.fromkeys([*names, "cache", "jobs:7"], "me"))
+    patterns = ["a-z]*", "a-z]2*", r"?^\\\[!", os.fsdecode(b"\xff\x80\\*\\?"), "jobs:[0-9]:lock"]
+    assert_succeeded(migrate(source.url, target.url, *patterns))
+    assert set(target.keys()) == names
 
 
 def test_holder_keeps_its_lock_there_and_back_through_a_follower(
@@ -251,6 +294,83 @@ def test_tls_users_and_databases(
         assert_succeeded(result)
         assert target.get("job") == b"me"
         assert "s3cret" not in denied.output + result.output
+
+
+def test_takes_the_ca_from_the_environment(
+    start_redis: StartRedis, make_server: MakeServer, ports: Ports
+) -> None:
+    files, port = certificates.shared(), ports.take()
+    make_server(f"--tls-port={port}", *files.flags, port=ports.take()).start()
+    ca, certificate, key = map(str, files.client_files)
+    urls = (
+        start_redis().url,
+        f"rediss://localhost:{port}?ssl_certfile={certificate}&ssl_keyfile={key}",
+    )
+    assert_failed(migrate(*urls, RESPLOCK_CACERT=ca + ".gone"), "ignoring", "verify failed")
+    assert_succeeded(migrate(*urls, "--dry-run", "*", RESPLOCK_CACERT=ca))
+
+
+# --- a shared source ---
+
+
+def test_scans_other_keys_once_without_fetching_them(start_redis: StartRedis, pair: Pair) -> None:
+    source = start_redis("enable-debug-command yes")
+    source.do("DEBUG POPULATE 100000 cache")
+    source.set("job:1", "me")
+    result = migrate(source.url, pair[1].url, "job:*", "*{job:*", "task:*")
+    assert_succeeded(result)
+    assert "omit 100,000 keys" in result.output
+    assert source.info()["total_net_output_bytes"] < 500_000
+    assert source.info("commandstats")["cmdstat_scan"]["calls"] < 15
+
+
+def test_ignores_a_flush_of_another_database(pair: Pair) -> None:
+    pair[0].set("job", "me")
+    with Client(pair[0].port, db=1) as other:
+        assert_succeeded(migrate_stalled(pair, "SET", other.flushdb))
+
+
+@each_release
+@pytest.mark.parametrize("patterns", [["job:*", "job:1*", "task"], ["job:*", "*{job:*"]])
+def test_detects_a_brief_lock_with_and_without_prefixes(pair: Pair, patterns: list[str]) -> None:
+    source, _ = pair
+    source.set("job:1", "me")
+    result = migrate_stalled(
+        pair, "SET", lambda: (source.set("job:2", "me"), source.delete("job:2")), *patterns
+    )
+    assert_failed(result, "written: .job:2")
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("patterns", [["job:*"], ["job:*", "*{job:*"]])
+def test_copies_beside_millions_of_keys_and_a_write_flood(
+    start_redis: StartRedis, pair: Pair, patterns: list[str]
+) -> None:
+    source, target = start_redis("enable-debug-command yes"), pair[1]
+    source.do("DEBUG POPULATE 2000000 cache")
+    source.fill(f"SET job:# me PX {HOUR_MS}", 5)
+    # With long names, the notifications soon exceed Redis's limit for a subscriber that does not read.
+    load = f"-h 127.0.0.1 -p {source.port} -q -l -P 16 -r 100000 SET {'x' * 500}:__rand_int__ 1"
+    with subprocess.Popen(["redis-benchmark", *load.split()], stdout=subprocess.DEVNULL) as flood:
+        try:
+            eventually(lambda: source.dbsize() > 2_001_000)
+            assert_succeeded(migrate(source.url, target.url, "--dry-run", *patterns))
+            assert_succeeded(migrate(source.url, target.url, *patterns))
+            assert flood.poll() is None
+        finally:
+            flood.kill()
+    assert target.dbsize() == 5
+
+
+@pytest.mark.parametrize(
+    "setting", ['rename-command CLIENT ""', "user default on nopass ~* &* +@all -client|tracking"]
+)
+def test_source_without_tracking_leads_to_both_locks(
+    start_redis: StartRedis, pair: Pair, setting: str
+) -> None:
+    result = migrate(start_redis(setting).url, pair[1].url, "--dry-run", "*")
+    assert_failed(result, "(?i)client", "docs/migrating.md#both-locks")
 
 
 # --- interruption and expiry ---
@@ -314,7 +434,7 @@ def test_fails_if_the_source_is_written(pair: Pair, writes: str) -> None:
     source, _ = pair
     source.set("job", "me", px=HOUR_MS)
     result = migrate_stalled(pair, "SET", lambda: list(map(source.do, writes.split(";"))))
-    assert_failed(result, "still being written|was flushed")
+    assert_failed(result, "still being written")
 
 
 def test_early_write_leaves_the_target_empty(pair: Pair) -> None:
@@ -388,6 +508,35 @@ def test_dry_run_estimates_memory_and_writes_nothing(pair: Pair) -> None:
     assert_succeeded(migrate(source.url, target.url))
     estimate = int(re.search(r"about (\S+) bytes", result.output)[1].replace(",", ""))
     assert 1 <= estimate / target.info()["used_memory_estimate"] < 1.05
+
+
+def test_dry_run_warns_of_what_can_go_wrong_in_the_pause(pair: Pair) -> None:
+    source, target = pair
+    source.mset({"job:1": "me", "job:2": "me", "job:staging": "me", "cache": 1})
+    source.move("job:staging", 2)
+    source.set("job:0", "me", px=HOUR_MS)
+    result = migrate(source.url, target.url, "--dry-run", "job:*")
+    assert_succeeded(result)
+    for pattern in (
+        "2 keys without a TTL, such as .job:1",
+        "database 2 also has",
+        "needs --allow-empty",
+        r"3 keys can be copied, in about \d+\.\d s",
+    ):
+        assert re.search(pattern, result.output), result.output
+
+
+@both_directions
+@pytest.mark.parametrize(("rule", "status"), [("-set", 1), ("-hset", 1), ("-multi", 0)])
+def test_dry_run_predicts_denied_writes(pair: Pair, rule: str, status: int) -> None:
+    source, target = pair
+    source.set("job", "me")
+    source.hset("hash", "me", 1)
+    target.do(f"ACL SETUSER copier reset on >pw ~* &* +@all {rule}")
+    address = target.url.replace("//", "//copier:pw@")
+    assert migrate(source.url, address, "--dry-run", "*").status == status
+    assert target.dbsize() == 0
+    assert migrate(source.url, address).status == status
 
 
 def test_dry_run_reports_types_sizes_and_memory(
