@@ -130,3 +130,23 @@ def test_holder_keeps_lock_while_its_node_has_a_quorum(deployment: Deployment, f
             other.call("INCR", "load")
             assert is_open(holder)
         assert by_field(holder.call("LOCK.GET", "k"))["owner"] == b"holder"
+
+
+@pytest.mark.slow
+def test_repeated_client_alive_does_not_keep_cut_off_holder(deployment: Deployment) -> None:
+    leader, (follower, _) = deployment.cluster.leader(), deployment.cluster.followers()
+    with follower.wire(protocol=3) as holder:
+        holder.call("CLIENT", "ALIVE", 9000, "holder")
+        assert (
+            by_field(holder.call("LOCK.ACQUIRE", "k", "holder", "TTL", 0))["status"] == b"granted"
+        )
+        deployment.cut_off(follower)
+        assert leader.call("LOCK.BREAK", "k") == 1
+
+        def is_closed() -> bool:
+            try:
+                return holder.call("CLIENT", "ALIVE", 9000, "holder") != "OK"
+            except (ConnectionClosed, ConnectionError):
+                return True
+
+        eventually(is_closed)
