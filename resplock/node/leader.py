@@ -110,7 +110,7 @@ class Leader:
         self._eager_until_ms = 0
         """Until when all followers get new entries immediately, on the replicated clock."""
         self._slow_commits = 0
-        """The number of consecutive recent batches that took at least `limits.SLOW_COMMIT_MS` to commit."""
+        """The number of consecutive recent batches that took `limits.SLOW_COMMIT_MS` besides their syncs."""
         self.announced_index = 0
         """The commit index as of the last Ready. No follower has learned a higher one from this node."""
         self._scanned_index = 0
@@ -249,7 +249,10 @@ class Leader:
 
     def record_commit_latency(self, stamp_ms: int) -> None:
         """Track the commit latency of a batch that was proposed at `stamp_ms` and has now been applied."""
-        is_slow = self.core.clock_ms - stamp_ms >= limits.SLOW_COMMIT_MS
+        # More batches in flight hide distance, but not syncs, which block a node and so run one at a time.
+        # A commit can wait for three: one in progress on each of two nodes, and its own.
+        syncs_ms = 3 * self._disks.mean_sync_us // 1000
+        is_slow = self.core.clock_ms - stamp_ms >= limits.SLOW_COMMIT_MS + syncs_ms
         self._slow_commits = self._slow_commits + 1 if is_slow else 0
 
     @property

@@ -340,7 +340,9 @@ class Engine(TurnIO):
         # The reply to a heartbeat asks for a sync too, but usually finds nothing to write.
         if was_needed:
             # The vote file has a sync of its own.
-            duration_ms = (end_ns - start_ns) // (2_000_000 if has_hard_state else 1_000_000)
+            duration_us = (end_ns - start_ns) // (2_000 if has_hard_state else 1_000)
+            duration_ms = duration_us // 1000
+            self.node.disks.update_mean(duration_us)
             self.node.disks.record_sync(now_ms(), duration_ms)
             if duration_ms >= limits.LONG_SYNC_MS:
                 self.long_syncs.record(duration_ms)

@@ -55,6 +55,8 @@ class DiskLatencies:
         self._fast_syncs = 0
         """The negligible syncs since the last sample. Counting them keeps the usual sync cheap."""
         self._fast_sync_at_ms = 0
+        self.mean_sync_us = 0
+        """A moving average of this node's syncs, including the negligible ones."""
         self.own = _FAST
         """This node's latest announcement."""
         self._announced: dict[NodeId, SyncLatency] = {}
@@ -82,6 +84,10 @@ class DiskLatencies:
         if duration_ms >= limits.LONG_SYNC_MS:
             self.long_syncs.append(sync)
         self._update_own(end_ms)
+
+    def update_mean(self, duration_us: int) -> None:
+        """Add a sync to `mean_sync_us`, which needs a finer resolution than `record_sync`."""
+        self.mean_sync_us += (duration_us - self.mean_sync_us) // 8
 
     def _add_fast_syncs(self) -> None:
         self._samples.extend([Sync(self._fast_sync_at_ms, 0)] * min(self._fast_syncs, _SAMPLES_MAX))

@@ -661,6 +661,27 @@ def test_partial_batch_is_proposed_when_nothing_is_in_flight(trio: Trio) -> None
     assert entries_of(leader) == [2, 3]
 
 
+def test_slow_syncs_do_not_count_as_distance(trio: Trio) -> None:
+    """Each further batch would wait for a sync of its own."""
+    leader = trio.elect("n1")
+    for _ in range(50):
+        leader.node.disks.update_mean(10_000)
+    for number in range(limits.SLOW_COMMITS):
+        leader.node.submit(Caller(), [acquire(f"slow-{number}")])
+        leader.turn()
+        for server in trio.servers.values():
+            server.now_ms += 20
+        trio.settle()
+    trio.isolated = {"n1"}
+    before = len(entries_of(leader))
+    for position in range(6):
+        leader.node.submit(Caller(), [acquire(f"{position}")])
+        leader.turn()
+    leader.now_ms += 1
+    leader.turn()
+    assert entries_of(leader)[before:] == [1, 2]
+
+
 def test_batch_waits_only_1_ms_while_commits_are_slow(trio: Trio) -> None:
     leader = trio.elect("n1")
     for number in range(limits.SLOW_COMMITS):

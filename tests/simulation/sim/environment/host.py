@@ -506,6 +506,8 @@ class Process(TurnIO):
         self.host.disk.sync()
         if self._sync_ms is not None and self.release >= levels.RELEASE_0_8:
             self.node.disks.record_sync(self.mono_ms(), self._sync_ms)
+            if self.release >= levels.RELEASE_0_10:
+                self.node.disks.update_mean(self._sync_ms * MS)
         self._crash_point()
         self._rounds = 0
         if self._driver.on_synced():
