@@ -87,6 +87,11 @@ applied, a command exists in several copies, even if it is then rejected.
 WRITE_WINDOW_COMMANDS = 4096
 WRITE_WINDOW_BYTES_PER_COMMAND: Final = 1024
 """Pipelined writes in flight from all of a node's clients: at most this many, or 4 MiB. Further ones wait."""
+CHEAP_CALLS_MAX = 256
+CHEAP_CALL_BYTES_MAX: Final = 1024
+"""A restricted user may pipeline this many calls of known lock scripts, each with this many bytes of
+arguments. Together, they take fewer steps than one script may. Other scripts run one at a time.
+"""
 QUOTA_WAIT_MS_MAX = 1_000
 """How long a command at `max-locks` or `max-waiters` waits for a follower's state, before it gets -BUSY."""
 PARSED_COMMANDS_MAX = 128 * 1024
@@ -197,7 +202,7 @@ connections than this, it processes one batch while its followers sync another (
 """
 SLOW_COMMIT_MS: Final = 2
 SLOW_COMMITS = 16
-"""After this many consecutive commits take `SLOW_COMMIT_MS` or more (distant nodes or slow disks), the leader
+"""After this many consecutive commits take `SLOW_COMMIT_MS` besides their syncs (distant nodes), the leader
 batches for at most 1 ms. Waiting for earlier entries to commit could double the latency.
 """
 APPLIED_PER_TURN = 500

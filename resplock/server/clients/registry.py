@@ -131,7 +131,7 @@ class Clients:
         self.startup_gate = StartupGate(engine.node, self.auth, self._on_users_known)
         admission = CommandAdmission(engine, self.startup_gate, self.record_denial)
         self.dispatcher = Dispatcher(engine, self.pubsub, admission)
-        self._scheduler = Scheduler(self, self.dispatcher)
+        self._scheduler = Scheduler(self, self.dispatcher, engine.node)
         self.maxclients = settings.maxclients
         """The effective limit: the setting, capped by the file descriptor limit. See `start`."""
         self.timeout_s = settings.timeout

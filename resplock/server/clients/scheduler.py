@@ -14,7 +14,9 @@ from __future__ import annotations
 
 from typing import Any, final
 
+from resplock import limits
 from resplock.errors import CommandError
+from resplock.node import Node
 from resplock.operations import Exec, LoggedQuery, Operation
 from resplock.operations.connection_bound import is_connection_bound
 from resplock.resp.commands import Command, Flag, Route, find
@@ -24,6 +26,7 @@ from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import Dispatcher
 from resplock.server.clients.parts.async_waits import may_follow_wait
 from resplock.server.clients.registry_interface import Registry
+from resplock.state.redis.native import is_cheap_call
 
 CACHE_INTERVAL = 17
 """Every 17th unpipelined operation is cached as a `RepeatedCommand`. Caching every one would be too expensive
@@ -36,7 +39,8 @@ LOCK.ACQUIRE and LOCK.RELEASE, are both cached.
 class Scheduler:
     """Starts the commands of all connections of one server."""
 
-    def __init__(self, registry: Registry[Connection], dispatcher: Dispatcher) -> None:
+    def __init__(self, registry: Registry[Connection], dispatcher: Dispatcher, node: Node) -> None:
+        self._node = node
         self._registry = registry
         self._dispatcher = dispatcher
 
@@ -67,7 +71,7 @@ class Scheduler:
         done = 0
         for argv in commands:
             try:
-                operation = _bind(connection, argv, batch) if can_propose else None
+                operation = self._bind(connection, argv, batch) if can_propose else None
                 if operation is not None and not is_connection_bound(operation):
                     batch.append(operation)
                 else:
@@ -93,6 +97,27 @@ class Scheduler:
         if 0 < earlier < replies.outstanding:
             replies.outstanding_commands = None  # they now come from several reads
         return done
+
+    def _bind(
+        self, connection: Connection, argv: list[bytes], batch: list[Operation]
+    ) -> Operation | None:
+        """Bind a write, or a query that follows the writes in `batch`. Return None for other commands.
+
+        Raises CommandError.
+        """
+        fast_path, session = connection.fast_path, connection.session
+        bind = fast_path.binder(argv)
+        if bind is not None:
+            return bind(argv, session.db)
+        if batch and not session.read_only and (bind_query := fast_path.query_binder(argv)):
+            return LoggedQuery(bind_query(argv, session.db))
+        script = fast_path.bind_script(argv, session.db)
+        in_flight = len(batch) + connection.replies.outstanding
+        if script is None or not in_flight:
+            return script
+        # Other scripts run one at a time, so that a restricted user cannot use up an entry's budget.
+        is_cheap = is_cheap_call(self._node.table, script, limits.CHEAP_CALL_BYTES_MAX)
+        return script if is_cheap and in_flight < limits.CHEAP_CALLS_MAX else None
 
     def _run_alone(
         self, connection: Connection, argv: list[bytes], operation: Operation | None
@@ -172,23 +197,6 @@ def _may_join_queries(connection: Connection, command: Command) -> bool:
         and not connection.output.is_skipping
         and not connection.session.reads_locally(command)
     )
-
-
-def _bind(connection: Connection, argv: list[bytes], batch: list[Operation]) -> Operation | None:
-    """Bind a write, or a query that follows the writes in `batch`. Return None for other commands.
-
-    Raises CommandError.
-    """
-    fast_path, session = connection.fast_path, connection.session
-    bind = fast_path.binder(argv)
-    if bind is not None:
-        return bind(argv, session.db)
-    if batch and not session.read_only and (bind_query := fast_path.query_binder(argv)):
-        return LoggedQuery(bind_query(argv, session.db))
-    # A restricted user's scripts run one at a time, so that a pipeline cannot use up an entry's budget.
-    if batch or connection.replies.outstanding:
-        return None
-    return fast_path.bind_script(argv, session.db)
 
 
 def _flush(connection: Connection, batch: list[Operation]) -> list[Operation]:

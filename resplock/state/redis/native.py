@@ -17,7 +17,7 @@ from typing import Final
 
 from resplock.acl.server_channels import SERVER_CHANNEL
 from resplock.operations import Eval
-from resplock.script import dialects
+from resplock.script import dialects, script_sha1
 from resplock.script.fingerprint import fingerprint_of
 from resplock.script.parser import parse
 from resplock.state.redis import native_hashes, native_read_locks, native_strings
@@ -66,3 +66,19 @@ def is_permitted(store: Store, native: NativeScript, operation: Eval) -> bool:
         if any(map(SERVER_CHANNEL.match, keys)):
             return False
     return store.users.permissions(operation.user).covers_script(commands, keys)
+
+
+def is_cheap_call(store: Store, operation: Eval, bytes_max: int) -> bool:
+    """Return whether an operation calls a cached lock script, and takes few steps even if it is interpreted.
+
+    These scripts have no loops, so only long arguments could make them expensive.
+
+    bytes_max: the most bytes of arguments that count as short.
+    """
+    size_bytes = sum([len(each) + 1 for each in operation.arguments])
+    if len(operation.names) > _KEYS_MAX or size_bytes > bytes_max:
+        return False
+    program = store.scripts.peek(
+        operation.script if operation.by_sha else script_sha1(operation.script)
+    )
+    return program is not None and NATIVE_BY_SHAPE.get(program.fingerprint) in _COMMANDS

@@ -20,8 +20,10 @@ from tests.unit.limits.probes.harness import (
     pieces,
     probe,
 )
+from tests.unit.script.lock_scripts import COMPARE_AND_DELETE
+from tests.unit.server.clients.acl_users import Teams
 from tests.unit.server.clients.admission_world import World, errors_in, max_commands
-from tests.unit.server.fakes import FakeClient, FakeServer, open_write_window
+from tests.unit.server.fakes import FakeClient, FakeServer, array, ask, open_write_window
 
 
 def stalled(session: Session, size: int) -> FakeClient:
@@ -246,6 +248,18 @@ def ttl_sample(n: int) -> bool:
     for db in range(n):
         assert session.accepts(f"SELECT {db}", "SET k v EX 9")
     return b"avg_ttl=0" not in session.send("INFO keyspace")
+
+
+def lock_scripts_start_together(count: int, owner: bytes) -> bool:
+    teams = Teams()
+    [sha] = ask(teams.server, teams.client, b"SCRIPT", b"LOAD", COMPARE_AND_DELETE.encode())
+    with open_write_window():
+        teams.client.send(array(b"EVALSHA", sha, b"1", b"own", owner) * count)
+    return len(teams.server.engine.waiting) == count
+
+
+probe("CHEAP_CALLS_MAX")(lambda n: lock_scripts_start_together(n, b"me"))
+probe("CHEAP_CALL_BYTES_MAX")(lambda n: lock_scripts_start_together(2, bytes(n - 1)))
 
 
 @probe("WRITE_WINDOW_COMMANDS", 64, is_threshold=True)
