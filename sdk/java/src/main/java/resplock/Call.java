@@ -120,6 +120,7 @@ final class Call extends Exchange implements CommandRoute.Follower {
     unfollow();
     // A rejected login says nothing about the copies on other connections.
     if (isFinal.test(failure) && (outcome.wasSent() || copies.isEmpty())) {
+      engine.commands.leaderSearch.onUse();
       end(outcome);
     } else if (failure instanceof Failures.Retired) {
       follow();

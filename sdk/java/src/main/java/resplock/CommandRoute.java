@@ -12,7 +12,8 @@ import java.util.function.Consumer;
  *
  * <p>A silent node may be hung or only slow. Its connection therefore stays open as a
  * <em>suspect</em> while the next node is dialed, and the connection that replies first is used
- * from then on.
+ * from then on. After a move to the leader, the old connection is a suspect too, until its commands
+ * have finished.
  */
 final class CommandRoute implements Connection.Listener {
   private static final int MAX_SUSPECTS = 3;
@@ -20,9 +21,13 @@ final class CommandRoute implements Connection.Listener {
   interface Follower {
     /** Called after the command connection has failed or has been replaced. */
     void onRouteChange();
+
+    /** Called after a move to the leader. The old connection still delivers its replies. */
+    default void onMove() {}
   }
 
   final Set<Follower> followers = new LinkedHashSet<>();
+  final LeaderSearch leaderSearch;
 
   private final Settings settings;
   private final Consumer<List<Object>> onPush;
@@ -35,6 +40,7 @@ final class CommandRoute implements Connection.Listener {
     this.settings = settings;
     this.onPush = onPush;
     failovers = new Warning(settings.logger());
+    leaderSearch = new LeaderSearch(settings, this);
   }
 
   /** Returns the command connection, which is open, but may not be ready. */
@@ -80,6 +86,24 @@ final class CommandRoute implements Connection.Listener {
     dial(failOver(silent, silent.noReply()));
   }
 
+  /** Returns whether the command connection works, and there is room for another one. */
+  boolean canMove() {
+    return current.isReady() && suspects.size() < MAX_SUSPECTS;
+  }
+
+  /** Makes a probe the command connection. This is not a failover, so no command is repeated. */
+  void moveTo(Connection leader) {
+    assert canMove() && leader.isReady();
+    if (current.isDrained()) {
+      current.retire();
+    } else {
+      suspects.add(current);
+    }
+    current = leader;
+    leader.node.prefer(leader.address);
+    List.copyOf(followers).forEach(Follower::onMove);
+  }
+
   void closeStalledSuspects() {
     for (Connection suspect : suspects) {
       if (suspect.silence() > Connection.STALL_TIMEOUT) {
@@ -90,6 +114,7 @@ final class CommandRoute implements Connection.Listener {
 
   /** Closes all connections. The next command reconnects. */
   void disconnect() {
+    leaderSearch.reset();
     suspects.forEach(Connection::retire);
     if (current != null) {
       current.retire();
@@ -99,12 +124,13 @@ final class CommandRoute implements Connection.Listener {
   /** Returns to a suspect that has replied first, and closes one that is no longer needed. */
   @Override
   public void onReply(Connection connection) {
-    if (connection == current) {
+    if (connection == current || !suspects.contains(connection)) { // a probe is neither
       return;
     }
     if (!current.isReady()) {
       current.retire();
       suspects.remove(connection);
+      leaderSearch.reset();
       current = connection;
       notifyFollowers();
     } else if (connection.isDrained()) {
@@ -126,9 +152,10 @@ final class CommandRoute implements Connection.Listener {
   }
 
   private void dial(Node node) {
+    leaderSearch.reset();
     long dialAt = Math.max(Time.now(), nextDialAt);
     nextDialAt = dialAt + Connection.MIN_DIAL_INTERVAL;
-    current = new Connection(settings, node, false, dialAt, this);
+    current = new Connection(settings, node, false, null, dialAt, this);
     notifyFollowers();
   }
 

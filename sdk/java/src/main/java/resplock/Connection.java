@@ -5,6 +5,7 @@ import static resplock.Time.SECOND;
 
 import java.io.IOException;
 import java.net.InetAddress;
+import java.net.InetSocketAddress;
 import java.net.ProtocolException;
 import java.net.SocketTimeoutException;
 import java.nio.channels.SelectionKey;
@@ -64,6 +65,9 @@ final class Connection {
   final Node node;
   final boolean isForWaits;
 
+  /** Null, unless this began as a probe, which dials only the first address that is not listed. */
+  final Set<InetSocketAddress> alreadyProbed;
+
   /** Null while the handshake waits for DNS or the credentials. */
   volatile InetAddress address;
 
@@ -83,9 +87,16 @@ final class Connection {
   private Transport transport;
   private SelectionKey key;
 
-  Connection(Settings settings, Node node, boolean isForWaits, long dialAt, Listener listener) {
+  Connection(
+      Settings settings,
+      Node node,
+      boolean isForWaits,
+      Set<InetSocketAddress> alreadyProbed,
+      long dialAt,
+      Listener listener) {
     this.node = node;
     this.isForWaits = isForWaits;
+    this.alreadyProbed = alreadyProbed;
     this.listener = listener;
     heardAt = dialAt;
     dialTimer.set(

@@ -2,6 +2,7 @@ package resplock;
 
 import java.io.IOException;
 import java.net.InetAddress;
+import java.net.InetSocketAddress;
 import java.nio.channels.SocketChannel;
 import java.util.List;
 import java.util.concurrent.CancellationException;
@@ -49,7 +50,7 @@ final class Handshake {
   }
 
   private void open() throws Exception {
-    List<InetAddress> addresses = node.resolve();
+    List<InetAddress> addresses = addresses();
     connection.recordProgress();
     connection.awaitsCredentials = true;
     List<String> hello = hello();
@@ -73,6 +74,19 @@ final class Handshake {
         transport.channel.close();
       }
     }
+  }
+
+  private List<InetAddress> addresses() throws IOException, InterruptedException {
+    List<InetAddress> all = node.resolve();
+    if (connection.alreadyProbed == null) {
+      return all;
+    }
+    for (InetAddress address : all) {
+      if (!connection.alreadyProbed.contains(new InetSocketAddress(address, node.url.port()))) {
+        return List.of(address);
+      }
+    }
+    throw new IOException("no address is left to probe");
   }
 
   /** Returns the first command. Unlike CLIENT SETNAME, it needs no permission. */

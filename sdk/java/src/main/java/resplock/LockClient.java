@@ -340,10 +340,12 @@ public final class LockClient implements AutoCloseable {
     private Path caFile;
     private Path certificateFile;
     private Path keyFile;
+    private boolean prefersLeader;
 
     // Tests replace these.
     Node.Resolver resolver = InetAddress::getAllByName;
     long waitRefreshNanos = Wait.REFRESH_INTERVAL;
+    long leaderCheckNanos = LeaderSearch.INTERVAL;
 
     private Builder() {}
 
@@ -352,8 +354,8 @@ public final class LockClient implements AutoCloseable {
      * or with {@code rediss://} for TLS. Percent-encode the user and the password. As in Redis
      * clients, the default port is 6379, not resplock's 7379.
      *
-     * <p>The client uses the first node until it fails. Each address of a host name counts as a
-     * node.
+     * <p>The client uses the first node until it fails, unless {@link #preferLeader} is set. Each
+     * address of a host name counts as a node.
      */
     public Builder urls(String... urls) {
       return urls(List.of(urls));
@@ -362,6 +364,19 @@ public final class LockClient implements AutoCloseable {
     /** Sets the nodes of one cluster. See {@link #urls(String...)}. */
     public Builder urls(List<String> urls) {
       this.urls = NodeUrl.parseAll(urls);
+      return this;
+    }
+
+    /**
+     * Sets whether the client moves its commands to the leader, which saves a round trip between
+     * nodes for each of them. The default is false.
+     *
+     * <p>While it is in use, the client searches among the addresses of its {@link #urls(List)
+     * URLs}, in the background and on at most one extra connection. It stays on its node if the
+     * leader is unreachable or clearly farther away.
+     */
+    public Builder preferLeader(boolean preferLeader) {
+      prefersLeader = preferLeader;
       return this;
     }
 
@@ -466,7 +481,9 @@ public final class LockClient implements AutoCloseable {
               tls,
               logger,
               Time.clampedNanos(retryTimeout),
-              waitRefreshNanos));
+              waitRefreshNanos,
+              prefersLeader,
+              leaderCheckNanos));
     }
 
     private Settings.TlsSource tls() {

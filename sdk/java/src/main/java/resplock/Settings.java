@@ -16,7 +16,9 @@ record Settings(
     TlsSource tls,
     System.Logger logger,
     long retryTimeout,
-    long waitRefreshInterval) {
+    long waitRefreshInterval,
+    boolean prefersLeader,
+    long leaderCheckInterval) {
   static final String DEFAULT_CLIENT_NAME = defaultClientName();
 
   /** Supplies the TLS context for a new connection. It may block. */

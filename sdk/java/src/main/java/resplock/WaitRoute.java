@@ -107,13 +107,14 @@ final class WaitRoute implements Connection.Listener {
   }
 
   private void dial() {
+    commands.leaderSearch.abortProbe();
     if (current != null) {
       Node successor = commands.failOver(current, current.failure());
       nextNode = nextNode == current.node ? successor : nextNode;
     }
     long dialAt = Math.max(Time.now(), nextDialAt);
     nextDialAt = dialAt + Connection.MIN_DIAL_INTERVAL;
-    current = new Connection(settings, nextNode, true, dialAt, this);
+    current = new Connection(settings, nextNode, true, null, dialAt, this);
     monitor.set(CHECK_INTERVAL, this::check);
   }
 

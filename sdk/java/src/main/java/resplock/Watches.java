@@ -98,6 +98,13 @@ final class Watches {
       }
     }
 
+    /** Follows immediately, because the old connection would have no renewals to detect a hang. */
+    @Override
+    public void onMove() {
+      stop();
+      start();
+    }
+
     private void onWatched(Outcome outcome) {
       if (outcome.failure() == null) {
         watching = outcome.connection();

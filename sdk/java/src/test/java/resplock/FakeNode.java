@@ -54,13 +54,20 @@ final class FakeNode implements AutoCloseable {
   private final Map<String, List<List<String>>> received = new ConcurrentHashMap<>();
 
   FakeNode() throws IOException {
-    listener =
-        ServerSocketChannel.open().bind(new InetSocketAddress(InetAddress.getLoopbackAddress(), 0));
+    this(InetAddress.getLoopbackAddress(), 0);
+  }
+
+  FakeNode(InetAddress address, int port) throws IOException {
+    listener = ServerSocketChannel.open().bind(new InetSocketAddress(address, port));
     Threads.daemon("fake", this::accept).start();
   }
 
   String url() {
-    return "redis://127.0.0.1:" + listener.socket().getLocalPort();
+    return "redis://127.0.0.1:" + port();
+  }
+
+  int port() {
+    return listener.socket().getLocalPort();
   }
 
   /**
