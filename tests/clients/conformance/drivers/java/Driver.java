@@ -35,7 +35,9 @@ import resplock.LockLostException;
 import resplock.LockOptions;
 import resplock.ReleaseFailedException;
 
-/** The conformance driver for sdk/java. See tests/clients/conformance/README.md for the protocol. */
+/**
+ * The conformance driver for sdk/java. See tests/clients/conformance/README.md for the protocol.
+ */
 final class Driver {
   private static final Gson JSON =
       new GsonBuilder()
