@@ -26,6 +26,8 @@ TlsCluster: TypeAlias = Literal["no", "optional", "yes"]
 LogLevel: TypeAlias = Literal["debug", "info", "warning", "error"]
 LogFormat: TypeAlias = Literal["text", "json"]
 
+SENTINEL_NAME_DEFAULT = "resplock"
+
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
     """All settings of `resplock serve`."""
@@ -62,6 +64,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     announce_tls_port: int = 0
     """The TLS client port to advertise; 0 means `tls_port`."""
     announce_cluster: bool = False
+    sentinel_name: str = SENTINEL_NAME_DEFAULT
     retry_safe_prefix: str = ""
     leader_priority: int = limits.LEADER_PRIORITY_DEFAULT
     leader_lease: bool = False
@@ -130,6 +133,11 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     def is_plain_port_closed(self) -> bool:
         """Whether clients can connect only with TLS. Without a TLS port, `port` 0 picks a free port."""
         return bool(self.tls_port) and not self.port
+
+    @property
+    def sentinel_names(self) -> tuple[str, ...]:
+        """The master names for Sentinel clients. The default stays, so that no client breaks in a change."""
+        return tuple(dict.fromkeys((self.sentinel_name, SENTINEL_NAME_DEFAULT)))
 
     @property
     def tls_cluster_patterns(self) -> list[str]:

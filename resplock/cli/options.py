@@ -89,6 +89,13 @@ def _parse_callback(parse: Callable[[str], Any], absent: Any) -> Callable[..., A
     return callback
 
 
+def _parse_sentinel_name(text: str) -> str:
+    # Sentinel's events separate the name from the addresses with spaces.
+    if not text or " " in text or not text.isprintable():
+        raise ConfigError("expected one name without spaces, such as mymaster")
+    return text
+
+
 def explicit_settings(context: click.Context) -> list[str]:
     """Return the names of the settings that were set by a flag, the environment or the --config file."""
     default = click.core.ParameterSource.DEFAULT
@@ -360,6 +367,13 @@ SHARED = (
         "announce_cluster",
         CLIENTS,
         help="Report cluster mode in HELLO and INFO, for tools that require a Redis Cluster.",
+    ),
+    setting(
+        "sentinel_name",
+        CLIENTS,
+        parse=_parse_sentinel_name,
+        metavar="NAME",
+        help="The master name that Sentinel clients ask for, such as mymaster. The default keeps working.",
     ),
     setting(
         "retry_safe_prefix",

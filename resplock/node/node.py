@@ -812,6 +812,12 @@ class Node:
         return since_ms is not None and self._now_ms - since_ms >= timeout_ms
 
     @property
+    def unavailable_ms(self) -> int:
+        """For how long no leader has been able to serve this node's clients; 0 while one can."""
+        since_ms = self._unavailable_since_ms
+        return 0 if since_ms is None else max(self._now_ms - since_ms, 0)
+
+    @property
     def isolated_ms(self) -> int | None:
         """How long this node has been isolated, or None if it is not.
 

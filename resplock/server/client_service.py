@@ -50,9 +50,12 @@ class ClientService:
 
         engine.on_events = clients.lock_events.publish
         engine.on_events_lost = clients.lock_events.disconnect_subscribers
-        self._leader_events = [LeaderEvents(context.view, clients.pubsub, is_tls=False)]
+        names = settings.sentinel_names
+        self._leader_events = [LeaderEvents(context.view, clients.pubsub, names, is_tls=False)]
         if settings.tls_port:
-            self._leader_events.append(LeaderEvents(context.tls_view, clients.pubsub, is_tls=True))
+            self._leader_events.append(
+                LeaderEvents(context.tls_view, clients.pubsub, names, is_tls=True)
+            )
 
     async def open(self, ports: ClientPorts, stopping: asyncio.Event) -> None:
         """Load the users, and only then accept connections."""

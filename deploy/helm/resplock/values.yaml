@@ -68,7 +68,7 @@ storage:
   size: 1Gi
   className: "" # the default is the cluster's default class
 
-# Other settings of `resplock serve`, such as { log-format: json, upgrade-after: 7d }; see docs/settings.md.
+# Other settings of `resplock serve`, such as { log-format: json, sentinel-name: mymaster }; see docs/settings.md.
 settings: {}
 
 # Whether the nodes run in different zones and on different machines: preferred, required or none.

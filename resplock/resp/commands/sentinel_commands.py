@@ -9,12 +9,10 @@ from resplock.resp.command import Group, command, help_subcommand
 from resplock.resp.flags import LOADING_STALE, Flag
 from resplock.resp.page_parser import Glossary
 
-MASTER_NAME = b"resplock"
-
 _FLAGS = (Flag.SENTINEL, *LOADING_STALE)
 """Unlike in Redis, these flags omit ADMIN, so that users with -@dangerous can still find the leader."""
 _GLOSSARY = Glossary(
-    f"* master-name: The name of the master, which is always `{MASTER_NAME.decode()}`."
+    "* master-name: The name of the master: `resplock`, or the node's --sentinel-name."
 )
 
 _command = partial(command, group=Group.SENTINEL, flags=_FLAGS, glossary=_GLOSSARY)
@@ -36,8 +34,8 @@ COMMANDS = (
 
         An isolated node, or a leader that has stepped down, returns another voter's address instead.
 
-        When the leader changes, every node publishes `resplock old-host old-port new-host new-port` to the
-        channel `+switch-master`, to which Sentinel clients subscribe.
+        When the leader changes, every node publishes `master-name old-host old-port new-host new-port` to
+        the channel `+switch-master`, to which Sentinel clients subscribe.
         -> array: Two bulk strings: the host and the port.
         -> nil: The name is not known, or there has been no leader yet.
     """),
@@ -51,7 +49,7 @@ COMMANDS = (
     _command()("""
         SENTINEL MASTERS
         Lists the monitored masters. There is always exactly one.
-        -> array: One map, as in SENTINEL MASTER.
+        -> array: A map for each master name, as in SENTINEL MASTER.
     """),
     _command()("""
         SENTINEL MYID

@@ -295,6 +295,9 @@ def _replication(context: ServerContext, connection: Connection | None = None) -
             "master_repl_offset": offset,
         }
     owner = view.owner
+    link_down: Fields = {}
+    if view.leader is None:
+        link_down = {"master_link_down_since_seconds": context.engine.node.unavailable_ms // 1000}
     return {
         "role": "slave",
         "master_host": owner.host if owner else "",
@@ -304,6 +307,7 @@ def _replication(context: ServerContext, connection: Connection | None = None) -
         "master_sync_in_progress": int(not view.me.is_voter),
         "slave_read_repl_offset": offset,
         "slave_repl_offset": offset,
+        **link_down,
         "slave_priority": 100,
         "slave_read_only": 1,
         "replica_announced": 1,

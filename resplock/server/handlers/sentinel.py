@@ -10,7 +10,6 @@ from typing import Any
 
 from resplock.errors import CommandError
 from resplock.resp.binder import LocalCall
-from resplock.resp.commands.sentinel_commands import MASTER_NAME
 from resplock.resp.values import SimpleString
 from resplock.server.clients.connection import Connection
 from resplock.server.handlers.context import Handler, NodeReport, ServerContext
@@ -22,30 +21,31 @@ def sentinel_get_master_addr_by_name(
 ) -> Any:
     """Handle SENTINEL GET-MASTER-ADDR-BY-NAME."""
     owner = context.view(connection).owner
-    if call.values["master_name"] != MASTER_NAME or owner is None:
+    if _name(call) not in context.settings.sentinel_names or owner is None:
         return None
     return [owner.host, str(owner.port)]
 
 
 def sentinel_master(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
-    _check_name(call)
-    return _master(context, context.view(connection))
+    _check_name(context, call)
+    return _master(context, context.view(connection), _name(call))
 
 
 def sentinel_masters(context: ServerContext, connection: Connection, _: LocalCall) -> Any:
-    return [_master(context, context.view(connection))]
+    view = context.view(connection)
+    return [_master(context, view, name) for name in context.settings.sentinel_names]
 
 
 def sentinel_replicas(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
     """Handle SENTINEL REPLICAS and SENTINEL SLAVES."""
-    _check_name(call)
+    _check_name(context, call)
     view = context.view(connection)
     reports = context.reports(view)
     return [_replica(context, view, node, reports[node.id]) for node in view.replicas]
 
 
 def sentinel_sentinels(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
-    _check_name(call)
+    _check_name(context, call)
     view = context.view(connection)
     reports = context.reports(view)
     return [_sentinel(context, view, node, reports[node.id]) for node in view.others]
@@ -53,7 +53,7 @@ def sentinel_sentinels(context: ServerContext, connection: Connection, call: Loc
 
 def sentinel_ckquorum(context: ServerContext, connection: Connection, call: LocalCall) -> Any:
     """Handle SENTINEL CKQUORUM."""
-    _check_name(call)
+    _check_name(context, call)
     view = context.view(connection)
     reports = context.reports(view)
     usable = sum(node.is_voter and reports[node.id].is_up for node in view.nodes)
@@ -69,18 +69,23 @@ def sentinel_myid(context: ServerContext, connection: Connection, _: LocalCall) 
     return context.view(connection).me.name
 
 
-def _check_name(call: LocalCall) -> None:
-    if call.values["master_name"] != MASTER_NAME:
+def _name(call: LocalCall) -> str:
+    name: bytes = call.values["master_name"]
+    return name.decode(errors="surrogateescape")
+
+
+def _check_name(context: ServerContext, call: LocalCall) -> None:
+    if _name(call) not in context.settings.sentinel_names:
         raise CommandError("No such master with that name")
 
 
-def _master(context: ServerContext, view: ClusterView) -> dict[str, str]:
+def _master(context: ServerContext, view: ClusterView, name: str) -> dict[str, str]:
     """Return the master's fields. Until a leader is known, report this node as the master, flagged down."""
     node = view.owner or view.me
     down_after_ms = context.settings.election_timeout_ms
     flags = "master" if view.leader else "s_down,o_down,master"
     return {
-        **_instance(context, MASTER_NAME.decode(), node, flags, view.leader is not None),
+        **_instance(context, name, node, flags, view.leader is not None),
         "role-reported": "master",
         "role-reported-time": "0",
         "config-epoch": str(view.term),

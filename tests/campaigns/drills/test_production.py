@@ -97,6 +97,7 @@ def test_new_cluster_logs_no_warning_and_linked_commands_work(production: Produc
         ] == []
     with site.access("shipping").client(site.host("n2")) as client:
         assert client.info("replication")["role"]  # how Valkey GLIDE finds the leader
+        assert client.execute_command("ROLE")  # how valkey-go checks a Sentinel's reply
         with pytest.raises(redis.exceptions.NoPermissionError):
             client.execute_command("LOCK.ACQUIRE", "billing:1", "me")
         grant = client.execute_command("LOCK.ACQUIRE", "shipping:1", "me")

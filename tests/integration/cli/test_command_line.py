@@ -78,6 +78,7 @@ class TestHelp:
             "--announce-port": "(port)",
             "--on-follower": "forward",
             "--announce-cluster": "",
+            "--sentinel-name": "resplock",
             "--retry-safe-prefix": "",
             "--leader-lease": "",
             "--requirepass": "",

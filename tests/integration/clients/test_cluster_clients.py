@@ -19,6 +19,7 @@ from redis.retry import Retry
 from redis.sentinel import Sentinel
 
 from tests.framework.cluster import ELECTION_TIMEOUT_MS, Cluster, ClusterNode, paused
+from tests.framework.fixtures import MakeCluster
 from tests.framework.waiting import DEADLINE_S, eventually, now_ms
 from tests.framework.wire import ConnectionClosed, ErrorReply, Wire, by_field
 
@@ -305,6 +306,25 @@ class TestSentinel:
                 f"sentinel/{protocol}",
                 lambda key: program.execute_command("LOCK.ACQUIRE", key, "me"),
             )
+
+    def test_sentinel_name_works_beside_the_default(self, make_cluster: MakeCluster) -> None:
+        cluster = make_cluster(3, "--sentinel-name=mymaster").start()
+        leader, (follower, _) = cluster.leader(), cluster.followers()
+        names = ["mymaster", "resplock"]
+        with closing(client(follower, socket_timeout=DEADLINE_S)) as program:
+            eventually(lambda: follower.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"))
+            with closing(program.pubsub(ignore_subscribe_messages=True)) as listener:
+                listener.subscribe("+switch-master")
+                assert listener.get_message(timeout=DEADLINE_S) is None, "the subscription"
+                leader.kill9()
+                messages = [eventually(lambda: listener.get_message(timeout=1)) for _ in names]
+        assert [message["data"].split()[0].decode() for message in messages] == names
+        sentinel = Sentinel([(follower.host, follower.port)])
+        for name in names:
+            with closing(sentinel.master_for(name)) as master:
+                assert master.set(name, "me", nx=True)
+            assert len(follower.call("SENTINEL", "REPLICAS", name)) == 2
+        sentinel.sentinels[0].close()
 
     def test_failover_publishes_switch_master(self, cluster: Cluster) -> None:
         leader, (follower, _) = cluster.leader(), cluster.followers()

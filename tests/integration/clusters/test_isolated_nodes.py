@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -66,5 +67,10 @@ def test_sentinel_client_leaves_former_leader(nodes: Cluster, net: Network, faul
         assert operator.call("CLUSTER", "SLOTS")[0][2][0].decode() != leader.host
         assert operator.call("RAFT.TRANSFER").code == "CLUSTERDOWN"
         assert b"master_link_status:down" in operator.call("INFO", "replication")
+        eventually(
+            lambda: re.search(
+                rb"link_down_since_seconds:[1-9]", operator.call("INFO", "replication")
+            )
+        )
     for each in sentinel.sentinels:
         each.close()

@@ -295,6 +295,7 @@ class FakeEngine:
             not_ready_reason=None,
             connection_lease=ConnectionLease(core, 1, limits.NODE_GONE_MS),
             isolated_ms=None,
+            unavailable_ms=0,
             is_loading=False,
             is_caught_up=True,
             has_no_leader=False,

@@ -138,7 +138,7 @@ class TestSentinelEvents:
         pubsub, topology = PubSub(), Topology(Settings(node_id="n3"))
         pubsub.subscribe_pattern(Listener(), b"*")
         now: list[Any] = []
-        announcer = LeaderEvents(lambda: topology.view(now[-1], 7379), pubsub)
+        announcer = LeaderEvents(lambda: topology.view(now[-1], 7379), pubsub, ["resplock"])
         for term, leader in enumerate(leaders):
             now.append(fake_core(leader, *voters, term=term))
             announcer.publish_changes()

@@ -1,6 +1,7 @@
 """Publishes leader changes to Sentinel clients, as this node observes them.
 
-I/O layer. Each event has its own channel and uses Sentinel's message format:
+I/O layer. Each event has its own channel and uses Sentinel's message format. It is published once for
+each master name, here `resplock`:
 
     +switch-master   resplock <old host> <old port> <new host> <new port>
     +slave           slave <host:port> <host> <port> @ resplock <new host> <new port>, for the old leader
@@ -10,9 +11,8 @@ I/O layer. Each event has its own channel and uses Sentinel's message format:
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
-from resplock.resp.commands.sentinel_commands import MASTER_NAME
 from resplock.server.clients.messaging.pubsub import PubSub
 from resplock.server.topology import ClusterView, NodeView
 
@@ -21,13 +21,19 @@ class LeaderEvents:
     """Polls the cluster view, and publishes the leader changes since the previous poll."""
 
     def __init__(
-        self, view: Callable[[], ClusterView], pubsub: PubSub, is_tls: bool | None = None
+        self,
+        view: Callable[[], ClusterView],
+        pubsub: PubSub,
+        names: Sequence[str],
+        is_tls: bool | None = None,
     ) -> None:
         """view: returns this node's current view of the cluster.
+        names: the master names.
         is_tls: publish only to TLS clients (True) or plaintext clients (False), whose ports differ.
         """
         self._is_tls = is_tls
         self._view = view
+        self._names = names
         self._pubsub = pubsub
         self._last_view: ClusterView | None = None
         self._leader: NodeView | None = None  # the last known leader
@@ -49,7 +55,7 @@ class LeaderEvents:
             return
         self._is_down = True
         for event in (b"+sdown", b"+odown"):
-            self._publish(event, f"master {_NAME} {_endpoint(self._leader)}")
+            self._publish(event, "master ", _endpoint(self._leader))
 
     def _leader_found(self, leader: NodeView) -> None:
         old, self._leader = self._leader, leader
@@ -57,18 +63,16 @@ class LeaderEvents:
         if old is None:
             return  # the first leader is not a failover
         if (old.host, old.port) != (leader.host, leader.port):
-            self._publish(b"+switch-master", f"{_NAME} {_endpoint(old)} {_endpoint(leader)}")
+            self._publish(b"+switch-master", "", f"{_endpoint(old)} {_endpoint(leader)}")
             replica = f"slave {old.address} {_endpoint(old)}"
-            self._publish(b"+slave", f"{replica} @ {_NAME} {_endpoint(leader)}")
+            self._publish(b"+slave", f"{replica} @ ", _endpoint(leader))
         elif was_down:
             for event in (b"-sdown", b"-odown"):
-                self._publish(event, f"master {_NAME} {_endpoint(leader)}")
+                self._publish(event, "master ", _endpoint(leader))
 
-    def _publish(self, event: bytes, text: str) -> None:
-        self._pubsub.publish(event, text.encode(), self._is_tls)
-
-
-_NAME = MASTER_NAME.decode()
+    def _publish(self, event: bytes, before_name: str, after_name: str) -> None:
+        for name in self._names:
+            self._pubsub.publish(event, f"{before_name}{name} {after_name}".encode(), self._is_tls)
 
 
 def _endpoint(node: NodeView) -> str:

@@ -398,12 +398,18 @@ class TestRoles:
         assert (other["role"], other["master_link_status"]) == ("slave", "up")
         assert (other["master_host"], other["master_port"]) == ("10.0.0.1", "7379")
         assert other["slave_repl_offset"] == "40"
+        assert "master_link_down_since_seconds" not in other
         assert other["master_replid"] == shown["master_replid"]
 
     def test_info_replication_shows_link_down_without_leader(
         self, lost: FakeServer, newborn: FakeServer
     ) -> None:
-        assert info_fields(ask(lost, b"INFO", b"replication"))["master_link_status"] == "down"
+        lost.engine.node.unavailable_ms = 7900
+        shown = info_fields(ask(lost, b"INFO", b"replication"))
+        assert (shown["master_link_status"], shown["master_link_down_since_seconds"]) == (
+            "down",
+            "7",
+        )
         shown = info_fields(ask(newborn, b"INFO", b"replication"))
         assert (shown["master_host"], shown["master_port"]) == ("", "0")
 
