@@ -31,6 +31,7 @@ type commandRoute struct {
 	replaced chan struct{} // closed when current changes
 	suspects []*conn       // oldest first
 	dialedAt time.Time
+	search   *leaderSearch // nil without PreferLeader
 }
 
 // conn returns the command connection, and a channel that is closed when another takes its place.
@@ -68,7 +69,7 @@ func (r *commandRoute) suspect(cn *conn) {
 	if r.current != cn {
 		return
 	}
-	r.suspects = slices.DeleteFunc(r.suspects, func(each *conn) bool { return each.ctx.Err() != nil })
+	r.dropClosedSuspects()
 	if len(r.suspects) == maxSuspects {
 		oldest := r.suspects[0]
 		if oldest.status().overdue < replyTimeout {
@@ -77,9 +78,19 @@ func (r *commandRoute) suspect(cn *conn) {
 		oldest.close(oldest.noReply())
 		r.suspects = r.suspects[1:]
 	}
-	r.suspects = append(r.suspects, cn)
+	r.keepAsSuspect(cn)
 	r.avoid(cn, cn.noReply())
 	r.dial(cn.node + 1)
+}
+
+// dropClosedSuspects needs r.mu.
+func (r *commandRoute) dropClosedSuspects() {
+	r.suspects = slices.DeleteFunc(r.suspects, func(each *conn) bool { return each.ctx.Err() != nil })
+}
+
+// keepAsSuspect leaves a replaced connection open, until it has been silent for suspectTimeout. It needs r.mu.
+func (r *commandRoute) keepAsSuspect(cn *conn) {
+	r.suspects = append(r.suspects, cn)
 	go func() {
 		for sleep(cn.ctx, suspectTimeout-cn.status().silence) && r.isSuspect(cn) {
 			if cn.status().silence >= suspectTimeout {
@@ -100,17 +111,20 @@ func (r *commandRoute) onReply(cn *conn) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch i := slices.Index(r.suspects, cn); {
+	case cn == r.current:
+		r.checkLeaderIfDue()
 	case i < 0:
 	case !r.current.isReady():
 		r.current.close(errSuperseded)
 		r.suspects = slices.Delete(r.suspects, i, i+1)
 		r.use(cn)
-	case cn.status().isDrained:
-		cn.close(errSuperseded)
+	default:
+		cn.closeIfDrained()
 	}
 }
 
 func (r *commandRoute) dial(node int) {
+	r.search.restart()
 	node %= len(r.nodes)
 	delay := max(minDialInterval-time.Since(r.dialedAt), 0)
 	r.dialedAt = time.Now().Add(delay)
@@ -121,6 +135,7 @@ func (r *commandRoute) use(cn *conn) {
 	if r.current != nil {
 		close(r.replaced)
 	}
+	cn.isDraining.Store(false)
 	r.current, r.replaced = cn, make(chan struct{})
 }
 
@@ -239,7 +254,9 @@ func (d *delivery) next(ctx context.Context, notBefore time.Time) outcome {
 			isReplaced = true
 		case <-replaced:
 			// The timer keeps running, or less patient calls could postpone it forever with their dials.
-			if cn.ctx.Err() == nil {
+			if cn.isDraining.Load() && slices.Contains(d.unanswered, cn) {
+				replaced = nil // the node has not failed, so it needs no second copy
+			} else if cn.ctx.Err() == nil {
 				follow()
 				isReplaced = true
 			} else {

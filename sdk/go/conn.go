@@ -27,6 +27,7 @@ type conn struct {
 	address     string
 	resolved    atomic.Pointer[string]
 	isLookingUp atomic.Bool
+	isDraining  atomic.Bool     // new commands have moved to the leader
 	ctx         context.Context // done when the connection has failed, with the failure as its cause
 	close       context.CancelCauseFunc
 	ready       chan struct{} // closed after the handshake
@@ -183,6 +184,15 @@ func (cn *conn) send(done func(reply any, err error), args ...string) bool {
 	default:
 	}
 	return true
+}
+
+// closeIfDrained closes a ready connection unless a command awaits its reply. No send can come in between.
+func (cn *conn) closeIfDrained() {
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	if len(cn.pending) == 0 {
+		cn.close(errSuperseded)
+	}
 }
 
 func ignoreReply(any, error) {}

@@ -166,6 +166,7 @@ func (r *waitRoute) moveOn(cn *conn) {
 
 // dial needs r.mu.
 func (r *waitRoute) dial(asyncWait bool) *conn {
+	r.commands.abortProbe()
 	options := dialOptions{delay: max(time.Until(r.notBefore), 0), asyncWait: asyncWait, onPush: r.handlePush}
 	cn := dial(r.node, r.nodes[r.node], options)
 	r.open[cn] = true
