@@ -11,8 +11,10 @@ count only on those peers, so every node's clients get a share.
 
 What a write costs depends on its command and on the nodes' CPU time, so no fixed size bounds the delay. The
 window therefore has room for as many writes as have left it within the last *period*: one election timeout,
-plus four syncs. By Little's law, a write then stays for about that long. The period is at least five times
-a write's round trips (see docs/multi-site.md), so neither distance nor slow disks keep the window small.
+plus four syncs. By Little's law, a write then stays for about that long. A write that stayed for longer counts
+only in part, because a whole window can leave in one burst, however slowly it was applied. The period is at
+least five times a write's round trips (see docs/multi-site.md), so neither distance nor slow disks keep the
+window small.
 
 Invariant: while a connection waits, the node has unresolved commands, or `_admit` is scheduled.
 """
@@ -42,11 +44,11 @@ class WriteWindow:
         self._node = node
         self._turn_budget = turn_budget
         self._connections = connections
-        self._charges: deque[tuple[int, int]] = deque()
-        """(`Node.next_sequence` after the writes, their cost), oldest first."""
+        self._charges: deque[tuple[int, int, float]] = deque()
+        """(`Node.next_sequence` after the writes, their cost, when they entered), oldest first."""
         self._used = 0
         self._departures: deque[tuple[float, int]] = deque()
-        """(when writes left the window, their cost), oldest first."""
+        """(when writes left the window, the part of their cost that counts), oldest first."""
         self._departed = 0
         """Their total cost."""
         self._waiting: deque[Callable[[], None]] = deque()
@@ -77,7 +79,7 @@ class WriteWindow:
         end = self._node.next_sequence
         if end > first_sequence:
             cost = max(end - first_sequence, size_bytes // limits.WRITE_WINDOW_BYTES_PER_COMMAND)
-            self._charges.append((end, cost))
+            self._charges.append((end, cost, monotonic()))
             self._used += cost
 
     def wait(self, resume: Callable[[], None]) -> None:
@@ -93,24 +95,26 @@ class WriteWindow:
             self._turn_budget.defer(self._admit)
 
     def _has_room(self) -> bool:
-        charges, resolved, used = self._charges, self._node.resolved, self._used
+        node, charges, now_s = self._node, self._charges, monotonic()
+        period_s = (node.settings.election_timeout_ms + 4 * node.disks.slowest_ms) / 1000
         # Redirected commands give their sequence numbers back, so `resolved` may never reach a charge.
-        is_idle = resolved == self._node.next_sequence
-        while charges and (is_idle or charges[0][0] <= resolved):
-            self._used -= charges.popleft()[1]
+        is_idle = node.resolved == node.next_sequence
+        while charges and (is_idle or charges[0][0] <= node.resolved):
+            _, cost, entered_s = charges.popleft()
+            self._used -= cost
+            stay_s = now_s - entered_s
+            counted = cost if stay_s <= period_s else int(cost * period_s / stay_s)
+            self._departures.append((now_s, counted))
+            self._departed += counted
         assert charges or not self._used, "the window has leaked"
-        self._record_departures(used - self._used)
+        self._forget_departures(before_s=now_s - period_s)
         return self._used < self._size
 
-    def _record_departures(self, cost: int) -> None:
-        """Add writes that have just left the window, and forget those that no longer affect its size."""
-        departures, now_s = self._departures, monotonic()
-        if cost:
-            departures.append((now_s, cost))
-            self._departed += cost
-        period_ms = self._node.settings.election_timeout_ms + 4 * self._node.disks.slowest_ms
+    def _forget_departures(self, before_s: float) -> None:
+        """Drop the old departures, and those without which the window still has its full size."""
+        departures = self._departures
         while departures and (
-            now_s - departures[0][0] > period_ms / 1000
+            departures[0][0] < before_s
             or self._departed - departures[0][1] >= limits.WRITE_WINDOW_COMMANDS
         ):
             self._departed -= departures.popleft()[1]

@@ -146,16 +146,19 @@ class Cluster:
         monkeypatch.setattr(write_window, "monotonic", lambda: self.now_s)
         self.server = FakeServer()
 
-    def flood(self, *, round_trip_s: float, command_s: float, rounds: int) -> list[int]:
-        """Return the writes in flight in each round."""
+    def flood(
+        self, *, round_trip_s: float, command_s: float, rounds: int, burst: int = 50
+    ) -> list[int]:
+        """Return the writes in flight in each round. The node replies to `burst` of them at a time."""
         server, in_flight = self.server, []
         clients = [send(server, INCR * 1_000) for _ in range(10)]
         for _ in range(rounds):
             in_flight.append(len(server.engine.waiting))
             self.now_s += round_trip_s
-            for _ in range(0, in_flight[-1], 50):
-                self.now_s += 50 * command_s
-                server.engine.answer(50)
+            for done in range(0, in_flight[-1], burst):
+                count = min(burst, in_flight[-1] - done)
+                self.now_s += count * command_s
+                server.engine.answer(count)
                 server.loop.run()
             for client in clients:
                 client.send(INCR * len(client.take()))
@@ -164,10 +167,12 @@ class Cluster:
         return in_flight
 
 
+@pytest.mark.parametrize("burst", [50, limits.WRITE_WINDOW_COMMANDS])
 def test_window_admits_what_slow_node_applies_within_election_timeout(
-    monkeypatch: pytest.MonkeyPatch,
+    monkeypatch: pytest.MonkeyPatch, burst: int
 ) -> None:
-    in_flight = Cluster(monkeypatch).flood(round_trip_s=0.001, command_s=0.001, rounds=10)
+    cluster = Cluster(monkeypatch)
+    in_flight = cluster.flood(round_trip_s=0.001, command_s=0.001, rounds=10, burst=burst)
     assert 500 < max(in_flight) < 1_000
 
 
