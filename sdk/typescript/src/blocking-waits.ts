@@ -134,6 +134,7 @@ export class BlockingWaits {
 
   async #connect(route: Route, interrupt: Interrupt): Promise<Connection | Error> {
     const timeoutMs = Math.max(REPLY_TIMEOUT_MS, 4 * this.#nodes.roundTripMs);
+    this.#nodes.leaderSearch?.abort();
     const connection = new Connection(this.#nodes.dialer, route.endpoint, timeoutMs);
     const ended = new Promise<unknown>((resolve) => {
       connection.onProgress = () => resolve(undefined);

@@ -51,7 +51,7 @@ export class Client implements AsyncDisposable {
     const endpoints = [urls].flat().map((url) => parseEndpoint(url, options));
     if (endpoints.length === 0) throw new TypeError("at least one URL is required");
     const retryTimeoutMs = checkDuration("retryTimeoutMs", options.retryTimeoutMs ?? 10_000, 0);
-    this.#nodes = new Nodes(endpoints, retryTimeoutMs, callbacksOf(options));
+    this.#nodes = new Nodes(endpoints, retryTimeoutMs, callbacksOf(options), options.preferLeader);
     this.#watcher = new Watcher(this.#nodes);
     this.#waits = new Waits(this.#nodes, this.#watcher);
     this.#cleanups = new Cleanups(this.#nodes, () => this.#waits.disconnect());

@@ -35,14 +35,20 @@ export class Dialer {
     return count;
   }
 
+  /** Return the IP addresses of an endpoint, or none if the lookup fails. */
+  async resolve(endpoint: Endpoint): Promise<{ ip: string; port: number }[]> {
+    const { host, port } = splitAddress(endpoint.address);
+    const ips = net.isIP(host) ? [host] : await this.#hostOf(endpoint).resolve(host);
+    return ips.map((ip) => ({ ip, port }));
+  }
+
   dial(endpoint: Endpoint): Dial {
     const { address } = endpoint;
-    const host = this.#hosts.get(address) ?? new Host(endpoint.tls?.lookup);
-    this.#hosts.set(address, host);
+    const host = this.#hostOf(endpoint);
     let isLookingUp = false;
     const socket = this.#connect(endpoint, (...args) => {
       isLookingUp = true;
-      host.lookup(...args);
+      (endpoint.ip ? fixedLookup(endpoint.ip) : host.lookup)(...args);
     });
     let ip: string | undefined;
     socket.once("lookup", (_, first) => {
@@ -60,10 +66,14 @@ export class Dialer {
     return { socket, avoid, prefer: () => host.prefer(ip), isLookingUp: () => isLookingUp };
   }
 
+  #hostOf(endpoint: Endpoint): Host {
+    const host = this.#hosts.get(endpoint.address) ?? new Host(endpoint.tls?.lookup);
+    this.#hosts.set(endpoint.address, host);
+    return host;
+  }
+
   #connect({ address, tls: options }: Endpoint, lookup: net.LookupFunction): net.Socket {
-    const colon = address.lastIndexOf(":");
-    const host = address.slice(0, colon).replace(/^\[|\]$/g, "");
-    const port = Number(address.slice(colon + 1));
+    const { host, port } = splitAddress(address);
     if (!options) return net.connect({ host, port, lookup });
     this.#context ??= options.secureContext ?? tls.createSecureContext(options);
     const session = this.#sessions.get(address);
@@ -81,6 +91,20 @@ export class Dialer {
       .on("session", (ticket) => this.#sessions.set(address, ticket))
       .on("error", () => this.#sessions.delete(address)); // the session may be the cause
   }
+}
+
+function splitAddress(address: string): { host: string; port: number } {
+  const colon = address.lastIndexOf(":");
+  return { host: address.slice(0, colon).replace(/^\[|\]$/g, ""), port: Number(address.slice(colon + 1)) };
+}
+
+/** Return a lookup that finds only `address`. The socket keeps its host name, for TLS to verify. */
+function fixedLookup(address: string): net.LookupFunction {
+  const family = net.isIP(address);
+  return (_name, { all }, callback) => {
+    // The socket does not have its listeners yet.
+    void Promise.resolve().then(() => callback(null, all ? [{ address, family }] : address, family));
+  };
 }
 
 /** Make a check that throws reject the certificate, instead of crashing the process. */

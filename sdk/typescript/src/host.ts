@@ -34,6 +34,15 @@ export class Host {
     this.#lookups.lookup(name, { ...options, all: true }, finish);
   };
 
+  /** Return all addresses of `name`, or none if the lookup fails. */
+  resolve(name: string): Promise<string[]> {
+    return new Promise((resolve) => {
+      this.lookup(name, { all: true }, (error, found) => {
+        resolve(error || !Array.isArray(found) ? [] : found.map(({ address }) => address));
+      });
+    });
+  }
+
   prefer(ip: string | undefined): void {
     this.#addresses.sort((a, b) => Number(b === ip) - Number(a === ip));
   }

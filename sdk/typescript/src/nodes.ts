@@ -9,6 +9,7 @@ import { Backoff, type Call, type RetryPolicy } from "./call.js";
 import { type Channel, Connection, REPLY_TIMEOUT_MS, SilenceError } from "./connection.js";
 import { Dialer } from "./dialer.js";
 import { ClientClosedError, hasCode, isConnectionLimit, UnavailableError } from "./errors.js";
+import { LeaderSearch } from "./leader-search.js";
 import { Warning } from "./log.js";
 import type { Callbacks, Endpoint } from "./options.js";
 import type { Command } from "./resp.js";
@@ -55,6 +56,7 @@ export class Route {
 export class Nodes {
   readonly dialer: Dialer;
   readonly failedRenewals: Warning;
+  readonly leaderSearch: LeaderSearch | undefined;
   /** The route of the shared connection. */
   route: Route;
   /** Set while the last attempt to connect was rejected because there are too many connections. */
@@ -69,10 +71,12 @@ export class Nodes {
     endpoints: readonly Endpoint[],
     readonly retryTimeoutMs: number,
     callbacks: Callbacks,
+    prefersLeader = false,
   ) {
     this.route = new Route(endpoints);
     this.dialer = new Dialer(callbacks);
     this.failedRenewals = new Warning(callbacks.logger);
+    this.leaderSearch = prefersLeader ? new LeaderSearch(this) : undefined;
   }
 
   get policy(): RetryPolicy {
@@ -111,6 +115,21 @@ export class Nodes {
     this.#connect(this.route.after());
   }
 
+  /**
+   * Replace the shared connection `origin` with a probe of the URL at `index`, and return whether that was
+   * possible. This is not a failover: commands in flight finish on the old connection.
+   */
+  move(origin: Connection, probe: Connection, index: number): boolean {
+    if (origin !== this.#shared || origin.failure || probe.failure) return false;
+    if ([...this.#connections].filter((each) => !each.isClosed).length >= CONNECTIONS_MAX) return false;
+    const route = new Route(this.route.endpoints, index);
+    probe.silenceMaxMs = SILENCE_MAX_MS;
+    probe.onProgress = () => this.#prefer(probe, route);
+    this.#connections.add(probe);
+    this.#prefer(probe, route);
+    return true;
+  }
+
   /** Send a command that does not block. Throws ServerError or UnavailableError. */
   async send(command: Command, call: Call, limits: Limits): Promise<unknown> {
     let backoff: Backoff | undefined;
@@ -123,7 +142,10 @@ export class Nodes {
         const outcome = await call.next(
           connection ? this.#patienceLeftMs(connection, limits) : pauseUntil - now(),
         );
-        if (outcome && !outcome.failure) return outcome.reply;
+        if (outcome && !outcome.failure) {
+          this.leaderSearch?.checkIfDue();
+          return outcome.reply;
+        }
         let failure: Error;
         if (outcome?.failure === EVICTED) {
           // If this did not count, less patient calls could postpone the timeout forever with their dials.
@@ -158,10 +180,12 @@ export class Nodes {
 
   close(): void {
     this.#isClosed = true;
+    this.leaderSearch?.abort();
     for (const connection of this.#connections) connection.close();
   }
 
   #connect(route: Route): Connection {
+    this.leaderSearch?.restart();
     for (const each of this.#connections) if (each.isClosed) this.#connections.delete(each);
     if (this.#connections.size >= CONNECTIONS_MAX) {
       const quietest = [...this.#connections].reduce((a, b) => (b.silenceMs > a.silenceMs ? b : a));

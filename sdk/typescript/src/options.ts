@@ -23,6 +23,11 @@ export interface ClientOptions {
   credentials?: (() => Credentials | PromiseLike<Credentials>) | undefined;
   /** Gets warnings about failovers and failed renewals, at most one of each per 10 seconds. */
   logger?: Logger | undefined;
+  /**
+   * Move commands to the cluster's leader, which saves a round trip for each. The client chooses only among
+   * its URLs, and stays on its node if the leader is clearly farther away. Default: false.
+   */
+  preferLeader?: boolean | undefined;
 }
 
 export type Callbacks = Pick<ClientOptions, "credentials" | "logger">;
@@ -61,6 +66,7 @@ export const CLIENT_OPTIONS = {
   retryTimeoutMs: true,
   credentials: true,
   logger: true,
+  preferLeader: true,
 } as const;
 export const LOCK_OPTIONS = {
   ttlMs: true,
@@ -80,6 +86,8 @@ export const LOCK_OPTIONS = {
 export interface Endpoint {
   /** The host and port, as in a URL. */
   address: string;
+  /** The only address of the host that a probe for the leader may connect to. */
+  ip?: string;
   tls: ConnectionOptions | undefined;
   credentials: [user: string, password: string] | undefined;
   /** The URL is `redis://WORD@HOST`, which redis-cli reads as a password, and this client as a user. */

@@ -196,6 +196,7 @@ export class Waits {
   }
 
   #connect(): WaitConnection {
+    this.#nodes.leaderSearch?.abort();
     const route = this.#nextRoute ?? this.#nodes.route;
     const timeoutMs = Math.max(REPLY_TIMEOUT_MS, 4 * this.#nodes.roundTripMs) * 2 ** this.#timeouts;
     const silenceMaxMs = Math.min(timeoutMs, SILENCE_MAX_MS);

@@ -52,11 +52,11 @@ export class FakeNode {
   ]);
   readonly #events = new EventEmitter();
 
-  static async start(t: TestContext): Promise<FakeNode> {
+  static async start(t: TestContext, ip = "127.0.0.1", port = 0): Promise<FakeNode> {
     const node = new FakeNode();
-    const server = createServer((socket) => node.#serve(socket)).listen(0, "127.0.0.1");
+    const server = createServer((socket) => node.#serve(socket)).listen(port, ip);
     await once(server, "listening");
-    node.url = `redis://127.0.0.1:${(server.address() as AddressInfo).port}`;
+    node.url = `redis://${ip}:${(server.address() as AddressInfo).port}`;
     t.after(() => {
       server.close();
       for (const socket of node.sockets) socket.destroy();
