@@ -250,12 +250,11 @@ export class HeldLock implements Lock {
     // The server may still have a lost lock, and the release also ends its lock-delay. The attempt
     // is also how the lock history learns of an overlap.
     const limits: Limits = this.#loss
-      ? {
-          patienceMs: RELEASE_LOST_TIMEOUT_MS,
-          timeoutMs: RELEASE_LOST_TIMEOUT_MS,
-          deadline: now() + RELEASE_LOST_TIMEOUT_MS,
-        }
+      ? { limitMs: RELEASE_LOST_TIMEOUT_MS, deadline: now() + RELEASE_LOST_TIMEOUT_MS }
       : { deadline: this.#deadline };
+    // The limits alone would wait for late replies, and for one attempt per node.
+    const giveUp = () => call.interrupt.trigger(new UnavailableError(call.failure ?? new Error("no reply")));
+    const timer = this.#loss && setTimeout(giveUp, RELEASE_LOST_TIMEOUT_MS);
     try {
       await this.#nodes.send(command, call, { ...limits, isUrgent: true });
     } catch (error) {
@@ -267,6 +266,7 @@ export class HeldLock implements Lock {
       // After a lost reply, a missing lock means that the earlier attempt released it.
       if (isLockGone(error) && !call.mayHaveExecuted) this.#loss ??= new LockLostError(this.name, error);
     } finally {
+      clearTimeout(timer);
       this.#onEnd();
     }
     if (this.#loss) throw this.#loss;

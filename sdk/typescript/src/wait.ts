@@ -14,7 +14,7 @@ export interface Wait {
   deadline: number;
 }
 
-/** A wait is expected to outlast its connections, so only quick failures count as an outage. */
+/** A wait is expected to outlast its connections, so the retry timeout restarts after each lasting one. */
 export class WaitRetries {
   #backoff: Backoff | undefined;
 
@@ -32,9 +32,11 @@ export class WaitRetries {
     if (!isNodeFailure(failure)) throw failure;
     const { call, deadline } = this.wait;
     call.failure = failure;
-    if (now() - sentAt > REPLY_TIMEOUT_MS && sentAt < deadline) return this.reset();
+    const hasWaited = now() - sentAt > REPLY_TIMEOUT_MS && sentAt < deadline;
+    if (hasWaited) this.reset();
     this.#backoff ??= new Backoff({ ...this.nodes.policy, deadline });
     const delayMs = this.#backoff.nextMs(failure);
+    if (hasWaited) return; // it is always retried, and immediately
     if (delayMs === undefined) throw new UnavailableError(failure);
     await call.interrupt.sleep(delayMs);
   }

@@ -5,7 +5,8 @@ import { execFile } from "node:child_process";
 import { type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import { FakeNode, OK, setUp, skewClock, TOKEN } from "./fake-node.js";
+import { Client } from "../src/index.js";
+import { FakeNode, hangUp, OK, rejection, setUp, skewClock, TOKEN } from "./fake-node.js";
 
 const LONG = { ttlMs: 600_000 };
 const NO_QUORUM = "-NOQUORUM x\r\n";
@@ -23,6 +24,39 @@ test("dials of impatient calls do not extend the retry timeout", { timeout: 25_0
   const calls = [client.tryAcquire("a"), client.acquire("a"), lock.release()];
   await Promise.all(calls.map((call) => assert.rejects(call, { ...UNAVAILABLE, message: /no reply/ })));
   await client.close();
+});
+
+test("retry timeout of a waiter counts from the loss of its connection", { timeout: 20_000 }, async (t) => {
+  const advance = skewClock(t);
+  const { node, client } = await setUp(t);
+  node.script("LOCK.ACQUIRE", rejection("held"), null);
+  const outcome = assert.rejects(client.acquire("a"), UNAVAILABLE);
+  await node.received("LOCK.ACQUIRE", 2);
+  let handshakes = 0;
+  node.script("HELLO", (command, socket) => {
+    if (!command.includes("ASYNCWAIT")) return OK;
+    handshakes++;
+    advance(11_000); // this attempt uses up the retry timeout
+    return hangUp(command, socket);
+  });
+  advance(3_000);
+  node.sockets.at(-1)?.destroy();
+  await outcome;
+  assert.equal(handshakes, 1);
+  await client.close();
+});
+
+test("release of a lost lock tries every silent node within one second", async (t) => {
+  const nodes = await Promise.all([1, 2, 3, 4].map(() => FakeNode.start(t)));
+  const client = new Client(nodes.map((node) => node.url));
+  t.after(() => client.close());
+  const lock = await client.acquire("a", { ...LONG, maxHoldMs: 1 });
+  await sleep(5);
+  for (const node of nodes) node.isHung = true;
+  const startedAt = performance.now();
+  await assert.rejects(lock.release(), { name: "LockLostError" });
+  assert.ok(performance.now() - startedAt < 3_000, "each node had a second of its own");
+  assert.ok(nodes.every((node) => node.sockets.length > 0));
 });
 
 async function failRelease(t: TestContext) {
