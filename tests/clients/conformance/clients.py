@@ -33,6 +33,7 @@ class Feature(Enum):
     PRIORITY = auto()
     LOCK_DELAY = auto()
     MINIMUM_HOLD_TIME = auto()
+    MAXIMUM_HOLD_TIME = auto()
     METADATA = auto()
     ERROR_DETAILS = auto()
     """Errors distinguish `rejected` from `unavailable`, and carry the holder, the cause or the code."""
@@ -60,6 +61,8 @@ class Feature(Enum):
     """The client logs failovers and failed renewals, and explains a missing `rediss://`."""
     OLD_SERVERS = auto()
     """The client works with servers from 0.5.0 on."""
+    EXTEND = auto()
+    """The `extend` request."""
     MULTI_LOCK = auto()
     """Several keys in one atomic acquire. Only the fault matrix uses it."""
     STOP_AT_RELEASE = auto()
@@ -70,7 +73,9 @@ class Client(NamedTuple):
     name: str
     command: Sequence[str]
     """The command that starts the driver, without the driver's argument."""
-    lacks: frozenset[Feature] = frozenset({Feature.MULTI_LOCK, Feature.STOP_AT_RELEASE})
+    lacks: frozenset[Feature] = frozenset(
+        {Feature.EXTEND, Feature.MULTI_LOCK, Feature.STOP_AT_RELEASE}
+    )
     """By default, the features that are optional even for a complete client."""
     delay_ms: int = 0
     """How long the client promises to keep other owners out after a loss, without being asked."""

@@ -78,6 +78,12 @@ class Job:
         self.request_check(block_s)
         return self.wait_for("checked")["lost"]
 
+    def extend(self, ttl_s: float) -> str | None:
+        """Extend the lock, and return the kind of error, if any."""
+        self.events.pop("extended", None)
+        self.driver.send(op="extend", id=self.id, ttl_ms=round(ttl_s * 1000))
+        return self.wait_for("extended").get("error")
+
     def expect_done(
         self, *errors: str | None, timeout_s: float = TIMEOUT_S, **details: str
     ) -> None:

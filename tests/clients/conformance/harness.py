@@ -80,7 +80,7 @@ class Trial:
     ) -> Driver:
         """Start a driver. By default, it reaches a single node through the proxy, and several directly.
 
-        The default password is that of the default user. An empty one means no login.
+        The default password is that of the default user. An empty one is left out of the URL, with its colon.
         `settings` are further fields of the driver's argument.
         """
         if ports is None:
@@ -91,8 +91,8 @@ class Trial:
         if password is None:
             password = self.servers.password
         scheme = "rediss" if tls_files else "redis"
-        login = f"{quote(user, safe='')}:{quote(password, safe='')}@" if password else ""
-        urls = [f"{scheme}://{login}127.0.0.1:{port}" for port in ports]
+        login = quote(user, safe="") + (f":{quote(password, safe='')}" if password else "")
+        urls = [f"{scheme}://{login}{'@' if login else ''}127.0.0.1:{port}" for port in ports]
         files = {name: str(path) for name, path in tls_files.items()}
         return self.driver_with(urls=urls, **files, **settings or {})
 

@@ -71,6 +71,11 @@ def cancel_has_no_fallback() -> None:
     abandoned.Cancellation.steps = steps
 
 
+@mutant("stopped_cluster", "exceeded their limits: .*a try-lock")
+def failure_restarts_retry_timeout() -> None:
+    _wrap(retries.RetryBackoff, "next_s", lambda next_s, it, now: (it.reset(), next_s(it, now))[1])
+
+
 @mutant("prompt_loss", "no `stopping`")
 def locks_are_not_watched() -> None:
     loss_listener.LossListener.add = lambda *_: False

@@ -69,6 +69,18 @@ def wrong_password(trial: Trial) -> None:
     assert not any("incorrect-secret" in line for line in output), "an error shows the password"
 
 
+@scenario(password="S3cret")
+def password_without_colon(trial: Trial) -> None:
+    # redis-cli reads `redis://S3cret@host` as a password, but in a URL it is the user's name.
+    job = trial.start(trial.driver(user="S3cret", password=""), ttl_s=LONG_TTL_S)
+    expect_failure(job, "rejected")
+    job.driver.expect_clean_exit()
+    job.driver.close()  # this reads the rest of stderr
+    output = "".join([job.events["done"]["message"], *job.driver.diagnostics])
+    assert ":PASSWORD@" in output, f"the error does not mention the colon: {output}"
+    assert "S3cret" not in output, f"the error or the log shows the password: {output}"
+
+
 @scenario(Feature.CREDENTIALS_CALLBACK, password="another password", has_users_file=True)
 def password_rotation(trial: Trial) -> Steps:
     file = trial.servers.directory / f"{trial.client.name}.json"

@@ -9,6 +9,7 @@ from collections.abc import Awaitable
 
 import redis.asyncio
 
+import resplock
 from tests.clients.conformance.drivers.python.translation import (
     Request,
     cycles_of,
@@ -28,6 +29,8 @@ class Driver:
         self.tasks: dict[int, asyncio.Task[None]] = {}
         self.finished: dict[int, asyncio.Event] = {}
         self.lost: dict[int, object] = {}
+        self.locks: dict[int, resplock.AsyncLock] = {}
+        self.extensions: dict[int, asyncio.Task[None]] = {}
 
     async def run(self) -> None:
         requests = asyncio.StreamReader()
@@ -57,6 +60,8 @@ class Driver:
             case "check":
                 time.sleep(request["block_ms"] / 1000)
                 report("checked", id, lost=bool(self.lost[id]))
+            case "extend":
+                self.extensions[id] = asyncio.create_task(self.extend(request))
             case "stats":
                 report("stats", id, tasks=len(asyncio.all_tasks()), heap_bytes=heap_bytes())
 
@@ -66,7 +71,7 @@ class Driver:
             await action
         except BaseException as error:  # noqa: BLE001 - reported to the suite
             outcome = describe(error)
-        for by_job in (self.tasks, self.finished, self.lost):
+        for by_job in (self.tasks, self.finished, self.lost, self.locks, self.extensions):
             by_job.pop(id, None)
         report("done", id, **outcome)
 
@@ -74,7 +79,7 @@ class Driver:
         id, lock = request["id"], new_lock(self.clients, request, "Async")
         lock.on_lost(lambda _: report("stopping", id))
         async with lock:
-            self.lost[id] = lock.lost
+            self.locks[id], self.lost[id] = lock, lock.lost
             report("started", id, token=str(lock.version), slot=lock.slot)
             try:
                 await self.finished[id].wait()
@@ -82,6 +87,14 @@ class Driver:
                 report("stopping", id)
                 await self.finished[id].wait()
                 raise
+
+    async def extend(self, request: Request) -> None:
+        id, outcome = request["id"], {}
+        try:
+            await self.locks[id].extend(request["ttl_ms"] / 1000, replace_ttl=True)
+        except redis.RedisError as error:
+            outcome = describe(error)
+        report("extended", id, **outcome)
 
     async def cycles(self, request: Request, task: int) -> None:
         for cycle in cycles_of(request, task):

@@ -37,6 +37,7 @@ type request struct {
 	Wait    time.Duration `json:"wait_ms"`
 	Delay   time.Duration `json:"delay_ms"`
 	AtLeast time.Duration `json:"at_least_ms"`
+	MaxHold time.Duration `json:"max_hold_ms"`
 	Block   time.Duration `json:"block_ms"`
 }
 
@@ -187,6 +188,10 @@ func handle(r request) {
 }
 
 func (j *job) run(r request) error {
+	client := client
+	if r.MaxHold != 0 {
+		client = client.MaxHold(r.MaxHold * time.Millisecond)
+	}
 	leftover := context.Background()
 	defer func() {
 		if leftover.Err() != nil {

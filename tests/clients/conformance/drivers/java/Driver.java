@@ -86,7 +86,7 @@ final class Driver {
   static final class Request {
     String op, name, clients;
     int id, limit, priority, count, tasks, keys, blockMs, atLeastMs;
-    Long ttlMs, waitMs, delayMs;
+    Long ttlMs, waitMs, delayMs, maxHoldMs;
     boolean shared, slot, unscoped;
     Map<String, String> metadata = Map.of();
 
@@ -98,6 +98,7 @@ final class Driver {
       Optional.ofNullable(ttlMs).map(Duration::ofMillis).ifPresent(builder::ttl);
       Optional.ofNullable(waitMs).map(Duration::ofMillis).ifPresent(builder::maxWait);
       Optional.ofNullable(delayMs).map(Duration::ofMillis).ifPresent(builder::lockDelay);
+      Optional.ofNullable(maxHoldMs).map(Duration::ofMillis).ifPresent(builder::maxHold);
       metadata.forEach(builder::metadata);
       if (isTry) {
         builder.maxWait(Duration.ZERO);

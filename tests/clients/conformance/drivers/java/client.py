@@ -7,7 +7,9 @@ from tests.clients.sdk import java_toolchain
 from tests.framework.origins import Maven
 
 GSON = Maven(("com.google.code.gson:gson:2.15.0",))
-LACKS = frozenset({Feature.MULTI_LOCK, Feature.STOP_AT_RELEASE, Feature.OLD_SERVERS})
+LACKS = frozenset(
+    {Feature.EXTEND, Feature.MULTI_LOCK, Feature.STOP_AT_RELEASE, Feature.OLD_SERVERS}
+)
 
 
 def build(directory: Path) -> Client:

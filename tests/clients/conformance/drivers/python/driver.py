@@ -16,6 +16,7 @@ from functools import partial
 
 import redis
 
+import resplock
 from tests.clients.conformance.drivers.python.translation import (
     Request,
     cycles_of,
@@ -34,6 +35,7 @@ class Driver:
         self.clients = new_clients(redis.Redis)
         self.finished: dict[int, threading.Event] = {}
         self.lost: dict[int, object] = {}
+        self.locks: dict[int, resplock.Lock] = {}
         self.for_main_thread: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
         self.main_job: int | None = None
 
@@ -72,6 +74,8 @@ class Driver:
             case "check":
                 time.sleep(request["block_ms"] / 1000)
                 report("checked", id, lost=bool(self.lost[id]))
+            case "extend":
+                threading.Thread(target=self.extend, args=(request,)).start()
             case "stats":
                 report("stats", id, tasks=threading.active_count(), heap_bytes=heap_bytes())
 
@@ -91,21 +95,29 @@ class Driver:
             outcome = describe(error)
         if id == self.main_job:
             self.main_job = None
-        self.finished.pop(id, None)
-        self.lost.pop(id, None)
+        for by_job in (self.finished, self.lost, self.locks):
+            by_job.pop(id, None)
         report("done", id, **outcome)
 
     def lock(self, request: Request) -> None:
         id, lock = request["id"], new_lock(self.clients, request)
         lock.on_lost(lambda _: report("stopping", id))
         with lock:
-            self.lost[id] = lock.lost
+            self.locks[id], self.lost[id] = lock, lock.lost
             try:
                 report("started", id, token=str(lock.version), slot=lock.slot)
                 self.finished[id].wait()
             except KeyboardInterrupt:
                 report("stopping", id)
                 self.finished[id].wait()
+
+    def extend(self, request: Request) -> None:
+        id, outcome = request["id"], {}
+        try:
+            self.locks[id].extend(request["ttl_ms"] / 1000, replace_ttl=True)
+        except redis.RedisError as error:
+            outcome = describe(error)
+        report("extended", id, **outcome)
 
     def cycles(self, request: Request) -> None:
         def run_task(task: int) -> None:

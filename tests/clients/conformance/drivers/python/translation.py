@@ -20,6 +20,7 @@ _DURATIONS = {
     "wait_ms": "blocking_timeout",
     "delay_ms": "delay",
     "at_least_ms": "at_least",
+    "max_hold_ms": "max_hold",
 }
 _TLS_FILES = {"ca_file": "ssl_ca_certs", "cert_file": "ssl_certfile", "key_file": "ssl_keyfile"}
 
@@ -67,6 +68,8 @@ def new_lock(clients: list[Any], request: Request, prefix: str = "") -> Any:
     }
     if request.get("try"):
         options["blocking"] = False
+    if request.get("extendable"):
+        options["thread_local"] = False  # another thread or task extends the lock
     if "also" in request:
         names = [request["name"], *request["also"]]
         return getattr(resplock, f"{prefix}MultiLock")(arguments[0], names, **options)
@@ -91,8 +94,11 @@ def describe(error: BaseException) -> dict[str, object]:
             fields = {"error": "lost", "cause": str(error)}
         case exceptions.LockError() if "CLIENT UNBLOCK" in str(error):
             fields = {"error": "rejected", "code": "UNBLOCKED"}
+        case exceptions.ResponseError() if _code(error) in ("CLUSTERDOWN", "INDOUBT"):
+            # After its retry timeout, the client raises the last reply of a node without a leader.
+            fields = {"error": "unavailable", "cause": str(error)}
         case exceptions.AuthenticationError() | exceptions.ResponseError():
-            fields = {"error": "rejected", "code": error.status_code or str(error).split()[0]}
+            fields = {"error": "rejected", "code": _code(error)}
         case exceptions.ConnectionError() | exceptions.TimeoutError():
             fields = {"error": "unavailable", "cause": str(error)}
         case Exception():
@@ -100,6 +106,10 @@ def describe(error: BaseException) -> dict[str, object]:
         case _:
             fields = {"error": "canceled"}
     return {**fields, "message": f"{type(error).__name__}: {error}"}
+
+
+def _code(error: exceptions.RedisError) -> str:
+    return error.status_code or str(error).split()[0]
 
 
 def heap_bytes() -> int:

@@ -15,5 +15,5 @@ def build(directory: Path, sdk: Path = npm_project.SDK) -> Client:
     return Client(
         "typescript",
         [npm_project.node(), "--expose-gc", str(driver)],
-        frozenset({Feature.MULTI_LOCK}),
+        frozenset({Feature.EXTEND, Feature.MULTI_LOCK}),
     )

@@ -50,6 +50,7 @@ async function runJob(request) {
   const options = {
     ...{ shared, limit, slot, priority, metadata, signal: job.controller.signal },
     ...{ ttlMs: request.ttl_ms, waitMs: request.wait_ms, delayMs: request.delay_ms, atLeastMs: request.at_least_ms },
+    maxHoldMs: request.max_hold_ms,
   };
   const work = (lock) => {
     job.lock = lock;
