@@ -90,6 +90,8 @@ class LockBase(Generic[LostT]):
         )
         if options.discover_nodes:
             runtime.enable_discovery()
+        if options.prefer_leader:
+            runtime.prefer_leader()
 
     # --- properties of the hold ------------------------------------------------------------------
 

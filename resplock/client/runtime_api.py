@@ -21,6 +21,9 @@ class Runtime(Scheduler, Connections, Protocol[LostT]):
     def enable_discovery(self) -> None:
         """Let all locks of this client fail over to the other members of the cluster."""
 
+    def prefer_leader(self) -> None:
+        """Let all locks of this client move their commands to the leader."""
+
     def may_poll(self) -> bool:
         """Return whether background work other than renewals is safe in this process."""
 

@@ -41,6 +41,9 @@ class LockOptions(TypedDict, total=False):
             Default: 10.
         discover_nodes: Whether to ask the server for the cluster's other nodes, and fail over to them. Once
             enabled, this applies to all locks of the client. Default: False.
+        prefer_leader: Whether to move commands to the cluster's leader, if it is among the client's addresses
+            and not clearly farther away. Once enabled, this applies to all locks of the client.
+            Default: False.
         thread_local: Whether each thread sees only its own acquisition, as in redis-py. Default: True.
         raise_on_release_error: Whether leaving the `with` block raises an exception if the lock was lost.
             If False, the loss is logged instead. Default: True.
@@ -60,6 +63,7 @@ class LockOptions(TypedDict, total=False):
     metadata: Mapping[str, str | int]
     retry_timeout: Duration
     discover_nodes: bool
+    prefer_leader: bool
     thread_local: bool
     raise_on_release_error: bool
     timeout: Duration | None
@@ -84,6 +88,7 @@ _TYPES: dict[str, tuple[str, tuple[type, ...]]] = {
     "retry_timeout": _SECONDS,
     "patience": _SECONDS,
     "discover_nodes": _BOOL,
+    "prefer_leader": _BOOL,
     "thread_local": _BOOL,
     "raise_on_release_error": _BOOL,
     "timeout": _SECONDS_OR_NONE,
@@ -100,6 +105,7 @@ class ParsedOptions(NamedTuple):
     thread_local: bool
     raise_on_release_error: bool
     discover_nodes: bool
+    prefer_leader: bool
 
 
 def to_seconds(duration: Duration) -> float:
@@ -154,6 +160,7 @@ def _parse(ttl: Duration | None, options: LockOptions) -> ParsedOptions:
         options.get("thread_local", True),
         options.get("raise_on_release_error", True),
         options.get("discover_nodes", False),
+        options.get("prefer_leader", False),
     )
 
 

@@ -14,6 +14,7 @@ Shared by both runtimes, without I/O:
     calls.py           a command's replies, and queues of callers
     pushes.py          receiving push messages
     connections.py     which connections to open, use and close
+    leader.py          moving the command connection to the leader
     nodes.py           which node to connect to
     pipeline.py        one connection's queue of requests, and its heartbeats
     resp.py            encoding commands and parsing replies

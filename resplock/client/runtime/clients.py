@@ -64,6 +64,7 @@ class PoolState(Lender):
 
     def close_command_connections(self) -> None:
         for session in self.own_sessions():
+            session.connections.close_probe()
             session.connections.commands.close_when_unused()
 
 
@@ -161,6 +162,11 @@ class RuntimeBase:
         for state in self._states():
             state.enable_discovery()
 
+    def prefer_leader(self) -> None:
+        """Let all locks of these pools move their commands to the leader."""
+        for state in self._states():
+            state.prefers_leader = True
+
     def node_count(self) -> int:
         """Return how many nodes the clients can try."""
         return sum(each.node_count for each in self.session().connections.endpoints)
@@ -185,6 +191,7 @@ def _add_client(state: PoolState, client: Any) -> None:
     if previous is not None:
         state.predecessors = previous.own_sessions() or previous.predecessors
         previous.predecessors = []
+        state.prefers_leader |= previous.prefers_leader
         if previous.members is not None:
             state.enable_discovery()
     observe_client(state, client, on_rename=state.reconnect)

@@ -97,6 +97,7 @@ class Connections:
         self.endpoints = endpoints
         self.commands = Channel()
         self.waits = Channel(PATIENCE_S, has_pushes=True)
+        self._probes = Channel()
         self.pipelines: dict[Pipeline, Channel] = {}
         """All connections that have not ended."""
         self.is_closed = False
@@ -145,21 +146,25 @@ class Connections:
                 return others[-1]
             if len(others) >= PIPELINES_MAX:  # on a slow link, the older ones will respond sooner
                 others[-1].close("to try another node")
-            pipeline = Pipeline(Node(self.endpoints), clock(), channel.silence_max_s)
-            pipeline.has_pushes = channel.has_pushes
-            pipeline.on_change = partial(self._on_change, channel, pipeline)
-            pipeline.transport = self._driver.transport(pipeline)
-            try:
-                self.pipelines[pipeline] = channel
-                channel.pipelines.append(pipeline)
-                if not self._is_check_scheduled:
-                    self._schedule_check()
-                for_waits = channel is self.waits
-                pipeline.transport.start(partial(dial, self._driver, pipeline, for_waits=for_waits))
-            except BaseException:
-                pipeline.close("by an interrupt")
-                raise
-            return pipeline
+            self.close_probe()  # it may have the last connection that a node allows
+            return self._open(channel, Node(self.endpoints))
+
+    def _open(self, channel: Channel, node: Node) -> Pipeline:
+        pipeline = Pipeline(node, clock(), channel.silence_max_s)
+        pipeline.has_pushes = channel.has_pushes
+        pipeline.on_change = partial(self._on_change, channel, pipeline)
+        pipeline.transport = self._driver.transport(pipeline)
+        try:
+            self.pipelines[pipeline] = channel
+            channel.pipelines.append(pipeline)
+            if not self._is_check_scheduled:
+                self._schedule_check()
+            for_waits = channel is self.waits
+            pipeline.transport.start(partial(dial, self._driver, pipeline, for_waits=for_waits))
+        except BaseException:
+            pipeline.close("by an interrupt")
+            raise
+        return pipeline
 
     def _on_change(self, channel: Channel, pipeline: Pipeline) -> None:
         if pipeline.error is not None:
@@ -175,6 +180,34 @@ class Connections:
                 channel.silence_max_s = longer_s if is_slow else PATIENCE_S
         for signal in channel.callers.copy():
             signal.set()
+
+    # --- moving to the leader (see `leader`) -----------------------------------------------------
+
+    def open_probe(self, node: Node) -> Pipeline:
+        """Start the handshake of a connection that no caller uses."""
+        with self._mutex:
+            assert all(each.error for each in self._probes.pipelines[:]), "a second probe"
+            return self._open(self._probes, node)
+
+    def close_probe(self) -> None:
+        self._probes.close("to end its probe")
+
+    def may_move_from(self, origin: Pipeline) -> bool:
+        """Return whether `origin` is still the command connection of an open client."""
+        return self.commands.current() is origin and not self.is_closed
+
+    def move_commands(self, origin: Pipeline, probe: Pipeline) -> bool:
+        """Make a probe the command connection, if possible. `origin` closes once no reply is due."""
+        with self._mutex:
+            has_room = len(self.commands.pipelines) < PIPELINES_MAX
+            if not (has_room and probe.is_trusted and self.may_move_from(origin)):
+                return False
+            probe.on_change = partial(self._on_change, self.commands, probe)
+            self.pipelines[probe] = self.commands
+            self.commands.pipelines.append(probe)
+            self._probes.pipelines.clear()
+        probe.on_change()  # it may have ended since the check above
+        return self.commands.current() is probe  # which retires `origin`
 
     # --- failures --------------------------------------------------------------------------------
 

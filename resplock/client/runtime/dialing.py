@@ -56,7 +56,7 @@ async def _connect(driver: Driver, pipeline: Pipeline) -> None:
     ips = []
     if not hasattr(connection, "connect_to"):  # with Sentinel, the address is not known yet
         node.name = name_of(connection)
-        ips = node.endpoint.sort_ips(node, await _look_up(driver, connection))
+        ips = node.choose_ips(connection, await _look_up(driver, connection))
     tls.reuse(connection, node.endpoint)
     # A second lookup would double the delay, and with asyncio, it would count toward the connect timeout.
     if ips and ips != [connection.host]:

@@ -12,13 +12,15 @@ import itertools
 import weakref
 from collections.abc import Callable, Sequence
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any, TypeVar, Union
 
-from redis.exceptions import MovedError, RedisClusterException
+from redis.exceptions import ConnectionError, MovedError, RedisClusterException
 
 from resplock.client.protocol.discovery import Address, MemberList
 
 EndpointT = TypeVar("EndpointT", bound="Endpoint")
+Peer = Union[Address, str]
+"""A host and a port, or the path of a Unix socket."""
 
 _failure_sequence = itertools.count(1)
 
@@ -37,6 +39,7 @@ class Endpoint:
         """The fallback or redirect address in use, or None for the default node."""
         self.members: MemberList | None = None
         """The discovered members of the cluster, or None if discovery is off."""
+        self.prefers_leader = False
         self.is_slot_map_stale = False
         self.client_name: str | bytes = ""
         """The name that the application has set with CLIENT SETNAME, if any."""
@@ -117,6 +120,31 @@ class Node:
         """The IP address in use, once the host name has been resolved."""
         self.name = "the server"
         """The address for messages, once redis-py has chosen it."""
+        self.probed: set[Peer] | None = None
+        """For a probe, the addresses that its search has already tried."""
+        self.has_unprobed_ips = False
+
+    @classmethod
+    def for_probe(cls, endpoint: Endpoint, probed: set[Peer]) -> Node:
+        """Return the destination of a probe: the first configured address that is not in `probed`."""
+        node = cls([endpoint])
+        node.address, node.probed = None, probed
+        return node
+
+    def choose_ips(self, connection: Any, ips: Sequence[str]) -> list[str]:
+        """Return which of its host's IP addresses a connection tries, in order. A probe tries only one.
+
+        Raises ConnectionError if a probe has no address left.
+        """
+        ips = self.endpoint.sort_ips(self, ips)
+        if self.probed is None:
+            return ips
+        left = [ip for ip in ips or [""] if peer_of(connection, ip) not in self.probed]
+        if not left:
+            raise ConnectionError(f"each address of {self.name} has been probed")
+        self.probed.add(peer_of(connection, left[0]))
+        self.has_unprobed_ips = len(left) > 1
+        return left[:1] if ips else []
 
     def is_same(self, other: Node) -> bool:
         return (self.endpoint, self.name, self.ip) == (other.endpoint, other.name, other.ip)
@@ -130,6 +158,11 @@ def next_endpoint(endpoints: Sequence[EndpointT]) -> EndpointT:
 def name_of(connection: Any) -> str:
     """Return the address of a redis-py connection, for messages."""
     return getattr(connection, "path", None) or f"{connection.host}:{connection.port}"
+
+
+def peer_of(connection: Any, ip: str | None) -> Peer:
+    """Return where a redis-py connection leads, given the IP address of its host name, if known."""
+    return getattr(connection, "path", None) or (ip or connection.host, int(connection.port))
 
 
 def pool_of(client: Any) -> Any:

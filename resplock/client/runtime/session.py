@@ -36,6 +36,7 @@ from resplock.client.protocol.retries import (
 from resplock.client.runtime.calls import Call, FairSemaphore
 from resplock.client.runtime.connections import Channel, Connections, copy_of
 from resplock.client.runtime.driver import Driver
+from resplock.client.runtime.leader import LeaderSearch
 from resplock.client.runtime.pipeline import Pipeline, Request
 from resplock.client.runtime.resp import decode_strings
 
@@ -61,6 +62,7 @@ class Session:
         self.driver = driver
         self.connections = connections
         self.instances: dict[Any, Any] = {}
+        self._leader_search = LeaderSearch(driver, connections)
         self._waiter_counts: Counter[Name] = Counter()
         self._slice_dials = FairSemaphore(_SLICE_DIALS_MAX)
         self._mutex = threading.RLock()  # a signal handler may use a lock
@@ -91,7 +93,10 @@ class Session:
         call = self._call_of(command.attempts)
         if command.waits:
             return await self._send_slice(call, command)
-        return await self._send(self.connections.commands, call, command)
+        reply = await self._send(self.connections.commands, call, command)
+        if call.pipeline.node.endpoint.prefers_leader:
+            self._leader_search.on_reply(call.pipeline)
+        return reply
 
     def _skip_if_contended(self, command: Send) -> None:
         """Raise Skipped instead of trying a lock that this session already waits for."""
