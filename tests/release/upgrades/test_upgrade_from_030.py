@@ -1,4 +1,4 @@
-"""Upgrade compiled 0.3.0 nodes by following docs/upgrading.md, while clients modify lists.
+"""Upgrade compiled 0.3.0 nodes by following docs/older-upgrades.md, while clients modify lists.
 
 Only `make upgrades` runs this file, because it needs the compiled build of 0.3.0. That build takes
 inconsistent snapshots, as the page explains.
@@ -45,7 +45,7 @@ CORRUPTION = re.compile(
     r"|(has|have) diverged"
 )
 """Matches the corruption as a drill or `resplock compare` reports it."""
-EXAMPLES = pages.read((pages.ROOT / "docs" / "upgrading.md").read_text()).examples
+EXAMPLES = pages.read((pages.ROOT / "docs" / "older-upgrades.md").read_text()).examples
 
 
 def documented_commands(beginning: str) -> list[pages.Example]:
