@@ -8,27 +8,22 @@ from __future__ import annotations
 
 import itertools
 import random
-import shutil
 import subprocess
-import sys
 import threading
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from pathlib import Path
 
-from tests.campaigns.drills.migration import page
-from tests.campaigns.drills.migration.site import PASSWORD, MigrationSite
-from tests.clients.compat.redisson import REDISSON
-from tests.clients.recipes.hosts import fetched
+from tests.campaigns.drills.migration.programs import Programs
+from tests.campaigns.drills.migration.site import MigrationSite
 from tests.framework.process import environment
 from tests.framework.waiting import eventually
 
-LIBRARIES = ("redis-py", "Redisson")
+CUTOVER_LIBRARIES = ("redis-py", "Redisson")
+LIBRARIES = (*CUTOVER_LIBRARIES, "redis-semaphore", "redsync")
 DEADLINE_S = 90
 _JOB_S = 0.1
-_HERE = Path(__file__).parent
 
 
 class Referee:
@@ -74,6 +69,10 @@ class Worker:
         """Return a job's lock name. The libraries use different types, so they cannot share a lock."""
         return f"shipping:{self.library}/{job}"
 
+    def redis_key(self, job: str) -> str:
+        """Return the key of a job's lock in Redis."""
+        return ("mutex:" if self.library == "redis-semaphore" else "") + self.key(job)
+
     def acquire(self, job: str) -> bool:
         if not self._ask(f"{self.route} {self.key(job)}").startswith("granted"):
             return False
@@ -106,33 +105,21 @@ class Worker:
 
 
 class Fleet:
-    """Builds the workers with the page's code, and starts them."""
+    """Starts the workers, and the storage that they write to."""
 
-    def __init__(self, site: MigrationSite) -> None:
-        self._site = site
+    def __init__(self, site: MigrationSite, programs: Programs) -> None:
+        self._site, self._programs = site, programs
         self.referee = Referee(site)
-        directory = site.directory
-        shutil.copy(_HERE / "worker.py", directory)
-        (directory / "documented.py").write_text(*page.blocks("Both locks", "python"))
-        marker, source = "// The drill inserts withBothLocks here.", _HERE / "Worker.java"
-        java = source.read_text().replace(marker, *page.blocks("Both locks", "java"))
-        (directory / source.name).write_text(java)
-        classes = f"{fetched(REDISSON.origin).packages}/*:."
-        subprocess.run(["javac", "-cp", classes, source.name], cwd=directory, check=True)
-        self._commands = {
-            "redis-py": [sys.executable, "-u", "worker.py"],
-            "Redisson": ["java", "-XX:TieredStopAtLevel=1", "-cp", classes, "Worker"],
-        }
+        site.start_storage()
 
-    def start(self, route: str, libraries: Sequence[str] = LIBRARIES) -> list[Worker]:
+    def start(self, route: str, libraries: Sequence[str] = CUTOVER_LIBRARIES) -> list[Worker]:
         """Start a worker for each library, and wait until it has run a job."""
         site, workers = self._site, []
-        ports = (site.proxy.port, site.redis_port, site.node_ports[0])
         for library in libraries:
             process = subprocess.Popen(
-                [*self._commands[library], *map(str, ports), PASSWORD],
+                self._programs.command(library),
                 cwd=site.directory,
-                env=environment(),
+                env=environment(site.worker_variables),
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 text=True,
@@ -173,6 +160,28 @@ def contending(workers: Sequence[Worker], *jobs: str) -> Iterator[None]:
             raise
         finally:
             stopped.set()
+    for future in futures:
+        future.result()
+
+
+@contextmanager
+def working_until_lost(holders: Sequence[Worker]) -> Iterator[None]:
+    """Let each holder continue its job until its client reports the loss. Wait for that at the end."""
+    pause = threading.Event()
+
+    def work(holder: Worker) -> None:
+        while holder.renew():
+            pause.wait(_JOB_S)
+        holder.release()
+
+    with ThreadPoolExecutor(len(holders)) as pool:
+        futures = [pool.submit(work, holder) for holder in holders]
+        try:
+            yield
+        except BaseException:
+            for holder in holders:
+                holder.kill()
+            raise
     for future in futures:
         future.result()
 

@@ -1,4 +1,4 @@
-"""A Redis, a resplock cluster, a proxy in front of either, and a fenced PostgreSQL table."""
+"""Redis, a resplock cluster, the addresses that a cutover switches, and a fenced PostgreSQL table."""
 
 from __future__ import annotations
 
@@ -11,52 +11,74 @@ from pathlib import Path
 import redis
 
 from tests.campaigns.drills.migration import page
+from tests.campaigns.drills.migration.source import MASTER_NAME, PASSWORD, Source, url
+from tests.campaigns.drills.migration.switch import Switch
+from tests.campaigns.drills.migration.target import Target
 from tests.clients.recipes import hosts, postgres, recipes
-from tests.framework.cluster import Cluster
-from tests.framework.ports import Ports
 from tests.framework.process import environment
-from tests.framework.proxy import Proxy
-from tests.framework.redis_process import RedisProcess
 
-PASSWORD = "a-password"
+_, _FUNCTIONS, *_ = page.blocks("Cutover")
 
 
 class MigrationSite:
-    """The servers before a migration: only Redis admits the user `shipping`. `stack` stops them."""
+    """The servers before a migration, with a CA for each system. `stack` stops them."""
 
-    def __init__(self, directory: Path, stack: ExitStack) -> None:
+    def __init__(self, directory: Path, stack: ExitStack, *, has_users_file: bool = True) -> None:
         self.directory, self.stack = directory, stack
         self._shell = hosts.Site(directory, [])
         stack.callback(self._shell.close)
-        self._shell.variables["PASSWORD"] = PASSWORD
         self._shell.write("raise_counters.py", *page.blocks("Raising the counters", "python"))
 
-        ports = Ports()
-        stack.callback(ports.release)
-        self.redis_port = ports.take()
-        user = f"user shipping on >{PASSWORD} ~* &* +@all"
-        stack.callback(RedisProcess(user, port=self.redis_port).stop)
-        self.redis = self._secure("REDIS", self.redis_port)
-
-        cluster = Cluster(directory / "cluster", 3, "--initial-token=clock", "--maxmemory=2mb")
-        stack.callback(cluster.discard)
-        cluster.start().wait_for_newest_level()
-        self.node_ports = [node.port for node in cluster]
-        self.resplock = self._secure("RESPLOCK", self.node_ports[0])
-
-        self.proxy = stack.enter_context(Proxy([self.redis_port]))
-        self._psql = self._start_postgres()
+        self.source = Source(directory / "redis", stack)
+        self.target = Target(directory / "resplock", stack, has_users_file=has_users_file)
+        self._authorities = directory / "both-cas.crt"
+        files = [each.certificates.client_files.authority for each in (self.source, self.target)]
+        self._authorities.write_text("".join(each.read_text() for each in files))
+        self.redis = self.source.client(self.source.primary)
+        self.resplock = stack.enter_context(
+            redis.from_url(url(self.target.ports[0]), ssl_ca_certs=files[1], socket_timeout=30)
+        )
+        self._proxy = stack.enter_context(Switch(self.source.primary.port))
+        self._sentinel_proxy = stack.enter_context(Switch(self.source.sentinel.port))
+        self._shell.variables |= {
+            "REDIS": url(self.source.primary.port),
+            "REPLICAS": url(self.source.replica.port),
+            "RESPLOCK": url(self.target.ports[0]),
+            "SSL_CERT_FILE": str(self._authorities),
+            "RESPLOCK_CACERT": str(files[1]),  # from the checklist's shell setup
+            "PASSWORD": PASSWORD,
+            "NODE": "127.0.0.1",
+            "APP_PORT": str(self.target.ports[0]),
+            "APP_HOST": "localhost",
+            "APP_CACERT": str(self._authorities),
+        }
         self._psql_lock = threading.Lock()
 
-    def _secure(self, variable: str, port: int) -> redis.Redis:
-        """Replace a server's default user with an administrator, and return a client for that user."""
-        with redis.Redis("127.0.0.1", port) as client:
-            client.execute_command("ACL", "SETUSER", "ops", "on", ">ops", "~*", "&*", "+@all")
-            client.execute_command("ACL", "SETUSER", "default", "off")
-        url = self._shell.variables[variable] = f"redis://ops:ops@127.0.0.1:{port}"
-        return self.stack.enter_context(redis.from_url(url, socket_timeout=30))
+    @property
+    def worker_variables(self) -> dict[str, str]:
+        """The applications' configuration."""
+        return {
+            "REDIS_URL": url(self.source.primary.port, "shipping"),
+            "RESPLOCK_URL": url(self.target.ports[0], "shipping"),
+            "PROXY_URL": url(self._proxy.port, "shipping"),
+            "SENTINEL_PORT": str(self._sentinel_proxy.port),
+            "MASTER_NAME": MASTER_NAME,
+            "PASSWORD": PASSWORD,
+            "SSL_CERT_FILE": str(self._authorities),
+            "NODE_EXTRA_CA_CERTS": str(self._authorities),
+        }
 
-    def _start_postgres(self) -> subprocess.Popen[str]:
+    def switch_to_resplock(self) -> None:
+        """Switch the applications' addresses, and disconnect them from the old sentinel."""
+        self._proxy.target = self._sentinel_proxy.target = self.target.ports[0]
+        self.source.client(self.source.sentinel).client_kill_filter(user="shipping")
+
+    def switch_to_redis(self) -> None:
+        self._proxy.target = self.source.primary.port
+        self._sentinel_proxy.target = self.source.sentinel.port
+
+    def start_storage(self) -> None:
+        """Start PostgreSQL, which `write` and the page's queries need."""
         directory = Path(self.stack.enter_context(tempfile.TemporaryDirectory()))
         directory.chmod(0o755)
         server = postgres.Postgres(directory / "pg", postgres.install(self._shell))
@@ -72,11 +94,11 @@ class MigrationSite:
             stderr=subprocess.STDOUT,
             text=True,
         )
-        return self.stack.enter_context(psql)
+        self._psql = self.stack.enter_context(psql)
 
     def run(self, *scripts: str) -> None:
         """Run shell commands as the operator, and fail at the first error."""
-        host = self._shell.host("\n".join(["set -euo pipefail", *scripts]))
+        host = self._shell.host("\n".join([_FUNCTIONS, *scripts]))
         assert host.ends() == 0, host.printed()
         print(host.printed(), end="")
 
