@@ -24,6 +24,7 @@ from pathlib import Path
 from subprocess import PIPE
 from typing import Any, Protocol, Self, TypeAlias, TypeVar
 
+from bench.clients.go_libraries import GoLibraries
 from bench.clients.lockbench import (
     REDIS_PY,
     REDISSON,
@@ -72,7 +73,7 @@ class RunningLoad:
 
     def __init__(
         self,
-        generator: Lockbench | Etcdbench,
+        generator: Lockbench | Etcdbench | GoLibraries,
         options: argparse.Namespace,
         server: Measured,
         point: Point,

@@ -27,8 +27,8 @@ from typing import NamedTuple
 from bench.clients.lockbench import OFFICIAL_CLIENTS, REDIS_PY, Lockbench, parse_points
 from bench.compare import ALL_NODES, LEADER, SETTLE_S, Measured, RunningLoad
 from bench.output.report import POINTS, Point, Run, confidence_interval
+from bench.output.tables import table
 from bench.output.terminal import progress, report_failures
-from bench.publish import table
 from bench.systems.cluster import resplock_of
 from bench.systems.security import Security
 from bench.systems.servers import (

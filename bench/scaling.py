@@ -23,8 +23,8 @@ from subprocess import PIPE
 from bench.clients.lockbench import REDIS_PY, Lockbench, parse_result
 from bench.compare import SETTLE_S
 from bench.output.report import Point
+from bench.output.tables import table
 from bench.output.terminal import progress
-from bench.publish import table
 from bench.systems.cluster import Cluster
 from bench.systems.servers import CHECKOUT, BenchError, benchmark, data_parent, report_header
 

@@ -20,8 +20,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
-from bench.systems.cluster import Cluster, Member, Node
-from bench.systems.etcd import EtcdCluster, EtcdNode
+from bench.systems.cluster import Cluster, Member
+from bench.systems.etcd import EtcdCluster
 from bench.systems.servers import (
     ROOT,
     BenchError,
@@ -99,20 +99,6 @@ class Result(NamedTuple):
         return f"{self.lost} | {self.outage_s:.1f} s | {latency} | {slow} | {self.terms}"
 
 
-class _SlowNode(Node):
-    disk: SlowDisk
-
-    def command(self) -> list[str]:
-        return [*self.disk.prefix, *super().command()]
-
-
-class _SlowEtcdNode(EtcdNode):
-    disk: SlowDisk
-
-    def command(self) -> list[str]:
-        return [*self.disk.prefix, *super().command()]
-
-
 def scenarios() -> Iterator[Scenario]:
     """Yield every combination of place, delay and crash."""
     delays = [*((delay_s, False) for delay_s in DELAYS_S), (STALL_S, True)]
@@ -126,15 +112,15 @@ def measure(scenario: Scenario, ttl_s: int = TTL_S, etcd: Path | None = None) ->
         parent = Path(name)
         cluster: Cluster | EtcdCluster
         if etcd is None:
-            cluster = Cluster(parent, NODES, kind=_SlowNode)
+            cluster = Cluster(parent, NODES)
             program = [sys.executable, "-m", "bench.clients.holders"]
         else:
-            cluster = EtcdCluster(parent, NODES, etcd, kind=_SlowEtcdNode)
+            cluster = EtcdCluster(parent, NODES, etcd)
             program = [str(_ETCD_HOLDERS)]
         disks: dict[Member, SlowDisk] = {}
         for node in cluster.nodes:
-            assert isinstance(node, _SlowNode | _SlowEtcdNode)
-            disks[node] = node.disk = SlowDisk(parent / f"{node.id}.delay")
+            disks[node] = SlowDisk(parent / f"{node.id}.delay")
+            node.wrapper = disks[node].prefix
         addresses = [f"{node.host}:{node.port}" for node in cluster.nodes]
         command = [*program, str(HOLDERS), str(ttl_s), *addresses]
         with ExitStack() as stack:

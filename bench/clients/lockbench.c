@@ -1,4 +1,4 @@
-// lockbench: a closed-loop load generator for RESP servers, with one thread and one epoll loop.
+// lockbench: a load generator for RESP servers, with one thread and one epoll loop.
 //
 // Each of the -c connections keeps -P cycles in flight. A cycle acquires and releases a uniquely named lock,
 // with commands that depend on the mode (-m):
@@ -9,12 +9,14 @@
 //   script     SET key owner NX PX 30000, then EVALSHA of the -S script; each cycle has a unique owner
 //   hash       EVALSHA of the -T script, EVALSHA of the -S script, then DEL of that script's third key.
 //              This imitates Redisson, whose lock is a hash with the holder as its field.
+// With -r RATE, the loop is open instead: cycles arrive at random (Poisson) times, RATE per second, and each takes the
+// connection that has been idle longest. Latency counts from the arrival, so it includes any wait for a connection.
 // The output is an empty line once all connections are open, and then one line of JSON with cycles per second and
 // latency percentiles for acquires and whole cycles.
 // all_cycles includes the warm-up, so the server's CPU time for the whole run can be divided by it.
 // longest_gap_us is the longest time without a reply on any connection, excluding the warm-up.
 //
-// build:  gcc -O2 -o lockbench lockbench.c [-DWITH_TLS -lssl -lcrypto]      (bench.clients.lockbench does this automatically)
+// build:  gcc -O2 -o lockbench lockbench.c -lm [-DWITH_TLS -lssl -lcrypto]      (bench.clients.lockbench does this automatically)
 // usage:  lockbench -p 7379 -c 64 -P 1 -d 4 -w 1 -m resplock [-h 127.0.0.1] [-k PREFIX] [-s] [-S SCRIPT] [-T SCRIPT]
 //         -s: all cycles contend for the same 8 locks. Rejected acquires count as refusals, not errors.
 //         -p can be repeated, to spread the connections over several nodes.
@@ -23,6 +25,7 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <math.h>
 #include <netinet/tcp.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -30,6 +33,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/resource.h>
+#include <sys/timerfd.h>
 #include <time.h>
 #include <unistd.h>
 #ifdef WITH_TLS
@@ -51,7 +55,9 @@ typedef struct {
 static const char *host = "127.0.0.1", *mode = "resplock", *prefix = "bench", *script, *take_script, *ca_file, *user, *password;
 static char sha[41], take_sha[41];
 static int ports[PORTS_MAX] = {7379}, port_count, is_client, conns = 1, depth = 1, shared_names = 0;
-static double seconds = 4, warmup = 1;
+static double seconds = 4, warmup = 1, rate;
+// For -r: a ring of the idle connections, and the time of the first arrival that has not been sent.
+static conn **idle; static int idle_head, idle_count, arrival_timer; static uint64_t next_arrival;
 static uint64_t cycles, all_cycles, refusals, errors, serial, longest_gap, histo[2][BUCKETS];
 static int measuring; static char last_error[128];
 
@@ -186,7 +192,8 @@ static void on_reply(conn *c, const char *p, int n) {
   if (y.releasing && measuring && !failed) {
     cycles++; histo[0][bucket(y.acquired - y.started)]++; histo[1][bucket(now_ns() - y.started)]++;
   }
-  send_acquire(c, next);
+  if (rate) { c->count--; idle[(idle_head + idle_count++) % conns] = c; }
+  else send_acquire(c, next);
 }
 static void flush(conn *c) {
   while (c->out_len) {
@@ -194,6 +201,19 @@ static void flush(conn *c) {
     if (n < 0) { if (errno == EAGAIN) return; perror("write"); exit(1); }
     memmove(c->out, c->out + n, c->out_len -= n);
   }
+}
+// Starts the cycles that have arrived, and sets the timer for the next one.
+static void start_arrivals(void) {
+  static uint64_t timer_due;
+  while (idle_count && next_arrival <= now_ns()) {
+    conn *c = idle[idle_head]; idle_head = (idle_head + 1) % conns; idle_count--;
+    send_acquire(c, c->ring); c->ring->started = next_arrival; c->count = 1; flush(c);
+    next_arrival += -log(1 - drand48()) / rate * 1e9;
+  }
+  if (!idle_count || timer_due == next_arrival) return; // without an idle connection, only a reply helps
+  timer_due = next_arrival;
+  struct itimerspec due = {.it_value = {timer_due / 1000000000, timer_due % 1000000000}};
+  if (timerfd_settime(arrival_timer, TFD_TIMER_ABSTIME, &due, NULL)) fail("cannot set the arrival timer");
 }
 // Sends a command on a blocking connection, and returns its reply. Exits after an error reply.
 static const char *call(conn *c, int argc, const char **argv) {
@@ -219,15 +239,17 @@ static void open_connection(conn *c, int port) {
   if (is_client) call(c, 4, (const char *[]){"HELLO", "3", "SETNAME", "lockbench"});
 }
 int main(int argc, char **argv) {
-  for (int o; (o = getopt(argc, argv, "h:p:c:P:d:w:m:k:sS:T:t:u:a:")) != -1;) switch (o) {
+  for (int o; (o = getopt(argc, argv, "h:p:c:P:d:w:m:k:sS:T:t:u:a:r:")) != -1;) switch (o) {
     case 'h': host = optarg; break; case 'p': if (port_count == PORTS_MAX) fail("too many ports"); ports[port_count++] = atoi(optarg); break;
     case 't': ca_file = optarg; break; case 'u': user = optarg; break; case 'a': password = optarg; break;
     case 'c': conns = atoi(optarg); break; case 'P': depth = atoi(optarg); break;
-    case 'd': seconds = atof(optarg); break; case 'w': warmup = atof(optarg); break;
+    case 'd': seconds = atof(optarg); break; case 'w': warmup = atof(optarg); break; case 'r': rate = atof(optarg); break;
     case 'm': mode = optarg; break; case 'k': prefix = optarg; break; case 's': shared_names = 1; break; case 'S': script = optarg; break; case 'T': take_script = optarg; break;
     default: return 2;
   }
   if (depth < 1 || depth > DEPTH_MAX || conns < 1) { fprintf(stderr, "lockbench: bad -c or -P\n"); return 2; }
+  if (rate < 0 || (rate && depth > 1)) fail("-r must be positive, and needs -P 1");
+  idle = calloc(conns, sizeof *idle);
   int ep = epoll_create1(0); conn *all = calloc(conns, sizeof *all);
   is_client = !strcmp(mode, "client");
   for (int i = 0; i < conns; i++) open_connection(&all[i], ports[port_count ? i % port_count : 0]);
@@ -237,20 +259,28 @@ int main(int argc, char **argv) {
     conn *c = &all[i];
     fcntl(c->fd, F_SETFL, O_NONBLOCK); c->ring = calloc(depth, sizeof(cycle));
     epoll_ctl(ep, EPOLL_CTL_ADD, c->fd, &(struct epoll_event){.events = EPOLLIN, .data.ptr = c});
-    while (c->count < depth) send_acquire(c, &c->ring[c->count++]);
+    if (rate) idle[idle_count++] = c;
+    else while (c->count < depth) send_acquire(c, &c->ring[c->count++]);
     flush(c);
   }
   uint64_t t0 = now_ns(), from = 0, last = 0, until = t0 + (warmup + seconds) * 1e9;
+  if (rate) {
+    srand48(next_arrival = t0); arrival_timer = timerfd_create(CLOCK_MONOTONIC, 0);
+    epoll_ctl(ep, EPOLL_CTL_ADD, arrival_timer, &(struct epoll_event){.events = EPOLLIN | EPOLLET}); // so it needs no read
+  }
   while (now_ns() < until) {
+    if (rate) start_arrivals();
     if (!measuring && now_ns() - t0 > warmup * 1e9) { measuring = 1; last = from = now_ns(); }
     struct epoll_event ev[256]; int n = epoll_wait(ep, ev, 256, 50);
-    if (n && measuring) {
+    if (n && measuring && (n > 1 || ev[0].data.ptr)) {
       uint64_t now = now_ns();
       if (now - last > longest_gap) longest_gap = now - last;
       last = now;
     }
     for (int i = 0; i < n; i++) {
-      conn *c = ev[i].data.ptr; ssize_t got = receive(c);
+      conn *c = ev[i].data.ptr;
+      if (!c) continue; // the arrival timer
+      ssize_t got = receive(c);
       if (got == 0) { fprintf(stderr, "lockbench: the server closed a connection: %s\n", last_error); return 1; }
       if (got < 0) { if (errno == EAGAIN) continue; perror("read"); return 1; }
       c->in_len += got; int used = 0, k;

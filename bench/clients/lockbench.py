@@ -46,7 +46,7 @@ class Lockbench:
         )
         tls = ("-DWITH_TLS", "-lssl", "-lcrypto") if security else ()
         done = subprocess.run(
-            [compiler, "-O2", "-o", str(self._binary), str(source), *tls],
+            [compiler, "-O2", "-o", str(self._binary), str(source), "-lm", *tls],
             capture_output=True,
             text=True,
             check=False,
@@ -82,6 +82,12 @@ class Lockbench:
             *(f"-p{node.port}" for node in others),
             *self._flags,
         ]
+
+
+def random_arrivals(scripts: tuple[str, ...], cycles_per_s: int) -> tuple[str, ...]:
+    """Return the options for the commands of `scripts` in an open loop, with Poisson arrivals."""
+    assert scripts, "the first option is the mode"
+    return (*scripts, "-r", str(cycles_per_s))
 
 
 def parse_result(output: str, errors: str) -> dict[str, Any]:

@@ -14,8 +14,8 @@ from bench import contention
 from bench.contention import drivers
 from bench.contention.metrics import Metrics, metrics_of
 from bench.figures import NODES, existing_file
+from bench.output.tables import table
 from bench.output.terminal import progress
-from bench.publish import table
 from bench.systems.cluster import Cluster, RaftCluster
 from bench.systems.etcd import EtcdCluster
 from bench.systems.security import Security

@@ -1,4 +1,4 @@
-"""The results of bench.figures, as stored in docs/figures.json. The docs are generated from them."""
+"""The results of bench.figures and bench.deployed, as stored in docs/. The docs are generated from them."""
 
 from __future__ import annotations
 
@@ -21,9 +21,18 @@ FOLLOWER_ONLY = "resplock, 3 nodes, clients on one follower"
 PURE_CLUSTER = "resplock (pure Python), 3 nodes"
 REDISRAFT = "RedisRaft, 3 nodes"
 ETCD = "etcd, 3 nodes"
+GO_SDK = "Go SDK on resplock"
+REDSYNC = "redsync on RedisRaft"
 FAULTS = {"kill": "Leader killed", "pause": "Leader paused"}
 """The failover scenarios, by their name in bench.failover."""
+CONNECTIONS, ARRIVALS, LIBRARIES = "connections", "arrivals", "libraries"
+"""The workloads of bench.deployed."""
 _RUN_FIELDS = ("runs", "script_runs")
+
+
+def part_name(workload: str, is_slow: bool) -> str:
+    """Return a workload's key in `Dataset.parts`."""
+    return f"{workload} with slow syncs" if is_slow else workload
 
 
 class Failover(msgspec.Struct):
@@ -32,6 +41,17 @@ class Failover(msgspec.Struct):
     election_timeout_ms: int
     times_ms: dict[str, list[float]]
     """The outage in each round, by key of `FAULTS`."""
+
+
+class SyncDelays(msgspec.Struct):
+    """The delayed syncs of one system, summed over its nodes and its runs."""
+
+    seconds: float = 0.0
+    """The duration of the runs."""
+    syncs: int = 0
+    delayed_s: float = 0.0
+    cpu_s: float = 0.0
+    """The CPU time of the processes that delayed the syncs."""
 
 
 class Dataset(msgspec.Struct, kw_only=True):
@@ -53,19 +73,40 @@ class Dataset(msgspec.Struct, kw_only=True):
     """The error of each run that failed and was repeated."""
     failovers: dict[str, Failover] = {}
 
+    # Only bench.deployed uses the remaining fields.
+    arguments: str = ""
+    """The options that changed what was measured."""
+    remark: str = ""
+    """Describes the runs for which `rounds` and `seconds` do not hold."""
+    omitted: list[tuple[str, str]] = []
+    """The systems and load points that were left out on purpose."""
+    failed: list[tuple[str, str]] = []
+    """The systems and load points that have no runs because they failed."""
+    sync_delay_ms: float = 0
+    sync_delays: dict[str, SyncDelays] = {}
+    arrivals_per_s: int = 0
+    """The rate of an open loop, or 0 for a closed one."""
+    unpublishable: str = ""
+    """Why the results must not be published, if so."""
+    parts: dict[str, Dataset] = {}
+    """The results of further workloads and disks, by `part_name`. The outer dataset has `CONNECTIONS` on
+    the local disk."""
+
     @classmethod
     def load(cls, path: Path) -> Self:
         """Read a file that `save` wrote. Raises OSError or msgspec.DecodeError."""
         fields = msgspec.json.decode(path.read_bytes(), type=dict)
-        for name in _RUN_FIELDS:
-            fields[name] = [Run(**run) for run in fields.get(name, ())]
+        for part in (fields, *fields.get("parts", {}).values()):
+            for name in _RUN_FIELDS:
+                part[name] = [Run(**run) for run in part.get(name, ())]
         return msgspec.convert(fields, cls)
 
     def save(self, path: Path) -> None:
         """Write the results as JSON."""
         fields = msgspec.to_builtins(self)
-        for name in _RUN_FIELDS:
-            fields[name] = [run._asdict() for run in getattr(self, name)]
+        for part in (fields, *fields.get("parts", {}).values()):
+            for name in _RUN_FIELDS:
+                part[name] = [Run(*run)._asdict() for run in part[name]]
         path.write_bytes(msgspec.json.format(msgspec.json.encode(fields), indent=1) + b"\n")
 
     def script_results(self) -> Self:
@@ -75,6 +116,12 @@ class Dataset(msgspec.Struct, kw_only=True):
         return msgspec.structs.replace(
             self, runs=self.script_runs, script_runs=[], versions=versions
         )
+
+    def disks(self, workload: str) -> list[Dataset]:
+        """Return a workload's results on each disk that has any, with the local disk first."""
+        parts: dict[str, Dataset] = {CONNECTIONS: self, **self.parts}
+        found = (parts.get(part_name(workload, is_slow)) for is_slow in (False, True))
+        return [part for part in found if part and part.runs]
 
     @property
     def points(self) -> list[str]:

@@ -129,10 +129,8 @@ class EtcdNode(Member):
 class EtcdCluster(RaftCluster[EtcdNode]):
     """An etcd cluster with default settings."""
 
-    def __init__(
-        self, parent: Path, nodes: int, program: Path, kind: type[EtcdNode] = EtcdNode
-    ) -> None:
-        super().__init__("etcd", [kind(parent, f"n{n + 1}", program) for n in range(nodes)])
+    def __init__(self, parent: Path, nodes: int, program: Path) -> None:
+        super().__init__("etcd", [EtcdNode(parent, f"n{n + 1}", program) for n in range(nodes)])
         for node in self.nodes:
             node.members = self.nodes
 

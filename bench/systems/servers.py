@@ -82,6 +82,8 @@ class Server(Process):
     host = "127.0.0.1"
     working_directory = ROOT
     security: Security | None = None
+    wrapper: Sequence[str] = ()
+    """The words that precede `command`, such as `SlowDisk.prefix`."""
 
     def __init__(self, parent: Path) -> None:
         self.parent = parent
@@ -143,7 +145,7 @@ class Server(Process):
             for name, value in os.environ.items()
             if not name.startswith(("RESPLOCK_", "ETCD_"))
         }
-        self.launch(self.command(), self.working_directory, environment)
+        self.launch([*self.wrapper, *self.command()], self.working_directory, environment)
 
     def wait_until_ready(self) -> None:
         """Wait until the server replies to PING. Raises BenchError if it exits or times out."""

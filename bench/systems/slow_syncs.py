@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import mmap
 import os
 import time
 from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 
-from bench.systems.servers import ROOT, find_program, output_of
+from bench.systems.servers import ROOT, cpu_s_of, find_program, output_of
+
+_DELAY_S, _UNTIL_S, _SYNCS, _DELAYED_S, _PID = _FIELDS = range(5)
+"""The fields of `struct control` in slowsync.c."""
 
 
 @cache
@@ -19,28 +24,41 @@ def slowsync() -> Path:
     # Another process may be running the program, so replace it instead of overwriting it.
     built = program.with_suffix(f".{os.getpid()}")
     source = Path(__file__).with_name("slowsync.c")
-    output_of([compiler, "-O2", "-pthread", "-o", str(built), str(source)])
+    output_of([compiler, "-O2", "-o", str(built), str(source)])
     return built.replace(program)
+
+
+class Delays(NamedTuple):
+    """What slowsync has done for one server so far."""
+
+    syncs: int
+    """The number of delayed syncs."""
+    delayed_s: float
+    """The sum of their actual delays."""
+    cpu_s: float
+    """The CPU time of slowsync's own process."""
 
 
 class SlowDisk:
     """The disk of one server, which must be started with `prefix`. It is fast until told otherwise."""
 
     def __init__(self, control_file: Path) -> None:
-        self._control_file = control_file
         self.prefix = [str(slowsync()), str(control_file)]
         """The words that precede the server's command line."""
-        self.delay(0)
+        control_file.write_bytes(bytes(8 * len(_FIELDS)))
+        with control_file.open("r+b") as file:
+            self._control = memoryview(mmap.mmap(file.fileno(), 0)).cast("d")
 
     def delay(self, seconds: float) -> None:
         """Add this time to every sync from now on."""
-        self._write(seconds, 0)
+        self._control[_DELAY_S], self._control[_UNTIL_S] = seconds, 0
 
     def stall(self, seconds: float) -> None:
         """Let no sync finish for this long, and add no delay afterward."""
-        self._write(0, time.monotonic() + seconds)
+        self._control[_UNTIL_S], self._control[_DELAY_S] = time.monotonic() + seconds, 0
 
-    def _write(self, delay_s: float, until_s: float) -> None:
-        draft = self._control_file.with_suffix(".new")
-        draft.write_text(f"{delay_s} {until_s}\n")
-        draft.replace(self._control_file)
+    def delays(self) -> Delays:
+        """Return the totals. Raises OSError if the server has exited."""
+        pid = int(self._control[_PID])
+        cpu_s = cpu_s_of(pid) if pid else 0.0
+        return Delays(int(self._control[_SYNCS]), self._control[_DELAYED_S], cpu_s)

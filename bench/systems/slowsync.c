@@ -1,22 +1,27 @@
 /*
  * slowsync FILE COMMAND...
  *
- * Runs COMMAND in this process, and delays its fsync and fdatasync calls. FILE is read again for each call, and
- * contains two numbers, in seconds: the delay of every sync, and a CLOCK_MONOTONIC time before which no sync ends.
+ * Runs COMMAND in this process, and delays its fsync and fdatasync calls. FILE contains a `struct control`, which
+ * another process may read and change at any time.
  *
  * A seccomp filter hands the calls to a child process (see seccomp_unotify(2)). Unlike LD_PRELOAD, this also works
- * for Go programs. It needs Linux 5.19, and no privileges.
+ * for Go programs. It needs Linux 5.19, and no privileges. The child shares the cores with the servers of a
+ * benchmark, so it has one thread, and makes only a few system calls per sync.
  */
 #define _GNU_SOURCE
+#include <errno.h>
+#include <fcntl.h>
 #include <linux/filter.h>
 #include <linux/seccomp.h>
-#include <pthread.h>
+#include <poll.h>
+#include <sched.h>
 #include <signal.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -26,23 +31,31 @@
 #define SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV (1UL << 5)
 #endif
 
+enum { PENDING_MAX = 256 }; /* further concurrent syncs wait in the kernel's queue */
+
+/* slow_syncs.py has the same layout, as an array of doubles. */
+struct control {
+    double delay_s;   /* input: the delay of every sync */
+    double until_s;   /* input: a CLOCK_MONOTONIC time before which no sync ends */
+    double syncs;     /* output: the number of syncs that were delayed */
+    double delayed_s; /* output: the sum of their actual delays */
+    double pid;       /* output: the child process */
+};
+
 static int listener;
-static const char *control_path;
+static volatile struct control *control;
+static struct { uint64_t id; double received_s, due_s; } pending[PENDING_MAX];
+static int pending_count;
 
 static void die(const char *what) {
     perror(what);
     exit(2);
 }
 
-static double delay_s(void) {
-    double delay, until;
-    FILE *control = fopen(control_path, "r");
-    if (!control || fscanf(control, "%lf %lf", &delay, &until) != 2) die(control_path);
-    fclose(control);
+static double now_s(void) {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
-    double stall = until - (now.tv_sec + now.tv_nsec / 1e9);
-    return stall > delay ? stall : delay;
+    return now.tv_sec + now.tv_nsec / 1e9;
 }
 
 static void resume_call(uint64_t id) {
@@ -50,11 +63,52 @@ static void resume_call(uint64_t id) {
     ioctl(listener, SECCOMP_IOCTL_NOTIF_SEND, &reply); /* fails if the caller was killed meanwhile */
 }
 
-/* Runs in a thread of its own, so that concurrent syncs do not queue behind each other. */
-static void *delay_call(void *id) {
-    usleep(delay_s() * 1e6);
-    resume_call((uintptr_t)id);
-    return NULL;
+static void receive_call(void) {
+    struct seccomp_notif call = {0};
+    if (ioctl(listener, SECCOMP_IOCTL_NOTIF_RECV, &call)) return; /* the caller was interrupted */
+    double now = now_s(), due = now + control->delay_s;
+    if (due < control->until_s) due = control->until_s;
+    if (due <= now) {
+        resume_call(call.id);
+        return;
+    }
+    pending[pending_count].id = call.id;
+    pending[pending_count].received_s = now;
+    pending[pending_count++].due_s = due;
+}
+
+/* Returns the seconds until the next call is due, or 0 if none is pending. */
+static double resume_due_calls(void) {
+    double now = now_s(), wait = 0;
+    for (int i = 0; i < pending_count;) {
+        double left = pending[i].due_s - now;
+        if (left > 0) {
+            if (!wait || left < wait) wait = left;
+            i++;
+            continue;
+        }
+        control->syncs += 1;
+        control->delayed_s += now - pending[i].received_s;
+        resume_call(pending[i].id);
+        pending[i] = pending[--pending_count];
+    }
+    return wait;
+}
+
+static void serve(pid_t parent) {
+    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    /* Like a disk's interrupt, the end of a delay should not wait for a busy core. The priority needs root. */
+    prctl(PR_SET_TIMERSLACK, 1);
+    sched_setscheduler(0, SCHED_FIFO, &(struct sched_param){.sched_priority = 1});
+    control->pid = getpid();
+    while (getppid() == parent) {
+        double wait = resume_due_calls();
+        struct timespec timeout = {(time_t)wait, (wait - (time_t)wait) * 1e9};
+        struct pollfd calls = {.fd = listener, .events = POLLIN};
+        int ready = ppoll(&calls, pending_count < PENDING_MAX, wait ? &timeout : NULL, NULL);
+        if (ready < 0 && errno != EINTR) die("slowsync: ppoll");
+        if (ready > 0) receive_call();
+    }
 }
 
 static void install_filter(void) {
@@ -78,7 +132,10 @@ int main(int argc, char **argv) {
         fputs("usage: slowsync FILE COMMAND...\n", stderr);
         return 2;
     }
-    control_path = argv[1];
+    int file = open(argv[1], O_RDWR | O_CLOEXEC);
+    if (file < 0) die(argv[1]);
+    control = mmap(NULL, sizeof *control, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
+    if (control == MAP_FAILED) die(argv[1]);
     install_filter();
     pid_t parent = getpid(), child = fork();
     if (child < 0) die("slowsync: fork");
@@ -87,17 +144,6 @@ int main(int argc, char **argv) {
         execvp(argv[2], argv + 2);
         die(argv[2]);
     }
-    prctl(PR_SET_PDEATHSIG, SIGKILL);
-    while (getppid() == parent) {
-        struct seccomp_notif call = {0};
-        pthread_t thread;
-        if (ioctl(listener, SECCOMP_IOCTL_NOTIF_RECV, &call)) continue; /* the caller was interrupted */
-        if (delay_s() <= 0) {
-            resume_call(call.id);
-            continue;
-        }
-        if (pthread_create(&thread, NULL, delay_call, (void *)(uintptr_t)call.id)) die("slowsync: pthread_create");
-        pthread_detach(thread);
-    }
+    serve(parent);
     return 0;
 }

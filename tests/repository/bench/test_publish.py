@@ -8,9 +8,9 @@ from xml.etree import ElementTree
 
 import pytest
 
-from bench import compare, deployed, figures, publish, release, scaling
+from bench import compare, figures, publish, release, scaling
 from bench.clients.lockbench import REDIS_PY, REDISSON
-from bench.output import chart
+from bench.output import chart, tables
 from bench.output.dataset import COMPILED_CLUSTER, ETCD, REDIS, REDISRAFT, Dataset, Failover
 from bench.output.report import Point, Run, confidence_interval
 from bench.systems.servers import PURE_PYTHON, BenchError
@@ -63,10 +63,10 @@ def test_generated_tables_contain_expected_row(results: Dataset, row: str) -> No
     assert row in "\n".join(publish.sections(results).values()).splitlines()
 
 
-def test_readme_shows_throughput_and_latency_of_each_system(results: Dataset) -> None:
+def test_readme_shows_throughput_endurance_and_failover(results: Dataset) -> None:
     summary = publish.summary_section(results, results, TIMELINE)
-    assert "| Redis, 1 node | 1,000 | 1 ms | 2 ms |" in summary
-    assert "| resplock, 3 nodes | 700 | 3 ms | 4 ms |" in summary
+    assert "| Redis, 1 node | Its one node | 1,000 |" in summary
+    assert "| resplock, 3 nodes | All nodes | 700 |" in summary
     assert "6,000" in summary
     assert "after 2 ms" in summary
 
@@ -76,9 +76,9 @@ def test_pipelining_is_compared_with_redisraft_at_equal_cycles_in_flight(results
         Run(COMPILED_CLUSTER, "2x8", 900, 1, 2, [1]),
         Run(REDISRAFT, "2x8", 100, 1, 2, [1]),
     ]
-    assert publish.ratio_cell(results, COMPILED_CLUSTER, REDISRAFT, "2x8") == "Not measured"
+    assert tables.ratio_cell(results, COMPILED_CLUSTER, REDISRAFT, "2x8") == "Not measured"
     results.runs.append(Run(REDISRAFT, "16", 450, 1, 2, [1]))
-    assert publish.ratio_cell(results, COMPILED_CLUSTER, REDISRAFT, "2x8").startswith("**2.00**")
+    assert tables.ratio_cell(results, COMPILED_CLUSTER, REDISRAFT, "2x8").startswith("**2.00**")
 
 
 def test_points_with_equal_cycles_in_flight_share_their_rounds() -> None:
@@ -92,65 +92,14 @@ def test_ten_rounds_give_a_confidence_interval(results: Dataset) -> None:
     results.rounds = 10
     results.runs = [Run(COMPILED_CLUSTER, "64", rate, 1, 2, [1]) for rate in range(1, 11)]
     results.runs += [Run(REDIS, "64", 10, 1, 2, [1])] * 10
-    tables = publish.workload_tables(results)
-    assert "95% confidence interval" in tables
-    assert "**0.55** (0.20 to 0.90)" in tables
+    text = tables.workload_tables(results)
+    assert "95% confidence interval" in text
+    assert "**0.55** (0.20 to 0.90)" in text
 
 
 def test_busiest_node_may_be_a_follower(results: Dataset) -> None:
     results.runs = [Run(COMPILED_CLUSTER, "64", 900, 1, 2, [20, 70, 10])]
-    assert publish.cpu_cell(results, COMPILED_CLUSTER, "64") == "70 (100)"
-
-
-def test_system_that_fails_one_round_has_no_result_at_that_point(results: Dataset) -> None:
-    labels = []
-
-    def run(server, point):
-        labels.append(server.label)
-        if server.label == REDIS and len(labels) > 1:
-            raise BenchError("request timed out")
-        return Run(server.label, str(point), 300, 1, 2, [1])
-
-    servers = [argparse.Namespace(label=label) for label in results.versions]
-    results.runs += deployed.measure_survivors(run, servers, [Point(4000)], 3)
-    assert labels.count(REDIS) == 2
-    rows = publish.workload_tables(results).splitlines()
-    assert "| Redis, 1 node | 1,000 | Failed |" in rows
-    assert "| resplock, 3 nodes | 700 | 300 |" in rows
-
-
-class AgingLoad:
-    """A load whose runs complete a fifth of the aging, on a virtual clock."""
-
-    def __init__(self, run_s):
-        self.now, self.runs, self._run_s = 0, 0, run_s
-        self._aging = deployed.Aging(self._run, lambda: self.now)
-
-    def _run(self, _):
-        self.now += self._run_s
-        self.runs += 1
-        return deployed.AGING_CYCLES / 5
-
-    def top_up(self, label):
-        self._aging.top_up(argparse.Namespace(system=label))
-        return self.runs
-
-
-@pytest.mark.parametrize(("label", "runs"), [(COMPILED_CLUSTER, 5), (ETCD, 2)])
-def test_only_other_systems_may_stop_aging_early(label: str, runs: int) -> None:
-    assert AgingLoad(run_s=30).top_up(label) == runs
-
-
-def test_aging_replaces_replies_before_they_expire() -> None:
-    load = AgingLoad(run_s=10)
-    assert [load.top_up(COMPILED_CLUSTER), load.top_up(COMPILED_CLUSTER)] == [5, 5]
-    load.now += deployed.RECENT_S
-    assert load.top_up(COMPILED_CLUSTER) == 10
-
-
-def test_aging_fails_if_the_cache_cannot_fill() -> None:
-    with pytest.raises(BenchError, match="expire"):
-        AgingLoad(run_s=200).top_up(COMPILED_CLUSTER)
+    assert tables.cpu_cell(results, COMPILED_CLUSTER, "64") == "70 (100)"
 
 
 def test_chart_bars_are_proportional_within_a_panel(results: Dataset) -> None:
@@ -233,9 +182,9 @@ def test_script_workload_gets_own_tables_and_panel(results: Dataset) -> None:
     results.versions[ETCD] = "etcd 3"
     results.runs += [Run(ETCD, "64", 100, 1, 2, [5, 5, 5])] * 3
     results.script_runs = SCRIPT_RUNS
-    _, tables = publish.throughput_section(results).split("### Redis lock libraries")
-    assert "| resplock, 3 nodes | Redis, 1 node | **0.40** (0.40 to 0.40) |" in tables
-    assert ETCD not in tables
+    _, text = publish.throughput_section(results).split("### Redis lock libraries")
+    assert "| resplock, 3 nodes | Redis, 1 node | **0.40** (0.40 to 0.40) |" in text
+    assert ETCD not in text
     [panel] = [each for each in chart.panels(results) if "EVALSHA" in each.heading]
     assert panel.values == {REDIS: 800, COMPILED_CLUSTER: 320}
 
