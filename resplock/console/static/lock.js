@@ -71,7 +71,8 @@ export function showLock(main, { argument, query, signal }) {
   }, signal);
 
   function holderItem(holder, lockName, done) {
-    const remaining = el("span", { class: "number", title: "Expires in" });
+    const label = el("span");
+    const remaining = el("span");
     const open = () => breakLock({ id, lockName, holder, done });
     const details = [
       `fencing token ${holder.version}`,
@@ -86,7 +87,7 @@ export function showLock(main, { argument, query, signal }) {
       "li",
       {},
       el("div", { class: "name scroll" }, holderName(holder)),
-      remaining,
+      el("span", { class: "number" }, label, remaining),
       el(
         "button",
         { type: "button", class: "danger", onclick: open, "aria-label": `Break the lock held by ${holder.owner}` },
@@ -94,7 +95,11 @@ export function showLock(main, { argument, query, signal }) {
       ),
       el("small", { class: "scroll" }, details.filter(Boolean).join(" · ")),
     );
-    return [item, ({ ttl_ms }) => startCountdown(remaining, ttl_ms)];
+    const update = ({ ttl_ms }) => {
+      setText(label, ttl_ms ? "expires in " : ""); // otherwise, the countdown reads "no expiry"
+      startCountdown(remaining, ttl_ms);
+    };
+    return [item, update];
   }
 }
 

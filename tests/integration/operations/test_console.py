@@ -76,6 +76,7 @@ def test_operator_finds_lock_and_breaks_it_after_failover(
     holders, queue = page.locator(".holders"), page.locator(".waiters")
     expect(holders).to_contain_text("worker-a")
     expect(holders).to_contain_text("host=web-1")
+    expect(holders).to_contain_text("expires in ")
     expect(queue).to_contain_text("worker-b")
 
     leader.call("LOCK.RELEASE", "orders/42", "worker-a")
