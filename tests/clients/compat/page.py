@@ -101,10 +101,11 @@ def _beside(results: Sequence[Result]) -> str:
     """Summarize the results of the same suites on a standalone redis-server."""
     if any(each.not_run for each in results) or not results:
         return "not run"
-    failed = sum(len(each.failed) for each in results)
-    return (
-        f"{failed} of {failed + sum(each.passed for each in results)} fail" if failed else "works"
-    )
+    return "; ".join(_failed_count(each) for each in results if each.failed) or "works"
+
+
+def _failed_count(result: Result) -> str:
+    return f"{len(result.failed)} of {len(result.failed) + result.passed} fail"
 
 
 def _way(result: Result) -> str:
@@ -121,7 +122,8 @@ def _verdict(group: Sequence[Result]) -> str:
         return f"**does not work**: {reasons}"
     if any(each.unknown for each in group):
         return "works in part, see [Failures](#failures)"
-    return f"works, except: {reasons}" if reasons else "works"
+    counts = "; ".join(f"{each.mode}: {_failed_count(each)}" for each in group if each.failed)
+    return f"works, except: {reasons} ({counts})" if reasons else "works"
 
 
 def _failures(every: Sequence[Result]) -> str:

@@ -41,7 +41,7 @@ def test_redis_result_is_shown_beside_ours():
 
 def test_known_failures_show_their_reason():
     result = Result(*KEY, "one node", passed=1, failed={"waits": "it needs lists"})
-    assert "| works, except: it needs lists |" in row_of(result)
+    assert "| works, except: it needs lists (one node: 1 of 2 fail) |" in row_of(result)
     failed = {"waits": "it needs lists", "polls": "it needs lists"}
     result = Result(*KEY, "one node", passed=1, failed=failed)
     assert "| **does not work**: it needs lists |" in row_of(result)
