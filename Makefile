@@ -1,7 +1,7 @@
 # Everyday targets
 #   make run               Start a single node on 127.0.0.1:7379, with its data in ./data.
 #   make console           Start the web console for that node on http://127.0.0.1:7400.
-#   make compile           Build the mypyc extensions, which make the server faster (5 to 7 minutes on two cores).
+#   make compile           Build the mypyc extensions, which make the server faster (takes several minutes).
 #   make format            Format the code and apply safe lint fixes.
 #   make check             Check formatting, lint, types, import layers and the generated reference.
 #   make test              Run the fast tests. Needs no compiler, root or system packages.
@@ -156,7 +156,7 @@ compile-release: $(OPTIMIZED)
 
 run: $(RUN_READY)
 	@$(MAKE) --question --no-print-directory $(COMPILED) 2>/dev/null || \
-		echo "make: running the pure-Python build. \`make compile\` (5 to 7 minutes on two cores) makes the server faster." >&2
+		echo "make: running the pure-Python build. \`make compile\` (takes several minutes) makes the server faster." >&2
 	@exec $(BIN)/resplock serve --host 127.0.0.1 --port 7379 --data-dir data $(ARGS)
 
 console: $(CONSOLE_READY)

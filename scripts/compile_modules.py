@@ -2,7 +2,7 @@
 
 usage: .venv/bin/python scripts/compile_modules.py
 
-mypyc translates the modules to C, and a C compiler builds them, which takes about 9 CPU minutes.
+mypyc translates the modules to C, and a C compiler builds them, which takes minutes.
 `resplock.compiled` defines where the result is stored and when it is used. Running servers keep
 their current build until they restart.
 

@@ -11,7 +11,7 @@
  *      serves, or of which a quorum replies. A peer that has served its own cluster ends the wait.
  *   5. A node is no rival once it has yielded: it saw another cluster serve, or was restored, and has not served.
  * Property: a cluster never serves once a later one has served, so two never serve at once either. It holds only
- * under the two ASSUME_ conditions below, which docs/recovery.md states.
+ * under the two ASSUME_ conditions below, which docs/recovery.md turns into advice.
  *
  * Sets of nodes are bit masks. Plain Raft is instant: a cluster serves whenever a quorum of its voters has links.
  * No member is removed.

@@ -44,7 +44,8 @@ ERROR_CODES: dict[str, ErrorCode] = {
         ErrorCode(
             "INDOUBT",
             "The command may or may not have taken effect: this node was partitioned from the others for "
-            "too long, or it shut down while the client was waiting.",
+            "too long, it shut down while the client was waiting, or it caught up from a snapshot that "
+            "skipped the end of the client's wait.",
             "Retry the command with the same REQUEST ID. Do not treat it as a failure. LOCK.GET shows the "
             "outcome too, but does not [claim a grant](waiting.md#unclaimed-grants) that followed a wait.",
         ),

@@ -1,7 +1,8 @@
 """The server process around a node: sockets, files, clocks and signals.
 
-I/O layer; `resplock.node` makes all decisions. A command passes from `clients` to `engine`, which persists it
-with `disk`. The reply returns through `clients`.
+I/O layer. `resplock.node` decides what is replicated, applied and replied. This layer handles logins,
+permissions, per-user limits, the order of a connection's commands and most backpressure. A command passes
+from `clients` to `engine`, which persists it with `disk`. The reply returns through `clients`.
 
     app          starts the server from its data directory, and shuts it down gracefully
     engine       runs each turn (event loop iteration): collect, write, sync, apply, reply

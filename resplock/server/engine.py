@@ -5,10 +5,9 @@ command schedules a turn, which runs after all readable sockets have been read, 
 entry, one synced write and one pass of replies. `resplock.node.turn` defines the order of its steps.
 
 The sync blocks the event loop, because a handoff to a thread costs more than the overlap saves, even though
-the thread releases the GIL. (Lock cycles/s on two cores, event loop vs. thread: 68k vs. 64k with 16
-connections at pipeline depth 16, and 33k vs. 32k with 256 connections.) Meanwhile, new commands collect in
-the sockets, which provides group commit. If the followers form a quorum without the leader, the leader can
-defer its sync to the next tick, off the critical path; see `resplock.raft.ready`.
+the thread releases the GIL. Meanwhile, new commands collect in the sockets, which provides group commit. If
+the followers form a quorum without the leader, the leader can defer its sync to the next tick, off the
+critical path; see `resplock.raft.ready`.
 
 An error that leaves the node's state partially updated exits the process. An error while sending to one
 client or peer is logged and closes only that connection.
