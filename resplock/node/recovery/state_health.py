@@ -51,7 +51,29 @@ _ANY_INDEX = limits.INTEGER_MAX
 
 @final
 class StateHealth:
-    """The health of one node's state machine, and the progress of its recovery."""
+    """The health of one node's state machine, and the progress of its recovery.
+
+    Two faults are tracked apart, because a node can have both. The state is usable if it has neither.
+
+    | Divergence | Field that is set   | Entered by            | Left by                                 |
+    | ---------- | ------------------- | --------------------- | --------------------------------------- |
+    | diverged   | `divergence_reason` | `mark_diverged`       | a resync, or a new verdict              |
+    | suspended  | `_awaits_snapshot`  | the verdict's barrier | the same, or a timeout (to diverged)    |
+    | waived     | `_waived_reason`    | a provisional verdict | leadership, or a timeout (to diverged)  |
+
+    A suspended node is a diverged one that has stopped applying entries. A waived node counts as healthy, so
+    that it can accept leadership. A node with an apply error is *stuck*: `failure` is set, and it applies no
+    entries.
+
+    | Apply error | Condition       | Entered by       | Left by                          |
+    | ----------- | --------------- | ---------------- | -------------------------------- |
+    | modified    | not `is_intact` | `on_apply_error` | `on_rebuilt`, or a resync        |
+    | rebuilt     | `is_intact`     | `on_rebuilt`     | `resume_if_skipped`, or a resync |
+    | tainted     | `taint_reason`  | `require_resync` | only a resync                    |
+
+    With either fault, `tick` requests a resync until `_has_snapshot` is set, and `on_resynced` clears both.
+    The remaining fields are evidence for other decisions, and not states.
+    """
 
     __slots__ = (
         "_applied_before",

@@ -102,7 +102,25 @@ class _Activity:
 
 
 class Clients:
-    """All client connections of one server, by ID."""
+    """All client connections of one server, by ID, and the services that they share.
+
+    The class has three jobs: it admits and authenticates connections, closes those that exceed a timeout or
+    the memory limit, and constructs the shared services, such as `pubsub`, `pause` and `write_window`. Each
+    service keeps its own state, and connections reach it through the `Registry` interface.
+
+    | A connection is | Recorded in                 | Entered by     | Left by                               |
+    | --------------- | --------------------------- | -------------- | ------------------------------------- |
+    | new             | nothing                     | `connect`      | `admit`, which may reject it          |
+    | admitted        | `_connections`, `_activity` | `admit`        | a login, or a close                   |
+    | authenticated   | also `_counted_as`          | `user_changed` | a close; RESET may make it admitted   |
+    | closed          | nothing                     | `remove`       | never                                 |
+
+    | The registry is | Entered by | Effect                                                              |
+    | --------------- | ---------- | ------------------------------------------------------------------- |
+    | running         | `start`    | The sweep checks each connection once per second.                   |
+    | draining        | `drain`    | Each connection, also a new one, closes once it has its replies.    |
+    | stopped         | `stop`     | The sweep has ended. Connections close without waiting for results. |
+    """
 
     def __init__(self, settings: Settings, engine: Engine) -> None:
         self.settings = settings

@@ -11,10 +11,10 @@ count only on those peers, so every node's clients get a share.
 
 What a write costs depends on its command and on the nodes' CPU time, so no fixed size bounds the delay. The
 window therefore has room for as many writes as have left it within the last *period*: one election timeout,
-plus four syncs. By Little's law, a write then stays for about that long. A write that stayed for longer counts
-only in part, because a whole window can leave in one burst, however slowly it was applied. The period is at
-least five times a write's round trips (see docs/multi-site.md), so neither distance nor slow disks keep the
-window small.
+plus four syncs. By Little's law, a write then stays for about that long. A write that stayed for longer
+counts only in part, because a whole window can leave in one burst, however slowly it was applied. The period
+is at least five times a write's round trips (see docs/multi-site.md), so neither distance nor slow disks keep
+the window small.
 
 Invariant: while a connection waits, the node has unresolved commands, or `_admit` is scheduled.
 """

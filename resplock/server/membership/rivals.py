@@ -53,7 +53,21 @@ RESTORED = Rivalry(has_yielded=True)
 
 
 class RivalCheck:
-    """One node's startup check, and its report for the checks of other nodes."""
+    """One node's startup check, and its report for the checks of other nodes.
+
+    | State     | `is_waiting` | Entered when                              | Left when                       |
+    | --------- | ------------ | ----------------------------------------- | ------------------------------- |
+    | unchecked | no           | the process starts                        | `begin` is called               |
+    | checking  | yes          | `begin` is called                         | a round passes or finds a rival |
+    | conflict  | yes          | a rival replies, or is remembered         | a peer vouches; or the rival is |
+    |           |              |                                           | ignored, and has stopped        |
+    | passed    | no           | a peer vouches; or no rival is known, and | never                           |
+    |           |              | all nodes replied or the rounds are over  |                                 |
+    | abandoned | yes          | --ignore-cluster names the node's cluster | never                           |
+
+    The state lasts for one process. Only `Rivalry` survives a restart, and `poll` clears it once the node
+    serves. `_is_serving` and `_has_served` do not affect this node's check, only its report.
+    """
 
     def __init__(
         self, node: Node, persist: Callable[[Rivalry], None], ignored_id: str = ""

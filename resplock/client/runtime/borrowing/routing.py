@@ -48,7 +48,29 @@ _BORROWERS_MAX = 16
 
 
 class BorrowingSession(Session):
-    """A session that diverts commands to pooled connections where it must. Thread-safe."""
+    """A session that diverts commands to pooled connections where it must. Thread-safe.
+
+    Locks normally use a connection of their own, which is opened with the settings of the application's pool.
+    It lacks what the application has changed on a pooled connection since, as with SELECT or AUTH, and so it
+    could lock a key in the wrong database. Each command's route follows from what the pools' `Lender` objects
+    have recorded.
+
+    | State of the pool  | `Lender` has           | Commands use           | Waits use                       |
+    | ------------------ | ---------------------- | ---------------------- | ------------------------------- |
+    | not compared       | not `is_known`         | a comparison first, if | the same                        |
+    |                    |                        | the pool is in use     |                                 |
+    | equivalent         | no `differences`       | the own connection     | the own connection              |
+    | different          | DATABASE or LOGIN      | the pool               | the pool                        |
+    | database uncertain | POSSIBLE_DATABASE      | mostly the pool        | the own connection, once a test |
+    |                    |                        |                        | shows the same database         |
+    | possibly different | any other `Difference` | mostly the pool        | the own connection              |
+    | server at limit    | `at_limit_until` ahead | an idle connection of  | the own connection              |
+    |                    |                        | a full pool, if any    |                                 |
+
+    `_send_despite_difference` has the exceptions to "mostly": they keep a held lock alive while the pool is
+    exhausted or its node fails. A pool that overrides `get_connection` also gets most commands, because
+    the override may treat each caller differently.
+    """
 
     def __init__(self, driver: Driver, lenders: Sequence[Lender]) -> None:
         super().__init__(driver, _ConnectionsBesidePool(driver, lenders))
