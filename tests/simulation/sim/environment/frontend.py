@@ -103,6 +103,15 @@ class Frontend(Clients):
     def on_turn(self) -> None:
         """Call this after each turn, as `Engine` does."""
         self._engine.on_turn()
+        for connection in self:
+            self._check_cached_mode(connection)
+
+    def _check_cached_mode(self, connection: Connection) -> None:
+        """Fail if a condition has changed without `update_mode`, so that a write could skip its checks."""
+        cached = connection.is_normal_mode, connection.is_monitored
+        connection.update_mode()
+        if cached != (connection.is_normal_mode, connection.is_monitored):
+            raise Violation(f"stale cached mode: connection {connection.id} has {cached}")
 
     def cap_maxclients(self, requested: int) -> int:
         """Ignore this machine's limit on file descriptors."""

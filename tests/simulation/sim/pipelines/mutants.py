@@ -20,6 +20,7 @@ from resplock.node.requests import backlog, forwarded_outcomes
 from resplock.node.requests.forwarded_queries import ForwardedQueries
 from resplock.raft import replication
 from resplock.server.clients import scheduler, write_window
+from resplock.server.clients.connection import Connection
 from resplock.server.clients.messaging.liveness import LivenessWatches
 from resplock.server.clients.write_window import WriteWindow
 from resplock.server.handlers import connection as connection_handlers
@@ -186,6 +187,12 @@ def earlier_outage_closes_new_holder(patch: Patch) -> None:
 def forwarded_reads_share_one_lane(patch: Patch) -> None:
     """As in 0.9.0, all reads through a follower wait behind one DBSIZE."""
     edit_source(patch, ForwardedQueries.add, "not keys_read_by(query)", "False")
+
+
+@mutant("stale cached mode", seed=1)
+def wait_in_flight_leaves_cached_mode(patch: Patch) -> None:
+    """A connection stays in normal mode, so its writes can pass its earlier lock wait."""
+    edit_source(patch, Connection.count_waits_in_flight, "self.update_mode()", "pass")
 
 
 @mutant("H13", seed=5)
