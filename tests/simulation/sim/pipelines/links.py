@@ -196,6 +196,8 @@ class TcpNetwork(Network):
             rng.choice((near, far)).stalled_until = self.world.now + rng.choice(_STALLS)
             if dialer.simulation.knobs.faults and rng.random() < 0.05:
                 self._restart_during_handshake(dialer, far)
+            elif dialer.simulation.knobs.faults and dialer.core.is_leader and rng.random() < 0.2:
+                self._restart_acceptor(dialer, acceptor.process, near)
         return near, protocol
 
     def _ends(self, host: NodeId | None = None) -> list[Endpoint]:
@@ -260,6 +262,21 @@ class TcpNetwork(Network):
         self.world.after(50 * MS, dialer.host.kill)
         self.world.after(100 * MS, dialer.host.start)
         self.world.after(600 * MS, far.resume_reading)
+
+    def _restart_acceptor(self, dialer: Process, acceptor: Process, near: Endpoint) -> None:
+        """Restart a process, and deliver its handshake reply just as its successor connects."""
+
+        def deliver(deadline_us: int) -> None:
+            session = dialer.sessions.get(acceptor.id)
+            if self.world.now < deadline_us and (session is None or acceptor in session.ends):
+                self.world.after(MS // 4, deliver, deadline_us)
+            else:
+                near.resume_reading()
+
+        near.pause_reading()
+        self.world.after(150 * MS, acceptor.host.kill)
+        self.world.after(200 * MS, acceptor.host.start)
+        self.world.after(200 * MS, deliver, self.world.now + S)
 
     def end_stalls(self, host: NodeId | None = None) -> None:
         """Deliver the bytes that are held up on the way to a host, or to all hosts."""

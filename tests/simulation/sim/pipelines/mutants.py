@@ -47,13 +47,13 @@ def dial_outlives_its_link(patch: Patch) -> None:
     patch.setattr(Link, "_may_be_abandoned", lambda link, session: False)
 
 
-@mutant("pitfall 36", seed=22)
+@mutant("pitfall 36", seed=30)
 def handshake_proves_restart(patch: Patch) -> None:
     """The late handshake of a dead process makes its successor count as exited."""
     edit_source(patch, FailureDetector.on_restart, "self.replaced[node]", "self._exited[node]")
 
 
-@mutant("pitfall 36", seed=22624586)
+@mutant("pitfall 36", seed=22)
 def dial_outlives_its_acceptor(patch: Patch) -> None:
     """A dead process's acknowledgment arrives behind its delayed handshake reply."""
     edit_source(patch, Link.session_up, "self._dial_at_link_up", "0")
@@ -77,7 +77,7 @@ def lost_batch_waits_for_timeout(patch: Patch) -> None:
     patch.setattr(Forwarder, "_reveal_losses", lambda forwarder, leader: None)
 
 
-@mutant("H9", seed=54)
+@mutant("H9", seed=2)
 def transaction_is_resubmitted_after_disconnect(patch: Patch) -> None:
     """The check for disconnected clients ignores the steps of a transaction."""
     patch.setattr(backlog, "Exec", ())
