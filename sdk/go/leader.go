@@ -3,7 +3,6 @@ package resplock
 import (
 	"context"
 	"math/rand/v2"
-	"net"
 	"slices"
 	"time"
 )
@@ -14,6 +13,8 @@ const (
 	maxLeaderInterval = 30 * time.Second
 )
 
+const leaderRole = "master"
+
 // PreferLeader makes the client move its commands to the cluster's leader, which saves a round trip per command.
 // It chooses only among [Config.URLs], and stays on its node if the leader is clearly farther away.
 //
@@ -22,8 +23,7 @@ func (c *Client) PreferLeader() {
 	r := c.commands
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	hasOneAddress := len(r.nodes) == 1 && net.ParseIP(r.nodes[0].host.name) != nil
-	if r.search == nil && !hasOneAddress {
+	if r.search == nil {
 		r.search = &leaderSearch{minInterval: minLeaderInterval, interval: minLeaderInterval}
 	}
 }
@@ -66,19 +66,24 @@ func (r *commandRoute) abortProbe() {
 // checkLeaderIfDue needs r.mu.
 func (r *commandRoute) checkLeaderIfDue() {
 	s, from := r.search, r.current
-	if s == nil || s.cancel != nil || time.Now().Before(s.notBefore) {
+	if s == nil || s.cancel != nil || time.Now().Before(s.notBefore) || countNodes(r.nodes) == 1 {
 		return
 	}
 	ctx, cancel := context.WithCancel(from.ctx)
 	s.cancel = cancel
 	go func() {
 		defer cancel()
-		isOnLeader := isLeader(ctx, from) || r.findLeader(ctx, from)
+		role := askRole(ctx, from)
+		isOnLeader := role == leaderRole || role != "" && r.findLeader(ctx, from)
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if s.cancel = nil; isOnLeader || ctx.Err() != nil {
+		s.cancel = nil
+		switch {
+		case isOnLeader:
 			s.schedule(s.minInterval)
-		} else {
+		case ctx.Err() != nil: // an aborted check neither extends the backoff nor ends it
+			s.schedule(s.interval)
+		default:
 			s.schedule(2 * s.interval)
 		}
 	}()
@@ -123,24 +128,29 @@ func probeLeader(ctx context.Context, probe *conn) bool {
 	defer cancel()
 	select {
 	case <-probe.ready:
-		return isLeader(ctx, probe) && isLeader(ctx, probe) && isLeader(ctx, probe)
+		for range 3 {
+			if askRole(ctx, probe) != leaderRole {
+				return false
+			}
+		}
+		return true
 	case <-probe.ctx.Done():
 	case <-ctx.Done():
 	}
 	return false
 }
 
-// isLeader asks the node of a ready connection for its role. Unlike ROLE, HELLO needs no permission.
-func isLeader(ctx context.Context, cn *conn) bool {
+// askRole returns the role of a ready connection's node, or "" after a failure. Unlike ROLE, HELLO needs no permission.
+func askRole(ctx context.Context, cn *conn) string {
 	role := make(chan string, 1)
 	if !cn.send(func(reply any, _ error) { role <- field[string](reply, "role") }, "HELLO", "3") {
-		return false
+		return ""
 	}
 	select {
 	case name := <-role:
-		return name == "master"
+		return name
 	case <-ctx.Done():
-		return false
+		return ""
 	}
 }
 

@@ -83,7 +83,10 @@ func TestLockIsStillWatchedAfterMove(t *testing.T) {
 
 func TestNoCheckWithoutOptionOrWithOneAddress(t *testing.T) {
 	follower, alone := startFake(t, script{"HELLO": {asFollower}}), startFake(t, script{"HELLO": {asFollower}})
-	single := clientOf(t, alone)
+	single := Connect(t, Config{URLs: []string{strings.Replace(alone.url, "127.0.0.1", "balancer.test", 1)}})
+	single.nodes[0].host.lookup = func(context.Context, string) ([]net.IPAddr, error) {
+		return []net.IPAddr{{IP: net.IPv4(127, 0, 0, 1)}}, nil
+	}
 	single.PreferLeader()
 	for node, client := range map[*fakeNode]*Client{follower: clientOf(t, follower, alone), alone: single} {
 		for range 20 {
@@ -123,6 +126,15 @@ func TestUnusableLeaderOnlyCausesBackoff(t *testing.T) {
 	}
 }
 
+func TestRejectedCheckBacksOffWithoutProbe(t *testing.T) {
+	busy, leader := startFake(t, script{"HELLO": {asFollower, "-BUSY later\r\n"}}), startFake(t, script{"HELLO": {asLeader}})
+	client := clientOf(t, busy, leader)
+	client.PreferLeader()
+	Do(t, client, "PING")
+	Expect(t, "interval", awaitCheck(t, client), 2*minLeaderInterval)
+	Expect(t, "commands on the leader", len(leader.received("")), 0)
+}
+
 func TestLeaderIsFartherBeyondTwiceTheRoundTripPlusOneMillisecond(t *testing.T) {
 	current := &conn{roundTrip: time.Millisecond, pending: make([]pendingCommand, 1)}
 	for roundTrip, want := range map[time.Duration]bool{3 * time.Millisecond: false, 3*time.Millisecond + 1: true} {
@@ -137,8 +149,11 @@ func TestProbeIsAbortedWhenClientNeedsConnection(t *testing.T) {
 	client.PreferLeader()
 	Do(t, client, "PING")
 	hung.await(t, "HELLO", 1)
+	client.commands.mu.Lock()
+	client.commands.search.interval = 4 * minLeaderInterval
+	client.commands.mu.Unlock()
 	MustAcquire(t, client, "k", nil) // opens the wait connection
-	Expect(t, "interval without a backoff", awaitCheck(t, client), minLeaderInterval)
+	Expect(t, "unchanged interval", awaitCheck(t, client), 4*minLeaderInterval)
 	Eventually(t, "the probe to close", func() bool { return hung.addOpen(0) == 0 })
 }
 

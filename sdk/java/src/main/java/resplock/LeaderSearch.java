@@ -17,7 +17,7 @@ import java.util.function.Consumer;
  *
  * <p>A <em>round</em> checks the role of the command connection's node. If that is a follower, it
  * opens a <em>probe</em> connection to each other address in turn. There is at most one round and
- * one probe, and only a reply to one of the client's commands schedules a round. A failed probe
+ * one probe, and only a reply to one of the client's commands starts a round. A failed probe
  * affects nothing but the time of the next round.
  */
 final class LeaderSearch {
@@ -40,13 +40,14 @@ final class LeaderSearch {
     this.route = route;
   }
 
-  /** Schedules a round, because the client is in use. */
+  /** Starts a round if one is due, after the current reply has been handled. */
   void onUse() {
     if (settings.prefersLeader()
         && round == null
         && !roundTimer.isSet()
+        && Time.until(nextRoundAt) <= 0
         && settings.addressCount() > 1) {
-      roundTimer.set(Time.until(nextRoundAt), this::startRound);
+      roundTimer.set(0, this::startRound);
     }
   }
 
@@ -58,9 +59,9 @@ final class LeaderSearch {
     }
   }
 
-  /** Closes the probe, which may occupy the last connection that a node allows. */
+  /** Ends the round, whose probe may occupy the last connection that a node allows. */
   void abortProbe() {
-    if (round != null && round.probe != null) {
+    if (round != null) {
       endRound(backoffFactor);
     }
   }
@@ -125,8 +126,9 @@ final class LeaderSearch {
         backOff();
         return;
       }
-      probe =
-          new Connection(settings, nodes.element(), false, Set.copyOf(tried), Time.now(), route);
+      // The delay lets the previous probe's socket close first.
+      long dialAt = Time.now() + Connection.MIN_DIAL_INTERVAL;
+      probe = new Connection(settings, nodes.element(), false, Set.copyOf(tried), dialAt, route);
       // This fails the pending HELLO, which continues the round.
       probeTimer.set(Connection.REPLY_TIMEOUT, probe::retire);
       sample(ROUND_TRIP_SAMPLES);

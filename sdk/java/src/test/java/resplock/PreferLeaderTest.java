@@ -99,6 +99,20 @@ class PreferLeaderTest extends Fixture {
     assertEquals(List.of(), other.received("HELLO"));
   }
 
+  @Test
+  void useBetweenRoundsSchedulesNoRound() throws Exception {
+    FakeNode leader = leader();
+    LockClient.Builder builder = preferring(leader, follower());
+    builder.leaderCheckNanos = 2000 * MILLISECOND;
+    LockClient client = closing(builder.build());
+    useUntil(client, leader, "HELLO", 2);
+    cycle(client);
+    letPass(300);
+    int checks = leader.received("HELLO").size();
+    letPass(2000);
+    assertEquals(checks, leader.received("HELLO").size());
+  }
+
   @ParameterizedTest
   @ValueSource(strings = {FOLLOWER, SILENCE, HANG_UP, "-BUSY x\r\n", "-WRONGPASS x\r\n"})
   void movesPastUnusableNodeWithoutWarning(String hello) throws Exception {
