@@ -10,6 +10,7 @@ import random
 import re
 import subprocess
 from collections.abc import Iterator
+from contextlib import ExitStack
 
 import pytest
 
@@ -22,7 +23,7 @@ from tests.framework.outage_watch import Contender, no_outage
 from tests.framework.process import environment
 from tests.framework.releases import check_out
 from tests.framework.terminal_session import SETTINGS, matches_documented
-from tests.framework.waiting import eventually
+from tests.framework.waiting import eventually, now_ms
 from tests.framework.wire import ErrorReply, Wire, by_field, command
 
 LEVELS = {version: level for version, level in releases.LEVELS.items() if level > levels.FIRST}
@@ -31,6 +32,7 @@ LEVELS = {version: level for version, level in releases.LEVELS.items() if level 
 FIRST = "0.1.0"
 """Its data can be opened, but its nodes are refused."""
 WARM_UP = 100
+LONGER_THAN_LEASE_MS = 4_000
 NEEDS_LEVEL = re.compile(r"needs feature level 1[34]")
 """Not 15: every command that scripts cannot call gets a hint about that level."""
 UNTOLD = {"INDOUBT", "CLUSTERDOWN"}
@@ -313,6 +315,29 @@ def test_new_mixed_cluster_starts_at_level_of_older_release(
     assert cluster.start().leader().id == "n2"
     eventually(lambda: levels_of(cluster) == {LEVELS[old]}, "the level of the old release")
     assert cluster["n1"].call("HSET", "needs", "level", 13) == 1
+
+
+@pytest.mark.nightly
+@pytest.mark.timing
+def test_idle_holders_keep_locks_under_leader_of_either_release(
+    make_cluster: MakeCluster, sources: dict[str, dict[str, str]]
+) -> None:
+    """The releases renew a node's connection lease with different messages."""
+    cluster = make_cluster(3)
+    cluster["n1"].settings = sources[PREVIOUS]
+    cluster.start().wait_until_healthy()
+    with ExitStack() as stack:
+        holders = {node.id: stack.enter_context(node.wire(protocol=3)) for node in cluster}
+        for key, holder in holders.items():
+            reply = holder.call("LOCK.ACQUIRE", key, "me", "TTL", 0, "ONCLOSE", "RELEASE")
+            assert by_field(reply)["status"] == b"granted"
+        for leader in ("n1", "n2"):
+            cluster.move_leadership(leader)
+            end_ms = now_ms() + LONGER_THAN_LEASE_MS
+            eventually(lambda end_ms=end_ms: now_ms() > end_ms, "a lease has passed")
+            assert cluster.leader().id == leader
+            for key, holder in holders.items():
+                assert by_field(holder.call("LOCK.GET", key))["owner"] == b"me"
 
 
 def test_add_rejects_node_below_feature_level(
