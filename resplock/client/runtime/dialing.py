@@ -18,7 +18,7 @@ from redis import exceptions
 from redis.backoff import NoBackoff
 from redis.exceptions import ResponseError
 
-from resplock.client.protocol.effects import Arg, Args, clock
+from resplock.client.protocol.effects import PATIENCE_S, Arg, Args, clock
 from resplock.client.protocol.retries import explain_login, is_node_error
 from resplock.client.runtime import naming, tls
 from resplock.client.runtime.cluster_pools import find_pool
@@ -64,9 +64,20 @@ async def _connect(driver: Driver, pipeline: Pipeline) -> None:
         if pipeline.is_suspect:
             # Its caller has timed out during the lookup, so no timeout will report this address if it hangs.
             node.endpoint.try_last(node, ips[0])
-    await resolved(connection.connect())
+    await (resolved(connection.connect()) if node.probed is None else _connect_probe(connection))
     node.name = name_of(connection)
     tls.remember(connection, node.endpoint)
+
+
+async def _connect_probe(connection: Any) -> None:
+    """Connect without stalling an event loop, and without outlasting the search for the leader."""
+    await tls.load_in_thread(connection)
+    # No other thread can abort a sync connection before its TLS handshake has finished.
+    usual_s = connection.socket_timeout
+    connection.socket_timeout = min(usual_s, PATIENCE_S)
+    connection.socket_connect_timeout = min(connection.socket_connect_timeout, PATIENCE_S)
+    await resolved(connection.connect())
+    connection.socket_timeout = usual_s
 
 
 def _with_likely_cause(error: Exception, pipeline: Pipeline) -> Exception:

@@ -40,7 +40,8 @@ INTERVAL_MIN_S = 2.0
 """The delay between searches is random, from the interval to twice that."""
 INTERVAL_MAX_S = 30.0
 _POLL_S = 0.01
-_ROUND_TRIP_SAMPLES = 3
+_ROUND_TRIP_SAMPLES_MAX = 10
+"""More than in the other clients, because a sample includes waits for the GIL or the event loop."""
 
 rng: random.Random = random.SystemRandom()
 """It has no state, so forked workers do not search in lockstep."""
@@ -116,8 +117,10 @@ class LeaderSearch:
             has_more = True
             while has_more:
                 probe = self._connections.open_probe(Node.for_probe(endpoint, probed))
-                if (yield from _is_probe_on_leader(probe)) and _has_same_login(probe, origin):
-                    if is_clearly_farther(probe.round_trip_s, origin.round_trip_s):
+                if (yield from _is_probe_on_leader(probe, origin)) and _has_same_login(
+                    probe, origin
+                ):
+                    if _is_clearly_farther(probe, origin):
                         return _Outcome.NO_USABLE_LEADER
                     has_moved = self._connections.move_commands(origin, probe)
                     return _Outcome.ON_LEADER if has_moved else _Outcome.INTERRUPTED
@@ -129,9 +132,9 @@ class LeaderSearch:
         return _Outcome.NO_USABLE_LEADER
 
 
-def is_clearly_farther(round_trip_s: float, current_round_trip_s: float) -> bool:
+def _is_clearly_farther(probe: Pipeline, origin: Pipeline) -> bool:
     """Return whether the leader is too far away to move to. The margin absorbs the noise within one site."""
-    return round_trip_s > 2 * current_round_trip_s + 0.001
+    return probe.round_trip_s > 2 * origin.round_trip_s + 0.001
 
 
 def _has_fixed_address(endpoint: Endpoint) -> bool:
@@ -148,14 +151,16 @@ def _has_choice(connections: Connections, origin: Pipeline) -> bool:
     return has_others and is_enabled and _has_fixed_address(node.endpoint)
 
 
-def _is_probe_on_leader(probe: Pipeline) -> Polling[bool]:
-    """Wait for the handshake, and then ask several times, to measure the round trip."""
+def _is_probe_on_leader(probe: Pipeline, origin: Pipeline) -> Polling[bool]:
+    """Wait for the handshake, and ask for the role. Ask again while the round trip seems too long."""
     until = clock() + PATIENCE_S
     while not (probe.is_open or probe.error or clock() >= until):
         yield
-    for _ in range(_ROUND_TRIP_SAMPLES):
+    for _ in range(_ROUND_TRIP_SAMPLES_MAX):
         if not (probe.is_open and (yield from _is_leader(probe, until))):
             return False
+        if not _is_clearly_farther(probe, origin):
+            break
     return True
 
 

@@ -6,6 +6,7 @@ resumes sessions. asyncio cannot resume them either, so its connections share on
 
 from __future__ import annotations
 
+import asyncio
 import socket
 import ssl
 import weakref
@@ -44,6 +45,12 @@ def reuse(connection: Any, owner: object) -> None:
     # gevent replaces the class when it patches, and cannot use an older context.
     elif entry is not None and isinstance(entry.context, ssl.SSLContext):
         connection._wrap_socket_with_ssl = partial(_wrap, weakref.proxy(connection), entry)
+
+
+async def load_in_thread(connection: Any) -> None:
+    """Build the context of an asyncio TLS connection. redis-py would load the certificates in the loop."""
+    if hasattr(wrapper := getattr(connection, "ssl_context", None), "get"):
+        await asyncio.to_thread(wrapper.get)
 
 
 def remember(connection: Any, owner: object) -> None:

@@ -60,6 +60,14 @@ def is_listening(server: ServerProcess) -> bool:
         return any(each["cmd"] == "lock.check" for each in client.client_list())
 
 
+def test_new_pool_keeps_preference_for_leader() -> None:
+    client = redis.Redis(host="127.0.0.1", port=1)  # never connects
+    resplock.Lock(client, "a", prefer_leader=True)
+    client.connection_pool = redis.ConnectionPool(host="127.0.0.1", port=5)
+    [new] = SyncRuntime(client).session().connections.endpoints
+    assert new.prefers_leader
+
+
 def test_new_pool_keeps_discovery_and_drops_old_members() -> None:
     client = redis.Redis(host="127.0.0.1", port=1)  # never connects
     resplock.Lock(client, "a", discover_nodes=True)

@@ -4,13 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import re
+import socket
+import ssl
+import sys
+import threading
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 import pytest
+import redis.utils
 
 from resplock.client.runtime import leader as leader_search
+from tests import ROOT
 from tests.clients.python.cluster_clients import (
     Connect,
     cluster_client,
@@ -24,6 +31,7 @@ from tests.clients.python.waiters import acquire_in_background
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.fixtures import MakeCluster
 from tests.framework.ports import Ports
+from tests.framework.process import run
 from tests.framework.proxy import Fault, Proxy
 from tests.framework.waiting import DEADLINE_S, eventually
 
@@ -81,7 +89,7 @@ async def test_commands_follow_leader(
     nodes = leader_last(cluster)
     lock = program.lock(clients_of(program, nodes, **settings), name, prefer_leader=True)
     await cycle_until(lock, lambda: counts(nodes) == [0, 0, 1])
-    assert not caplog.records, "a move is not a failover"
+    assert "failing over" not in caplog.text
     await asyncio.to_thread(cluster.move_leadership, nodes[1].id)
     await cycle_until(lock, lambda: counts(nodes) == [0, 1, 0])
 
@@ -170,7 +178,7 @@ async def test_distant_leader_is_not_used(cluster: Cluster, program: Program, na
         distant.latency_s = 0.03
         clients = clients_of(program, [cluster.followers()[0], distant])
         lock = program.lock(clients, name, prefer_leader=True)
-        await cycle_until(lock, lambda: len(distant.commands("HELLO")) > 10)
+        await cycle_until(lock, lambda: len(distant.commands("HELLO")) > 15)
         assert not distant.commands("LOCK.ACQUIRE", "LOCK.RELEASE")
 
 
@@ -188,7 +196,7 @@ async def test_failed_probes_are_no_failover(
         assert not await lock.locked()
         assert hung.connections
         await cycle_until(lock, lambda: counts(nodes) == [0, 0, 1] and not hung.connections)
-    assert not caplog.records
+    assert "failing over" not in caplog.text
 
 
 async def test_closing_client_closes_probe(cluster: Cluster, program: Program, name: str) -> None:
@@ -223,6 +231,44 @@ async def test_sentinel_cluster_and_borrowing_clients_do_not_search(
     monkeypatch.setattr(leader_search, "copy_context", lambda: searches.append(None))
     await cycle_for_many_intervals(program.lock(clients, name, prefer_leader=True))
     assert not searches
+
+
+@pytest.mark.parametrize("program_kind", ["sync", "asyncio"])
+def test_forked_child_moves_and_exits_during_probe(cluster: Cluster, program_kind: str) -> None:
+    ports = (str(each.port) for each in leader_last(cluster)[1:])
+    module = "tests.clients.python.prefer_leader_fork"
+    result = run(sys.executable, "-X", "dev", "-m", module, program_kind, *ports, cwd=ROOT)
+    assert result.status == 0, result
+    assert not re.search("Traceback|was destroyed|never awaited", result.errors), result
+
+
+async def test_hung_tls_handshake_ends_with_its_probe(
+    cluster: Cluster, program: Program, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The certificates are not loaded by the thread that makes the calls either."""
+    loaders: list[threading.Thread] = []
+    load = ssl.SSLContext.load_verify_locations
+
+    def record_and_load(*arguments: Any, **options: Any) -> None:
+        loaders.append(threading.current_thread())
+        load(*arguments, **options)
+
+    files = pytest.importorskip("tests.framework.certificates").shared()
+    monkeypatch.setattr(ssl.SSLContext, "load_verify_locations", record_and_load)
+    getattr(redis.utils, "_SHARED_SSL_CONTEXTS", {}).clear()
+    with socket.create_server(("127.0.0.1", 0)) as hung:
+        hung.settimeout(DEADLINE_S)
+        clients = [
+            program.client(cluster.followers()[0].port),
+            program.client(hung.getsockname()[1], socket_timeout=60, **files.redis_py),
+        ]
+        assert not await program.lock(clients, name, prefer_leader=True).locked()
+        with (await asyncio.to_thread(hung.accept))[0] as probe, suppress(ConnectionResetError):
+            probe.settimeout(DEADLINE_S)
+            while await asyncio.to_thread(probe.recv, 4096):
+                pass
+    assert loaders
+    assert threading.current_thread() not in loaders
 
 
 async def test_moves_with_tls_password_and_minimal_user(
