@@ -22,9 +22,10 @@ from resplock.client import lock_base, locks
 from resplock.client.protocol import effects
 from resplock.client.protocol.effects import Dependencies, Effect, LockMutex, Send, Sleep, Steps
 from resplock.client.protocol.hold import Hold
-from resplock.client.runtime import naming
+from resplock.client.runtime import leader, naming
 from resplock.client.runtime.async_runtime import AsyncRuntime
 from resplock.client.runtime.clients import RuntimeBase
+from resplock.client.runtime.connections import Connections
 from resplock.client.runtime.sync_runtime import SyncRuntime
 from tests.simulation.sim.client.plans import Fault
 from tests.simulation.sim.client.sockets import SLOW_US
@@ -116,6 +117,13 @@ def simulated_client(cluster: Cluster) -> Iterator[None]:
         connections.append(connection)
         await connect(connection)
 
+    move_commands = Connections.move_commands
+
+    def move_and_count(*arguments: Any) -> bool:
+        has_moved = move_commands(*arguments)
+        cluster.coverage["moved to leader"] += has_moved
+        return has_moved
+
     with (
         simulated_threads(world.rng("threads"), lambda loop: list(cluster.apps).index(loop)),
         pytest.MonkeyPatch.context() as patch,
@@ -126,6 +134,8 @@ def simulated_client(cluster: Cluster) -> Iterator[None]:
         patch.setattr(effects, "time", SimpleNamespace(clock_gettime=clock_gettime))
         patch.setattr(lock_base, "DEFAULT_DEPENDENCIES", Dependencies(effects.clock, rng, new_id))
         patch.setattr(lock_base, "new_token", lambda: b"o%d" % next(ids))
+        patch.setattr(leader, "rng", world.rng("leader search"))
+        patch.setattr(Connections, "move_commands", move_and_count)
         patch.setattr(naming, "default_name", lambda: "app")
         patch.setattr(redis.backoff, "random", random.Random(rng.random()))
         patch.setattr(Hold, "__hash__", lambda hold: hold.version)  # the client iterates over sets

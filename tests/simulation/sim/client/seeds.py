@@ -54,13 +54,16 @@ def simulate(seed: int, log: Callable[[str], None] | None = None) -> tuple[str, 
     cluster = Cluster(seed, draw_knobs(seed), log)
     rng = cluster.world.rng("applications")
     kinds = rng.sample(list(KEYS), rng.choice((1, 2, 4)))
+    # From its own stream, so that it changes no other draw.
+    prefers_leader = cluster.world.rng("prefer leader").random() < 0.3
+    cluster.coverage["prefer_leader"] += prefers_leader
 
     def start() -> None:
         for number in range(rng.choice((2, 3))):
             app = _new_application(cluster, f"app{number}", rng)
             for task in range(rng.choice((1, 2, 6))):
                 name = f"{app.name}/{task}"
-                app.start(_use_locks(app, name, kinds, cluster.world.rng(name)))
+                app.start(_use_locks(app, name, kinds, cluster.world.rng(name), prefers_leader))
             if "election" in kinds:
                 app.start(_observe(app))
 
@@ -105,7 +108,9 @@ def _draw_spec(rng: random.Random, kind: str, owner: str | None, discovers: bool
     return LockSpec(kind, rng.choice((0.3, 1.0, 1.0, 3.0, 60.0, None)), owner, options)
 
 
-async def _use_locks(app: Application, name: str, kinds: list[str], rng: random.Random) -> None:
+async def _use_locks(
+    app: Application, name: str, kinds: list[str], rng: random.Random, prefers_leader: bool
+) -> None:
     """Take one lock after another, until the faults stop."""
     owner = name if rng.random() < 0.4 else None
     discovers = len(app.clients) == 1 and rng.random() < 0.3
@@ -116,6 +121,7 @@ async def _use_locks(app: Application, name: str, kinds: list[str], rng: random.
             await recipes.hold_until_disconnect(app, f"r{rng.getrandbits(32)}", rng.random())
             continue
         spec = _draw_spec(rng, kind, owner, discovers)
+        spec.options["prefer_leader"] = prefers_leader
         if (lock := await app.acquire(spec)) is None:
             continue
         if rng.random() < 0.2:
