@@ -49,8 +49,8 @@ def reuse(connection: Any, owner: object) -> None:
 
 async def load_in_thread(connection: Any) -> None:
     """Build the context of an asyncio TLS connection. redis-py would load the certificates in the loop."""
-    if hasattr(wrapper := getattr(connection, "ssl_context", None), "get"):
-        await asyncio.to_thread(wrapper.get)
+    if hasattr(getattr(connection, "ssl_context", None), "get"):
+        await asyncio.to_thread(connection.ssl_context.get)
 
 
 def remember(connection: Any, owner: object) -> None:

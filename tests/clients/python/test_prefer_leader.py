@@ -260,7 +260,12 @@ async def test_hung_tls_handshake_ends_with_its_probe(
         hung.settimeout(DEADLINE_S)
         clients = [
             program.client(cluster.followers()[0].port),
-            program.client(hung.getsockname()[1], socket_timeout=60, **files.redis_py),
+            program.client(
+                hung.getsockname()[1],
+                socket_timeout=60,
+                socket_connect_timeout=60,
+                **files.redis_py,
+            ),
         ]
         assert not await program.lock(clients, name, prefer_leader=True).locked()
         with (await asyncio.to_thread(hung.accept))[0] as probe, suppress(ConnectionResetError):
