@@ -69,9 +69,10 @@ def is_permitted(store: Store, native: NativeScript, operation: Eval) -> bool:
 
 
 def is_cheap_call(store: Store, operation: Eval, bytes_max: int) -> bool:
-    """Return whether an operation calls a cached lock script, and takes few steps even if it is interpreted.
+    """Return whether an operation calls a cached lock script that its user may run natively.
 
-    These scripts have no loops, so only long arguments could make them expensive.
+    An entry has enough steps for any number of native calls, but not of interpreted ones. Unusual arguments
+    still need the interpreter, but these scripts have no loops, so only long ones could make them expensive.
 
     bytes_max: the most bytes of arguments that count as short.
     """
@@ -81,4 +82,5 @@ def is_cheap_call(store: Store, operation: Eval, bytes_max: int) -> bool:
     program = store.scripts.peek(
         operation.script if operation.by_sha else script_sha1(operation.script)
     )
-    return program is not None and NATIVE_BY_SHAPE.get(program.fingerprint) in _COMMANDS
+    native = None if program is None else NATIVE_BY_SHAPE.get(program.fingerprint)
+    return native is not None and native in _COMMANDS and is_permitted(store, native, operation)

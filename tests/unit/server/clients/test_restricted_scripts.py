@@ -45,6 +45,16 @@ def test_other_calls_run_one_at_a_time(call: tuple[bytes, ...]) -> None:
     assert pipelined(*call) == (1, [0] * 100)
 
 
+def test_lock_scripts_that_must_be_interpreted_run_one_at_a_time() -> None:
+    """Otherwise, the pipelines of a few connections would use up an entry's steps, and get BUSY."""
+    teams = Teams("~own* +evalsha +get +del")
+    [sha] = ask(teams.server, teams.server.connect(), b"SCRIPT", b"LOAD", RELEASE)
+    teams.client.send(array(b"EVALSHA", sha, b"1", b"own", b"me") * 100)
+    assert len(teams.server.engine.waiting) == 1
+    teams.server.settle()
+    assert teams.client.take() == [0] * 100
+
+
 def test_pipelined_lock_script_needs_permission_for_its_key() -> None:
     started, replies = pipelined(RELEASE, b"1", b"other", b"me")
     assert (started, {str(each).split()[0] for each in replies}) == (0, {"NOPERM"})
