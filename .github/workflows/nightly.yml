@@ -14,8 +14,8 @@ jobs:
         gates:
           - sim sim-client sim-joining sim-pipelines checkers explore spec
           - slow macos safety overload holders bench-endurance upgrades history access
-          - conformance old-clients deployments python-versions
-          - compat-production compat redis-suites recipes
+          - conformance old-clients deployments
+          - compat-production compat redis-suites recipes python-versions
           - compat-redisson
           - drills kubernetes
           - installs

@@ -91,7 +91,7 @@ NIGHTLY = (
     *_RELEASE_AND_NIGHTLY,
     Gate("slow", 25, "make test-slow"),
     Gate("macos", 10, "make macos"),
-    _nightly_tier("conformance", 100),
+    _nightly_tier("conformance", 115),
     Gate("compat-production", 60, "make compat-production"),
     _nightly_tier("old-clients", 40),
     _nightly_tier("checkers", 20),

@@ -110,6 +110,8 @@ class Proxy(socketserver.ThreadingTCPServer):
         self._scheduling = threading.Lock()
         self.connections: set[socket.socket] = set()
         """The client's open connections."""
+        self.accepted = 0
+        """How many connections the client has opened."""
         self.error_replies: list[bytes] = []
         """Each error from the server, including those that are pipelined or inside a push."""
         self.answered: set[str] = set()
@@ -176,6 +178,10 @@ class Proxy(socketserver.ThreadingTCPServer):
     def commands(self, *names: str) -> list[Command]:
         """Return the commands with these names, or else all commands, that the client has sent."""
         return [each for each in self._commands[:] if not names or _name(each) in names]
+
+    def process_request(self, request: socket.socket, client_address: object) -> None:
+        self.accepted += 1
+        super().process_request(request, client_address)
 
     def finish_request(self, request: socket.socket, client_address: object) -> None:
         port = self.ports[next(self._turns) % len(self.ports)]

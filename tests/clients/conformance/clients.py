@@ -59,6 +59,8 @@ class Feature(Enum):
     """The `credentials_file` setting."""
     DIAGNOSTICS = auto()
     """The client logs failovers and failed renewals, and explains a missing `rediss://`."""
+    PREFER_LEADER = auto()
+    """The `prefer_leader` setting."""
     OLD_SERVERS = auto()
     """The client works with servers from 0.5.0 on."""
     EXTEND = auto()

@@ -15,6 +15,7 @@ import redis.asyncio
 
 import resplock
 from resplock.client.protocol import abandoned, hold, loss_listener, retries
+from resplock.client.runtime import connections, leader
 from tests.clients.conformance.clients import Client
 from tests.clients.conformance.drivers.asyncio import driver
 from tests.clients.conformance.drivers.python.client import LACKS
@@ -74,6 +75,30 @@ def cancel_has_no_fallback() -> None:
 @mutant("stopped_cluster", "exceeded their limits: .*a try-lock")
 def failure_restarts_retry_timeout() -> None:
     _wrap(retries.RetryBackoff, "next_s", lambda next_s, it, now: (it.reset(), next_s(it, now))[1])
+
+
+@mutant("move_to_leader", "repeat a command")
+def move_closes_old_connection() -> None:
+    def move_and_close(move: Any, it: Any, origin: Any, probe: Any) -> bool:
+        has_moved = move(it, origin, probe)
+        origin.close("the client has moved")
+        return has_moved
+
+    _wrap(connections.Connections, "move_commands", move_and_close)
+
+
+@mutant("unusable_leader", "although the leader is distant")
+def distance_is_ignored() -> None:
+    _wrap(leader, "_is_clearly_farther", lambda *_: False)
+
+
+@mutant("no_needless_probes", "probes without the option")
+def leader_is_always_preferred() -> None:
+    _wrap(
+        resplock.AsyncLock,
+        "__init__",
+        lambda init, *args, **options: init(*args, **options | {"prefer_leader": True}),
+    )
 
 
 @mutant("prompt_loss", "no `stopping`")

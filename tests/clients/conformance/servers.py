@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 from unittest import mock
 
+from bench.systems.slow_syncs import SlowDisk
 from resplock.server.membership import restore
 from tests.clients.conformance.driver import TIMEOUT_S
 from tests.framework import certificates
@@ -39,6 +40,8 @@ class Setup(NamedTuple):
     """The fencing token after which a single node starts."""
     release: str | None = None
     """The release to run instead of this checkout."""
+    has_slow_disks: bool = False
+    """Whether `Servers.disks` can delay each node's syncs. It needs Linux and a C compiler."""
 
     def secured(self) -> Setup:
         """Return this setup with a password and TLS for every driver, unless it has its own TLS."""
@@ -65,6 +68,8 @@ class Servers(NamedTuple):
     directory: Path
     is_secure: bool
     release: str | None
+    disks: dict[str, SlowDisk]
+    """By node ID, if the setup has slow disks."""
 
     @property
     def tls_port(self) -> int:
@@ -108,6 +113,7 @@ def start(setup: Setup) -> Iterator[Servers]:
             source = check_out(setup.release, directory, "resplock")
             for node in cluster:
                 node.settings = {"PYTHONPATH": str(source)}
+        disks = {node.id: _add_slow_disk(node) for node in cluster if setup.has_slow_disks}
         for node in cluster:
             node.spawn()
         for node in cluster:
@@ -132,6 +138,7 @@ def start(setup: Setup) -> Iterator[Servers]:
             directory,
             setup.is_secure,
             setup.release,
+            disks,
         )
 
 
@@ -147,6 +154,12 @@ def write_users(directory: Path, revision: int, default_password: str, *password
     draft = directory / "users.new"
     draft.write_text("\n".join(lines) + "\n")
     return draft.replace(directory / "users.acl")
+
+
+def _add_slow_disk(node: ClusterNode) -> SlowDisk:
+    disk = SlowDisk(node.directory / "sync-delay")
+    node.through = disk.prefix
+    return disk
 
 
 def _wait_for_password(node: ClusterNode, password: str) -> None:

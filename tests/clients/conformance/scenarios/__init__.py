@@ -10,6 +10,7 @@ from tests.clients.conformance.scenarios import (  # noqa: F401 - each module re
     cancellation,
     diagnostics,
     failover,
+    leader,
     load,
     loss,
     max_hold,
@@ -39,8 +40,17 @@ _ON_0_5_0 = (
 )
 """The scenarios that also run on a 0.5.0 server, which lacks ASYNCWAIT and LOCK.CANCEL with REQUEST."""
 
+
+def _add_variant(name: str, release: str, *needs: Feature) -> None:
+    original = SCENARIOS[name]
+    variant = original._replace(
+        name=f"{name}_on_{release.replace('.', '_')}",
+        setup=original.setup._replace(release=release),
+        needs=original.needs | {*needs},
+    )
+    SCENARIOS[variant.name] = variant
+
+
 for _name in _ON_0_5_0:
-    _setup = SCENARIOS[_name].setup._replace(release="0.5.0")
-    _needs = SCENARIOS[_name].needs | {Feature.OLD_SERVERS}
-    _variant = SCENARIOS[_name]._replace(name=f"{_name}_on_0_5_0", setup=_setup, needs=_needs)
-    SCENARIOS[_variant.name] = _variant
+    _add_variant(_name, "0.5.0", Feature.OLD_SERVERS)
+_add_variant("move_to_leader", "0.9.0")

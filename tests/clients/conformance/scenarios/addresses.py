@@ -38,13 +38,13 @@ def named_nodes(trial: Trial, *certified: str) -> Iterator[list[Proxy]]:
         ]
 
 
-def named_driver(trial: Trial) -> Driver:
+def named_driver(trial: Trial, **settings: object) -> Driver:
     address, hosts = f"{NAME}:{trial.proxy.port}", {NAME: ADDRESSES}
     if not trial.servers.is_secure:
-        return trial.driver_with(urls=[f"redis://{address}"], hosts=hosts)
+        return trial.driver_with(urls=[f"redis://{address}"], hosts=hosts, **settings)
     url = f"rediss://:{trial.servers.password}@{address}"
     ca_file = trial.servers.directory / trial.lock / "ca.crt"
-    return trial.driver_with(urls=[url], hosts=hosts, ca_file=str(ca_file))
+    return trial.driver_with(urls=[url], hosts=hosts, ca_file=str(ca_file), **settings)
 
 
 @contextmanager

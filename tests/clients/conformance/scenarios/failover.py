@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from tests.clients.conformance.clients import Feature
 from tests.clients.conformance.driver import TIMEOUT_S
@@ -27,10 +27,15 @@ HUNG_NODE_DETECTION_S = 5.0
 """The longest time after which the cluster treats the clients of a hung node as disconnected."""
 
 
-def survive(trial: Trial, fault: Callable[[], object], ports: Sequence[int]) -> Steps:
+def survive(
+    trial: Trial,
+    fault: Callable[[], object],
+    ports: Sequence[int],
+    settings: Mapping[str, object] | None = None,
+) -> Steps:
     """Check that a holder keeps its lock through the fault, and that a waiter then gets the lock."""
-    holder = hold(trial, trial.driver(ports), ttl_s=FAILOVER_TTL_S)
-    waiter = trial.start(trial.driver(ports), ttl_s=FAILOVER_TTL_S)
+    holder = hold(trial, trial.driver(ports, settings=settings), ttl_s=FAILOVER_TTL_S)
+    waiter = trial.start(trial.driver(ports, settings=settings), ttl_s=FAILOVER_TTL_S)
     trial.wait_for_waiters(1)
     yield fault
     keep_holding(trial, holder, 1.5)
@@ -41,7 +46,7 @@ def survive(trial: Trial, fault: Callable[[], object], ports: Sequence[int]) -> 
     finish(waiter)
 
     # A new client must get past a failed node at the start of its list.
-    finish(hold(trial, trial.driver(ports), ttl_s=FAILOVER_TTL_S))
+    finish(hold(trial, trial.driver(ports, settings=settings), ttl_s=FAILOVER_TTL_S))
     trial.expect_free()
 
 

@@ -42,12 +42,15 @@ def scenario(
     return register
 
 
-def add_user(trial: Trial, *rules: str) -> Driver:
-    """Create a user who may access only this trial's lock, and return a driver that logs in as that user."""
+def add_user(trial: Trial, *rules: str, **options: Any) -> Driver:
+    """Create a user who may access only this trial's lock, and return a driver that logs in as that user.
+
+    `options` are arguments of `Trial.driver`.
+    """
     user = f"{trial.client.name}@example"
     rules = ("on", f">{PASSWORD}", f"~{trial.lock}", "+@connection", "+@lock", *rules)
     trial.send("ACL", "SETUSER", user, *rules)
-    return trial.driver(user=user, password=PASSWORD)
+    return trial.driver(user=user, password=PASSWORD, **options)
 
 
 def connections(trial: Trial) -> list[dict[str, str]]:

@@ -84,6 +84,7 @@ func connect(argument string) *resplock.Client {
 		Cert        string `json:"cert_file"`
 		Key         string `json:"key_file"`
 		Credentials string `json:"credentials_file"`
+		Prefer      bool   `json:"prefer_leader"`
 		Hosts       map[string][]net.IP
 	}
 	if err := json.Unmarshal([]byte(argument), &given); err != nil {
@@ -117,7 +118,11 @@ func connect(argument string) *resplock.Client {
 			return &certificate, err
 		}
 	}
-	return must(resplock.New(config))
+	client := must(resplock.New(config))
+	if given.Prefer {
+		client.PreferLeader()
+	}
+	return client
 }
 
 // serveDNS replies to one query with A records, in the TCP format of RFC 1035, section 4.

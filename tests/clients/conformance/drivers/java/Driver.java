@@ -56,9 +56,13 @@ final class Driver {
       String certFile,
       String keyFile,
       String credentialsFile,
+      boolean preferLeader,
       Map<String, List<String>> hosts) {
     LockClient connect() {
       LockClient.Builder builder = LockClient.builder().urls(urls);
+      if (preferLeader) {
+        builder.preferLeader(true);
+      }
       if (caFile != null) {
         builder.trustedCertificates(Path.of(caFile));
       }

@@ -5,6 +5,7 @@ import json
 import logging
 import os
 import sys
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -42,15 +43,20 @@ class FileCredentials(CredentialProvider):
         return self.get_credentials()
 
 
+@cache
+def _settings() -> dict[str, Any]:
+    return json.loads(sys.argv[-1])
+
+
 def set_up_process() -> None:
     logging.basicConfig()
-    if hosts := json.loads(sys.argv[-1]).get("hosts"):
+    if hosts := _settings().get("hosts"):
         resolver.install(hosts)
 
 
 def new_clients(kind: Any) -> list[Any]:
     """Return a client for each URL in the driver's argument."""
-    settings = json.loads(sys.argv[-1])
+    settings = _settings()
     options = {option: settings[name] for name, option in _TLS_FILES.items() if name in settings}
     if "credentials_file" in settings:
         options["credential_provider"] = FileCredentials(settings["credentials_file"])
@@ -66,6 +72,8 @@ def new_lock(clients: list[Any], request: Request, prefix: str = "") -> Any:
     options |= {
         name: request[name] for name in ("priority", "metadata", "limit", "slot") if name in request
     }
+    if _settings().get("prefer_leader"):
+        options["prefer_leader"] = True
     if request.get("try"):
         options["blocking"] = False
     if request.get("extendable"):

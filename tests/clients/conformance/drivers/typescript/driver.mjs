@@ -9,10 +9,11 @@ class Canceled extends Error {}
 /** tryAcquire returned null. */
 class Taken extends Error {}
 
-const { urls, ca_file, cert_file, key_file, credentials_file, hosts } = JSON.parse(process.argv[2]);
+const { urls, ca_file, cert_file, key_file, credentials_file, hosts, prefer_leader } = JSON.parse(process.argv[2]);
 const [ca, cert, key] = [ca_file, cert_file, key_file].map((file) => file && readFileSync(file));
 const credentials = credentials_file && (() => JSON.parse(readFileSync(credentials_file)));
-const newClient = () => new Client(urls, { tls: (ca || cert) && { ca, cert, key }, credentials, logger: console });
+const tls = (ca || cert) && { ca, cert, key };
+const newClient = () => new Client(urls, { tls, credentials, preferLeader: prefer_leader, logger: console });
 const client = newClient();
 if (hosts) {
   dns.lookup = (name, _, done) => setImmediate(done, null, hosts[name].map((address) => ({ address, family: 4 })));
