@@ -18,6 +18,7 @@ from tests.framework.ports import Ports
 from tests.framework.releases import check_out
 from tests.framework.users import password_hash
 from tests.framework.waiting import eventually
+from tests.framework.wire import ConnectionClosed
 
 
 class Setup(NamedTuple):
@@ -164,6 +165,13 @@ def _add_slow_disk(node: ClusterNode) -> SlowDisk:
 
 def _wait_for_password(node: ClusterNode, password: str) -> None:
     """Wait until the node requires the password. A follower applies it after the leader has replied."""
-    with node.wire() as wire:
-        eventually(lambda: wire.call("AUTH", password) == "OK", f"{node.id} accepts the password")
+
+    def accepts_password() -> bool:
+        try:
+            with node.wire() as wire:
+                return wire.call("AUTH", password) == "OK"
+        except ConnectionClosed:  # applying the password closes the default user's connections
+            return False
+
+    eventually(accepts_password, f"{node.id} accepts the password")
     node.password = password
