@@ -1,6 +1,6 @@
 """Outages of the whole cluster, during which every call must end on time.
 
-The limits are those of "Time limits" in docs/other-languages.md.
+The limits are those of "Time limits" in docs/official-clients.md.
 """
 
 from __future__ import annotations
