@@ -14,7 +14,7 @@ from resplock.operations import Busy, Done, InDoubt, NoLeader
 from resplock.resp.repeated_command import RepeatedCommand
 from resplock.server.clients import scheduler
 from resplock.server.disk.snapshot_job import SnapshotTaken
-from tests.unit.server.fakes import FakeClient, FakeServer, array, ask
+from tests.unit.server.fakes import FakeClient, FakeServer, array, ask, open_write_window
 
 
 @pytest.fixture(autouse=True)
@@ -104,8 +104,9 @@ def rounds(server: FakeServer) -> int:
 
 def test_reads_after_write_join_same_log_batch(server: FakeServer, client: FakeClient) -> None:
     pairs = [array(b"SET", b"a", b"%d" % n) + array(b"GET", b"a") for n in range(500)]
-    client.send(b"".join(pairs))
-    assert rounds(server) == 1
+    with open_write_window():
+        client.send(b"".join(pairs))
+        assert rounds(server) == 1
     assert client.take() == [reply for n in range(500) for reply in (b"OK", b"%d" % n)]
 
 
@@ -113,8 +114,9 @@ def test_only_first_read_of_pipeline_is_sent_separately(
     server: FakeServer, client: FakeClient
 ) -> None:
     pairs = [array(b"GET", b"a") + array(b"SET", b"a", b"%d" % n) for n in range(500)]
-    client.send(b"".join(pairs))
-    assert rounds(server) == 2
+    with open_write_window():
+        client.send(b"".join(pairs))
+        assert rounds(server) == 2
     assert client.take()[-2:] == [b"498", b"OK"]
 
 

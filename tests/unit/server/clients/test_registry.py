@@ -16,7 +16,14 @@ from resplock.resp.commands import COMMANDS, Command
 from resplock.server.clients import registry
 from resplock.server.reporting import throttled_warnings
 from tests.framework.platforms import TCP_KEEPIDLE
-from tests.unit.server.fakes import FakeClient, FakeServer, FakeTransport, array, ask
+from tests.unit.server.fakes import (
+    FakeClient,
+    FakeServer,
+    FakeTransport,
+    array,
+    ask,
+    open_write_window,
+)
 
 SECOND_MS = 1_000
 ACQUIRE = array(b"LOCK.ACQUIRE", b"a", b"me")
@@ -597,7 +604,8 @@ def stalled_client(server: FakeServer) -> FakeClient:
     client = server.connect()
     client.transport.stalled = True
     client.call(b"LOCK.ACQUIRE", b"a", b"o" * 4_000)
-    client.send(array(b"LOCK.ACQUIRE", b"a", b"me") * 1_000)
+    with open_write_window():
+        client.send(array(b"LOCK.ACQUIRE", b"a", b"me") * 1_000)
     server.settle()
     return client
 
