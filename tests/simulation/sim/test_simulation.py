@@ -13,7 +13,6 @@ import pytest
 
 from resplock.node.requests.backlog import RULES_CHANGED
 from resplock.operations import Eval, ScriptReply
-from resplock.server.clients.access_control.startup_gate import StartupGate
 from resplock.types import LockName
 from tests.framework.tiers import sampled
 from tests.simulation.sim import campaign
@@ -111,16 +110,6 @@ def test_overdue_timeouts_precede_script_that_never_reads_their_key() -> None:
 def test_status_login_waits_until_users_include_refilled_log() -> None:
     """A node has lost a user change with its last entry, and gets the entry again between two polls."""
     assert Simulation(206699791992).run().violation == ""
-
-
-@pytest.mark.parametrize("seed", [506836882287, 88485862038], ids=["serving", "starting"])
-def test_rebuild_does_not_revive_revoked_password(
-    seed: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """An entry changes a password and then fails. The node rebuilds its state before its next poll."""
-    assert Simulation(seed).run(4 * S).violation == ""
-    monkeypatch.setattr(StartupGate, "include_logged_changes", lambda self: None)
-    assert Simulation(seed).run(4 * S).violation.startswith("I60")
 
 
 @pytest.mark.parametrize("seed", [841804166351, 316247054260])
@@ -274,7 +263,7 @@ def test_string_clients_cover_key_and_script_operations() -> None:
 def test_lock_transactions_cover_every_step_and_rollback() -> None:
     world = MIXED_OPTIONS | {"lock_transactions": 0.5, "faulty": 5 * S, "healed": 5 * S}
     simulation = Simulation(
-        1, knobs=Knobs(**world, small_limits={"ONCLOSE_CLIENTS_PER_SHARED_HOLD": 1})
+        7, knobs=Knobs(**world, small_limits={"ONCLOSE_CLIENTS_PER_SHARED_HOLD": 1})
     )
     report = simulation.run()
     assert (report.violation, report.undecided) == ("", 0)

@@ -31,6 +31,16 @@ LOGINS_WITH_NEW_NODES = LOGINS | {
     "applied_per_turn": 1,
     "members": 16,
 }
+LOGINS_WITH_REBUILDS = LOGINS | {
+    "has_failures": True,
+    "faults": {},
+    "clients": 0,
+    "members": 4,
+    "snapshot_entries": 20,
+    "tick": 25 * MS,
+    "sync": 8 * MS,  # so that a user change often shares its entry with a failing command
+    "user_change_interval": 4 * MS,
+}
 FREQUENT_CHANGES = {"user_change_interval": 30 * MS}
 
 
@@ -57,6 +67,12 @@ def node_trusts_log_that_lacks_user_change(patch: Patch) -> None:
 def restarted_node_ignores_users_marker(patch: Patch) -> None:
     """I60: a node forgets which users it has applied, and so does not wait for them after a restart."""
     edit_source(patch, Enforcement.start, "or marker.has_users", "")
+
+
+@mutant_with(**LOGINS_WITH_REBUILDS)
+def rebuild_revives_revoked_password(patch: Patch) -> None:
+    """I60: an entry changes a password and then fails, and the rebuilt state has the old password."""
+    patch.setattr(StartupGate, "include_logged_changes", lambda self: None)
 
 
 @mutant_with(**LOGINS_WITH_FILES)
