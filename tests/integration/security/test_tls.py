@@ -313,9 +313,9 @@ def test_corrupt_tls_record_closes_only_its_connection(
         assert b"subscribe" in subscriber.receive()
         with server.wire() as publisher:
             assert publisher.call("PING") == "PONG"
-            server.signal(
-                signal.SIGSTOP
-            )  # so that both requests are read in one iteration, in this order
+            server.signal(signal.SIGSTOP)  # so that one iteration reads both requests, in order
+            status = Path(f"/proc/{server.pid}/status")
+            eventually(lambda: "(stopped)" in status.read_text(), "the signal takes effect")
             publisher.send("PUBLISH", "news", "text")
             subscriber.send(b"PING\r\n", is_damaged=True)
             server.signal(signal.SIGCONT)
