@@ -45,8 +45,8 @@ _CI_WITH_BUILD = (
         8,
         "make test-tools && make -j 2 -k --output-sync compile check check-console check-workflows",
     ),
-    Gate("standard", 18, "make test-all ARGS=--tier=standard"),
-    Gate("check-typescript", 1, "make check-typescript"),
+    Gate("standard", 17, "make test-all ARGS=--tier=standard"),
+    Gate("check-typescript", 2, "make check-typescript"),
     Gate("check-go", 3, "make check-go"),
     Gate("check-java", 2, "make check-java"),
     Gate(
