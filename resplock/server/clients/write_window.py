@@ -51,6 +51,8 @@ class WriteWindow:
         """(when writes left the window, the part of their cost that counts), oldest first."""
         self._departed = 0
         """Their total cost."""
+        self._headroom = 1
+        """How many times the latest departure's stay fits into the period, but at least once."""
         self._waiting: deque[Callable[[], None]] = deque()
         self._is_scheduled = False
         self._is_admitting = False
@@ -63,7 +65,11 @@ class WriteWindow:
     @property
     def quantum(self) -> int:
         """The number of commands that a connection may parse at a time."""
-        fair_share = self._size // (len(self._waiting) + 1)
+        # While the window grows, share the size that it is heading for. A pipeline that is split stays split,
+        # because its client refills each part separately, and that costs about 20% of the throughput.
+        size = self._size
+        round_size = min(size * self._headroom, limits.WRITE_WINDOW_COMMANDS)
+        fair_share = min(round_size // (len(self._waiting) + 1), size)
         memory_share = limits.PARSED_COMMANDS_MAX // max(len(self._connections), 1)
         return max(min(fair_share, memory_share), _QUANTUM_MIN)
 
@@ -104,6 +110,7 @@ class WriteWindow:
             self._used -= cost
             stay_s = now_s - entered_s
             counted = cost if stay_s <= period_s else int(cost * period_s / stay_s)
+            self._headroom = max(int(period_s / max(stay_s, 0.001)), 1)
             self._departures.append((now_s, counted))
             self._departed += counted
         assert charges or not self._used, "the window has leaked"

@@ -188,3 +188,17 @@ def test_window_starts_small_again_after_pause(monkeypatch: pytest.MonkeyPatch) 
     first = cluster.flood(round_trip_s=0.001, command_s=0, rounds=7)
     cluster.now_s += 1
     assert cluster.flood(round_trip_s=0.001, command_s=0, rounds=1) == first[:1] < first[-1:]
+
+
+@pytest.mark.parametrize(("stay_s", "is_split"), [(0.005, False), (0.5, True)])
+def test_growing_window_splits_short_pipelines_only_if_writes_are_slow(
+    monkeypatch: pytest.MonkeyPatch, stay_s: float, is_split: bool
+) -> None:
+    cluster = Cluster(monkeypatch)
+    server = cluster.server
+    clients = [send(server, INCR * 64) for _ in range(40)]
+    cluster.now_s += stay_s
+    server.engine.answer()
+    server.loop.run()
+    in_flight = {client.connection.replies.outstanding for client in clients}
+    assert in_flight == {0, 16 if is_split else 64}
