@@ -61,4 +61,4 @@ def test_suite_that_was_not_run_shows_reason():
 def test_compatibility_page_matches_stored_results():
     every = results.kept(SUITES)
     assert [each for each in every if each.not_run] == [], "`make compat` has not run these"
-    assert PAGE.read_text() == render(every), "python -m tests.clients.compat.page writes it anew"
+    assert PAGE.read_text() == render(every), "python -m tests.clients.compat.page regenerates it"
