@@ -73,7 +73,9 @@ _BATCH_DELAY_S: Final = 0.001
 _POSTPONEMENTS_MAX = 4
 """How many times one turn may be postponed to read more from the sockets."""
 _POSTPONE_CLIENTS_MAX = 32
-"""With more clients than this, the sync is a small part of a turn's cost, so postponing does not help."""
+"""With more clients than this, a fast sync is a small part of a turn's cost, so postponing does not help."""
+_COMMAND_US: Final = 16
+"""The approximate CPU time of a command. Postponing also helps while the commands cost less than the sync."""
 
 
 class _FutureClient:
@@ -633,11 +635,12 @@ class Engine(TurnIO):
         During a sync and its replies, clients send their next commands one by one. Without postponing, the
         first command would get its own entry, and the others would wait for its sync. With postponing, most
         share an entry: throughput rises by 6% with 16 connections, and by 9% with 16 connections at pipeline
-        depth 16. A single client is never delayed.
+        depth 16. With syncs of 2 ms, it rises by 15% with 64 connections. A single client is never delayed.
         """
         batched = self.node.submitted
+        clients_max = max(_POSTPONE_CLIENTS_MAX, self.node.disks.mean_sync_us // _COMMAND_US)
         if (
-            max(self._batched, 1) < batched <= _POSTPONE_CLIENTS_MAX
+            max(self._batched, 1) < batched <= clients_max
             and self._postponements < _POSTPONEMENTS_MAX
         ):
             self._batched = batched

@@ -165,6 +165,17 @@ def test_large_batch_is_written_without_batching_delay(bench: Bench) -> None:
     assert bench.events == ["save"] + ["deliver"] * 100
 
 
+def test_large_batch_waits_for_more_clients_if_syncs_cost_more(bench: Bench) -> None:
+    bench.node.disks.mean_sync_us = 2_000
+    for _ in range(2):
+        for _ in range(50):
+            bench.engine.submit(bench.caller(), [acquire("me")])
+        bench.loop.turn()
+        assert bench.events == []
+    bench.loop.turn()
+    assert bench.events == ["save"] + ["deliver"] * 100
+
+
 def test_batching_delay_is_bounded_while_clients_keep_arriving(bench: Bench) -> None:
     callers = [bench.caller(), bench.caller()]
     for caller in callers:

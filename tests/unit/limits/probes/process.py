@@ -58,6 +58,7 @@ def merges_denials(n: int) -> bool:
 
 def postpones_turn(batch_sizes: range) -> bool:
     engine = Mock(_batched=0, _postponements=0)
+    engine.node.disks.mean_sync_us = 0
     decisions = []
     for size in batch_sizes:
         engine.node.submitted = size
