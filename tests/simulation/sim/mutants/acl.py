@@ -38,10 +38,13 @@ LAGGING_LEADER = ACL_USERS | {
     "committed_bytes_max": 1,
     "sync": 4 * MS,
     "sync_jitter": 8 * MS,
+    "delay": 100,
+    "jitter": 10 * MS,
+    "small_limits": {"BATCH_COMMANDS_TARGET": 1},
     "faults": {},
     "faulty": 4 * S,
 }
-"""Knobs for a run in which the leader applies one entry per turn and has a slow disk."""
+"""Knobs for a run in which the leader applies one entry per turn, and syncs a new entry in most turns."""
 BRIEF_LEADERS = ACL_USERS | {"servers": 4, "members": 8, "faults": {"lost-vote": 300 * MS}}
 """Knobs for a run in which leaders are deposed before they commit anything."""
 
