@@ -117,13 +117,10 @@ class RunningLoad:
             for node, before_s in zip(self._nodes, self._cpu_before_s, strict=True)
         ]
         found = parse_result(output, errors)
-        if (
-            self.process.returncode
-            or found["errors"]
-            or found["refusals"]
-            or not found["all_cycles"]
-        ):
+        if found["errors"] or found["refusals"] or not found["all_cycles"]:
             raise BenchError(f"the load at {point} against {server.name} reported errors: {found}")
+        if self.process.returncode:
+            raise BenchError(f"the load at {point} against {server.name} failed: {errors.strip()}")
         if server.processes()[0] is not self._nodes[0]:
             raise BenchError(
                 f"the leader of {server.name} changed at load point {point}, so the run is invalid"

@@ -25,6 +25,7 @@ import (
 const (
 	ttl         = 30 * time.Second
 	moveTimeout = 30 * time.Second // enough for three searches for the leader
+	clientName  = "go-sdk"
 )
 
 var (
@@ -72,7 +73,7 @@ func sdkCycle(config *tls.Config) cycle {
 	for address := range strings.SplitSeq(*endpoints, ",") {
 		urls = append(urls, fmt.Sprintf("rediss://%s:%s@%s", *user, *password, address))
 	}
-	client := must(resplock.New(resplock.Config{URLs: urls, TLS: config}))
+	client := must(resplock.New(resplock.Config{URLs: urls, TLS: config, Name: clientName}))
 	client.PreferLeader()
 	return func(key string) (acquired time.Time) {
 		check(client.WithLock(context.Background(), key, &resplock.Options{TTL: ttl},
@@ -106,10 +107,11 @@ func redsyncCycle(config *tls.Config) cycle {
 	}
 }
 
-// isOnLeader reports whether the user has a connection to the leader that has run lock commands, unlike a probe.
+// isOnLeader reports whether the SDK has a connection to the leader that has run lock commands, unlike a probe.
+// The user would not identify it, because the connections of the previous load may still be closing.
 func isOnLeader(admin *redis.Client) bool {
 	for line := range strings.Lines(must(admin.ClientList(context.Background()).Result())) {
-		if slices.Contains(strings.Fields(line), "user="+*user) && strings.Contains(line, " cmd=lock.") {
+		if slices.Contains(strings.Fields(line), "name="+clientName) && strings.Contains(line, " cmd=lock.") {
 			return true
 		}
 	}
