@@ -73,7 +73,11 @@ def failover_section(results: Dataset) -> str:
         for system, failover in results.failovers.items()
     ]
     columns = [f"{fault}, {name}" for fault in FAULTS.values() for name in ("median", "maximum")]
-    return table(["System", "Election timeout", "Rounds", *columns], rows)
+    text = paragraph(
+        f"Measured on {results.date} with `make bench-figures`, for the versions under "
+        "[Throughput and latency](#throughput-and-latency)."
+    )
+    return f"{text}\n\n{table(['System', 'Election timeout', 'Rounds', *columns], rows)}"
 
 
 def endurance_section(timeline: Timeline) -> str:

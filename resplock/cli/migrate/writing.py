@@ -18,7 +18,7 @@ _BATCH_KEYS = 1000
 _MARGIN_MS = 100
 """Added to each TTL, to cover the drift of this machine's clock during the copy."""
 _STRING_MS, _COLLECTION_MS = 0.12, 0.4
-"""The time per key in docs/figures.md#migration."""
+"""About twice the time per key in docs/figures.md#migration, to allow for slower machines."""
 _SCRIPT_ELEMENTS_MAX = 100
 _CREATE = b"""
 if redis.call('EXISTS', KEYS[1]) == 1 then return end
