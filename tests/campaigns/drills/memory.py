@@ -162,6 +162,9 @@ class FloodedCluster:
                 for each in others * 2:  # the second snapshot compacts the log
                     call(each, "LOCK.RENEW", "held/0", "me", "TTL", _HOUR_MS)
                     call(each, "RAFT.SNAPSHOT")
+                # A leader retains its log for a connected member, and large socket buffers keep the link up.
+                leader = self.nodes.leader(DEADLINE_S)
+                self.nodes.move_leadership(next(each.id for each in others if each is not leader))
             self.nodes.wait_until_healthy(DEADLINE_S)
             return node.log().count("snapshot received") > installed
 
