@@ -1,6 +1,6 @@
 """Check that three nodes keep their speed and their memory use over ten million lock cycles.
 
-`make bench-endurance` runs this benchmark, which takes 30 to 50 minutes on two cores. It needs Go.
+`make bench-endurance` runs this benchmark, which takes 20 to 50 minutes on two cores. It needs Go.
 
 The nodes use TLS and a restricted user, as in docs/production.md, and have the Helm chart's default memory
 and disk size. bench/gobench/endurance generates the load, and docs/figures.md describes it.
