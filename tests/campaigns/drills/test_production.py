@@ -35,7 +35,7 @@ NOT_RUN = {
     r"-h(ost)? n1( |$)|new/bin": "for a cluster of 0.3.0 or earlier",
     r"-p 7390|\.lua$|trial\.log": "for a trial server of its own",
     r"^resplock run --lock NAME|^resplock (backup|remove|history)$|^RAFT.(ADD|REMOVE|SKIP)$": "only a name",
-    r"^WAIT$|^CONFIG SET maxmemory$|^d[fu] [^/]*$": "only a name",
+    r"^WAIT$|^LOCK.BREAK$|^CONFIG SET maxmemory$|^d[fu] [^/]*$": "only a name",
     r"resplock restore|^mv /var/lib|^RESPLOCK_\w+=|^5 3 ": "the rehearsal runs these",
     r"new-ca.crt": "test_certificates.py runs these",
 }
