@@ -159,6 +159,7 @@ def test_single_client_is_written_without_batching_delay(bench: Bench) -> None:
 
 
 def test_large_batch_is_written_without_batching_delay(bench: Bench) -> None:
+    bench.node.disks.mean_sync_us = 0  # the election's syncs were timed with the real clock
     for _ in range(100):
         bench.engine.submit(bench.caller(), [acquire("me")])
     bench.loop.turn()
