@@ -5,10 +5,13 @@ The same run without the check does lose updates, which shows that the pauses ar
 
 from __future__ import annotations
 
+import os
 import signal
+import sqlite3
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -31,6 +34,7 @@ class Client:
 
     def __init__(self, server: ServerProcess, counter: Path, lock: str, *more: str) -> None:
         self.lines: list[str] = []
+        self.path = counter
         self.process = subprocess.Popen(
             [
                 *(sys.executable, str(EXAMPLE), "--url", f"redis://127.0.0.1:{server.port}"),
@@ -53,8 +57,13 @@ class Client:
         """Stop it with SIGSTOP after it has read the counter, until another client has written."""
         while not (line := self.next_line()).startswith("read"):
             assert line, f"it has ended before {until}"
-        self.process.send_signal(signal.SIGSTOP)
-        before = counter.peek()
+        # The line can be from an earlier increment, so the process can be anywhere by now. If it
+        # stopped with a lock on the SQLite file, it would block the other clients.
+        with closing(sqlite3.connect(self.path, timeout=DEADLINE_S)) as database:
+            database.execute("BEGIN EXCLUSIVE")
+            self.process.send_signal(signal.SIGSTOP)
+            os.waitpid(self.process.pid, os.WUNTRACED)
+            (before,) = database.execute("SELECT value FROM counter").fetchone()
         eventually(lambda: counter.peek() != before, until)
         self.process.send_signal(signal.SIGCONT)
 

@@ -37,7 +37,13 @@ FILES = {
 _RULES = "runs the internal protocol rules on a fake runtime"
 _POOLED = "expects lock commands on connections from the application's pool"
 _PING = "expects a PING before a command"
+_EXCLUDED_IN_ALL = {
+    "test_fenced_write.py::test_paused_clients_lose_updates_only_without_fencing": (
+        "can stop a client that holds a SQLite file lock, which blocks the other clients"
+    ),
+}
 EXCLUDED = {
+    **_EXCLUDED_IN_ALL,
     "test_acquisition.py": _RULES,
     "test_hold.py": _RULES,
     "test_limits.py": _RULES,
@@ -53,7 +59,7 @@ EXCLUDED = {
     "test_cancellation.py::test_cancelable": "tests an internal function",
 }
 """The reason for each file or test ID prefix that does not run."""
-_EXCLUDED_SINCE_0_8 = {
+_EXCLUDED_SINCE_0_8 = _EXCLUDED_IN_ALL | {
     f"test_{name}.py": _RULES
     for name in (
         "acquisition",
