@@ -77,11 +77,11 @@ RELEASE = (
     *_CI_WITH_BUILD,
     Gate(
         "sim-slice",
-        10,
+        5,
         "make sim ARGS='--seeds 40 --start {seed}' && make sim-client ARGS='--seeds 20 --start {seed}'",
     ),
     *_RELEASE_AND_NIGHTLY,
-    Gate("old-clients-slice", 11, f"make old-clients ARGS='-k {LAST_RELEASE}'"),
+    Gate("old-clients-slice", 16, f"make old-clients ARGS='-k {LAST_RELEASE}'"),
     Gate("smoke-packages", 5, "make smoke-packages"),
 )
 
