@@ -67,7 +67,7 @@ INAPPLICABLE_TO_SCRIPTS = {
     r"_G$|metatable|cmsgpack|minimal bitop|bit\.tohex|bit table|os\.clock|dangerous [Ll]ua|are not available"
     r"|Binary code loading|insecure API|PRNG|random numbers|math\.random|RESP3 map|setresp|set_repl"
     r"|acl_check_cmd|Script ACL check|version api|version is hard-coded": (
-        "the script uses a feature outside the [Lua subset](../../docs/scripts.md#supported-lua-subset)"
+        "the script uses a feature outside the [Lua subset](../../../docs/scripts.md#supported-lua-subset)"
     ),
     r"[Gg]lobals? protection|malicious access|LUA test pcall with error": (
         "a script that uses a global variable is rejected before it runs"
@@ -291,7 +291,7 @@ _SKIPPED = """\
 # Skipped tests of Redis's own suites
 
 `make redis-suites` skips these tests, and generates this page. The
-[compatibility page](../../docs/compatibility.md#rediss-own-tests) has the results of the others.
+[compatibility page](../../../docs/compatibility.md#rediss-own-tests) has the results of the others.
 
 | Reason | Tests |
 | --- | --- |
