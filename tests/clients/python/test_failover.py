@@ -131,8 +131,9 @@ async def test_each_address_of_host_name_is_a_node(
                 node.freeze()
                 assert await lock.reacquire()
         if has_tls:
+            # redis-py's default retries can outlast the command timeout, which would hide the error.
             client = program.keep(
-                program.module.Redis(host="other.test", port=nodes[0].port, **settings)
+                program.module.Redis(host="other.test", port=nodes[0].port, retry=None, **settings)
             )
             nodes[0].thaw()
             with pytest.raises(redis.ConnectionError, match="Hostname mismatch"):
