@@ -16,6 +16,7 @@ COMMITS = {
     "0.7.0": "1dca64e",
     "0.8.0": "d5cd7be",
     "0.9.0": "6df00fc5",
+    "0.10.0": "f226067a",
 }
 """The commit of each release that can still run in a cluster with the current one."""
 LEVELS = {
@@ -27,8 +28,9 @@ LEVELS = {
     "0.7.0": 17,
     "0.8.0": 18,
     "0.9.0": 19,
+    "0.10.0": 20,
 }
-"""The feature level of each release."""
+"""The feature level of each release. A release that changes no rule shares the level of the one before."""
 
 
 def check_out(version: str, into: Path, *parts: str) -> Path:

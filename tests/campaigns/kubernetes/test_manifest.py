@@ -20,7 +20,7 @@ from tests.campaigns.kubernetes.site import (
     pod_spec,
     until,
 )
-from tests.framework.releases import COMMITS
+from tests.framework.releases import COMMITS, LEVELS
 
 pytestmark = pytest.mark.nightly
 
@@ -67,7 +67,8 @@ def test_upgrade_and_rollback_keep_locks(
     with workload.step(f"upgrade from {PREVIOUS_TAG}"):
         apply(release, MANIFEST.read_text(), IMAGE)
     assert images(release) == {IMAGE}
-    assert f"feature level {levels.NEWEST}" in release.status()["upgrade"]
+    is_level_pending = f"feature level {levels.NEWEST}" in (release.status()["upgrade"] or "")
+    assert is_level_pending == (LEVELS[PREVIOUS_TAG] < levels.NEWEST)
     with workload.step("rollback of the image"):
         site.run(f"kubectl set image statefulset/resplock resplock={PREVIOUS_IMAGE}")
         site.run("kubectl rollout status statefulset/resplock")

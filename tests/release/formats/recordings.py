@@ -94,7 +94,7 @@ def _prepare(kind: str, version: str) -> dict[str, LogBuilder]:
         return scenarios.written()
     level = LEVELS[version]
     # A change without a flag differs from the latest release, so a sample is enough for the others.
-    logs = walks.walks(version, stride=1 if level == max(LEVELS.values()) else 6)
+    logs = walks.walks(version, stride=1 if version == list(LEVELS)[-1] else 6)
     if level >= levels.RELEASE_0_5:
         logs["memory limit"] = walks.at_memory_limit(level)
     return logs

@@ -19,6 +19,8 @@ pytestmark = pytest.mark.fast
 
 RELEASED = log_format.load()
 LATEST_LEVEL = max(LEVELS.values())
+NEXT_LEVEL = LATEST_LEVEL + 1
+"""The level of a new field. It exists only once a change needs it."""
 UNDECLARED = {
     *("KeepAlive.user", "Eval.user", "Eval.db", "FCall.user", "FCall.db"),
     *(
@@ -99,6 +101,7 @@ def problems_with(monkeypatch: pytest.MonkeyPatch, changed: Any) -> str:
         if kind.__name__ != changed.__name__:
             union |= kind
     monkeypatch.setattr(ops, "Operation", union)
+    monkeypatch.setattr(levels, "KNOWN", (*levels.KNOWN, NEXT_LEVEL))
     return "\n".join(problems(log_format.current_items()))
 
 
@@ -123,7 +126,7 @@ def problems_with(monkeypatch: pytest.MonkeyPatch, changed: Any) -> str:
             "AcquireOptions.fair is new and needs a feature level",
         ),
         (
-            with_field(ops.Del, "fair", Annotated[bool, Since(levels.NEWEST)]),
+            with_field(ops.Del, "fair", Annotated[bool, Since(NEXT_LEVEL)]),
             "Del.fair needs a default",
         ),
         (with_field(ops.Cancel, "owner", bytes | None), "Cancel.owner: bytes has become"),
@@ -142,7 +145,7 @@ def test_incompatible_change_is_reported(
 
 
 def test_field_with_next_level_is_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
-    changed = with_field(ops.Acquire, "fair", Annotated[bool, Since(levels.NEWEST)], False)
+    changed = with_field(ops.Acquire, "fair", Annotated[bool, Since(NEXT_LEVEL)], False)
     assert not problems_with(monkeypatch, changed)
 
 

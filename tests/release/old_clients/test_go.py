@@ -28,6 +28,9 @@ EXCLUDED = {
         **_INTERNALS,
         "TestTLSSessionsAreResumed": "calls the private functions parseURL and dial",
     },
+    "0.10.0": {
+        "TestLeakedLockIsLoggedButNotReleased": "expects a warning that 0.11.0 removed",
+    },
 }
 """The tests that do not apply, each with the reason."""
 

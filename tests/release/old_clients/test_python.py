@@ -16,7 +16,7 @@ import pytest
 
 import resplock.client
 from tests.framework.process import environment, reset_libc_signal
-from tests.framework.releases import check_out
+from tests.framework.releases import LEVELS, check_out
 from tests.release.old_clients import python_internals
 
 pytestmark = [pytest.mark.e2e, pytest.mark.nightly, pytest.mark.timeout(900)]
@@ -26,11 +26,13 @@ fenced_write forks frameworks import keys like_redis_py lock_types naming option
 pool_replacement run run_transparency shared_locks threads waiting loss_listener"""
 _SINCE_0_7 = f"{_SINCE_0_6} connections late_commands uwsgi wrappers"
 _SINCE_0_8 = f"{_SINCE_0_7} applications borrowing custom_pools failover"
+_SINCE_0_9 = f"{_SINCE_0_8} observation slow_networks"
 FILES = {
     "0.6.0": [*_SINCE_0_6.split(), "connectors"],
     "0.7.0": [*_SINCE_0_7.split(), "connectors"],
     "0.8.0": _SINCE_0_8.split(),
-    "0.9.0": [*_SINCE_0_8.split(), "observation", "slow_networks"],
+    "0.9.0": _SINCE_0_9.split(),
+    "0.10.0": f"{_SINCE_0_9} background_release max_hold prefer_leader supervision".split(),
 }
 """The test files to run, without `test_` and `.py`."""
 
@@ -81,6 +83,11 @@ EXCLUDED_IN = {
     "0.7.0": EXCLUDED,
     "0.8.0": _EXCLUDED_SINCE_0_8,
     "0.9.0": _EXCLUDED_SINCE_0_8,
+    "0.10.0": {
+        **_EXCLUDED_SINCE_0_8,
+        "test_leader_search.py": _RULES,
+        "test_supervision.py::TestDiscardedLock": "expects a warning that 0.11.0 removed",
+    },
 }
 
 _HELPERS = {
@@ -111,7 +118,7 @@ def _replace_internal_imports(path: Path) -> None:
     lines = source.split("\n")
     for node in ast.parse(source).body:
         if isinstance(node, ast.ImportFrom) and node.module.startswith(
-            ("resplock.client", "tests.client.fakes")
+            ("resplock.client", "tests.client.fakes", "tests.clients.python.fakes")
         ):
             imports = "; ".join(_import_of(node.module, alias) for alias in node.names)
             lines[node.lineno - 1 : node.end_lineno] = [
@@ -121,18 +128,24 @@ def _replace_internal_imports(path: Path) -> None:
     path.write_text("\n".join(lines))
 
 
+def folder_of(version: str) -> str:
+    """Return the folder of a release's tests of the Python client."""
+    return "tests/clients/python" if LEVELS[version] >= LEVELS["0.10.0"] else "tests/client"
+
+
 def prepare(version: str, directory: Path) -> None:
     """Check out a release's tests, with today's package in place of its own."""
     check_out(version, directory, "tests", "bench", "docs", "examples", "pyproject.toml")
     (directory / "resplock").symlink_to(Path(resplock.__file__).parent)
     shutil.copy(python_internals.__file__, directory)
-    for path in (directory / "tests" / "client").glob("*.py"):
+    for path in (directory / folder_of(version)).glob("*.py"):
         _replace_internal_imports(path)
 
 
 @pytest.mark.parametrize("version", FILES)
 def test_every_file_is_run_or_excluded(version: str, tmp_path: Path) -> None:
-    found = {path.name for path in check_out(version, tmp_path, "tests/client").rglob("test_*.py")}
+    released = check_out(version, tmp_path, folder_of(version))
+    found = {path.name for path in released.rglob("test_*.py")}
     assert found - EXCLUDED_IN[version].keys() == {f"test_{name}.py" for name in FILES[version]}
 
 
@@ -142,11 +155,12 @@ def test_every_file_is_run_or_excluded(version: str, tmp_path: Path) -> None:
 def test_released_tests_pass(version: str, name: str, tmp_path: Path) -> None:
     prepare(version, tmp_path)
     reset_libc_signal()
+    folder = folder_of(version)
     command = [
-        *(sys.executable, "-m", "pytest", "-q", "--tb=short", f"tests/client/test_{name}.py"),
-        "--confcutdir=tests/client",  # the top-level fixtures use internals
+        *(sys.executable, "-m", "pytest", "-q", "--tb=short", f"{folder}/test_{name}.py"),
+        f"--confcutdir={folder}",  # the top-level fixtures use internals
         *("-p", "python_internals"),
-        *(f"--deselect=tests/client/{test}" for test in EXCLUDED_IN[version]),
+        *(f"--deselect={folder}/{test}" for test in EXCLUDED_IN[version]),
     ]
     variables = {
         key: value for key, value in environment().items() if not key.startswith("PYTEST_")

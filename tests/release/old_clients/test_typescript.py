@@ -22,6 +22,9 @@ EXCLUDED: dict[str, dict[str, str]] = {
     "0.7.0": {
         "unknown options are rejected by name": "that rejection broke programs written for 0.6.0",
     },
+    "0.10.0": {
+        "leaked lock is named in a warning, but not released": "0.11.0 removed that warning",
+    },
 }
 """The tests that do not apply, each with the reason."""
 

@@ -9,8 +9,9 @@ from __future__ import annotations
 import random
 import re
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
+from typing import Any
 
 import pytest
 
@@ -28,7 +29,10 @@ from tests.framework.wire import ErrorReply, Wire, by_field, command
 
 LEVELS = {version: level for version, level in releases.LEVELS.items() if level > levels.FIRST}
 """The releases whose nodes form a cluster with the current one, with their feature levels."""
-*EARLIER, PREVIOUS = LEVELS
+PREVIOUS = list(LEVELS)[-1]
+BELOW_NEWEST = [version for version, level in LEVELS.items() if level < levels.NEWEST]
+"""The releases from which an upgrade raises the feature level."""
+IN_CI = {PREVIOUS, BELOW_NEWEST[-1]}
 FIRST = "0.1.0"
 """Its data can be opened, but its nodes are refused."""
 WARM_UP = 100
@@ -51,9 +55,14 @@ def sources(tmp_path_factory: pytest.TempPathFactory) -> dict[str, dict[str, str
     }
 
 
-@pytest.fixture(
-    params=[*(pytest.param(each, marks=pytest.mark.nightly) for each in EARLIER), PREVIOUS]
-)
+def with_tiers(versions: Iterable[str]) -> list[Any]:
+    return [
+        each if each in IN_CI else pytest.param(each, marks=pytest.mark.nightly)
+        for each in versions
+    ]
+
+
+@pytest.fixture(params=with_tiers(LEVELS))
 def old(request: pytest.FixtureRequest) -> str:
     return request.param
 
@@ -142,6 +151,7 @@ def levels_of(cluster: Cluster) -> set[int]:
     return {status["feature_level"] for status in cluster.statuses().values()}
 
 
+@pytest.mark.parametrize("old", with_tiers(BELOW_NEWEST))
 @pytest.mark.timeout(150)
 def test_rolling_upgrade_then_raft_upgrade_raises_feature_level(
     cluster: Cluster, old: str, released: dict[str, str]
@@ -159,7 +169,8 @@ def test_rolling_upgrade_then_raft_upgrade_raises_feature_level(
             if number == 2:
                 if cluster.leader().settings == released:  # which does not know the next level
                     cluster.leader().call("RAFT.TRANSFER", node.id)
-                type_as_shown(LOOK, node)
+                waiting = f"feature level {levels.NEWEST} is waiting for"
+                eventually(lambda text=waiting: text in cluster.leader().status()["upgrade"])
         assert levels_of(cluster) == {LEVELS[old]}
         upgrade = cluster.leader().status()["upgrade"]
         assert (
@@ -190,12 +201,17 @@ def test_upgrade_can_be_rolled_back_before_level_rises(
     rng = random.Random(4)
     trial = Trial(cluster, rng)
     with trial.load() as load, no_outage(cluster) as contender:
-        for node in in_any_order(cluster, rng):
+        for number, node in enumerate(in_any_order(cluster, rng), 1):
             install(cluster, node, load, contender, {})
+            if number == 2:
+                type_as_shown(LOOK, node)
         load.run_until_replies(WARM_UP)
         for node in cluster:
             assert version_of(node) == __version__
             assert isinstance(node.call("RAFT.SNAPSHOT"), dict)
+        if old not in BELOW_NEWEST:  # there is no level to raise, so nothing rules out the rollback
+            assert cluster.leader().status()["upgrade"] is None
+            type_as_shown(UPGRADE, cluster.leader())
         for node in in_any_order(cluster, rng):
             install(cluster, node, load, contender, released)
             assert version_of(node) == old
@@ -319,12 +335,13 @@ def test_new_mixed_cluster_starts_at_level_of_older_release(
 
 @pytest.mark.nightly
 @pytest.mark.timing
+@pytest.mark.parametrize("old", ["0.9.0", PREVIOUS])
 def test_idle_holders_keep_locks_under_leader_of_either_release(
-    make_cluster: MakeCluster, sources: dict[str, dict[str, str]]
+    make_cluster: MakeCluster, released: dict[str, str]
 ) -> None:
-    """The releases renew a node's connection lease with different messages."""
+    """0.9.0 renews a node's connection lease with different messages than later releases."""
     cluster = make_cluster(3)
-    cluster["n1"].settings = sources[PREVIOUS]
+    cluster["n1"].settings = released
     cluster.start().wait_until_healthy()
     with ExitStack() as stack:
         holders = {node.id: stack.enter_context(node.wire(protocol=3)) for node in cluster}
@@ -340,6 +357,7 @@ def test_idle_holders_keep_locks_under_leader_of_either_release(
                 assert by_field(holder.call("LOCK.GET", key))["owner"] == b"me"
 
 
+@pytest.mark.parametrize("old", with_tiers(BELOW_NEWEST))
 def test_add_rejects_node_below_feature_level(
     make_cluster: MakeCluster, old: str, released: dict[str, str]
 ) -> None:

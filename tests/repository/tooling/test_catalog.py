@@ -140,6 +140,7 @@ def test_targets_of_release_still_run_something(version: str, tmp_path: Path) ->
     released = (check_out(version, tmp_path, "Makefile") / "Makefile").read_text()
     rules = " ".join(re.findall(r"^([a-z][a-z -]*):", released, re.MULTILINE))
     targets = {*rules.split(), *re.findall(r"^#   make (\S+)", released, re.MULTILINE)}
+    targets.discard("bench-NAME")  # a placeholder in the help text
     assert "run" in targets
     for target in sorted(targets):
         assert "Nothing to be done" not in make("--dry-run", "--always-make", target)
