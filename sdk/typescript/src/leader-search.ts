@@ -35,6 +35,8 @@ export class LeaderSearch {
     if (this.#interrupt || now() < this.#notBefore) return;
     const origin = this.#nodes.latest;
     if (!origin?.isReady || origin.failure || this.#nodes.policy.nodeCount === 1) return;
+    // Like a watch, HELLO would wait for the writes in flight, and so would the renewals behind it.
+    if (!origin.isIdle && !this.#nodes.renewalsHaveSlack()) return;
     const interrupt = new Interrupt();
     this.#interrupt = interrupt;
     void this.#check(origin, interrupt)

@@ -16,6 +16,8 @@ import { clearTimeout, Interrupt, now, setTimeout } from "./time.js";
 const MARGIN_FRACTION = 0.02;
 const MARGIN_MS = 2;
 const RENEW_AFTER_FRACTION = 1 / 3;
+/** The fraction of the TTL by which an optional command may be expected to delay a renewal. */
+const SLACK_FRACTION = 1 / 20;
 /** The fraction of the TTL after which a renewal is also sent to the next node. */
 const PATIENCE_FRACTION = 1 / 6;
 const BACKOFF_FRACTION = 1 / 12;
@@ -90,6 +92,8 @@ export class HeldLock implements Lock {
   /** The end of the maximum hold time. */
   readonly #holdUntil: number;
   #deadline = 0;
+  /** When the next renewal is due, or the one in progress was. */
+  #renewAt = 0;
   #timer: NodeJS.Timeout | undefined;
   #keepsAlive = true;
   /** The renewal that is in progress. */
@@ -159,6 +163,11 @@ export class HeldLock implements Lock {
     this.#controller.abort(reason);
   }
 
+  /** Return whether a renewal that starts at this time is still on schedule. */
+  canRenewAt(time: number): boolean {
+    return time <= this.#renewAt + this.#grant.ttlMs * SLACK_FRACTION;
+  }
+
   /** Let the process exit between renewals. */
   unref(): void {
     this.#keepsAlive = false;
@@ -193,7 +202,8 @@ export class HeldLock implements Lock {
   #startTtl(sentAt: number): void {
     const { ttlMs } = this.#grant;
     this.#deadline = localDeadline(sentAt, ttlMs);
-    this.#setTimer(sentAt + ttlMs * RENEW_AFTER_FRACTION, () => void this.#renew());
+    this.#renewAt = sentAt + ttlMs * RENEW_AFTER_FRACTION;
+    this.#setTimer(this.#renewAt, () => void this.#renew());
   }
 
   /** Schedule `action`, unless the maximum hold time ends first. */

@@ -62,7 +62,10 @@ export class Nodes {
   /** Set while the last attempt to connect was rejected because there are too many connections. */
   connectionLimit: Error | undefined;
   onConnectionLimit: (() => void) | undefined;
+  /** Whether an optional command may be sent, although the renewals behind it would wait for it. */
+  renewalsHaveSlack = () => true;
   #shared: Connection | undefined;
+  #lastLatencyMs = 0;
   /** The shared connection, and earlier ones that may still reply, oldest first. */
   readonly #connections = new Set<Connection>();
   #isClosed = false;
@@ -104,6 +107,11 @@ export class Nodes {
     return this.#shared?.roundTripMs ?? 0;
   }
 
+  /** How long a write can be expected to take. An average would lag behind a sudden slowdown. */
+  get latencyMs(): number {
+    return Math.max(this.#lastLatencyMs, this.#shared?.silenceMs ?? 0);
+  }
+
   /** Connect to the next node, if `silent` is still the shared connection. */
   failOver(silent: Connection): void {
     if (silent !== this.#shared || silent.failure) return;
@@ -143,6 +151,7 @@ export class Nodes {
           connection ? this.#patienceLeftMs(connection, limits) : pauseUntil - now(),
         );
         if (outcome && !outcome.failure) {
+          this.#lastLatencyMs = now() - call.sentAt;
           this.leaderSearch?.checkIfDue();
           return outcome.reply;
         }

@@ -1,8 +1,12 @@
 /**
  * Learn of lost locks immediately, through LOCK.WATCH on the shared connection.
  *
+ * The server overlaps a connection's commands only while they are of one type. A watch or a check waits for
+ * the writes ahead of it, and the renewals behind it wait too. On slow disks that takes seconds, so these
+ * commands are sent in batches, and only while every renewal can afford it.
+ *
  * Invariant: each lock is checked once after its owner is watched, so no earlier loss is missed.
- * Errors here do not affect safety, because the next renewal also detects a loss.
+ * Errors and delays here do not affect safety, because the next renewal also detects a loss.
  */
 
 import { type Connection, REPLY_TIMEOUT_MS } from "./connection.js";
@@ -15,6 +19,8 @@ import { clearInterval, now, setImmediate, setInterval } from "./time.js";
 const INTERVAL_MS = 250;
 /** The server's limit per connection. */
 const OWNERS_MAX = 256;
+/** The server runs this many reads of a connection together. More would take another round. */
+const CHECKS_MAX = 16;
 
 export class Watcher {
   readonly #nodes: Nodes;
@@ -22,11 +28,18 @@ export class Watcher {
   readonly #locks = new Map<HeldLock, number>();
   /** The locks whose owners `#connection` watches. */
   readonly #watched = new Map<string, HeldLock>();
+  /** The watched locks that have not been checked yet. */
+  readonly #unchecked = new Set<HeldLock>();
+  /** The owners that `#connection` still watches, although their locks have ended. */
+  readonly #ended: string[] = [];
   #connection: Connection | undefined;
+  /** The connection on which checks are in flight. */
+  #checking: Connection | undefined;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(nodes: Nodes) {
     this.#nodes = nodes;
+    nodes.renewalsHaveSlack = () => this.#hasSlack();
   }
 
   get holdsLocks(): boolean {
@@ -41,15 +54,22 @@ export class Watcher {
 
   delete(lock: HeldLock): void {
     this.#locks.delete(lock);
-    if (this.#watched.delete(lock.owner)) {
-      this.#connection?.send(["LOCK.UNWATCH", lock.owner]).catch(() => {});
-    }
+    this.#unchecked.delete(lock);
+    if (this.#watched.delete(lock.owner)) this.#ended.push(lock.owner);
+  }
+
+  /** Return whether every renewal can wait for the writes in flight, and then for one read. */
+  #hasSlack(): boolean {
+    const until = now() + 2 * this.#nodes.latencyMs;
+    for (const lock of this.#locks.keys()) if (!lock.canRenewAt(until)) return false;
+    return true;
   }
 
   #update(): void {
     if (this.#locks.size === 0) {
       clearInterval(this.#timer);
       this.#timer = undefined;
+      if (this.#connection) this.#updateWatches(this.#connection);
       return;
     }
     const connection = this.#nodes.shared();
@@ -58,17 +78,43 @@ export class Watcher {
     if (connection !== this.#connection) {
       this.#connection = connection;
       this.#watched.clear();
+      this.#unchecked.clear();
+      this.#ended.length = 0;
       connection.onPush = (items) => this.#receive(items);
     }
-    for (const [lock, grantedAt] of this.#locks) {
-      if (this.#watched.size >= OWNERS_MAX || now() - grantedAt < INTERVAL_MS) break;
-      if (!this.#watched.has(lock.owner)) void this.#watch(lock, connection);
-    }
+    if (this.#checking === connection) return;
+    // An idle connection has nothing that a watch could wait for.
+    if (connection.isIdle || this.#hasSlack()) this.#updateWatches(connection);
+    void this.#checkAll(connection);
   }
 
-  async #watch(lock: HeldLock, connection: Connection): Promise<void> {
-    this.#watched.set(lock.owner, lock);
-    connection.send(["LOCK.WATCH", lock.owner]).catch(() => {}); // the user may not be allowed to
+  #updateWatches(connection: Connection): void {
+    const send = (command: string, owners: string[]) => {
+      if (owners.length > 0) connection.send([command, ...owners]).catch(() => {}); // it may be denied
+    };
+    const added: string[] = [];
+    for (const [lock, grantedAt] of this.#locks) {
+      if (this.#watched.size >= OWNERS_MAX || now() - grantedAt < INTERVAL_MS) break;
+      if (this.#watched.has(lock.owner)) continue;
+      this.#watched.set(lock.owner, lock);
+      this.#unchecked.add(lock);
+      added.push(lock.owner);
+    }
+    send("LOCK.UNWATCH", this.#ended.splice(0));
+    send("LOCK.WATCH", added);
+  }
+
+  async #checkAll(connection: Connection): Promise<void> {
+    this.#checking = connection;
+    while (connection === this.#connection && this.#unchecked.size > 0 && this.#hasSlack()) {
+      const batch = [...this.#unchecked].slice(0, CHECKS_MAX);
+      await Promise.all(batch.map((lock) => this.#check(lock, connection)));
+    }
+    if (this.#checking === connection) this.#checking = undefined;
+  }
+
+  async #check(lock: HeldLock, connection: Connection): Promise<void> {
+    this.#unchecked.delete(lock);
     try {
       const isHeld = await connection.send(["LOCK.CHECK", lock.name, lock.token]);
       if (isHeld === 0) lock.lose(new Error("the server has ended it"));
