@@ -4,7 +4,6 @@ import { types } from "node:util";
 import { Acquisition } from "./acquisition.js";
 import { Cleanups } from "./cleanups.js";
 import { ClientClosedError, LockHeldError, LockLostError } from "./errors.js";
-import { LockHandle } from "./handle.js";
 import { HeldLock, type Lock } from "./lock.js";
 import { warnOnce } from "./log.js";
 import { Nodes } from "./nodes.js";
@@ -104,7 +103,7 @@ export class Client implements AsyncDisposable {
     const lock = await this.#acquire(name, options);
     this.#unscoped.add(lock);
     if (this.#closed) lock.unref();
-    return new LockHandle(lock);
+    return lock;
   }
 
   /** Like `acquire`, but return null instead of waiting. */

@@ -221,7 +221,7 @@ export class HeldLock implements Lock {
     this.#stopRenewal.trigger(undefined);
   }
 
-  get isHeld(): boolean {
+  get #isHeld(): boolean {
     this.#checkDeadline();
     return !this.#loss && !this.#release;
   }
@@ -238,15 +238,15 @@ export class HeldLock implements Lock {
     const call = renewalCall(this.#grant, this.#stopRenewal);
     this.#renewal = call;
     this.#setTimer(this.#deadline, () => this.#expire());
-    while (this.isHeld) {
+    while (this.#isHeld) {
       try {
         await this.#nodes.send(renewal(this.#grant), call, limits);
-        if (this.isHeld) this.#startTtl(call.sentAt);
+        if (this.#isHeld) this.#startTtl(call.sentAt);
         this.#renewal = undefined;
         return;
       } catch (error) {
         if (isLockGone(error)) return this.lose(error);
-        if (!this.isHeld) return;
+        if (!this.#isHeld) return;
         call.failure = error as Error;
         onFailure(call.failure);
         await this.#stopRenewal.sleep(backoffMs(Infinity, limits.backoffMaxMs)).catch(() => {});

@@ -108,23 +108,35 @@ test("dropped client disconnects after its last lock", { timeout: 60_000 }, asyn
   }
 });
 
-test("leaked lock is named in a warning, but not released", async (t) => {
+async function collectAll(): Promise<void> {
+  for (let round = 0; round < 3; round++) {
+    await nextTurn(); // a weak reference keeps its target until the end of the turn
+    collectGarbage();
+  }
+}
+
+test("held lock keeps its object alive, and a released lock does not", async (t) => {
   const warn = t.mock.method(process, "emitWarning", () => {});
   const { node, client } = await setUp(t);
-  await (await client.acquire("released", LONG)).release();
-  const kept = await client.acquire("kept", LONG);
-  const signal = await client.acquire("leaked", { maxHoldMs: 2_000 }).then((lock) => lock.signal);
-  while (warn.mock.callCount() === 0 && !signal.aborted) {
-    collectGarbage();
-    await nextTurn();
-  }
-  assert.equal(signal.aborted, false);
+  const weak = await client.acquire("a", LONG).then((lock) => new WeakRef(lock));
+  await node.received("LOCK.CHECK");
+  await collectAll();
+  await weak.deref()?.release();
   assert.equal(node.commands("LOCK.RELEASE").length, 1);
-  await kept.release();
-  assert.deepEqual(
-    warn.mock.calls.map((call) => `${call.arguments[0]}`.split('"')[1]),
-    ["leaked"],
-  );
+  await collectAll();
+  assert.equal(weak.deref(), undefined);
+  assert.equal(warn.mock.callCount(), 0);
+  await client.close();
+});
+
+test("spy on one lock's prototype sees every kind of release", async (t) => {
+  const { client } = await setUp(t);
+  const first = await client.acquire("a", LONG);
+  const release = t.mock.method(Object.getPrototypeOf(first), "release");
+  await first[Symbol.asyncDispose]();
+  await client.withLock("b", LONG, (lock) => assert.ok(lock instanceof first.constructor));
+  assert.equal(release.mock.callCount(), 2);
+  assert.deepEqual(Object.keys(first), ["name", "owner", "token", "slot"]);
 });
 
 test("work that returns a generator gets a warning", async (t) => {

@@ -59,7 +59,7 @@ test("ended locks are unwatched together", TIMEOUT, async (t) => {
     unwatched(),
     locks.map((lock) => lock.owner),
   );
-  assert.ok(count < 5, `${count} commands`);
+  assert.ok(node.commands("LOCK.UNWATCH").length < 5);
 });
 
 test("only one round of checks is in flight", TIMEOUT, async (t) => {
