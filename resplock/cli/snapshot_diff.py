@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
-from hashlib import blake2b
 from typing import Any, TypeAlias
 
 import msgspec
 
 from resplock.resp.quoting import readable, truncate
 from resplock.state.components.records import CollectionPart, Element, Lock, Mode
+from resplock.state.containers.blake2 import new_blake2b
 from resplock.state.snapshots.chunks import (
     TITLES,
     Chunk,
@@ -190,7 +190,7 @@ class _SnapshotCursor:
                     ((True, hash_slot(each.name), each.name), each) for each in chunk.items
                 )
             case _:
-                digest = self._digests.setdefault(type(chunk), blake2b(digest_size=4))
+                digest = self._digests.setdefault(type(chunk), new_blake2b(4))
                 for value in msgspec.structs.astuple(chunk):
                     # Digest item by item, so that chunk boundaries do not matter.
                     for item in value if isinstance(value, list) else [value]:

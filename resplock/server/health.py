@@ -168,11 +168,26 @@ def annotate_disk(health: Health, node: Node) -> Health:
     else:
         return health
     advice = f"check the disk of {node.core.id}: see {alert} in docs/runbooks.md"
+    return _with_problem(health, problem, advice, disks.is_outlier)
+
+
+def annotate_hashing(health: Health, node: Node) -> Health:
+    """Return the health with a note if this node's part of the last consistency check failed."""
+    if not (failure := node.recovery.hasher.failure):
+        return health
+    return _with_problem(
+        health,
+        f"the consistency check cannot run: this node failed to hash its state ({failure})",
+        f"fix the error in the log of {node.core.id}, then call RAFT.COMPARE",
+    )
+
+
+def _with_problem(health: Health, problem: str, advice: str, is_avoided: bool = False) -> Health:
     return Health(
         health.state,
         f"{health.message}; {problem}",
         f"{health.advice}. Also {advice}" if health.advice else advice,
-        disks.is_outlier or health.is_avoided,
+        is_avoided or health.is_avoided,
     )
 
 

@@ -294,7 +294,10 @@ class ConsistencyChecker:
             if own is not None and (each.version, each.index) == (digests.VERSION, own.index)
         }
         if own is None or len(replies) < 2:
-            self._reply(CommandError("not compared: the other nodes did not reply in time"))
+            reason = "the other nodes did not send a digest in time; see `resplock status`"
+            if failure := self._state_hasher.failure:
+                reason = f"{self._core.id} failed to hash its state ({failure})"
+            self._reply(CommandError(f"not compared: {reason}"))
             return
         buckets = _differing_buckets([each.buckets for each in replies.values()])
         if buckets and not self._listed_buckets:

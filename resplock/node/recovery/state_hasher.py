@@ -34,6 +34,7 @@ class StateHasher:
         "_reply",
         "_request",
         "_state_health",
+        "failure",
         "table",
     )
 
@@ -49,6 +50,8 @@ class StateHasher:
         self._reply: Callable[[DigestReply], None] | None = None
         self._digest: TableDigest | None = None
         self._index = 0
+        self.failure = ""
+        """The error that the last attempt to hash the state raised; empty if it succeeded."""
 
     @property
     def is_working(self) -> bool:
@@ -89,6 +92,11 @@ class StateHasher:
         if request is not None and reply is not None:
             reply(DigestReply(request.term, request.serial))
 
+    def fail(self, error: Exception) -> None:
+        """Like `abort`, after `work` has raised an error."""
+        self.failure = f"{type(error).__name__}: {error}"
+        self.abort()
+
     def _reset(self) -> None:
         if self._digest is not None:
             self._digest.close()
@@ -104,6 +112,7 @@ class StateHasher:
             if is_late():
                 return
         self._reset()
+        self.failure = ""
         reply(
             DigestReply(
                 request.term,

@@ -21,7 +21,14 @@ from resplock.server.departures import Departures
 from resplock.server.disk.budget import DiskBudget, maxmemory_warnings
 from resplock.server.disk.snapshot_download import SnapshotDownload
 from resplock.server.engine import Engine
-from resplock.server.health import DataPaths, Health, HealthTracker, annotate_disk, assess
+from resplock.server.health import (
+    DataPaths,
+    Health,
+    HealthTracker,
+    annotate_disk,
+    annotate_hashing,
+    assess,
+)
 from resplock.server.membership.auto_join import AutoJoin
 from resplock.server.memory_limit import set_limit
 from resplock.server.peers import Hello, Identity, LinkStatus
@@ -148,7 +155,7 @@ class ServerContext:
             return Health("loading", wait.message, wait.advice)
         if health.is_serving and self.departures is not None:
             health = self.departures.annotate(health)
-        return annotate_disk(health, node)
+        return annotate_hashing(annotate_disk(health, node), node)
 
     def run_in_background(self, work: Coroutine[Any, Any, None]) -> None:
         """Run a handler's asynchronous part as a task. The task must reply through its connection."""

@@ -38,9 +38,9 @@ class HashingJob:
         until_ns = time.monotonic_ns() + limits.DIGEST_SLICE_MS * 1_000_000
         try:
             self._state_hasher.work(lambda: time.monotonic_ns() >= until_ns)
-        except Exception:
+        except Exception as error:
             logger.exception("failed to hash the state for the consistency check")
-            self._state_hasher.abort()
+            self._state_hasher.fail(error)
         if self._state_hasher.is_working:
             self.poll()
         else:

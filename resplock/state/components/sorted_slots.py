@@ -16,10 +16,10 @@ from __future__ import annotations
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
-from hashlib import blake2b
 from typing import Final, final
 
 from resplock.state.components.records import Lock
+from resplock.state.containers.blake2 import new_blake2b
 from resplock.state.containers.slotmap import SlotMap
 from resplock.types import LockName, hash_slot
 
@@ -40,7 +40,7 @@ def position_of(name: LockName) -> int:
 
     The hash is cryptographic, so that clients cannot craft many names with the same position.
     """
-    digest = int.from_bytes(blake2b(name, digest_size=8).digest())
+    digest = int.from_bytes(new_blake2b(8, name).digest())
     return digest >> (64 - POSITION_BITS)
 
 

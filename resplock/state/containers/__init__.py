@@ -8,4 +8,5 @@ Pure.
     timers.py     a timer wheel for expiries and timeouts
     interning.py  interning of integers and owners, to save memory
     run_sort.py   a merge sort in short steps
+    blake2.py     the hash function for digests and scan positions
 """

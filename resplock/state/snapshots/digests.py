@@ -17,7 +17,6 @@ from __future__ import annotations
 from array import array
 from binascii import crc32
 from collections.abc import Iterable, Iterator, Sequence
-from hashlib import blake2b
 from typing import Any, Final
 
 import msgspec
@@ -28,6 +27,7 @@ from resplock.operations import BackoffAdvice, Granted
 from resplock.state.components.collections import Collection
 from resplock.state.components.hold_index import HoldIndex
 from resplock.state.components.records import CachedReply, Hold, Lock, QueueEntry
+from resplock.state.containers.blake2 import new_blake2b
 from resplock.state.snapshots.chunks import (
     TITLES,
     CachedRepliesChunk,
@@ -94,7 +94,7 @@ class TableDigest:
             yield True
         while (collections := frozen.collections.next_slot()) is not None:
             for name, collection in collections:
-                digest = blake2b(_encode((name, collection.mode)), digest_size=DIGEST_BYTES)
+                digest = new_blake2b(DIGEST_BYTES, _encode((name, collection.mode)))
                 for batch in _batches_of(collection):
                     digest.update(_encode(batch))
                     yield True
@@ -113,13 +113,13 @@ class TableDigest:
             if kind is not MeanHoldTimesChunk:
                 others[TITLES[kind]] = records
         for title, records in others.items():
-            digest = blake2b(digest_size=DIGEST_BYTES)
+            digest = new_blake2b(DIGEST_BYTES)
             for count, record in enumerate(records, 1):
                 digest.update(_encode(canonical_form(record)))
                 if count % _RECORDS_PER_STEP == 0:
                     yield True
             self.non_key_digests[title] = digest.digest()
-        digest = blake2b(digest_size=DIGEST_BYTES)
+        digest = new_blake2b(DIGEST_BYTES)
         while (replies := frozen.cached_replies.next_slot()) is not None:
             digest.update(b"".join([encode_cached_reply(cached) for _, cached in replies]))
             yield True
@@ -169,7 +169,7 @@ def _lock_digest(name: LockName, lock: Lock) -> bytes:
         )
     else:
         encoded = _encode((name, canonical_form(lock)))
-    return blake2b(encoded, digest_size=DIGEST_BYTES).digest()
+    return new_blake2b(DIGEST_BYTES, encoded).digest()
 
 
 def encode_cached_reply(cached: CachedReply) -> bytes:
