@@ -146,11 +146,14 @@ class Connection(asyncio.Protocol):
         return self.input.has_more or self.replies.outstanding > 0
 
     def connection_lost(self, error: Exception | None) -> None:
-        self._registry.log_connection_loss(self, error)
-        self._registry.traffic.remove(self.endpoint)
-        self.endpoint.on_lost()
-        self.input.discard()
-        self._registry.remove(self)
+        # An error in the statistics or the log must not keep the client's locks, or its share of maxclients.
+        try:
+            self._registry.traffic.remove(self.endpoint)  # needs the socket, so it runs first
+            self._registry.log_connection_loss(self, error)
+        finally:
+            self.endpoint.on_lost()
+            self.input.discard()
+            self._registry.remove(self)
 
     def pause_writing(self) -> None:
         self.flow.is_writable = False

@@ -333,10 +333,10 @@ class Clients:
             self._closed_command_count += connection.flow.commands_run
             self.unsubscribe(connection)
             self.quota_waits.remove(connection.id)
-            if self.on_closed is not None:
-                self.on_closed(connection)
             if not self._connections and self._drained is not None and not self._drained.done():
                 self._drained.set_result(None)
+            if self.on_closed is not None:  # last, because it only feeds the lock history
+                self.on_closed(connection)
 
     def unsubscribe(self, connection: Connection) -> None:
         """End a connection's subscriptions, LOCK.WATCH, MONITOR and CLIENT ALIVE."""
@@ -622,8 +622,8 @@ class Clients:
 
     def close(self, connection: Connection, reason: str) -> None:
         """Disconnect a client immediately, and log the reason."""
-        self.warn("client closed: " + reason, connection)
         connection.abort()
+        self.warn("client closed: " + reason, connection)
 
     def warn(self, kind: str, connection: Connection) -> None:
         """Log a warning about a client, at most once per minute for each kind, with a count.

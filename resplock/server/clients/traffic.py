@@ -29,20 +29,34 @@ class HasSocket(Hashable, Protocol):
 
 def socket_byte_counts(client: Any) -> tuple[int, int]:
     """Return how many bytes a socket has sent and received; zeros if unknown."""
+    return _read_counters(client) or (0, 0)
+
+
+def _read_counters(client: Any) -> tuple[int, int] | None:
     if client is None or _TCP_INFO is None:
-        return 0, 0
-    info = client.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _TOTALS_OFFSET + _TOTALS.size)
-    sent, received = _TOTALS.unpack_from(info, _TOTALS_OFFSET)
-    return sent, received
+        return None
+    try:
+        info = client.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _TOTALS_OFFSET + _TOTALS.size)
+        return _TOTALS.unpack_from(info, _TOTALS_OFFSET)
+    except (OSError, struct.error):  # QEMU's user-mode emulation returns only four bytes
+        return None
+
+
+def _has_counters() -> bool:
+    """Return whether this platform counts the bytes of a TCP socket."""
+    try:
+        with socket.socket() as probe:
+            return _read_counters(probe) is not None
+    except OSError:
+        return False
 
 
 class Traffic:
     """The byte totals of all clients since startup or `reset`."""
 
-    is_supported = _TCP_INFO is not None
-    """Whether this platform provides the counters."""
-
     def __init__(self) -> None:
+        self.is_supported = _has_counters()
+        """Whether this platform provides the counters."""
         self.sent = 0
         self.received = 0
         self._last_counts: dict[HasSocket, tuple[int, int]] = {}

@@ -138,6 +138,20 @@ def test_macquire_with_wait_blocks_connection(server: FakeServer, client: FakeCl
     assert server.engine.gone == [id_of(client)]
 
 
+@pytest.mark.parametrize("step", ["traffic.remove", "log_connection_loss", "on_closed"])
+def test_error_in_statistics_or_log_does_not_prevent_cleanup(
+    step: str, server: FakeServer, client: FakeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client.send(ONCLOSE)
+    server.engine.answer()
+    owner = server.clients.traffic if "." in step else server.clients
+    monkeypatch.setattr(owner, step.rpartition(".")[2], lambda *_: 1 / 0)
+    with pytest.raises(ZeroDivisionError):
+        client.transport.lose_connection()
+    assert server.engine.gone == [id_of(client)]
+    assert server.clients.get(client.connection.id) is None
+
+
 def test_repeated_wait_always_carries_client_id(server: FakeServer, client: FakeClient) -> None:
     """The fast path for repeated commands would omit it."""
     for _ in range(50):
