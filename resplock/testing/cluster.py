@@ -9,12 +9,14 @@ import sys
 import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import quote
 
 from resplock.testing.launcher import ClusterError, Launcher
 
 if TYPE_CHECKING:
+    from typing import Self
+
     import redis  # imported lazily, because the launcher imports this module but does not need redis-py
 
 __all__ = ["Cluster", "ClusterError", "Node"]

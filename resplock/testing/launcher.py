@@ -1,7 +1,8 @@
 """The launcher: a child of the test process that owns a test cluster's nodes and data directory.
 
-It imports the server once and forks it for each node, so a node starts without the cost of the imports. The
-test process sends it one JSON request per line on stdin, and reads one JSON reply per line from stdout.
+It imports the server once and forks it for each node, so a node starts without the cost of the imports. If
+the server is in another environment, each fork runs that executable instead. The test process sends the
+launcher one JSON request per line on stdin, and reads one JSON reply per line from stdout.
 
 Invariant: however the test process exits, even by SIGKILL, the launcher kills the nodes and deletes the
 directory. It runs in its own session, so signals for the test's process group do not reach it.
@@ -24,7 +25,7 @@ from multiprocessing.process import BaseProcess
 from pathlib import Path
 from typing import Any
 
-from resplock.testing.server_package import server_path
+from resplock.testing.server_package import find_server
 
 _PARENT_POLL_INTERVAL_S = 0.2
 
@@ -40,6 +41,7 @@ class Launcher:
     """The test process's handle on a launcher. Thread-safe."""
 
     def __init__(self) -> None:
+        server = find_server()
         self.directory = Path(tempfile.mkdtemp(prefix="resplock-test-"))
         self._owner_pid = os.getpid()
         self._lock = threading.Lock()
@@ -47,10 +49,15 @@ class Launcher:
         environment = {
             name: value for name, value in os.environ.items() if not name.startswith("RESPLOCK_")
         }
-        environment["PYTHONPATH"] = os.pathsep.join(map(os.path.abspath, server_path()))
-        program = f"import {__name__} as launcher; launcher.main()"
+        environment["PYTHONPATH"] = os.pathsep.join(map(os.path.abspath, server.search_path))
+        environment["RESPLOCK_BIN"] = server.executable
+        # Remove the working directory from the search path, as -P does from Python 3.11 on.
+        program = (
+            "import sys; sys.path[:] = filter(None, sys.path); "
+            f"import {__name__} as launcher; launcher.main()"
+        )
         self._process = subprocess.Popen(
-            [sys.executable, "-P", "-c", program, str(self.directory), str(self._owner_pid)],
+            [sys.executable, "-c", program, str(self.directory), str(self._owner_pid)],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             env=environment,
@@ -101,11 +108,13 @@ class Launcher:
 def main() -> None:
     """Serve requests until the test process exits or asks the launcher to exit."""
     directory, parent_pid = sys.argv[1], int(sys.argv[2])
+    executable = os.environ.pop("RESPLOCK_BIN")
     nodes: dict[str, BaseProcess] = {}
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     try:
-        import resplock.cli.serve
-        import resplock.server.app  # noqa: F401 - imported once for all nodes
+        if not executable:
+            import resplock.cli.serve
+            import resplock.server.app  # noqa: F401 - imported once for all nodes
 
         # The parent PID changes when the test process dies, even if a fork of it keeps stdin open.
         while os.getppid() == parent_pid:
@@ -113,7 +122,8 @@ def main() -> None:
                 request = json.loads(sys.stdin.readline() or '["exit"]')
                 if request == ["exit"]:
                     break
-                os.write(sys.stdout.fileno(), json.dumps(_execute(request, nodes)).encode() + b"\n")
+                reply = _execute(request, nodes, executable)
+                os.write(sys.stdout.fileno(), json.dumps(reply).encode() + b"\n")
     except BrokenPipeError:
         pass  # the test process exited before it read the reply
     finally:
@@ -126,21 +136,23 @@ def main() -> None:
     os._exit(0)  # skip the interpreter's slow teardown, which the test would wait for
 
 
-def _execute(request: list[Any], nodes: dict[str, BaseProcess]) -> int | None:
+def _execute(request: list[Any], nodes: dict[str, BaseProcess], executable: str) -> int | None:
     """Execute a request, and return the exit status of the node that it names."""
-    match request:
-        case ["start", node_id, arguments, log]:
-            node = multiprocessing.get_context("fork").Process(target=_serve, args=(arguments, log))
-            node.start()
-            nodes[node_id] = node
-        case ["signal", node_id, number] if nodes[node_id].is_alive():
-            pid = nodes[node_id].pid
-            assert pid is not None
-            os.kill(pid, number)
-    return nodes[request[1]].exitcode
+    action, node_id, *details = request
+    if action == "start":
+        node = multiprocessing.get_context("fork").Process(
+            target=_serve, args=(executable, *details)
+        )
+        node.start()
+        nodes[node_id] = node
+    elif action == "signal" and nodes[node_id].is_alive():
+        pid = nodes[node_id].pid
+        assert pid is not None
+        os.kill(pid, details[0])
+    return nodes[node_id].exitcode
 
 
-def _serve(arguments: list[str], log: str) -> None:
+def _serve(executable: str, arguments: list[str], log: str) -> None:
     """Run a node in a fork of the launcher."""
     from resplock import cli
     from resplock.cli.common.prctl import set_parent_death_signal
@@ -150,4 +162,9 @@ def _serve(arguments: list[str], log: str) -> None:
     with open(log, "ab") as file:
         os.dup2(file.fileno(), sys.stdout.fileno())
         os.dup2(file.fileno(), sys.stderr.fileno())
+    if executable:
+        # These variables describe the test's Python, and would make the server's import the wrong packages.
+        for name in ("PYTHONPATH", "PYTHONHOME"):
+            os.environ.pop(name, None)
+        os.execv(executable, [executable, "serve", *arguments])
     cli.main(["serve", *arguments], prog_name="resplock")

@@ -13,7 +13,7 @@ import pytest
 
 from resplock import __version__
 from tests import ROOT
-from tests.framework.process import ServerProcess
+from tests.framework.process import ServerProcess, environment
 
 PIP = ("-m", "pip", "--disable-pip-version-check")
 NEEDED = {"async-timeout", "click", "redis", "resplock"}
@@ -114,6 +114,7 @@ def test_serve_command_asks_for_full_package(package: Path, tmp_path: Path) -> N
 def test_importing_testing_asks_for_testing_package(package: Path, tmp_path: Path) -> None:
     shutil.unpack_archive(package, tmp_path, "zip")
     command = [sys.executable, "-c", "import resplock.testing"]
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    done = subprocess.run(command, cwd=tmp_path, env=environment(), capture_output=True, text=True)
     assert done.returncode == 1
     assert "only the client is installed. Install resplock-testing" in done.stderr
+    assert "RESPLOCK_BIN" in done.stderr
