@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import sys
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -35,7 +36,7 @@ _WAIT_WARNING = (
 _EXIT_STATUSES = """\b
 Exit status:
   the command's own status, or 128 + N if signal N killed it
-  123  the lock was lost, and the command was terminated
+  123  the lock was lost or reached --max-hold, and the command was terminated
   124  the lock was not acquired within --wait (see --conflict-exit-code)
   125  no server replied, or the server rejected the request
   126  the command could not be executed
@@ -93,8 +94,9 @@ def _check_job_id(
     show_default=True,
     type=Seconds(0, 86_400),
     metavar="SECONDS",
-    help="Time between SIGTERM and SIGKILL, for the command if the lock is lost, and for processes that a "
-    "terminated command leaves behind. No other client can acquire the lock in the meantime.",
+    help="Time between SIGTERM and SIGKILL, for the command if the lock is lost or reaches --max-hold, and "
+    "for processes that a terminated command leaves behind. No other client can acquire the lock in the "
+    "meantime.",
 )
 @click.option(
     "--at-least",
@@ -105,6 +107,15 @@ def _check_job_id(
     help="Hold the lock for at least SECONDS, even if the command exits sooner. With --wait 0, this prevents "
     "a short cron job from running twice on hosts with clock skew. Choose a value greater than the maximum "
     "skew and less than the job's interval.",
+)
+@click.option(
+    "--max-hold",
+    "max_hold_s",
+    show_default="no limit",
+    type=Seconds(0, min_open=True),
+    metavar="SECONDS",
+    help="Terminate the command SECONDS after the lock was granted, and exit with status 123. Prevents a "
+    "hung job from holding the lock forever. The lock is held until the command has exited.",
 )
 @click.option(
     "--slots",
@@ -167,6 +178,7 @@ def run(
     wait_s: float | None,
     grace_s: float,
     at_least_s: float,
+    max_hold_s: float | None,
     slots: int | None,
     once: str | None,
     once_for_s: float,
@@ -193,7 +205,7 @@ def run(
 
     If the lock is lost (broken with LOCK.BREAK, or not renewed within its TTL), the command gets SIGTERM
     immediately, and its descendants get SIGTERM halfway through --grace. Any remaining processes get SIGKILL
-    at the end of --grace.
+    at the end of --grace. The same happens at --max-hold.
 
     Without --slots, two commands never run concurrently under one lock, except: briefly after a suspended
     host or job resumes; if the lock is broken while no server is reachable; if the command runs as another
@@ -204,6 +216,10 @@ def run(
     open_streams()
     if slots and once:
         raise click.UsageError("--once and --slots cannot be used together.")
+    if max_hold_s is not None and max_hold_s < at_least_s:
+        raise click.UsageError(
+            f"--max-hold ({max_hold_s:g} s) cannot be less than --at-least ({at_least_s:g} s)."
+        )
     import redis  # expensive import that other commands do not need
     from redis.backoff import NoBackoff
     from redis.retry import Retry
@@ -242,7 +258,12 @@ def run(
     # Without --wait, a second host waits out --at-least and then runs the job too.
     may_run_twice = at_least_s and wait_s is None and not once
     options = RunOptions(
-        grace_s, close, signal_all, conflict_status, _WAIT_WARNING if may_run_twice else ""
+        grace_s,
+        close,
+        signal_all,
+        conflict_status,
+        _WAIT_WARNING if may_run_twice else "",
+        max_hold_s or math.inf,
     )
     once_marker = OnceMarker(clients, name, once, once_for_s, _RETRY_TIMEOUT_S) if once else None
     cancellations = SyncRuntime(clients).shared(PendingCancellations)

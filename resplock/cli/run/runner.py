@@ -1,7 +1,7 @@
 """Acquire a lock, run a command under it, and release the lock.
 
 The main thread waits for the command and forwards signals (see `signal_forwarder`). The client's threads
-renew the lock, and one more thread terminates the command if the lock is lost.
+renew the lock, and one more thread terminates the command if the lock is lost or --max-hold has passed.
 
 Invariant: while this process runs, no other client is granted the lock until the work has stopped.
 
@@ -12,6 +12,8 @@ Invariant: while this process runs, no other client is granted the lock until th
 - If the lock is broken or no server is reachable, the client considers the lock lost before the server frees
   it. The lock-delay (DELAY) then blocks other owners for as long as the command has to exit. That time counts
   from the hold's deadline, and includes time during which the machine or this process is suspended.
+- At --max-hold, the lock is still renewed until the work has stopped, because some processes cannot be
+  killed. That is why the limit is not the client's `max_hold`, which stops the renewals.
 
 Not covered: processes that do not descend from the command (see `process_tree`); systems other than Linux,
 where only the command itself is terminated; other users' processes, which cannot be signaled; a lock that is
@@ -46,6 +48,7 @@ from resplock.cli.run.signals import BlockedSignals, Interrupted, take_default_a
 from resplock.client import Lock, Lost, Semaphore
 from resplock.client.protocol.abandoned import PendingCancellations
 from resplock.client.protocol.effects import clock
+from resplock.client.protocol.history import format_duration
 from resplock.client.protocol.retries import is_node_error
 from resplock.client.runtime.threads import start_daemon
 
@@ -79,6 +82,7 @@ class RunOptions(NamedTuple):
     signal_all: forward terminating signals to the descendants immediately.
     conflict_status: the exit status if the lock is not acquired in time; None means 124 and a message.
     wait_warning: a message to print before waiting for the lock, if any.
+    max_hold_s: the time after the grant at which the command is terminated.
     """
 
     grace_s: float
@@ -86,6 +90,7 @@ class RunOptions(NamedTuple):
     signal_all: bool = False
     conflict_status: int | None = None
     wait_warning: str = ""
+    max_hold_s: float = math.inf
 
 
 class Runner:
@@ -116,9 +121,13 @@ class Runner:
         self._has_exited = threading.Event()
         """Set once the command, and all other processes that the lock covers, have exited."""
         self._is_lost = False
-        """Whether the loss handler has started to terminate the command."""
+        """Whether the loss handler has started to terminate the command because of a loss."""
         self._is_loss_handled = threading.Event()
-        """Set once the command has been signaled and the loss has been reported."""
+        """Set once the command has been signaled, and any loss that caused this has been reported."""
+        self._limit_at = math.inf
+        """The `clock` time at which --max-hold has passed."""
+        self._is_over_limit = False
+        """Whether --max-hold passed while the work was running. Only the main thread sets it."""
 
     def run(self) -> int:
         """Acquire the lock, run the command, and return the exit status.
@@ -159,7 +168,8 @@ class Runner:
         status = ExitStatus.LOST
         if not self._lock.lost:  # this process may have been suspended since the grant
             status = self._run_command()  # if this raises, keep the lock: the command may still run
-        return ExitStatus.LOST if self._release(reports_loss=True) else status
+        is_lost = self._release(reports_loss=True)
+        return ExitStatus.LOST if is_lost or self._is_over_limit else status
 
     # --- the lock ---------------------------------------------------------------------------------
 
@@ -174,6 +184,7 @@ class Runner:
         except _SERVER_ERRORS as error:
             _report(f"cannot acquire the lock {self._name}: {_describe(error)}")
             return ExitStatus.SERVER_ERROR
+        self._limit_at = clock() + self._options.max_hold_s
         try:
             # A previous holder may have succeeded in the meantime.
             return 0 if marker is not None and self._retry_while_held(marker.exists) else None
@@ -254,7 +265,9 @@ class Runner:
         options = self._options
         try:
             # Not `on_lost`, which starts its thread at the loss. By then, the command may have used them all.
-            start_daemon("loss handler", partial(self._terminate_after_loss, self._lock.lost))
+            start_daemon(
+                "loss handler", partial(self._terminate_after_loss_or_limit, self._lock.lost)
+            )
         except RuntimeError as error:
             _report(f"{self._command[0]}: {error}")
             return launch.CANNOT_EXECUTE
@@ -297,8 +310,17 @@ class Runner:
         return launch.caller_environment() | own
 
     def _poll(self, forwarder: SignalForwarder) -> None:
+        # First, because the caller has just seen work that is running. After the poll, it may have finished.
+        self._check_limit()
         forwarder.poll()
         self._check_for_loss()
+
+    def _check_limit(self) -> None:
+        """Have the loss handler terminate the command if --max-hold has passed."""
+        if clock() >= self._limit_at and not self._is_over_limit and not self._lock.lost:
+            self._is_over_limit = True
+            limit = format_duration(round(self._options.max_hold_s * 1000))
+            _report(f"the lock {self._name} reached --max-hold ({limit}), terminating the command")
 
     def _check_for_loss(self) -> None:
         """Detect expiry during a suspend, which the client's timers miss, and let the loss handler act."""
@@ -306,8 +328,9 @@ class Runner:
             self._is_loss_handled.wait(_LOSS_HANDLER_WAIT_S)
 
     def _is_terminating(self, forwarder: SignalForwarder) -> bool:
-        """Return whether the lock is lost, or a terminating signal has arrived that is not ignored."""
-        return self._is_lost or bool(forwarder.received - self._signals.inherited_ignored)
+        """Return whether the work must stop: after a loss, at --max-hold, or after a terminating signal."""
+        is_signaled = bool(forwarder.received - self._signals.inherited_ignored)
+        return self._is_lost or self._is_over_limit or is_signaled
 
     def _wait_for_background(self, tree: ProcessTree, forwarder: SignalForwarder) -> None:
         """Wait until the background processes have exited, or termination has been requested."""
@@ -334,6 +357,8 @@ class Runner:
         """Write the --once marker, unless the command may have been cut short despite its exit status."""
         if self._lock.lost:
             reason = "the lock was lost"
+        elif self._is_over_limit:
+            reason = "it reached --max-hold and may not have finished"
         elif received:
             reason = f"it received {signal.Signals(max(received)).name} and may not have finished"
         else:
@@ -361,17 +386,20 @@ class Runner:
 
     # --- loss of the lock -------------------------------------------------------------------------
 
-    def _terminate_after_loss(self, lost: Lost) -> None:
-        """Wait until the lock is lost, terminate the command, and report the loss. Runs in its own thread.
+    def _terminate_after_loss_or_limit(self, lost: Lost) -> None:
+        """Wait for a loss or --max-hold, terminate the command, and report a loss. Runs in its own thread.
 
         The command gets SIGTERM first, because it may need its descendants to finish. They get SIGTERM
         halfway through the grace period, and all remaining processes get SIGKILL at its end.
         """
-        lost.wait()
+        # One thread handles both, so that a loss after the limit does not send a second SIGTERM.
+        timeout_s = None if self._limit_at == math.inf else _POLL_INTERVAL_S
+        while not lost.wait(timeout_s) and not self._is_over_limit:
+            pass
         # The loss may come between the grant and the start of the command.
         self._has_started.wait()
         assert self._tree is not None
-        self._is_lost = True
+        self._is_lost = bool(lost)
         grace_s = self._options.grace_s
         # The grace period counts from the deadline of the hold, even after a suspend.
         kill_at = clock() + grace_s - lost.overdue_s
@@ -379,7 +407,8 @@ class Runner:
             self._tree.signal_command(signal.SIGTERM)
         elif not self._has_exited.is_set():  # after that, only daemons remain
             self._tree.signal_all(signal.SIGKILL)
-        _report(f"the lock {self._name} was lost, terminating the command: {lost.reason}")
+        if self._is_lost:
+            _report(f"the lock {self._name} was lost, terminating the command: {lost.reason}")
         self._is_loss_handled.set()
         if not self._exits_before(kill_at - grace_s / 2) and clock() < kill_at:
             self._tree.signal_descendants(signal.SIGTERM)

@@ -86,6 +86,15 @@ run()
 SUSPENDED = (*PYTHON, PATCHED, "on_input(suspend)")
 SUSPENDED_AT_THE_END = (*PYTHON, PATCHED, "after(ProcessTree, 'has_background_processes', suspend)")
 IMPATIENT = (*PYTHON, PATCHED, "sys.modules[run.callback.__module__]._RETRY_TIMEOUT_S = 0")
+DENIES_KILL = """
+import os
+def deny(pid, number, kill=os.kill):
+    if open(f"/proc/{pid}/cmdline").read().startswith("unkillable"):
+        raise PermissionError
+    kill(pid, number)
+os.kill = deny
+"""
+"""A patch that makes kill(2) fail for a process named `unkillable`, as for another user's process."""
 CLUSTERDOWN = b"-CLUSTERDOWN no leader\r\n"
 NOT_RECORDED = (
     "resplock: the command exited with status 0, but is not recorded as done and may run again: "
@@ -399,6 +408,120 @@ class TestOnce:
         assert run_to_its_end(*once).output == "done\n"
         eventually(lambda: server.call("EXISTS", f"{name}:once:v7") == 0)
         assert run_to_its_end(*once).output == "done\n"
+
+
+class TestMaxHold:
+    @staticmethod
+    def message(name: str, limit: str) -> str:
+        return (
+            f"resplock: the lock {name!r} reached --max-hold ({limit}), terminating the command\n"
+        )
+
+    @pytest.mark.parametrize("more", [(), ("--slots", "2"), ("--grace", "0")])
+    def test_hung_command_is_terminated_and_lock_released(
+        self, server: ServerProcess, name: str, more: tuple[str, ...]
+    ) -> None:
+        began = now_ms()
+        done = run_to_its_end(*words(server, name, "--max-hold", "500ms", *more, "sleep", "1000"))
+        assert (done.status, done.errors) == (123, self.message(name, "500 ms"))
+        assert now_ms() - began >= 500
+        assert server.call("LOCK.GET", name) is None
+
+    @pytest.mark.parametrize("limit", ["1h", "inf"])
+    def test_command_within_limit_keeps_its_status(
+        self, server: ServerProcess, name: str, limit: str
+    ) -> None:
+        done = run_to_its_end(*words(server, name, "--max-hold", limit, "sh", "-c", "exit 3"))
+        assert (done.status, done.errors) == (3, "")
+
+    def test_wait_for_lock_does_not_count(self, server: ServerProcess, name: str) -> None:
+        long_wait = (*PYTHON, PATCHED, "after(Lock, 'acquire', suspend)")
+        run = ("--url", url(server.port), "--lock", name, "--ttl", "1h", "--max-hold", "60")
+        done = run_to_its_end(*long_wait, *run, "true")
+        assert (done.status, done.errors) == (0, "")
+
+    def test_exit_status_0_at_limit_is_not_recorded(
+        self, server: ServerProcess, name: str, start: Start, fifo: Path
+    ) -> None:
+        running = self.start_past_limit(
+            server, name, start, "--once", "v7", *PYTHON, CLEANS_UP, str(fifo)
+        )
+        running.says("SIGTERM")
+        fifo.write_text("")
+        reason = f"{NOT_RECORDED}it reached --max-hold and may not have finished\n"
+        assert running.end() == (123, "", self.message(name, "1 min") + reason)
+        assert server.call("EXISTS", f"{name}:once:v7", name) == 0
+
+    def test_limit_after_command_has_finished_has_no_effect(
+        self, server: ServerProcess, name: str
+    ) -> None:
+        run = ("--url", url(server.port), "--lock", name, "--ttl", "1h", "--max-hold", "60")
+        done = run_to_its_end(*SUSPENDED_AT_THE_END, *run, "--once", "v7", "--close", "true")
+        assert (done.status, done.errors) == (0, "")
+        assert server.call("EXISTS", f"{name}:once:v7") == 1
+
+    def test_lock_is_renewed_while_process_cannot_be_killed(
+        self, server: ServerProcess, name: str, start: Start, fifo: Path
+    ) -> None:
+        run = ("--url", url(server.port), "--lock", name, "--ttl", "3", "--grace", "0")
+        command = ("bash", "-c", '(exec -a unkillable cat "$0"); echo next', str(fifo))
+        running = start(*PYTHON, PATCHED, DENIES_KILL, *run, "--max-hold", "1", *command)
+        with fifo.open("w"):
+            assert running.process.stderr is not None
+            assert running.process.stderr.readline() == self.message(name, "1 s")
+            expires_at = by_field(server.call("LOCK.GET", name))["expires_at"]
+            eventually(
+                lambda: by_field(server.call("LOCK.GET", name))["last_modified"] > expires_at
+            )
+        assert running.end() == (123, "", "")
+        assert holder(server, name) is None
+
+    @pytest.mark.parametrize(
+        "shell", [(*PYTHON,), STEPS, IN_BACKGROUND], ids=["command", "child", "background"]
+    )
+    def test_process_that_ignores_sigterm_is_killed(
+        self, server: ServerProcess, name: str, start: Start, shell: tuple[str, ...]
+    ) -> None:
+        running = self.start_past_limit(server, name, start, "--grace", "0.2", *shell, STUBBORN)
+        assert running.end()[:2] == (123, ""), "its output is closed"
+        assert holder(server, name) is None
+
+    def test_loss_after_limit_is_reported_without_second_sigterm(
+        self, server: ServerProcess, name: str, start: Start, fifo: Path
+    ) -> None:
+        running = self.start_past_limit(server, name, start, *PYTHON, CLEANS_UP, str(fifo))
+        running.says("SIGTERM")
+        server.call("LOCK.BREAK", name)
+        fifo.write_text("")
+        status, output, errors = running.end()
+        assert (status, output) == (123, "")
+        assert errors.startswith(
+            f"{self.message(name, '1 min')}resplock: the lock {name!r} was lost"
+        )
+
+    def test_limit_below_minimum_hold_time_is_rejected(
+        self, server: ServerProcess, name: str
+    ) -> None:
+        for limit in ("59", "0"):
+            done = run_to_its_end(
+                *words(server, name, "--at-least", "1m", "--max-hold", limit, "echo", "ran")
+            )
+            assert (done.status, done.output, "--max-hold" in done.errors) == (2, "", True)
+        assert (
+            run_to_its_end(
+                *words(server, name, "--at-least", "1m", "--max-hold", "60", "true")
+            ).status
+            == 0
+        )
+
+    @staticmethod
+    def start_past_limit(server: ServerProcess, name: str, start: Start, *more: str) -> Running:
+        """Start a command, and once it has started, advance the clock past its limit but not its TTL."""
+        run = ("--url", url(server.port), "--lock", name, "--ttl", "1h", "--grace", "60")
+        running = start(*SUSPENDED, *run, "--max-hold", "1m", *more, stdin=subprocess.PIPE)
+        running.says("started")
+        running.type("\n")
+        return running
 
 
 class TestLock:

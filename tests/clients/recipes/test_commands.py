@@ -36,6 +36,16 @@ def test_cron_job_is_taken_over_when_host_dies(site: Site) -> None:
     assert site.noted == [BEGUN, BEGUN, ENDED]
 
 
+def test_hung_cron_job_is_terminated_and_runs_again(site: Site) -> None:
+    command = quick(cron_command("nightly")).replace("--max-hold 2h", "--max-hold 10s")
+    site.program("nightly-job", WORK)
+    hung = site.host(command, SECONDS_OF_WORK="1000")
+    site.worker()
+    waiting = site.host(command)
+    assert (hung.ends(), waiting.ends()) == (123, 0)
+    assert site.noted == [BEGUN, BEGUN, ENDED]
+
+
 MIGRATION = """
 import sqlalchemy, time
 from alembic import op
