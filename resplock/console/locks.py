@@ -15,6 +15,7 @@ import msgspec
 
 from resplock.console.client import Argument, Client, Rejected
 from resplock.console.key_ids import encode_key
+from resplock.once_markers import describes_marker
 from resplock.resp.quoting import readable
 
 PAGE_SIZE = 50
@@ -135,7 +136,7 @@ async def search(
         position, locks = await client.execute(
             "LOCK.LIST", "CURSOR", position, *args, "COUNT", wanted
         )
-        found += locks
+        found += [each for each in locks if not _is_once_marker(each)]
         if position == _START_CURSOR or len(found) >= count or clock() >= started + _SEARCH_S:
             break
     pause_s = (clock() - started) * PAUSE_FACTOR
@@ -183,6 +184,8 @@ async def break_lock(client: Client, key: bytes, version: int, reason: str) -> N
 
 def parse_lock(reply: Reply, shown: int = 1) -> Lock:
     """Convert a reply to a `Lock`, with at most `shown` holders and `shown` waiters."""
+    if _is_once_marker(reply):  # it has no holder to break, which would make its job run again
+        reply = reply | {b"owner": None, b"mode": b"marker"}
     holders = reply.get(b"holders")
     # Without a `holders` list, the reply itself describes the only hold, if there is one.
     if holders is None:
@@ -198,6 +201,10 @@ def parse_lock(reply: Reply, shown: int = 1) -> Lock:
         [_parse_holder(each) for each in holders[:shown]],
         [_parse_waiter(each) for each in reply.get(b"waiters", ())[:shown]],
     )
+
+
+def _is_once_marker(reply: Reply) -> bool:
+    return describes_marker({name.decode(): value for name, value in reply.items()})
 
 
 def _parse_holder(reply: Reply) -> Holder:

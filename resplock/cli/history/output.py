@@ -313,7 +313,7 @@ class Output:
         )
 
     def _open(self, current: OpenHold) -> Row:
-        hold, expires_at, waiter_count = current
+        hold, expires_at, waiter_count = current.hold, current.expires_at, current.waiter_count
         held = format_duration(max(self._now_ms - hold.acquired_at, 0))
         if hold.renewed_at:
             renewal = f"last renewed {self._time(hold.renewed_at)}"
@@ -321,12 +321,14 @@ class Output:
             renewal = "" if hold.mode in ("shared", "semaphore") else "never renewed"
         expiry = f"expires {self._time(expires_at)}" if expires_at else "never expires"
         command = wrap_command(_break_words(self._target, hold), self._width)
-        return self._row(
+        row = self._row(
             hold,
             {"SINCE": self._time(hold.acquired_at), "HELD": held},
             {"TOKEN": _token(hold), "WAITERS": f"{waiter_count:,}"},
             [*self._details(renewal, expiry), *command],
         )
+        # The owner may have the host and the PID of a process that must be stopped, so show all of it.
+        return row._replace(minor=())
 
     def _notes(self) -> list[str]:
         report = self._report

@@ -28,6 +28,7 @@ from resplock.client.protocol.history import (
     Search,
     Wait,
 )
+from resplock.once_markers import describes_marker
 
 Execute = Callable[[Args], Any]
 """Sends a command and returns its reply. Raises QueryError."""
@@ -43,6 +44,7 @@ class OpenHold(NamedTuple):
     hold: Hold
     expires_at: int | None
     waiter_count: int
+    is_once_marker: bool
 
 
 @dataclass
@@ -127,9 +129,22 @@ class Inquiry:
 
     def find_open(self, *, acquired_by_ms: int | None) -> None:
         """Find the oldest current holds."""
-        holds = self._open_holds(acquired_by_ms=acquired_by_ms)
+        holds = self._without_markers(self._open_holds(acquired_by_ms=acquired_by_ms))
         oldest = heapq.nsmallest(self._limit + 1, holds, key=lambda each: each.hold.version)
         self.report.open = self._truncate(oldest, "oldest holds")
+
+    def _without_markers(self, holds: Iterator[OpenHold]) -> Iterator[OpenHold]:
+        """Omit the markers of `resplock run --once`, because breaking one makes its job run again."""
+        count = 0
+        for each in holds:
+            count += each.is_once_marker
+            if not each.is_once_marker:
+                yield each
+        if count:
+            keys = "key that records" if count == 1 else "keys that record"
+            self.report.hints.append(
+                f"The list omits {count:,} {keys} a success of resplock run --once."
+            )
 
     def _open_holds(self, *, acquired_by_ms: int | None) -> Iterator[OpenHold]:
         where = self._where
@@ -223,4 +238,6 @@ def _open_hold(lock: Fields, holder: Fields) -> OpenHold:
         address=holder.get("address"),
         renewed_at=modified_at if modified_at > holder["acquired_at"] else None,
     )
-    return OpenHold(hold, holder["expires_at"] or None, lock["waiter_count"])
+    return OpenHold(
+        hold, holder["expires_at"] or None, lock["waiter_count"], describes_marker(lock)
+    )

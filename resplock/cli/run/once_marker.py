@@ -13,6 +13,7 @@ import redis
 from resplock.client.lock_base import DEFAULT_DEPENDENCIES
 from resplock.client.protocol.retries import send_with_retries
 from resplock.client.runtime.sync_runtime import SyncRuntime
+from resplock.once_markers import marker_key
 
 
 class OnceMarker:
@@ -28,7 +29,7 @@ class OnceMarker:
         retry_timeout_s: how long to retry while no server replies.
         """
         self._runtime = SyncRuntime(clients)
-        self._key = f"{lock}:once:{job_id}"
+        self._key = marker_key(lock, job_id)
         self._ttl_ms = max(round(ttl_s * 1000), 1)
         self._retry_timeout_s = retry_timeout_s
 

@@ -104,6 +104,7 @@ export function showLock(main, { argument, query, signal }) {
 }
 
 function describeLock({ mode, limit, holder_count, waiter_count }) {
+  if (mode === "marker") return "This key is not a lock. It records a success of resplock run --once.";
   const kind = mode === "semaphore" ? `semaphore with ${pluralize(limit, "permit")}` : `${mode} lock`;
   return `${kind}, ${holder_count ? pluralize(holder_count, "holder") : "free"}, ${formatCount(waiter_count)} waiting`;
 }

@@ -5,7 +5,8 @@ renewals preserve. It is measured in Unix time, like the `acquired_at` of LOCK.G
 not advance on an idle follower, and the elements of a collection do not record it.
 
 The state does not say which command created a key. So a key counts as a lock if LOCK.LIST shows it, and it
-either expires or uses a feature that only the LOCK commands have. Any other key may be a counter.
+either expires or uses a feature that only the LOCK commands have. Any other key may be a counter. The markers
+of `resplock run --once` do not count either.
 
 Invariant: a pass visits every key that exists from its first step to its last. It keeps only a position
 between steps, so the state may change or be replaced by a snapshot.
@@ -17,11 +18,12 @@ from itertools import islice
 from typing import final
 
 from resplock.limits import SLOTS
+from resplock.once_markers import is_marker
 from resplock.state.components import sorted_slots
 from resplock.state.components.records import Lock, Mode
 from resplock.state.store import Store
 from resplock.state.views.plain_data import MODE_FIELD, WRITE_MEMBER, is_plain_data
-from resplock.types import LockName
+from resplock.types import LockName, key_of
 
 
 @final
@@ -87,6 +89,11 @@ def _age_ms(table: Store, name: LockName, lock: Lock, unix_ms: int) -> int:
     if not (hold.deadline_ms or uses_lock_features) or is_plain_data(table, name, lock):
         return 0
     if not is_collection:
+        is_renewed = hold.modified_at != hold.acquired_at
+        if not uses_lock_features and is_marker(
+            key_of(name), hold.owner, hold.version, is_renewed=is_renewed
+        ):
+            return 0
         return unix_ms - hold.acquired_at
     collection = table.collections.get(name)
     assert collection is not None, "key is missing its collection"

@@ -356,6 +356,14 @@ def test_open_option_lists_old_holds_with_break_commands(server: Server) -> None
     ]
 
 
+@pytest.mark.parametrize("host", ["vm", "worker-7d9f8b6c5d-x2x4z.eu-west-1.compute.internal"])
+def test_open_option_shows_host_and_pid_of_owner(server: Server, host: str) -> None:
+    owner = f"{host}:32417:123f316b890ea55c211a9f82"
+    client = {"client_name": f"nightly-job@{host}", "address": "10.100.200.7:50000"}
+    hung = lock("jobs/reports/nightly/europe", owner, 1_772_323_200_000_001, "09:00:00") | client
+    assert any(owner in line for line in server.lines("--open", [b"0", encode([hung])]))
+
+
 @pytest.mark.parametrize("line", ["--open orders/42", "orders/42 --open", "--open 5m orders/42"])
 def test_open_option_accepts_key_in_any_position(server: Server, line: str) -> None:
     assert server.lines(line, None) == ["None found.", ONLY_READABLE]

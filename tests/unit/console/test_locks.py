@@ -55,6 +55,14 @@ class TestSearch:
         assert [words[1] for words in cluster.sent("LOCK.LIST")] == [b"0", b"1-aa", b"2-bb"]
         assert cluster.sent("LOCK.LIST")[1][-1] == PAGE_SIZE - 1
 
+    async def test_once_marker_is_not_listed(self) -> None:
+        cluster = FakeCluster()
+        times = {"acquired_at": 5, "last_modified": 5, "expires_at": 9, "version": 8}
+        both = [lock(b"a:once:1", b"7", **times), lock(b"a:once:b", b"vm:7:f00d", **times)]
+        cluster.replies["LOCK.LIST"] = (b"0", both)
+        page = await locks.search(cluster.client(None), Query(), "", PAGE_SIZE, frozen_clock)
+        assert [each.name for each in page.locks] == ["a:once:b"]
+
     async def test_full_page_returns_cursor(self) -> None:
         cluster = FakeCluster()
         full = [lock(b"%d" % number) for number in range(PAGE_SIZE)]

@@ -1,0 +1,42 @@
+"""The key in which `resplock run --once` records a success, and how to tell it from a lock.
+
+Pure. A marker is an expiring string, so LOCK.GET and LOCK.LIST report it as a held lock. They must keep doing
+so, because their replies in a transaction or script are a result of `apply`. The views that look for hung
+jobs recognize markers with this module instead.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+
+_INFIX: Final = ":once:"
+_INFIX_BYTES: Final = _INFIX.encode()
+_FENCING_TOKEN: Final = re.compile(rb"0|[1-9][0-9]{0,18}")
+
+
+def marker_key(lock: str, job_id: str) -> str:
+    """Return the key of a job's marker."""
+    return f"{lock}{_INFIX}{job_id}"
+
+
+def is_marker(key: bytes, value: bytes, version: int, *, is_renewed: bool) -> bool:
+    """Return whether an expiring string without metadata or waiters is a marker.
+
+    A lock can have such a name too. But a marker is never renewed, and its value is the fencing token of the
+    job's lock, which is lower than the marker's own `version`.
+    """
+    if is_renewed or _INFIX_BYTES not in key:
+        return False
+    return _FENCING_TOKEN.fullmatch(value) is not None and int(value) < version
+
+
+def describes_marker(info: Mapping[str, Any]) -> bool:
+    """Return whether the fields of a LOCK.GET reply, keyed by their names as text, describe a marker."""
+    if _INFIX_BYTES not in info["key"] or info["owner"] is None or "type" in info:
+        return False
+    if not info["expires_at"] or info["metadata"] or info["waiter_count"]:
+        return False
+    is_renewed = info["last_modified"] != info["acquired_at"]
+    return is_marker(info["key"], info["owner"], info["version"], is_renewed=is_renewed)
