@@ -159,6 +159,14 @@ groups:
           summary: "A lock has been held for {{ $value | humanizeDuration }}."
           runbook: docs/runbooks.md#resplocklockheldtoolong
 
+      # Silent by default too. It needs --lock-age-patterns and a threshold. Route it by its `pattern` label.
+      - alert: ResplockLockHeldTooLongByPattern
+        expr: max by (job, pattern) (resplock_oldest_lock_age_by_pattern_seconds) > +Inf
+        labels: {severity: warning}
+        annotations:
+          summary: "A lock that matches {{ $labels.pattern }} has been held for {{ $value | humanizeDuration }}."
+          runbook: docs/runbooks.md#resplocklockheldtoolongbypattern
+
       - alert: ResplockManyClients
         expr: resplock_clients / resplock_clients_max > 0.9
         for: 1m

@@ -120,6 +120,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     """The HTTP port for monitoring; 0 disables it."""
     metrics_host: str = ""
     """The host that `metrics_port` listens on; empty means `host`."""
+    lock_age_patterns: str = ""
+    """Comma-separated globs, for each of which the metrics report the age of the oldest matching lock."""
     log_level: LogLevel = "info"
     log_format: LogFormat = "text"
 
@@ -143,6 +145,11 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     def tls_cluster_patterns(self) -> list[str]:
         """`tls_cluster_names`, split at commas and whitespace."""
         return self.tls_cluster_names.replace(",", " ").split()
+
+    @property
+    def lock_age_globs(self) -> tuple[str, ...]:
+        """`lock_age_patterns`, split at commas."""
+        return tuple(filter(None, self.lock_age_patterns.split(",")))
 
     @property
     def uses_tls(self) -> bool:

@@ -96,6 +96,23 @@ def _parse_sentinel_name(text: str) -> str:
     return text
 
 
+def _parse_lock_age_patterns(text: str) -> str:
+    """Return the distinct patterns, separated by commas."""
+    patterns = dict.fromkeys(text.replace(",", " ").split())
+    if len(patterns) > limits.LOCK_AGE_PATTERNS_MAX:
+        raise ConfigError(
+            f"expected at most {limits.LOCK_AGE_PATTERNS_MAX} patterns, but got {len(patterns)}"
+        )
+    for pattern in patterns:
+        # A pattern becomes a label value, which must be UTF-8.
+        if not pattern.isprintable() or len(pattern.encode()) > limits.LOCK_AGE_PATTERN_BYTES_MAX:
+            raise ConfigError(
+                f"invalid pattern {pattern!r}: expected printable text of at most "
+                f"{limits.LOCK_AGE_PATTERN_BYTES_MAX} bytes"
+            )
+    return ",".join(patterns)
+
+
 def explicit_settings(context: click.Context) -> list[str]:
     """Return the names of the settings that were set by a flag, the environment or the --config file."""
     default = click.core.ParameterSource.DEFAULT
@@ -583,6 +600,14 @@ SHARED = (
         metavar="PATTERN,...",
         help="Name patterns that identify node certificates, such as '*.example.com'. The default is the "
         "IDs and hosts of the known nodes.",
+    ),
+    setting(
+        "lock_age_patterns",
+        MONITORING,
+        parse=_parse_lock_age_patterns,
+        metavar="GLOB,...",
+        help=f"Up to {limits.LOCK_AGE_PATTERNS_MAX} key patterns, such as 'jobs/*,billing:*'. For each, the "
+        "metrics report the age of the oldest matching lock. The patterns are visible on the metrics port.",
     ),
     setting(
         "log_level",

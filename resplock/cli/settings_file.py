@@ -99,6 +99,14 @@ def _as_text(name: str, value: Any, file: SettingsFile) -> str:
         if isinstance(value, list) and all(isinstance(node, str) for node in value):
             return ",".join(value)
         allowed = 'a string, or a list such as ["n1=10.0.0.1:7379", "n2=10.0.0.2:7379"]'
+    elif name == "lock_age_patterns":
+        if isinstance(value, list) and all(
+            isinstance(each, str) and re.fullmatch(r"[^,\s]+", each) for each in value
+        ):
+            return ",".join(value)
+        allowed = (
+            'a string, or a list such as ["jobs/*", "billing:*"], with ? for a comma or a space'
+        )
     else:
         allowed = "a string, an integer, true or false"
     raise ConfigError(f"{file.location(name)}: {name} must be {allowed}")

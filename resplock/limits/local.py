@@ -156,6 +156,10 @@ EVENTS_QUEUED_MAX = 250_000
 """Events waiting to be published. Above this, event subscribers are disconnected."""
 PATTERNS_MAX = 1024
 """Distinct patterns with subscribers per node."""
+LOCK_AGE_PATTERNS_MAX = 32
+"""Patterns in --lock-age-patterns. Each is a time series, and every lock is matched against all of them."""
+LOCK_AGE_PATTERN_BYTES_MAX = 128
+"""The length of one of these patterns."""
 CHANNELS_BYTES_MAX = 1 << 20
 """The reply to PUBSUB CHANNELS is truncated to this size."""
 PARTIAL_COMMAND_MS_MAX = 10_000

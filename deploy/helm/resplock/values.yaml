@@ -131,5 +131,8 @@ metrics:
   serviceMonitor: false
   alerts: true # a PrometheusRule, together with the ServiceMonitor
   lockAgeAlertSeconds: 0 # alert if a lock is held for longer than this; 0 for never
+  # Up to 32 key patterns with a lock age of their own, and the seconds after which each alerts (0 for never), such as
+  # { "jobs/*": 3600 }. Changing the patterns restarts the nodes.
+  lockAgePatterns: {}
   interval: 15s
   labels: {} # the labels by which your Prometheus selects both

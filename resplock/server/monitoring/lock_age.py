@@ -21,15 +21,20 @@ _PASS_INTERVAL_S: Final = 5.0
 class LockAgeMonitor:
     """Scans one node's state, from its creation until `close`."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: Node, patterns: tuple[str, ...]) -> None:
         self._node = node
-        self._scan = OldestLockScan(_KEYS_PER_STEP)
+        self._scan = OldestLockScan(_KEYS_PER_STEP, patterns)
         self._timer = asyncio.get_running_loop().call_later(_STEP_INTERVAL_S, self._step)
 
     @property
     def age_ms(self) -> int | None:
         """The result of the last pass; None if there is none, or the node's state may be outdated."""
         return self._scan.age_ms if self._is_current() else None
+
+    @property
+    def pattern_ages_ms(self) -> dict[str, int]:
+        """The same by key pattern; empty if `age_ms` is None."""
+        return self._scan.pattern_ages_ms if self._is_current() else {}
 
     def close(self) -> None:
         """Stop scanning."""

@@ -29,6 +29,7 @@ from resplock.server.disk.space import disk_space
 from resplock.server.handlers import ServerContext
 from resplock.server.handlers.memory import clients_bytes, resident_bytes
 from resplock.server.memory_limit import effective_limit_bytes
+from resplock.server.monitoring.lock_age import LockAgeMonitor
 from resplock.server.reporting import logs
 from resplock.server.reporting.histogram import DurationHistogram
 from resplock.state.journal.sampling import Histogram
@@ -65,11 +66,10 @@ class NodeMetrics:
     """The metrics of one server."""
 
     def __init__(
-        self, context: ServerContext, started_unix_ms: int, lock_age_ms: int | None = None
+        self, context: ServerContext, started_unix_ms: int, lock_age: LockAgeMonitor | None = None
     ) -> None:
-        """lock_age_ms: the age of the oldest held lock; None if it is unknown."""
         self._context = context
-        self._lock_age_ms = lock_age_ms
+        self._lock_age = lock_age
         self._started_unix_ms = started_unix_ms
 
     def collect(self) -> Iterator[Metric]:
@@ -81,12 +81,8 @@ class NodeMetrics:
         yield from _membership(context)
         yield from _consistency(context)
         yield from _locks(context)
-        if self._lock_age_ms is not None:
-            yield _gauge(
-                "oldest_lock_age_seconds",
-                "Age of the oldest held lock in the last background scan, in seconds; 0 if there was none.",
-                self._lock_age_ms / 1000,
-            )
+        if self._lock_age is not None:
+            yield from _lock_ages(self._lock_age)
         yield from _memory(context)
         yield from _disk(context)
         yield from _history(context)
@@ -279,6 +275,23 @@ def _locks(context: ServerContext) -> Iterator[Metric]:
     counters = table.totals.counters()
     for name, help_text in _LOCK_COUNTER_HELP.items():
         yield _counter(name, help_text, counters[name])
+
+
+def _lock_ages(monitor: LockAgeMonitor) -> Iterator[Metric]:
+    """Yield the ages that are known. Labels are the operator's patterns, never the names of locks."""
+    if (age_ms := monitor.age_ms) is not None:
+        yield _gauge(
+            "oldest_lock_age_seconds",
+            "Age of the oldest held lock in the last background scan, in seconds; 0 if there was none.",
+            age_ms / 1000,
+        )
+    if ages_ms := monitor.pattern_ages_ms:
+        yield _labeled(
+            "pattern",
+            "oldest_lock_age_by_pattern_seconds",
+            "Age of the oldest held lock that matches one of --lock-age-patterns, in seconds; 0 for none.",
+            [(pattern, each_ms / 1000) for pattern, each_ms in ages_ms.items()],
+        )
 
 
 def _memory(context: ServerContext) -> Iterator[Metric]:

@@ -53,7 +53,7 @@ class MonitoringServer:
     def mark_serving(self, context: ServerContext) -> None:
         """Start reporting the server's live state. Call this once clients can connect."""
         self._context, self._condition = context, None
-        self._lock_age = LockAgeMonitor(context.engine.node)
+        self._lock_age = LockAgeMonitor(context.engine.node, context.settings.lock_age_globs)
 
     def mark_stopping(self) -> None:
         """Make /readyz fail, so that load balancers stop sending clients."""
@@ -76,8 +76,9 @@ class MonitoringServer:
         if self._context is None:
             text = generate_latest(StartupMetrics(self._started_unix_ms))
         else:
-            age_ms = None if self._lock_age is None else self._lock_age.age_ms
-            text = generate_latest(NodeMetrics(self._context, self._started_unix_ms, age_ms))
+            text = generate_latest(
+                NodeMetrics(self._context, self._started_unix_ms, self._lock_age)
+            )
         return Response(text, content_type=CONTENT_TYPE_PLAIN_0_0_4)
 
     def _current_condition(self) -> Health:

@@ -18,6 +18,7 @@ from resplock.cli import main
 from tests import ROOT
 from tests.campaigns.kubernetes import chart
 from tests.campaigns.kubernetes.chart import CHART, Rejected, helm
+from tests.framework.monitoring import assert_pattern_alerts
 from tests.framework.releases import COMMITS
 
 Objects = dict[str, Any]
@@ -102,6 +103,11 @@ REJECTED = {
     "tls: {enabled: true, issuerRef: {name: a}, existingSecret: b}": "only one",
     "tls: {enabled: true, clientCertificates: required}": "tls.clientSecret",
     "settings: {cluster: a}": "settings.cluster is not allowed",
+    "settings: {lock-age-patterns: a}": "settings.lock-age-patterns is not allowed",
+    "metrics: {lockAgePatterns: {'a,b': 1}}": "invalid pattern",
+    "metrics: {lockAgePatterns: {'a b': 1}}": "invalid pattern",
+    f"metrics: {{lockAgePatterns: {{{'a' * 129}: 1}}}}": "at most 128 bytes",
+    f"metrics: {{lockAgePatterns: { {f'a{n}': 1 for n in range(33)} }}}": "lockAgePatterns",
     "settings: {log-fromat: json}": "settings.log-fromat is not a setting",
     "resources: {limits: {cpu: 250m}}": "requests.cpu .* exceeds",
     "resources: {limits: {cpu: 0.4}}": "requests.cpu .* exceeds",
@@ -382,6 +388,23 @@ def test_lock_age_alert_takes_threshold_from_values(seconds: int, threshold: str
     rules = objects["PrometheusRule/resplock"]["spec"]["groups"][0]["rules"]
     (rule,) = (each for each in rules if each["alert"] == "ResplockLockHeldTooLong")
     assert rule["expr"].endswith(f'{{job="locks/resplock"}}) > {threshold}')
+
+
+@pytest.mark.skipif(not shutil.which("promtool"), reason="needs Prometheus")
+def test_lock_age_patterns_reach_nodes_and_have_own_thresholds(tmp_path: Path) -> None:
+    odd = 'resplock_{a}"\\$(B)+Inf*'
+    thresholds = {"jobs/*": 2_592_000, "billing:*": 600, "leaders/*": 0, odd: 60}
+    objects = render(
+        json.dumps({"metrics": {"serviceMonitor": True, "lockAgePatterns": thresholds}})
+    )
+    (node,) = objects["StatefulSet/resplock"]["spec"]["template"]["spec"]["containers"]
+    value = f"billing:*,jobs/*,leaders/*,{odd.replace('$', '$$')}"
+    assert {"name": "RESPLOCK_LOCK_AGE_PATTERNS", "value": value} in node["env"]
+    rules = tmp_path / "rules.json"
+    rules.write_text(json.dumps(objects["PrometheusRule/resplock"]["spec"]))
+    ages = {("n1", pattern): 601 for pattern in thresholds}
+    assert_pattern_alerts(rules, "locks/resplock", ages, ["billing:*", odd])
+    assert_pattern_alerts(rules, "another/resplock", ages, [])
 
 
 @pytest.mark.skipif(not shutil.which("promtool"), reason="needs Prometheus")

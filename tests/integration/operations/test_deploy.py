@@ -20,6 +20,7 @@ import pytest
 from tests import ROOT
 from tests.framework import certificates, pages
 from tests.framework.fixtures import MakeCluster, MakeServer
+from tests.framework.monitoring import assert_pattern_alerts
 from tests.framework.ports import Ports
 from tests.framework.process import COMMAND, run
 from tests.framework.waiting import eventually
@@ -91,10 +92,13 @@ def find(program: str) -> str:
 
 
 LOCK_AGE = "ResplockLockHeldTooLong"
-"""The only alert that needs a threshold before it can fire."""
+LOCK_AGE_BY_PATTERN = "ResplockLockHeldTooLongByPattern"
+"""These two alerts need a threshold before they can fire."""
 
 
-@pytest.mark.parametrize("name", [each for each in NAMES if each != LOCK_AGE])
+@pytest.mark.parametrize(
+    "name", [each for each in NAMES if each not in (LOCK_AGE, LOCK_AGE_BY_PATTERN)]
+)
 def test_each_alert_fires(name: str, tmp_path: Path) -> None:
     interval, end = ("4m", "80h") if name == "ResplockUpdateUnfinished" else ("1m", "50m")
     assert fires(name, FIRING[name], interval, end, tmp_path)
@@ -189,6 +193,23 @@ def test_lock_age_alert_needs_threshold(
     series = {'resplock_oldest_lock_age_seconds{instance="n1"}': values}
     series['resplock_oldest_lock_age_seconds{instance="n2"}'] = "0x60"
     assert fires(LOCK_AGE, series, "1m", "50m", tmp_path, rules) == is_firing
+
+
+@pytest.mark.parametrize("thresholds", ["default", "one", "documented"])
+def test_pattern_alert_carries_pattern(thresholds: str, tmp_path: Path) -> None:
+    text = ALERTS.read_text()
+    (expression,) = re.findall(r"expr: (.*by_pattern.*)", text)
+    (documented,) = (each for each in pages.read(PAGE).others if "by_pattern" in each)
+    replacement, firing = {
+        "default": (expression, []),
+        "one": (expression.replace("+Inf", "1000"), ["jobs/*"]),
+        "documented": (documented.replace("\n", " "), ["billing:*"]),
+    }[thresholds]
+    rules = tmp_path / ALERTS.name
+    rules.write_text(text.replace(expression, replacement))
+    ages = {("n1", "jobs/*"): 3600, ("n2", "jobs/*"): 3599, ("n1", "billing:*"): 660}
+    find("promtool")
+    assert_pattern_alerts(rules, "resplock", ages, firing)
 
 
 def fires(
@@ -379,7 +400,7 @@ def test_every_query_has_data_and_no_alert_fires(
         metrics = ports.take()
         targets.append(f"127.0.0.1:{metrics}")
         node.options += (f"--metrics-port={metrics}", f"--tls-port={ports.take()}")
-        node.options += certificates.shared().flags
+        node.options += (*certificates.shared().flags, "--lock-age-patterns=jobs/*")
     cluster.start()
     assert cluster["n1"].call("RAFT.COMPARE") == b"n1 and n2 are consistent"
     panels = json.loads(DASHBOARD.read_text())["panels"]

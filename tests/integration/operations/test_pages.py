@@ -54,6 +54,7 @@ ELSEWHERE = {
     r"^\[project]\n": "tests/release/installs/test_client_project.py installs this project",
     r"^auto-join = |n1=n1\.\$": "test_auto_join.py does this",
     r"^scrape_configs:": "test_deploy.py runs Prometheus with it",
+    r"^max by \(job, pattern\)": "test_deploy.py evaluates it with promtool",
     r"^LOCK.* 7c9e6679|^deadline = ": "what programs do: `make recipes` runs those of examples/",
     r'"looked": ': "a history, which tests/campaigns/safety/test_page.py checks",
     r"^revision 1\n": "a users file, which tests/unit/server/test_users_file.py loads",

@@ -27,6 +27,17 @@ spec:
 {{- $expr = replace "+Inf" ($.Values.metrics.lockAgeAlertSeconds | int64 | toString) $expr }}
 {{- end }}
 {{- $_ := set $rule "expr" (regexReplaceAll "\\bresplock_\\w+" $expr (printf "${0}{job=%q}" $job)) }}
+{{- if eq $rule.alert "ResplockLockHeldTooLongByPattern" }}
+{{- /* One comparison for each pattern that has a threshold. */}}
+{{- $terms := list }}
+{{- range $pattern, $seconds := $.Values.metrics.lockAgePatterns }}
+{{- if $seconds }}
+{{- $term := replace "+Inf" ($seconds | int64 | toString) $rule.expr }}
+{{- $terms = append $terms (replace "}" (printf ",pattern=%q}" $pattern) $term) }}
+{{- end }}
+{{- end }}
+{{- $_ := set $rule "expr" (join " or " $terms | default $rule.expr) }}
+{{- end }}
 {{- end }}
 {{- end }}
 ---

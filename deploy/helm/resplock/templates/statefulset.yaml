@@ -85,6 +85,10 @@ spec:
             - { name: RESPLOCK_STOP_WAIT, value: {{ quote $stopWait }} }
             - { name: RESPLOCK_INITIAL_TOKEN, value: clock } # fencing tokens keep increasing after a reinstall
             - { name: RESPLOCK_METRICS_PORT, value: "9379" }
+            {{- with .Values.metrics.lockAgePatterns }}
+            {{- /* Kubernetes would expand $(NAME), and reduces $$ to $. */}}
+            - { name: RESPLOCK_LOCK_AGE_PATTERNS, value: {{ keys . | sortAlpha | join "," | replace "$" "$$" | quote }} }
+            {{- end }}
             # The default maxmemory follows this size and the memory limit; see docs/kubernetes.md#sizing.
             - { name: RESPLOCK_DISK_SIZE, value: {{ include "resplock.diskMebibytes" . }}mb }
             {{- with .Values.maxmemory }}

@@ -71,10 +71,16 @@
 {{- end }}
 {{- end }}
 
+{{- range $pattern, $_ := .Values.metrics.lockAgePatterns }}
+{{- if or (gt (len $pattern) 128) (not (regexMatch "^[^,\\pZ\\pC]+$" $pattern)) }}
+{{- fail (printf "metrics.lockAgePatterns has the invalid pattern %q: expected printable text of at most 128 bytes, with ? for a comma or a space" $pattern) }}
+{{- end }}
+{{- end }}
+
 {{- $managed := list "alone" "announce-host" "announce-port" "announce-tls-port" "auto-join" "auto-remove" "cluster"
-    "cluster-file" "data-dir" "disk-size" "host" "initial-token" "join" "maxmemory" "metrics-host" "metrics-port" "node-id"
-    "peer-port" "port" "requirepass" "requirepass-file" "stop-wait" "tls-auth-clients" "tls-ca-cert-file" "tls-cert-file"
-    "tls-cluster" "tls-key-file" "tls-port" "users-file" }}
+    "cluster-file" "data-dir" "disk-size" "host" "initial-token" "join" "lock-age-patterns" "maxmemory" "metrics-host"
+    "metrics-port" "node-id" "peer-port" "port" "requirepass" "requirepass-file" "stop-wait" "tls-auth-clients"
+    "tls-ca-cert-file" "tls-cert-file" "tls-cluster" "tls-key-file" "tls-port" "users-file" }}
 {{- $known := .Files.Lines "files/settings.txt" }}
 {{- range $key, $_ := .Values.settings }}
 {{- if has $key $managed }}

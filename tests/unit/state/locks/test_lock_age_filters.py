@@ -51,3 +51,33 @@ def test_once_marker_has_no_age_but_lock_with_its_name_has(
     scan = OldestLockScan(3)
     finish_pass(scan, state)
     assert scan.age_ms == (1_000 if is_lock else 0)
+
+
+def test_each_pattern_has_age_of_its_oldest_lock(state: State) -> None:
+    scan = OldestLockScan(1, ("jobs/*", "*/[bc]", "jobs", "idle/*", "*"))
+    state.run(ops.Acquire(lock_name(0, b"leader"), b"me", TTL_MS))
+    state.run(ops.SetString(lock_name(0, b"jobs/a:once:1"), b"1", TTL_MS, "NX"))
+    state.run(ops.IncrBy(lock_name(0, b"idle/counter"), 1))
+    state.run(ops.Acquire(lock_name(3, b"jobs/a"), b"me", TTL_MS), after=100)
+    state.run(ops.HIncrBy(lock_name(0, b"jobs/b"), b"me:1", 1), after=200)
+    state.run(ops.Expire(lock_name(0, b"jobs/b"), TTL_MS))
+    state.run(after=400)
+    assert not scan.step(state.table, state.now)
+    assert scan.pattern_ages_ms == {}
+    finish_pass(scan, state)
+    assert scan.pattern_ages_ms == {"jobs/*": 600, "*/[bc]": 400, "jobs": 0, "idle/*": 0, "*": 700}
+    assert scan.age_ms == 700
+    state.run(ops.Release(lock_name(3, b"jobs/a"), b"me"))
+    finish_pass(scan, state)
+    assert scan.pattern_ages_ms["jobs/*"] == 400
+
+
+@pytest.mark.parametrize(("pattern", "is_costly"), [("a%d*", False), ("*[a-z]?%d", True)])
+def test_costly_patterns_lengthen_pass_instead_of_step(
+    state: State, pattern: str, is_costly: bool
+) -> None:
+    """One key of 1,000 bytes and 32 costly patterns take more than a step's budget."""
+    state.run(*[ops.Acquire(lock_name(0, b"%01000d" % n), b"me", TTL_MS) for n in range(20)])
+    state.run(after=50)
+    scan = OldestLockScan(250, tuple(pattern % n for n in range(32)))
+    assert finish_pass(scan, state) == (21 if is_costly else 1)
