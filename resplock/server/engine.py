@@ -137,8 +137,6 @@ class Engine(TurnIO):
         self._loop = asyncio.get_running_loop()
         self._scheduled = False
         self._turn_start_ns = 0
-        self._unapplied_from = 0
-        """The first index of an entry that this node failed to apply, as last persisted; 0 for none."""
         self._batched = 0
         """The value of `node.submitted` when the current turn was last postponed."""
         self._postponements = 0
@@ -366,10 +364,7 @@ class Engine(TurnIO):
         self._allow_level(level)
 
     def persist_health(self) -> None:
-        unapplied_from = self.node.recovery.health.unapplied_from
-        if unapplied_from != self._unapplied_from:
-            self._unapplied_from = unapplied_from
-            self.recovery.persist_unapplied()
+        self.recovery.persist_unapplied()
 
     def apply(self, ready: Ready) -> None:
         if ready.committed:

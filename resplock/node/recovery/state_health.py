@@ -261,8 +261,9 @@ class StateHealth:
 
     def load_unapplied_from(self, unapplied_from: int) -> None:
         """Restore `unapplied_from` as the previous process of this node persisted it."""
-        self.unapplied_from = unapplied_from
-        if unapplied_from:
+        # That process may have crashed during a resync, after it stored a snapshot that covers the entry.
+        if unapplied_from > self._core.applied_index:
+            self.unapplied_from = unapplied_from
             self._applied_before, self._led_term = unapplied_from - 1, 0
 
     def check_log(self) -> None:

@@ -5,7 +5,8 @@ has one, and calls it:
 
     at startup                  load
     periodically                poll; flush_log when it stops
-    in a turn, if needed        finish_resync, persist_unapplied, start_hashing
+    in each turn                persist_unapplied
+    in a turn, if needed        finish_resync, start_hashing
     when a snapshot arrives     mark_unverified_copy, and start_resync if the node awaits a resync
 
 The modules:

@@ -58,7 +58,7 @@ class RecoveryJobs:
         self._consistency_log.poll()
 
     def persist_unapplied(self) -> None:
-        """Persist the first index of a failed entry. Call this after it changes, before any reply is sent."""
+        """Persist the first index of a failed entry if it has changed. Call this before any reply is sent."""
         self._rebuild.persist()
 
     def start_hashing(self) -> None:

@@ -154,6 +154,23 @@ def test_command_applied_before_restart_needs_operator_to_skip(make_server: Make
         assert eventually(lambda: ask("SET", "a", "b") == "OK", "a write")
 
 
+def test_command_applied_in_first_turn_needs_operator_to_skip(make_server: MakeServer) -> None:
+    """A stuck node restarts on a release that applies its log, and is later rolled back."""
+    node = make_server().start()
+    assert node.call("SET", "a", "b") == "OK"
+    index = by_field(node.call("RAFT.STATUS"))["last_applied"]
+    node.kill9()
+    (node.data_dir / "unapplied").write_text(f"{index}\n")  # as if it had failed at that entry
+    node.start()
+    assert node.call("APPEND", "poison", "x") == 1
+    node.kill9()
+    node.through = THROUGH
+    with expect_poison_tracebacks(node):
+        node.start()
+        advice = eventually(lambda: advice_in(node.call("RAFT.HEALTH")), "advice")
+        assert "it may have been applied before a restart" in advice
+
+
 def advice_in(health: object) -> str:
     advice = by_field(health).get("advice", b"") if not isinstance(health, ErrorReply) else b""
     return advice.decode() if b"RAFT.SKIP" in advice else ""

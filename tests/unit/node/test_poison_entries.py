@@ -256,6 +256,21 @@ def test_never_applied_command_is_skipped_after_restart(bug: Bug) -> None:
     assert_recovered(trio)
 
 
+def test_restart_from_received_snapshot_withdraws_never_applied(bug: Bug) -> None:
+    """The node crashes during a resync, once the snapshot is durable. Its state then has the command."""
+    trio = trio_with(bug)
+    bug.strikes, trio.sends_snapshots = {"n3"}, False
+    leader, n3 = trio["n1"], trio["n3"]
+    leader.node.submit(Caller(), [POISON])
+    pass_until(trio, lambda: bool(leader.recipients))
+    assert 0 < n3.unapplied_from <= leader.log.snapshot.index
+    n3.chunks = leader.chunks
+    n3.persist_resync(leader.log.snapshot)
+    trio.update("n3", levels.NEWEST).turn()
+    assert n3.node.table.locks.get(POISON.name) is not None
+    assert n3.unapplied_from == 0
+
+
 def test_skip_waits_for_feature_level_14(bug: Bug) -> None:
     trio = trio_with(bug, level=levels.RELEASE_0_3)
     trio["n1"].node.submit(Caller(), [POISON])

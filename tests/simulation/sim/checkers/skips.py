@@ -67,9 +67,10 @@ class SkipChecker:
 
 
 def check_durable_health(process: Process) -> None:
-    """Check what a restart would tell the leader about the entries that this server has applied (I53)."""
-    if process.is_syncing:
-        return  # in the middle of a turn, and no reply has been sent
+    """Check what a restart would tell the leader about the entries that this server has applied (I53).
+
+    Call this at the end of each turn, when its replies have been sent.
+    """
     stored, failure = process.host.disk.unapplied_from, process.node.recovery.health.failure
     if 0 < stored <= process.core.applied_index:
         raise Violation(f"I53: the disk of {process.id} denies that it has applied entry {stored}")

@@ -61,6 +61,7 @@ class FaultInjector:
         self._kinds: dict[str, Callable[[], None]] = {
             "kill": self.kill,
             "power": self.cut_power,
+            "snapshot-crash": self.kill_at_next_snapshot,
             "blackout": self.cut_all_power,
             "pause": self.pause,
             "partition": self.partition,
@@ -120,6 +121,11 @@ class FaultInjector:
     def cut_power(self) -> None:
         """Cut a machine's power. This is like `kill`, but can lose any unsynced write."""
         self._crash(power=True)
+
+    def kill_at_next_snapshot(self) -> None:
+        """Kill a process when it has stored the next snapshot that it receives, but has not loaded it."""
+        if (process := self._victim()) is not None:
+            process.crashes_at_next_snapshot = True
 
     def _crash(self, power: bool) -> None:
         process = self._victim()

@@ -36,6 +36,7 @@ from tests.simulation.sim.checkers.linearizable import NEVER
 from tests.simulation.sim.checkers.observer import Observer
 from tests.simulation.sim.checkers.pending_replies import PendingReplies
 from tests.simulation.sim.checkers.resends import ResendChecker
+from tests.simulation.sim.checkers.skips import check_durable_health
 from tests.simulation.sim.environment import canary
 from tests.simulation.sim.environment.access_control import AccessControl
 from tests.simulation.sim.environment.disk import CorruptDisk, Disk, DiskFull, SnapshotFile
@@ -191,6 +192,7 @@ class Process(TurnIO):
         self.crash_countdown: int | None = None
         """The number of steps until the process crashes, or None."""
         self.crash_cuts_power = False
+        self.crashes_at_next_snapshot = False
         self.connections: list[Connection] = []
         self.pending_replies = PendingReplies(host.id)
         self._serial = 0
@@ -488,6 +490,7 @@ class Process(TurnIO):
 
     def _complete_turn(self) -> None:
         if self._driver.complete():
+            check_durable_health(self)
             self.frontend.on_turn()
             self._start_background_work()
 
@@ -741,6 +744,8 @@ class Process(TurnIO):
         disk.has_unverified_state = True
         state_health.mark_copied()
         self._store(file)
+        if self.crashes_at_next_snapshot and not self.simulation.faults.is_stopped:
+            self._crash()
         self._crash_point()
         table = snapshots.restore(iter(file.chunks))
         self.simulation.safety.watch(self, table, file.meta)

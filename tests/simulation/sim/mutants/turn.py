@@ -5,6 +5,7 @@ Each is an edit to the source of `TurnDriver`, so it stays one bug away from the
 
 from __future__ import annotations
 
+from resplock.node.recovery.state_health import StateHealth
 from resplock.node.turn import TurnDriver
 from tests.simulation.sim.environment.world import MS, S
 from tests.simulation.sim.mutants.mutation import ACL_USERS, BUSY, Patch, edit_source, mutant_with
@@ -98,6 +99,12 @@ def unapplied_entry_stays_persisted(patch: Patch) -> None:
     """I53: after a restart, a server would deny having applied commands that it has acknowledged."""
     only_if_stuck = "node.recovery.health.unapplied_from and io.persist_health()"
     edit_source(patch, TurnDriver._reply, "io.persist_health()", only_if_stuck)
+
+
+@mutant_with(**STUCK | {"faults": {"snapshot-crash": 300 * MS}})
+def unapplied_entry_survives_restart_from_snapshot(patch: Patch) -> None:
+    """I53: after a crash during a resync, a server would deny having applied commands that it serves."""
+    edit_source(patch, StateHealth.load_unapplied_from, "self._core.applied_index", "0")
 
 
 @mutant_with(**BUSY | {"is_old": True, "faults": {"update": 500 * MS}})

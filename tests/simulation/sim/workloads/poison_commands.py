@@ -18,7 +18,6 @@ from tests.simulation.sim.checkers.skips import (
     PREFIX,
     SkipChecker,
     SkipScenario,
-    check_durable_health,
     check_durable_resync,
 )
 from tests.simulation.sim.environment import canary
@@ -127,7 +126,6 @@ class PoisonClient:
         is_early = self._scenario is not None and self._scenario.is_isolating
         decides = is_early or self._simulation.faults.is_stopped
         for process in self._simulation.processes():
-            check_durable_health(process)
             failure, skipping = process.node.recovery.health.failure, process.node.recovery.skipper
             if not (decides and process.core.is_leader and failure):
                 continue
