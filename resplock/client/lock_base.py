@@ -81,7 +81,6 @@ class LockBase(Generic[LostT]):
         )
         self._registry = runtime.hold_registry(thread_local=options.thread_local)
         self._supervisor = Supervisor(
-            self,
             runtime,
             self._dependencies,
             self._target.names,
@@ -397,7 +396,7 @@ class LockBase(Generic[LostT]):
             hold.limit_ttl(grant.sent_at, hold.ttl_s)
         try:
             record = HoldRecord(caller, hold, self._runtime.new_lost(hold))
-            timer = self._supervisor.new_timer(hold, record)
+            timer = self._supervisor.new_timer(self, hold, record)
             if is_named:
                 hold.has_named_owner = True
                 self._runtime.shared(NamedOwners).add(hold, self._target.names, grant.sent_at)

@@ -1,16 +1,15 @@
-"""The background work for a lock object's holds: timers, notifications, and warnings about leaked locks.
+"""The background work for a lock object's holds: timers, notifications, and a warning about exited threads.
 
 Invariants:
 
-- Nothing here keeps the lock object alive, so that a lock which was discarded without a release is noticed.
-- A leaked lock is only reported, and still renewed. Its work may continue, and stopping would allow two
-  holders.
+- A hold keeps its lock object alive until it is released or lost, and no longer. An application may refer to
+  the object only weakly between `acquire` and `release`.
+- A leaked lock is still renewed. Its work may continue, and stopping would allow two holders.
 """
 
 from __future__ import annotations
 
 import logging
-import weakref
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Generic, TypeVar
@@ -35,7 +34,6 @@ class Supervisor(Generic[LostT]):
 
     def __init__(
         self,
-        lock: object,
         runtime: Runtime[LostT],
         dependencies: Dependencies,
         names: tuple[Name, ...],
@@ -46,7 +44,6 @@ class Supervisor(Generic[LostT]):
         """`renew` is None if automatic renewal is off."""
         self.lost_callbacks: list[Callable[[Any], object]] = []
         self.contended_callbacks: list[ContendedCallback] = []
-        self._lock = weakref.ref(lock)
         self._runtime = runtime
         self._dependencies = dependencies
         self._names = names
@@ -54,12 +51,12 @@ class Supervisor(Generic[LostT]):
         self._is_thread_local = is_thread_local
         self._monitors: dict[Hold, ContentionMonitor] = {}
 
-    def new_timer(self, hold: Hold, record: HoldRecord[LostT]) -> HoldTimer:
-        """Return the stopped timer of a new hold, and set up its loss notification."""
+    def new_timer(self, lock: object, hold: Hold, record: HoldRecord[LostT]) -> HoldTimer:
+        """Return the stopped timer of a new hold of `lock`, and set up its loss notification."""
         watch = partial(self._watch, record) if self._runtime.may_poll() else None
         timer = HoldTimer(hold, self._runtime, self._renew, watch)
 
-        def on_end() -> None:
+        def on_end(_kept_alive: object = lock) -> None:
             timer.stop()
             if (monitor := self._monitors.pop(hold, None)) is not None:
                 monitor.stop()
@@ -81,18 +78,14 @@ class Supervisor(Generic[LostT]):
         """Run the checks that are not worth their cost for a short hold. Return whether to repeat them."""
         if is_first:
             self._listen(hold)
-        if self._is_thread_local and record.may_be_orphaned and record.has_caller_exited:
+        if not (self._is_thread_local and record.may_be_orphaned):
+            return (
+                not hold.ttl_s
+            )  # without a TTL, no other timer keeps the hold and its object alive
+        if record.has_caller_exited:
             logger.warning(
                 "the thread that acquired lock %r exited without releasing it; if another thread should "
                 "release it, create the lock with thread_local=False",
-                hold.title,
-            )
-            return False
-        is_meant_to_expire = self._renew is None and hold.ttl_s
-        if self._lock() is None and not is_meant_to_expire:
-            logger.warning(
-                "the object of lock %r was garbage-collected without a release, so the lock stays held; "
-                "use a with block, or keep a reference to the object",
                 hold.title,
             )
             return False

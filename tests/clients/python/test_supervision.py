@@ -1,8 +1,7 @@
-"""The background work for a held lock: it reports a discarded lock, and outlasts a shortage of threads."""
+"""The background work for a held lock outlasts a shortage of threads."""
 
 from __future__ import annotations
 
-import asyncio
 import threading
 from typing import Any
 
@@ -16,46 +15,12 @@ from tests.clients.python.fakes import (
     FakeLock,
     FakeRuntime,
     granted,
-    renewed,
 )
-from tests.clients.python.programs import Program, suspend
+from tests.clients.python.programs import suspend
 from tests.framework.process import ServerProcess
 from tests.framework.waiting import DEADLINE_S, eventually
 
-DISCARDED = "was garbage-collected without a release"
 NO_THREAD = RuntimeError("can't start new thread")
-
-
-class TestDiscardedLock:
-    @pytest.mark.parametrize("options", [{}, {"thread_local": False}, {"ttl": None}])
-    def test_discarded_lock_is_kept_with_one_warning(
-        self, options: Any, caplog: pytest.LogCaptureFixture
-    ) -> None:
-        runtime = FakeRuntime(granted(), otherwise=renewed())
-        lock = FakeLock(runtime, **options)
-        assert lock.acquire()
-        lost = lock.lost
-        runtime.advance(100)
-        assert not caplog.text
-        del lock
-        runtime.advance(100)
-        assert caplog.text.count(f"'lock' {DISCARDED}") == 1
-        assert not lost
-
-    def test_lock_that_is_meant_to_expire_gets_no_warning(
-        self, caplog: pytest.LogCaptureFixture
-    ) -> None:
-        runtime = FakeRuntime(granted())
-        assert FakeLock(runtime, auto_renew=False).acquire()
-        runtime.advance(100)
-        assert not caplog.text
-
-    @pytest.mark.e2e
-    async def test_real_runtimes_do_not_keep_lock_object_alive(
-        self, program: Program, r: Any, name: str, caplog: pytest.LogCaptureFixture
-    ) -> None:
-        assert await program.lock(r, name, None).acquire()
-        await asyncio.to_thread(eventually, lambda: f"{name!r} {DISCARDED}" in caplog.text)
 
 
 class ShortOfThreads(FakeRuntime):
