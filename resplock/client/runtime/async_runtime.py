@@ -104,9 +104,12 @@ class AsyncRuntime(RuntimeBase):
     async def _drive(self, steps: Steps[Result], error: BaseException | None = None) -> Result:
         """Run a rule from its start, or resume it by throwing `error` into it."""
         process = process_key()
+        outcome = None
         try:
-            effect = next(steps) if error is None else steps.throw(error)
             while True:
+                # Outside the handler below; see `SyncRuntime._drive`.
+                effect = steps.send(outcome) if error is None else steps.throw(error)
+                outcome = error = None
                 try:
                     if isinstance(effect, (Send, SharedWait)):
                         outcome = await self.perform_io(effect)
@@ -121,14 +124,13 @@ class AsyncRuntime(RuntimeBase):
                     )
                     raise
                 except BaseException as raised:  # noqa: BLE001 - the rule handles or re-raises it
-                    stop_if_forked(steps, process)
-                    effect = steps.throw(raised)
-                else:
-                    stop_if_forked(steps, process)
-                    effect = steps.send(outcome)
+                    error = raised
+                stop_if_forked(steps, process)
         except StopIteration as end:
             result: Result = end.value
             return result
+        finally:
+            del error  # its traceback refers to this frame
 
     async def _clean_up(self, steps: Steps[Any], cancelled: asyncio.CancelledError) -> None:
         """Throw the cancellation into the rule, and run its cleanup until it re-raises the cancellation."""

@@ -98,23 +98,26 @@ class SyncRuntime(RuntimeBase):
     def _drive(self, steps: Steps[Result], error: BaseException | None = None) -> Result:
         """Run a rule from its start, or resume it by throwing `error` into it."""
         process = process_key()
+        outcome = None
         try:
-            effect = next(steps) if error is None else steps.throw(error)
             while True:
+                # Outside the handler below, whose exception would replace the caller's as the `__context__`
+                # of any error that the rule raises later.
+                effect = steps.send(outcome) if error is None else steps.throw(error)
+                outcome = error = None
                 try:
                     if isinstance(effect, (Send, SharedWait)):
                         outcome = run_blocking(self.perform_io, effect)
                     else:
                         outcome = self._perform(effect)
                 except BaseException as raised:  # noqa: BLE001 - the rule handles or re-raises it
-                    stop_if_forked(steps, process)
-                    effect = steps.throw(raised)
-                else:
-                    stop_if_forked(steps, process)
-                    effect = steps.send(outcome)
+                    error = raised
+                stop_if_forked(steps, process)
         except StopIteration as end:
             result: Result = end.value
             return result
+        finally:
+            del error  # its traceback refers to this frame
 
     def _perform(self, effect: Sleep | LockMutex | Receive | Disconnect) -> Any:
         if isinstance(effect, Sleep):

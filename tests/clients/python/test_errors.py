@@ -164,3 +164,46 @@ def test_ctrl_c_while_connecting_leaves_client_usable() -> None:
             assert not resplock.Lock(client, "a", retry_timeout=0).locked()
     finally:
         signal.signal(signal.SIGUSR1, previous)
+
+
+@pytest.mark.e2e
+@pytest.mark.parametrize("is_noticed", [False, True])
+@pytest.mark.parametrize("form", ["block", "decorator"])
+async def test_exception_of_block_is_context_of_lost_lock_error(
+    program: Program, r: Any, server: ServerProcess, name: str, is_noticed: bool, form: str
+) -> None:
+    failure = ValueError("the job failed")
+
+    def job(lock: Any) -> None:
+        server.call("LOCK.BREAK", name)
+        if is_noticed:
+            with pytest.raises(resplock.LockNotOwnedError):
+                lock.reacquire()
+        raise failure
+
+    async def async_job(lock: Any) -> None:
+        server.call("LOCK.BREAK", name)
+        if is_noticed:
+            with pytest.raises(resplock.LockNotOwnedError):
+                await lock.reacquire()
+        raise failure
+
+    async def async_decorated() -> None:
+        await async_job(resplock.current_lock())
+
+    async def run_job() -> None:
+        locked = resplock.locked(r, lambda: name)
+        if form == "decorator" and program.is_async:
+            await locked(async_decorated)()
+        elif form == "decorator":
+            locked(lambda: job(resplock.current_lock()))()
+        elif program.is_async:
+            async with resplock.AsyncLock(r, name) as lock:
+                await async_job(lock)
+        else:
+            with resplock.Lock(r, name) as lock:
+                job(lock)
+
+    with pytest.raises(resplock.LockNotOwnedError) as raised:
+        await run_job()
+    assert raised.value.__context__ is failure
