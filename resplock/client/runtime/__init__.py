@@ -29,5 +29,6 @@ I/O:
     cluster_pools.py   finding a node's pool in a RedisCluster
     hooks.py           detecting overrides of redis-py's methods, and wrapping them
     tls.py             reusing TLS contexts and sessions
+    forks.py           keeping forks from overlapping TLS handshakes
     naming.py          the default client name, PROGRAM@HOST
 """

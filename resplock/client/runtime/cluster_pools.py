@@ -8,6 +8,7 @@ import redis.asyncio
 from redis.exceptions import ConnectionError, RedisClusterException
 
 from resplock.client.protocol.discovery import Address
+from resplock.client.runtime import tls
 from resplock.client.runtime.driver import resolved
 from resplock.client.runtime.nodes import Endpoint, Node
 
@@ -30,7 +31,8 @@ async def find_pool(node: Node) -> Any:
             if isinstance(client, redis.asyncio.RedisCluster):  # it loads the slot map on first use
                 await client.initialize()
             if node.endpoint.is_slot_map_stale:
-                await resolved(client.nodes_manager.initialize())
+                with tls.handshake(known_pool(node.endpoint).connection_class):
+                    await resolved(client.nodes_manager.initialize())
                 node.endpoint.is_slot_map_stale = False
             found = client.get_node_from_key("")
         return _pool_of(client, found)

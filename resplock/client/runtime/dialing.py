@@ -64,7 +64,10 @@ async def _connect(driver: Driver, pipeline: Pipeline) -> None:
         if pipeline.is_suspect:
             # Its caller has timed out during the lookup, so no timeout will report this address if it hangs.
             node.endpoint.try_last(node, ips[0])
-    await (resolved(connection.connect()) if node.probed is None else _connect_probe(connection))
+    with tls.handshake(type(getattr(connection, "_conn", connection))):  # a cache may wrap it
+        await (
+            resolved(connection.connect()) if node.probed is None else _connect_probe(connection)
+        )
     node.name = name_of(connection)
     tls.remember(connection, node.endpoint)
 

@@ -10,6 +10,7 @@ import asyncio
 import socket
 import ssl
 import weakref
+from contextlib import AbstractContextManager, nullcontext
 from functools import cache, partial
 from typing import Any, NamedTuple
 
@@ -17,6 +18,7 @@ import redis.utils
 
 from resplock.client.process import PerProcess
 from resplock.client.protocol.effects import clock
+from resplock.client.runtime import forks
 
 REUSE_S = 60.0
 """How long a context and its session are reused. After that, changed certificate files are read again."""
@@ -50,7 +52,13 @@ def reuse(connection: Any, owner: object) -> None:
 async def load_in_thread(connection: Any) -> None:
     """Build the context of an asyncio TLS connection. redis-py would load the certificates in the loop."""
     if hasattr(getattr(connection, "ssl_context", None), "get"):
-        await asyncio.to_thread(connection.ssl_context.get)
+        await asyncio.to_thread(forks.excluded()(connection.ssl_context.get))
+
+
+def handshake(connection_class: Any) -> AbstractContextManager[None]:
+    """Return the context in which to open a connection. For a sync TLS connection, it delays forks."""
+    is_tls = hasattr(connection_class, "_wrap_socket_with_ssl")
+    return forks.excluded() if is_tls else nullcontext()
 
 
 def remember(connection: Any, owner: object) -> None:

@@ -28,7 +28,7 @@ from resplock.client.protocol.retries import (
     is_throttled,
     reply_timeout_error,
 )
-from resplock.client.runtime import dialing, naming
+from resplock.client.runtime import dialing, naming, tls
 from resplock.client.runtime.borrowing import pools
 from resplock.client.runtime.borrowing.copies import find_pool, known_pool
 from resplock.client.runtime.borrowing.lender import Lender
@@ -172,7 +172,8 @@ class _Loan:
     async def _borrow(self) -> Any:
         lender, node = self._lender, self._node
         pool = await find_pool(lender, node)
-        connection = await resolved(pool.get_connection())
+        with tls.handshake(getattr(pool, "connection_class", None)):
+            connection = await resolved(pool.get_connection())
         try:
             if (
                 not self._unwritten
