@@ -36,7 +36,7 @@ from resplock.client.protocol.commands import (
     with_options,
 )
 from resplock.client.protocol.contention import ContendedCallback
-from resplock.client.protocol.effects import Args, Dependencies, Steps, clock
+from resplock.client.protocol.effects import Dependencies, Steps, clock
 from resplock.client.protocol.hold import Hold
 from resplock.client.protocol.named_owners import NamedOwners
 from resplock.client.protocol.options import (
@@ -46,7 +46,7 @@ from resplock.client.protocol.options import (
     ParsedOptions,
     to_seconds,
 )
-from resplock.client.protocol.renewal import HoldRules, PendingReleases
+from resplock.client.protocol.renewal import HoldRules, PendingRelease, PendingReleases
 from resplock.client.protocol.retries import send_with_retries
 from resplock.client.runtime_api import Runtime
 from resplock.client.supervision import Supervisor
@@ -54,6 +54,8 @@ from resplock.client.supervision import Supervisor
 logger = logging.getLogger("resplock.client")
 
 LostT = TypeVar("LostT")
+
+_ID_BYTES = 12
 
 
 class LockBase(Generic[LostT]):
@@ -76,7 +78,7 @@ class LockBase(Generic[LostT]):
             self._target,
             options.settings,
             self._dependencies,
-            partial(runtime.shared, NamedOwners),
+            partial(_tracker_of, runtime),
             partial(_retry_release, runtime, self._dependencies),
         )
         self._registry = runtime.hold_registry(thread_local=options.thread_local)
@@ -234,15 +236,16 @@ class LockBase(Generic[LostT]):
             self._dependencies,
             self._runtime,
             deadline=deadline,
-            named_owners=self._runtime.shared(NamedOwners) if is_named else None,
+            named_owners=_tracker_of(self._runtime, owner) if is_named else None,
         )
         try:
             return (yield from acquisition.steps(on_grant))
         except GeneratorExit:  # closed in a forked child or by the garbage collector: no cleanup
             raise
         except BaseException:
-            if acquisition.unconfirmed_cancellation is not None:
-                self._retry_in_background(acquisition.unconfirmed_cancellation)
+            if (cancellation := acquisition.unconfirmed_cancellation) is not None:
+                owners = None if is_named else _tracker_of(self._runtime, owner)
+                self._retry_in_background(cancellation._replace(generated_owners=owners))
             raise
         finally:
             attempt.finish(acquisition.last_reply)
@@ -399,7 +402,7 @@ class LockBase(Generic[LostT]):
             timer = self._supervisor.new_timer(self, hold, record)
             if is_named:
                 hold.has_named_owner = True
-                self._runtime.shared(NamedOwners).add(hold, self._target.names, grant.sent_at)
+                _tracker_of(self._runtime, owner).add(hold, self._target.names, grant.sent_at)
             self._registry.add(caller, record, site)
             timer.reset()  # only now, because it may report a loss immediately
             if self._supervisor.contended_callbacks:
@@ -423,10 +426,10 @@ class LockBase(Generic[LostT]):
 
 
 def _retry_release(
-    runtime: Runtime[Any], dependencies: Dependencies, command: Args, until: float
+    runtime: Runtime[Any], dependencies: Dependencies, release: PendingRelease, until: float
 ) -> None:
     if runtime.may_poll():
-        runtime.shared(PendingReleases).add(command, until, runtime, dependencies)
+        runtime.shared(PendingReleases).add(release, until, runtime, dependencies)
 
 
 def new_id() -> str:
@@ -435,7 +438,7 @@ def new_id() -> str:
     Each ID comes from the kernel. A fork or a process snapshot would copy a counter or a cached prefix, and
     the server would grant one lock to every process that sends the same owner and request ID.
     """
-    return os.urandom(12).hex()
+    return os.urandom(_ID_BYTES).hex()
 
 
 DEFAULT_DEPENDENCIES = Dependencies(clock, random.SystemRandom(), new_id)
@@ -452,6 +455,16 @@ def _read_host_and_pid() -> bytes:
 
 
 _host_and_pid = PerProcess(_read_host_and_pid)
+_generated_owners = PerProcess(NamedOwners)
+
+
+def _tracker_of(runtime: Runtime[Any], owner: bytes) -> NamedOwners:
+    """Return what tracks an owner's fencing tokens: the process for one from `new_token`, or else the client.
+
+    A name such as "worker-7" may have equal tokens on unrelated clusters.
+    """
+    is_generated = owner[: -2 * _ID_BYTES - 1] == _host_and_pid.get()
+    return _generated_owners.get() if is_generated else runtime.shared(NamedOwners)
 
 
 def _encode(token: str | bytes) -> bytes:

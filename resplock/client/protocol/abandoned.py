@@ -18,7 +18,7 @@ from resplock.client.protocol.background import RetryQueue
 from resplock.client.protocol.commands import Name, parse_lock_info, release, text
 from resplock.client.protocol.effects import Args, Send, Steps
 from resplock.client.protocol.named_owners import NamedOwners
-from resplock.client.protocol.retries import COMMAND_ERRORS, ErrorKind, classify, is_node_error
+from resplock.client.protocol.retries import COMMAND_ERRORS, is_node_error
 
 TIMEOUT_S = 1.0
 """The reply timeout of each command. It bounds the delay for the caller that abandons the attempt."""
@@ -30,14 +30,14 @@ class Cancellation(NamedTuple):
     """An abandoned acquire of the locks `names`.
 
     on_failure: called if the request cannot be canceled, and may therefore stay in the queue.
-    has_named_owner: whether the application may have reused the owner since.
+    generated_owners: the tracker of a generated owner, which the application may read and reuse.
     """
 
     names: Sequence[Name]
     owner: bytes
     request: str
     on_failure: Callable[[], None] = lambda: None
-    has_named_owner: bool = True
+    generated_owners: NamedOwners | None = None
 
     def steps(
         self, named_owners: NamedOwners | None, *, was_queued: bool, deadline: float = math.inf
@@ -46,7 +46,7 @@ class Cancellation(NamedTuple):
 
         A server that rejects the command, as it does below feature level 16, gets the older commands instead.
         They cannot stop an acquire that arrives later, and are not retried. `named_owners` is None for a
-        generated owner, which never has a later hold and can therefore be released without a fencing token.
+        generated owner, which has no later hold yet and can therefore be released without a fencing token.
         """
         error = yield from _try(self.command, deadline)
         if error is None or isinstance(error, OutOfMemoryError):  # OOM: there was nothing to undo
@@ -84,12 +84,9 @@ class Cancellation(NamedTuple):
         holds = named_owners.holds([name], self.owner, version)
         if not version or any(hold.is_held for hold in holds):
             return None
-        # Until a server replies, no acquire may use this fencing token: the release could still end it.
+        # No acquire may use this fencing token, even one whose grant arrives after the release's reply.
         named_owners.retire([name], self.owner, version)
-        failure = yield from _try(release(name, self.owner, version))
-        if failure is None or classify(failure) is ErrorKind.HOLD_GONE:
-            named_owners.forget(name, self.owner, version)
-        return failure
+        return (yield from _try(release(name, self.owner, version)))
 
     @property
     def command(self) -> Args:
@@ -115,5 +112,5 @@ class PendingCancellations(RetryQueue[Cancellation]):
         # OOM means that the server had no trace of the request, and so nothing to undo.
         if not isinstance(error, OutOfMemoryError):
             item.on_failure()
-            if not item.has_named_owner:
-                yield from item.fall_back(None, was_queued=True)
+            if item.generated_owners is not None:
+                yield from item.fall_back(item.generated_owners, was_queued=True)

@@ -221,10 +221,7 @@ class Acquisition:
             raise
 
     def _cancel(self) -> Steps[None]:
-        is_named = self._named_owners is not None
-        cancellation = Cancellation(
-            self._target.names, self._token, self._request, has_named_owner=is_named
-        )
+        cancellation = Cancellation(self._target.names, self._token, self._request)
         if self._is_shared:
             # If the wait cannot be canceled, only closing the shared connection removes it from the queue.
             cancellation = cancellation._replace(on_failure=self._connections.reset_waits)

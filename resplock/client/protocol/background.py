@@ -1,6 +1,6 @@
 """Start work in the background, and retry there the commands that keep a lock from leaking.
 
-Pure: see `effects`. A queue holds only commands that are safe to send at any later time, and any number of
+Pure: see `effects`. A queue sends only commands that are safe to arrive at any later time, and any number of
 times. It is bounded, and its work runs in a daemon thread or a task, so it never keeps a process alive.
 """
 
@@ -99,7 +99,8 @@ class RetryQueue(Generic[Item]):
         if self._job is not None:
             self._job.cancel()
 
-    def _command(self, item: Item) -> Send:
+    def _command(self, item: Item) -> Send | None:
+        """Return an item's command, or None to drop the item."""
         raise NotImplementedError
 
     def _on_rejected(self, item: Item, error: Exception) -> Steps[None]:
@@ -116,7 +117,8 @@ class RetryQueue(Generic[Item]):
                 if item is not last:
                     last, attempts = item, Attempts()
                 try:
-                    yield self._command(item)._replace(attempts=attempts)
+                    if (command := self._command(item)) is not None:
+                        yield command._replace(attempts=attempts)
                 except (*COMMAND_ERRORS, RuntimeError) as error:
                     # A RuntimeError means that no thread could be started for a connection.
                     if isinstance(error, RuntimeError) or is_node_error(error):

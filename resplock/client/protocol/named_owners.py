@@ -1,13 +1,13 @@
 """Track the holds of owners that the application names, as in `acquire(token="worker-7")`. Pure.
 
 An owner that acquires a lock that it still holds gets the same fencing token. VERSION then cannot tell the
-two acquisitions apart, so a renewal or release of one also affects the other. A generated owner is used for
-one `acquire` only, and needs none of this.
+two acquisitions apart, so a renewal or release of one also affects the other. The application can also read
+a generated owner and name it later, so the releases of generated owners are tracked too.
 
-Invariants, among the locks of one client:
+Invariants, among the locks of one client or, for a generated owner, of one process:
 
 - A fencing token is retired before its release is sent, and until a server has replied to that release. No
-  hold with a retired token is held.
+  new hold gets a retired token, and a named owner's release ends the other holds that have it.
 - A hold's deadline allows for the renewals of every other hold with its token.
 - A hold's maximum hold time counts from the first grant of its token.
 """
@@ -35,7 +35,7 @@ class _Token:
 
 
 class NamedOwners:
-    """The fencing tokens that were granted to the named owners of one client. Thread-safe."""
+    """The fencing tokens that were granted to named owners, or are being released. Thread-safe."""
 
     def __init__(self) -> None:
         self._tokens: dict[_Key, _Token] = {}
@@ -64,13 +64,21 @@ class NamedOwners:
         """Return the holds with this token, which may have ended."""
         return {hold for each in self._find(names, owner, version) for hold in each.holds}
 
+    def is_abandoned(self, name: Name, owner: bytes, version: int) -> bool:
+        """Return whether no hold shares this token or can get it, so that a release is safe at any time."""
+        return any(it.is_retired and not it.holds for it in self._find([name], owner, version))
+
     def retire(self, names: Sequence[Name], owner: bytes, version: int) -> None:
         """Record that a release is about to be sent, and mark the holds that it will end as lost."""
+        self.prevent_reuse(names, owner, version)
+        for hold in self.holds(names, owner, version):
+            hold.lose(_RELEASED)
+
+    def prevent_reuse(self, names: Sequence[Name], owner: bytes, version: int) -> None:
+        """Record that a release is about to be sent."""
         with self._mutex:
             for each in self._get_or_create(names, owner, version):
                 each.is_retired = True
-        for hold in self.holds(names, owner, version):
-            hold.lose(_RELEASED)
 
     def forget(self, name: Name, owner: bytes, version: int) -> None:
         """Record that a server has replied to the release. It never grants this token again."""

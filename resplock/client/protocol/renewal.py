@@ -4,8 +4,8 @@ Pure: see `effects`. Every command includes the hold's owner and fencing token, 
 command never affects another hold. Holds that have the same token are covered by `named_owners`. An
 extension also has a SEQUENCE, so that no duplicate of an earlier renewal can undo it.
 
-Invariant: a release is retried in the background only for a generated owner, which never acquires again. A
-named owner's next acquisition could have the same fencing token.
+Invariant: a release is retried in the background only while no other hold of this process has or can get its
+fencing token. That is known only for a generated owner, whose tokens are tracked across all clients.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from __future__ import annotations
 import math
 import threading
 from collections.abc import Callable, Sequence
+from typing import NamedTuple
 
 from redis.exceptions import LockNotOwnedError, ResponseError
 
@@ -64,10 +65,14 @@ class HoldRules:
         target: AnyTarget,
         settings: LockSettings,
         dependencies: Dependencies,
-        named_owners: Callable[[], NamedOwners],
-        retry_release: Callable[[Args, float], None],
+        named_owners: Callable[[bytes], NamedOwners],
+        retry_release: Callable[[PendingRelease, float], None],
     ) -> None:
-        """retry_release: sends a command in the background, until a reply or the given local time."""
+        """Create the rules.
+
+        named_owners: returns the tracker of an owner's fencing tokens.
+        retry_release: sends a release in the background, until a reply or the given local time.
+        """
         self._retry_release = retry_release
         self._named_owners = named_owners
         self._target = target
@@ -153,7 +158,9 @@ class HoldRules:
         on_reply = hold.renewal_in_doubt(sent_at, ttl_ms / 1000)
         # Other lock objects may have this fencing token too, and the renewal can shorten their holds.
         if hold.has_named_owner:
-            holds = self._named_owners().holds(self._target.names, hold.token, hold.version)
+            holds = self._named_owners(hold.token).holds(
+                self._target.names, hold.token, hold.version
+            )
             for other in holds - {hold}:
                 other.limit_ttl(sent_at, ttl_ms / 1000)
         first, *_ = self._target.names
@@ -192,8 +199,10 @@ class HoldRules:
         # A hold that has already ended means a retry of `release`, whose first call may have succeeded.
         is_lost, may_be_released = hold.is_lost, hold.is_ended
         hold.end()
-        if hold.has_named_owner:
-            self._named_owners().retire(self._target.names, hold.token, hold.version)
+        owners = self._named_owners(hold.token)
+        # A hold that reuses a generated owner may be on another cluster, so it is not marked as lost.
+        retire = owners.retire if hold.has_named_owner else owners.prevent_reuse
+        retire(self._target.names, hold.token, hold.version)
         if is_lost:
             yield from self._release_lost(hold, retry_s=_CLEANUP_TIMEOUT_S)
             raise _not_owned(hold.title, hold.reason)
@@ -220,12 +229,14 @@ class HoldRules:
     def _retry_in_background(self, hold: Hold, names: Sequence[Name], error: Exception) -> None:
         """Hand over the release of `names`, if it has failed because no server was available."""
         if is_node_error(error) and not hold.has_named_owner and hold.remaining_s > 0:
+            owners = self._named_owners(hold.token)
             for name in names:
-                self._retry_release(release(name, hold.token, hold.version), hold.deadline)
+                self._retry_release(
+                    PendingRelease(name, hold.token, hold.version, owners), hold.deadline
+                )
 
     def _released(self, hold: Hold, name: Name) -> None:
-        if hold.has_named_owner:
-            self._named_owners().forget(name, hold.token, hold.version)
+        self._named_owners(hold.token).forget(name, hold.token, hold.version)
 
     def _release_one(self, command: Send, hold: Hold, in_doubt: bool) -> Steps[Exception | None]:
         """Release one key. Return the server's error if the hold was already gone.
@@ -294,11 +305,23 @@ def _not_owned(title: str, reason: str | None) -> LockNotOwnedError:
     )
 
 
-class PendingReleases(RetryQueue[Args]):
+class PendingRelease(NamedTuple):
+    """The release of one key. `owners` tracks its fencing token, `version`."""
+
+    name: Name
+    owner: bytes
+    version: int
+    owners: NamedOwners
+
+
+class PendingReleases(RetryQueue[PendingRelease]):
     """The releases of one client that no server has replied to. Closing the client ends their retries."""
 
-    def _command(self, item: Args) -> Send:
-        return Send(item, _CLEANUP_TIMEOUT_S, priority=Priority.HOLDER)
+    def _command(self, item: PendingRelease) -> Send | None:
+        name, owner, version, owners = item
+        if not owners.is_abandoned(name, owner, version):
+            return None
+        return Send(release(name, owner, version), _CLEANUP_TIMEOUT_S, priority=Priority.HOLDER)
 
 
 class HoldTimer:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from contextlib import suppress
 from typing import Any
 
 import pytest
 import redis
 
-from resplock.client.protocol import background
+from resplock.client.protocol import background, named_owners
 from resplock.client.protocol.commands import MultiTarget
 from tests.clients.python.fakes import (
     DISCONNECTED,
@@ -20,6 +21,7 @@ from tests.clients.python.fakes import (
     VERSION,
     FakeLock,
     FakeRuntime,
+    error_reply,
     granted,
 )
 from tests.clients.python.programs import Program, maybe_await
@@ -133,3 +135,76 @@ async def test_lock_is_freed_after_outage_unless_client_was_closed(
         proxy.intercept = None
         await asyncio.to_thread(eventually, lambda: not server.call("LOCK.GET", f"{name}/open"))
         assert server.call("LOCK.BREAK", f"{name}/closed") == 1
+
+
+@pytest.mark.e2e
+@pytest.mark.parametrize("through", ["same object", "same client", "another client"])
+async def test_background_release_leaves_next_hold_of_generated_owner(
+    program: Program, server: ServerProcess, name: str, through: str
+) -> None:
+    releases: list[list[str]] = []
+    has_failed = threading.Event()
+
+    def delay_releases_until_next_acquire(request: bytes) -> bytes | None:
+        if b"LOCK.ACQUIRE" in request and has_failed.is_set():
+            proxy.intercept = None
+        if b"LOCK.RELEASE" not in request or proxy.intercept is None:
+            return None
+        releases.append(request.decode().split("\r\n")[2::2])
+        return b"-CLUSTERDOWN no leader\r\n"
+
+    with Proxy([server.port]) as proxy:
+        proxy.intercept = delay_releases_until_next_acquire
+        client = program.client(proxy.port)
+        first = second = program.lock(client, name, 3600, retry_timeout=0)
+        if through != "same object":
+            other = client if through == "same client" else program.client(server.port)
+            second = program.lock(other, name, 3600)
+        assert await first.acquire()
+        owner, version = first.token, first.version
+        with pytest.raises(redis.RedisError, match="no leader"):
+            await first.release()
+        await asyncio.to_thread(eventually, lambda: len(releases) >= 2)
+        has_failed.set()
+        assert await second.acquire(token=owner)
+        with suppress(redis.ResponseError):
+            server.call(*releases[-1])  # a retry that was already in transit
+        assert await second.owned()
+        assert second.version > version
+
+
+def test_release_is_not_retried_if_owner_has_acquired_lock_again_before() -> None:
+    lock = holding(DISCONNECTED)
+    again = holding(DISCONNECTED, token=lock.token)
+    runtime = fail_to_release(lock)
+    runtime.advance(100)
+    assert again.version == VERSION
+    assert not runtime.sent
+
+
+def test_retries_end_when_token_is_no_longer_tracked(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The owner's next acquisition could use that token."""
+    monkeypatch.setattr(named_owners, "TOKENS_MAX", 1)
+    runtime = fail_to_release(holding(DISCONNECTED))
+    fail_to_release(holding(DISCONNECTED))
+    runtime.advance(100)
+    assert not runtime.sent
+
+
+@pytest.mark.parametrize("is_reused", [False, True])
+def test_rejected_background_cancellation_releases_only_unused_grant(is_reused: bool) -> None:
+    runtime = FakeRuntime(otherwise=DISCONNECTED)
+    with pytest.raises(redis.ConnectionError):
+        FakeLock(runtime, retry_timeout=0).acquire(blocking=False, token=None)
+    owner = runtime.sent[0].split()[2]  # an application can read it with LOCK.GET
+    if is_reused:
+        holding(DISCONNECTED, token=owner.encode())
+    replies = {
+        "LOCK.CANCEL": error_reply("wrong number of arguments for 'lock.cancel' command"),
+        "LOCK.GET": {"owner": owner, "version": VERSION, "metadata": {}},
+        "LOCK.RELEASE": RELEASED,
+    }
+    runtime.otherwise = lambda args: replies[args[0]]
+    runtime.advance(100)
+    releases = [each for each in runtime.sent if each.startswith("LOCK.RELEASE")]
+    assert releases == ([] if is_reused else [f"LOCK.RELEASE lock {owner} VERSION {VERSION}"])

@@ -90,7 +90,7 @@ def lost_grant_is_released_without_token(patch: Patch) -> None:
 @mutant("named", "cut-late:LOCK.RELEASE:1")
 def token_with_unanswered_release_is_used(patch: Patch) -> None:
     """A late release frees its owner's next hold, which has the same token."""
-    edit_source(patch, NamedOwners.retire, "each.is_retired = True", "pass")
+    edit_source(patch, NamedOwners.prevent_reuse, "each.is_retired = True", "pass")
 
 
 @mutant("lock", "cut-late:LOCK.RENEW:2")
