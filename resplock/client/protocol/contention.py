@@ -1,7 +1,7 @@
 """Report to a holder that other clients are waiting for its lock. Pure: see `effects`.
 
 The grant includes the number of waiters. LOCK.RENEW does not, so the monitor polls with LOCK.GET at the pace
-of the renewals. It runs separately from them, and so can never delay one.
+of the renewals. It uses the connection for watches while that is open, so that it does not delay them.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ class ContentionMonitor:
         waiters = 0
         try:
             for name in self._names:
-                reply = yield Send(("LOCK.GET", name), REPLY_TIMEOUT_S)
+                reply = yield Send(("LOCK.GET", name), REPLY_TIMEOUT_S, is_poll=True)
                 waiters = max(waiters, 0 if reply is None else int(fields(reply)["waiter_count"]))
         except RuntimeError:  # no thread could be started for a connection
             return

@@ -88,6 +88,7 @@ class Send(NamedTuple):
     attempts: shared by all retries of the command. Without it, a late reply is dropped.
     try_for: for an acquire that would otherwise wait, its keys. The runtime raises `Skipped` instead of
         sending it if this process already waits for one of them.
+    is_poll: whether this is a periodic read, which the runtime keeps apart from the renewals if it can.
     """
 
     args: Args
@@ -97,6 +98,7 @@ class Send(NamedTuple):
     deadline: float = math.inf
     attempts: Attempts | None = None
     try_for: tuple[str | bytes, ...] = ()
+    is_poll: bool = False
 
     def reply_timeout_s(self, socket_timeout_s: float | None) -> float:
         """Return the effective reply timeout, given the client's socket timeout."""

@@ -93,6 +93,10 @@ class Session:
         call = self._call_of(command.attempts)
         if command.waits:
             return await self._send_slice(call, command)
+        # The server overlaps a connection's writes only if no read is between them. On a slow disk, each
+        # poll would therefore delay all later renewals by one commit.
+        if command.is_poll and self.connections.waits.current() is not None:
+            return await self._send(self.connections.waits, call, command)
         reply = await self._send(self.connections.commands, call, command)
         if call.pipeline.node.endpoint.prefers_leader:
             self._leader_search.on_reply(call.pipeline)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from typing import Any
 
 import pytest
@@ -12,6 +13,7 @@ from resplock.client.protocol.commands import MultiTarget
 from tests.clients.python.fakes import DISCONNECTED, FakeLock, FakeRuntime, granted, renewed
 from tests.clients.python.programs import Program
 from tests.framework.process import ServerProcess
+from tests.framework.proxy import proxy
 from tests.framework.waiting import eventually
 
 
@@ -89,3 +91,29 @@ async def test_callback_reports_waiter_on_real_server(
         server.call("LOCK.ENQUEUE", name, "waiter", "WAIT", 60_000)
         await asyncio.to_thread(eventually, lambda: calls)
     assert calls == [1]
+
+
+@pytest.mark.e2e
+async def test_polls_use_connection_of_watches_and_not_that_of_renewals(
+    program: Program, server: ServerProcess, name: str
+) -> None:
+    """A read between two renewals makes the second one wait for the commit of the first."""
+    latest: dict[bytes, int] = {}
+    calls: list[int] = []
+
+    def record_connection(request: bytes) -> None:
+        for command in (b"LOCK.GET", b"LOCK.WATCH", b"LOCK.RENEW"):
+            if command in request:
+                latest[command] = threading.get_ident()  # the proxy has a thread per connection
+
+    def is_separate() -> bool:
+        return (
+            len(latest) == 3
+            and latest[b"LOCK.WATCH"] == latest[b"LOCK.GET"] != latest[b"LOCK.RENEW"]
+        )
+
+    with proxy(server.port, record_connection) as port:
+        async with program.lock(program.client(port), name, 6.0) as lock:
+            lock.on_contended(calls.append)
+            server.call("LOCK.ENQUEUE", name, "waiter", "WAIT", 60_000)
+            await asyncio.to_thread(eventually, lambda: calls and is_separate())
