@@ -80,10 +80,22 @@ export class Cleanups {
 
   /** Send one command at a time, so that an outage does not cause a storm of connections. */
   async #retry(): Promise<void> {
+    await this.#pause();
     for (let retry = this.#pending[0]; retry; retry = this.#pending[0]) {
       if (now() >= retry.until || (await retry.attempt())) this.#pending.shift();
-      else await new Interrupt().sleep(RETRY_DELAY_MS, { keepsAlive: false });
+      else await this.#pause();
     }
+  }
+
+  /**
+   * Let the process exit if it has nothing else to do. A pending connect, lookup or credentials callback
+   * prevents that despite `unref`, so those of one attempt must be over before the next attempt starts.
+   */
+  async #pause(): Promise<void> {
+    do {
+      this.#nodes.closeAbandonedConnects();
+      await new Interrupt().sleep(RETRY_DELAY_MS, { keepsAlive: false });
+    } while (this.#nodes.dialer.tasks.areRunning && !this.#nodes.isConnected);
   }
 
   /** Return false if the cancellation must be retried. */

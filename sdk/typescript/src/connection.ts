@@ -72,6 +72,8 @@ export class Connection implements Channel {
   ) {
     this.dial = dialer.dial(endpoint);
     this.#socket = this.dial.socket.setNoDelay().unref();
+    // Node.js forgets `unref` when it moves on to a host's next address.
+    this.#socket.once("connect", () => this.#socket.unref());
     for (const event of ["connect", "secureConnect", "data"]) {
       this.#socket.on(event, () => {
         this.lastDataAt = now();
@@ -88,10 +90,12 @@ export class Connection implements Channel {
     if (dialer.credentials) {
       // A callback that hangs counts as a silent node.
       this.#expectReply();
-      loginFrom(dialer.credentials).then(
-        (login) => this.failure || this.#handshake(login, lastStep),
-        (failure) => this.close(failure),
-      );
+      loginFrom(dialer.credentials)
+        .finally(dialer.tasks.start())
+        .then(
+          (login) => this.failure || this.#handshake(login, lastStep),
+          (failure) => this.close(failure),
+        );
     } else {
       this.#handshake(endpoint.credentials, lastStep);
     }
@@ -127,6 +131,10 @@ export class Connection implements Channel {
 
   get isIdle(): boolean {
     return this.#pending.length === 0;
+  }
+
+  get hasUnsent(): boolean {
+    return this.#unsent.urgent.size + this.#unsent.other.size > 0;
   }
 
   get isClosed(): boolean {

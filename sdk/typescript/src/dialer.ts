@@ -5,6 +5,7 @@ import * as tls from "node:tls";
 import { Host } from "./host.js";
 import { Warning } from "./log.js";
 import type { Callbacks, Endpoint } from "./options.js";
+import { Tasks } from "./tasks.js";
 
 export interface Dial {
   socket: net.Socket;
@@ -17,6 +18,7 @@ export interface Dial {
 
 export class Dialer {
   readonly credentials: Callbacks["credentials"];
+  readonly tasks = new Tasks();
   readonly #failovers: Warning;
   #context: tls.SecureContext | undefined;
   /** By address, because Node.js does not check the host name again when it resumes a session. */
@@ -67,7 +69,7 @@ export class Dialer {
   }
 
   #hostOf(endpoint: Endpoint): Host {
-    const host = this.#hosts.get(endpoint.address) ?? new Host(endpoint.tls?.lookup);
+    const host = this.#hosts.get(endpoint.address) ?? new Host(endpoint.tls?.lookup, this.tasks);
     this.#hosts.set(endpoint.address, host);
     return host;
   }

@@ -6,14 +6,15 @@
 import type { LookupAddress } from "node:dns";
 import type { LookupFunction } from "node:net";
 import { Lookups } from "./lookups.js";
+import type { Tasks } from "./tasks.js";
 
 export class Host {
   /** From the latest lookup, best first. */
   #addresses: string[] = [];
   readonly #lookups: Lookups;
 
-  constructor(customLookup: LookupFunction | undefined) {
-    this.#lookups = new Lookups(customLookup);
+  constructor(customLookup: LookupFunction | undefined, tasks?: Tasks) {
+    this.#lookups = new Lookups(customLookup, tasks);
   }
 
   get addressCount(): number {

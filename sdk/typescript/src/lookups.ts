@@ -5,6 +5,7 @@
 
 import dns from "node:dns";
 import type { LookupFunction } from "node:net";
+import type { Tasks } from "./tasks.js";
 import { now, setImmediate } from "./time.js";
 
 /** The result of a faster lookup is not reused. */
@@ -22,7 +23,10 @@ export class Lookups {
   #startedAt = -Infinity;
   #reusable: { result: Parameters<Callback>; until: number } | undefined;
 
-  constructor(readonly customLookup: LookupFunction | undefined) {}
+  constructor(
+    readonly customLookup: LookupFunction | undefined,
+    readonly tasks?: Tasks,
+  ) {}
 
   /** Like `dns.lookup`. It never calls back synchronously, before the socket has its listeners. */
   readonly lookup: LookupFunction = (name, options, callback) => {
@@ -32,7 +36,9 @@ export class Lookups {
     if (this.#callbacks.length > 1 && now() - this.#startedAt < REPEAT_AFTER_MS) return;
     const startedAt = now();
     this.#startedAt = startedAt;
+    const endTask = this.tasks?.start();
     const finish: Callback = (...result) => {
+      endTask?.();
       const tookMs = now() - startedAt;
       const until = now() + Math.min(2 * tookMs, REUSE_MAX_MS);
       const [error] = result;

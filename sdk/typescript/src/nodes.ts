@@ -93,6 +93,10 @@ export class Nodes {
     return this.#shared;
   }
 
+  get isConnected(): boolean {
+    return Boolean(this.#shared?.isReady && !this.#shared.failure);
+  }
+
   /** Return the shared connection, after replacing it if it has failed. */
   shared(): Connection {
     if (this.#isClosed) throw new ClientClosedError();
@@ -185,6 +189,11 @@ export class Nodes {
     } finally {
       call.withdraw();
     }
+  }
+
+  /** End the pending TCP connects that no call is waiting for. */
+  closeAbandonedConnects(): void {
+    for (const each of this.#connections) if (each.dial.socket.connecting && !each.hasUnsent) each.close();
   }
 
   close(): void {

@@ -90,6 +90,7 @@ export class FakeNode {
     this.sockets.push(socket);
     socket.on("error", () => {});
     socket.on("data", (chunk) => {
+      if (this.isHung) return; // it may be a TLS handshake
       for (const command of decoder.feed(chunk) as string[][]) {
         if (isSilent || this.isHung) return;
         this.#commands.push(command);

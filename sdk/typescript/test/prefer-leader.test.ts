@@ -2,11 +2,12 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import dns from "node:dns";
 import { once } from "node:events";
-import { connect, type LookupFunction } from "node:net";
+import type { LookupFunction } from "node:net";
 import { type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, type ClientOptions, LockLostError } from "../src/index.js";
 import { farthestMs } from "../src/leader-search.js";
+import { startBlackHole } from "./black-hole.js";
 import { delayed, FakeNode, GRANTED, hangUp, map, rejection, skewClock } from "./fake-node.js";
 
 const LONG = { ttlMs: 6_000_000 };
@@ -174,21 +175,6 @@ test("leader is found among the addresses of a name", { skip: process.platform !
   await cycle();
   assert.deepEqual([leader.commands("LOCK.ACQUIRE").length, follower.sockets.length], [1, 1]);
 });
-
-/** Return a port on which a connect stays pending, because its process never accepts and its backlog is full. */
-async function startBlackHole(t: TestContext): Promise<{ url: string }> {
-  const program = `
-    const server = require("node:net").createServer().listen({ host: "127.0.0.1", port: 0, backlog: 1 }, () => {
-      require("node:fs").writeSync(1, String(server.address().port));
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 60_000);
-    }).unref();`;
-  const child = spawn(process.execPath, ["-e", program], { stdio: ["ignore", "pipe", "inherit"] });
-  t.after(() => child.kill());
-  const port = Number(await once(child.stdout, "data"));
-  const fillers = [0, 1, 2].map(() => connect(port, "127.0.0.1").on("error", () => {}));
-  t.after(() => fillers.map((each) => each.destroy()));
-  return { url: `redis://127.0.0.1:${port}` };
-}
 
 for (const kind of ["hung", "unreachable"]) {
   test(`probe of a node that is ${kind} does not keep the process alive`, async (t) => {
