@@ -3,13 +3,15 @@
 //
 //     node lock.mjs 1 redis://127.0.0.1:7379
 //
+// Without URLs, it reads them from RESPLOCK_URL, separated by commas or spaces.
 // Start several copies, and they take turns. Send LOCK.BREAK example, and the holder stops its work.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, LockLostError } from "resplock";
 
 const [seconds, ...urls] = process.argv.slice(2);
-const client = new Client(urls);
+const variable = process.env.RESPLOCK_URL || "redis://127.0.0.1:7379";
+const client = new Client(urls.length > 0 ? urls : variable.trim().split(/[,\s]+(?=rediss?:\/\/)/i));
 
 for (let round = 0; round < 5; round++) {
   try {

@@ -96,11 +96,17 @@ export interface Endpoint {
   clientName: string;
 }
 
+/** A second URL, or a comma among the hosts. It only explains an error, because a password may look the same. */
+const LIST = /[,\s]rediss?:\/\/|,[^@]*$/i;
+
 export function parseEndpoint(text: string, { tls, name = defaultName() }: ClientOptions): Endpoint {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   const path = url ? url.pathname + url.search + url.hash : "";
   if (!url?.host || !/^rediss?:$/.test(url.protocol) || !/^\/?\d*$/.test(path)) {
-    // The message omits the URL, which may contain a password.
+    // The messages omit the URL, which may contain a password.
+    if (LIST.test(text)) {
+      throw new TypeError("a URL seems to be a list of several; pass an array, with one URL for each node");
+    }
     throw new TypeError(
       "a URL must have the form redis[s]://[[USER]:PASSWORD@]HOST[:PORT][/DB], with the user and password percent-encoded",
     );

@@ -37,6 +37,26 @@ test("invalid URL is rejected without showing its password", () => {
   assert.throws(() => new Client([]), TypeError);
 });
 
+test("list in one URL gets an error that says so, without its passwords", () => {
+  for (const url of [
+    "rediss://a:7379,rediss://b:7379",
+    "redis://a,redis://b",
+    "redis://:secret@a:7379/1, REDIS://:secret@b:7379/1",
+    "redis://:secret@a:7379 redis://:secret@b:7379",
+    "redis://:secret@a:7379,b:7379",
+  ]) {
+    assert.throws(
+      () => new Client(url),
+      (error) => error instanceof TypeError && /list/.test(error.message) && !/secret/.test(error.message),
+    );
+  }
+});
+
+test("comma in a password is not a list", () => {
+  assert.equal(parseEndpoint("redis://:a,redis:b, c@locks", {}).credentials?.[1], "a,redis:b, c");
+  assert.throws(() => new Client("redis://:a,b@locks:x"), /must have the form/);
+});
+
 test("TLS options with a plaintext URL are rejected", () => {
   assert.throws(() => new Client("redis://locks", { tls: {} }), /rediss/);
 });

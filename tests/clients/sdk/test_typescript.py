@@ -41,7 +41,7 @@ COMMONJS_CONSUMER = """
 import { Client, type Lock } from "resplock";
 
 async function main(): Promise<void> {
-  await using client = new Client(process.env.RESPLOCK_URL ?? "");
+  await using client = new Client(process.env.RESPLOCK_URL?.split(",")[0] ?? "");
   await using lock = await client.tryAcquire("commonjs");
   // @ts-expect-error: the result may be null
   const checked: Lock = lock;
@@ -105,7 +105,9 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerProcess]:
 
 @pytest.fixture
 def site(server: ServerProcess, tmp_path: Path) -> Iterator[Site]:
-    made = Site(tmp_path, [f"redis://127.0.0.1:{server.port}"])
+    url = f"redis://127.0.0.1:{server.port}"
+    made = Site(tmp_path, [url])
+    made.variables["RESPLOCK_URL"] = f"{url},{url}, {url} {url}"  # every separator of the tools
     made.variables["PATH"] = f"{npm_project.node_directory()}:{made.variables['PATH']}"
     yield made
     made.close()
@@ -191,6 +193,13 @@ def test_documented_credentials_come_from_file(
 def test_readme_example_runs_with_import(project: Path, site: Site) -> None:
     (project / "readme.mjs").write_text(readme_example())
     assert re.fullmatch(r"working with fencing token \d+\n", run(site, project / "readme.mjs"))
+
+
+def test_example_program_reads_url_variable(project: Path, site: Site) -> None:
+    program = shutil.copy(ROOT / "examples" / "lock.mjs", project)
+    host = site.host(f"node {program} 0")
+    assert host.ends() == 0, host.printed()
+    assert host.printed().count("finished") == 5
 
 
 def test_readme_example_runs_with_require(project: Path, site: Site) -> None:
