@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"time"
 )
@@ -20,8 +19,7 @@ var (
 	// errExpiredGrant means that a grant ended before the caller got it, so the acquire can start again.
 	errExpiredGrant = fmt.Errorf("%w: each grant expired before its reply arrived; use a longer TTL", ErrUnavailable)
 	// errOverdue ends a call whose time limit has passed, and whose replies are no longer expected.
-	errOverdue     = errors.New("no reply within the time limit")
-	errNotReleased = errors.New("Release was not called")
+	errOverdue = errors.New("no reply within the time limit")
 )
 
 // Acquire waits for the named lock. The caller must call [Lock.Release].
@@ -29,25 +27,12 @@ var (
 // ctx limits only the wait, and has no effect on a lock that was returned. The error matches ctx.Err(),
 // [ErrHeld] after [Options.Wait], [ErrUnavailable] or [ErrClosed], or wraps a [*ServerError].
 func (c *Client) Acquire(ctx context.Context, name string, options *Options) (*Lock, error) {
-	return c.warnIfLeaked(c.acquire(ctx, name, options, (*acquisition).wait))
+	return c.acquire(ctx, name, options, (*acquisition).wait)
 }
 
 // TryAcquire is like [Client.Acquire], but fails with [ErrHeld] instead of waiting.
 func (c *Client) TryAcquire(ctx context.Context, name string, options *Options) (*Lock, error) {
-	return c.warnIfLeaked(c.acquire(ctx, name, options, (*acquisition).try))
-}
-
-// warnIfLeaked returns its arguments, and logs if the lock is garbage collected while it is held. The lock is
-// still renewed after that, because its work may be running.
-func (c *Client) warnIfLeaked(lock *Lock, err error) (*Lock, error) {
-	if err == nil && c.leaks.logger != nil {
-		runtime.AddCleanup(lock, func(h *hold) {
-			if h.err() == nil {
-				h.client.leaks.log("lock", h.name, errNotReleased)
-			}
-		}, lock.hold)
-	}
-	return lock, err
+	return c.acquire(ctx, name, options, (*acquisition).try)
 }
 
 // acquisition is the state of one call of Acquire or TryAcquire.
@@ -159,7 +144,7 @@ func (a *acquisition) sendTry(ctx context.Context, r *request) (any, error) {
 // Each attempt has a new owner and REQUEST, so a delayed command can never affect a later attempt.
 func (a *acquisition) request(ctx context.Context, send func(context.Context, *request) (any, error)) (*Lock, error) {
 	r := &request{call: a.client.newCall(), id: rand.Text()}
-	lock := &Lock{&hold{client: a.client, name: a.name, owner: a.client.name + ":" + r.id, ttl: a.TTL}}
+	lock := &Lock{name: a.name, owner: a.client.name + ":" + r.id, hold: &hold{client: a.client, ttl: a.TTL}}
 	r.args = slices.Concat([]string{"LOCK.ACQUIRE", a.name, lock.owner, "REQUEST", r.id}, a.args)
 	r.deadline, r.isWellFormed = a.deadline, a.isWellFormed
 	reply, err := send(ctx, r)

@@ -40,7 +40,7 @@ type clientState struct {
 	setClosing, setClosed context.CancelFunc
 	attempts              sync.WaitGroup // acquires and cleanups in progress
 	cleanups, watching    chan struct{}  // semaphores
-	failedRenewals, leaks *warning
+	failedRenewals        *warning
 
 	// Open connections refer to these, but never to the Client, so that a dropped one can be collected.
 	watched  *watchedLocks
@@ -67,7 +67,6 @@ func New(config Config) (*Client, error) {
 		cleanups:        make(chan struct{}, maxCleanups),
 		watching:        make(chan struct{}, maxWatched),
 		failedRenewals:  &warning{logger: config.Logger, message: "resplock: failed to renew a lock, retrying"},
-		leaks:           &warning{logger: config.Logger, message: "resplock: a held lock was garbage collected, and can no longer be released; use WithLock"},
 		watched:         new(watchedLocks),
 		users:           1,
 	}}
@@ -108,7 +107,7 @@ func (c *Client) MaxHold(limit time.Duration) *Client {
 // the errors of work and of [Lock.Release]. It matches [ErrLost] if the lock was lost before work returned.
 func (c *Client) WithLock(ctx context.Context, name string, options *Options,
 	work func(ctx context.Context, lock *Lock) error) (err error) {
-	lock, err := c.acquire(ctx, name, options, (*acquisition).wait)
+	lock, err := c.Acquire(ctx, name, options)
 	if err != nil {
 		return err
 	}

@@ -35,7 +35,7 @@ type Config struct {
 	// "default". It may be called concurrently, and must return when ctx ends. An error or a panic fails
 	// that connection, which is retried.
 	Credentials func(ctx context.Context) (user, password string, err error)
-	// Logger gets warnings about failovers, failed renewals and leaked locks, at most one of each per 10 seconds.
+	// Logger gets warnings about failovers and failed renewals, at most one of each per 10 seconds.
 	// Default: no logging.
 	Logger *slog.Logger
 }

@@ -1,12 +1,14 @@
 package resplock
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"runtime"
 	"strings"
 	"testing"
 	"time"
+	"weak"
 )
 
 // TestMain fails if any test leaves a goroutine of the package behind. Each open connection has two.
@@ -41,19 +43,48 @@ func TestDroppedClientDisconnectsAfterItsLastLock(t *testing.T) {
 	Eventually(t, "the disconnect", func() bool { runtime.GC(); return node.addOpen(0) == 0 })
 }
 
-func TestLeakedLockIsLoggedButNotReleased(t *testing.T) {
-	node, lines := startFake(t, nil), make(chan string, 10)
-	client := Connect(t, Config{URLs: []string{node.url}, Logger: loggerOf(func(line string) { lines <- line })})
-	released, _ := client.Acquire(t.Context(), "released", longTTL)
-	ExpectError(t, released.Release(), nil)
+// A finalizer or a weak registry must not see a lock disappear while it is held.
+func TestHeldLockIsNotCollected(t *testing.T) {
+	client := clientOf(t, startFake(t, nil))
+	lock, err := client.Acquire(t.Context(), "k", longTTL)
+	ExpectError(t, err, nil)
+	registered := weak.Make(lock)
 	runtime.GC()
-	leaked, _ := client.TryAcquire(t.Context(), "leaked", longTTL)
-	state := leaked.hold
-	defer (&Lock{state}).Release()
-	Eventually(t, "the warning", func() bool { runtime.GC(); return len(lines) > 0 })
-	if line := <-lines; !strings.Contains(line, "lock=leaked") {
-		t.Fatal(line)
+	if lock = registered.Value(); lock == nil {
+		t.Fatal("the held lock was collected")
 	}
-	ExpectError(t, state.err(), nil)
+	ExpectError(t, lock.Release(), nil)
+}
+
+func TestReleasedLockIsCollectedIfItsContextRefersToIt(t *testing.T) {
+	type request struct{ lock *Lock }
+	client := Connect(t, Config{URLs: []string{startFake(t, nil).url}, Logger: loggerOf(func(string) {})})
+	for _, each := range []*Client{client, client.MaxHold(time.Hour)} {
+		r := new(request)
+		lock, err := each.Acquire(context.WithValue(t.Context(), request{}, r), "k", longTTL)
+		ExpectError(t, err, nil)
+		r.lock = lock
+		ExpectError(t, lock.Release(), nil)
+		released := weak.Make(lock)
+		Eventually(t, "the collection", func() bool { runtime.GC(); return released.Value() == nil })
+	}
+}
+
+// An application's fake client can only return a zero Lock.
+func TestZeroLockHasZeroProperties(t *testing.T) {
+	lock := new(Lock)
+	got := []any{lock.Name(), lock.Owner(), lock.Token(), lock.Slot(), lock.Context()}
+	Expect(t, "properties", got, []any{"", "", int64(0), 0, nil})
+}
+
+func TestCopyOfLockSharesRenewalsAndRelease(t *testing.T) {
+	node := startFake(t, nil)
+	lock := MustAcquire(t, clientOf(t, node), "k", longTTL)
+	copied := *lock
+	ExpectError(t, lock.renew(t.Context(), lock.newCall()), nil)
+	Expect(t, "deadline", copied.deadline(), lock.deadline())
+	Expect(t, "equality", copied == *lock, true)
+	ExpectError(t, copied.Release(), nil)
+	ExpectError(t, lock.Release(), nil)
 	Expect(t, "releases", len(node.received("LOCK.RELEASE")), 1)
 }

@@ -18,18 +18,20 @@ var errNotRenewed = errors.New("it was not renewed in time")
 
 // Lock is one acquisition of a lock. It is renewed in the background until it is released or lost, and a
 // lost lock is never acquired again.
-type Lock struct{ *hold }
-
-// hold is the state of a Lock. Background work refers only to this, so that a leaked Lock can be collected.
-type hold struct {
-	client      *Client
+type Lock struct {
 	name, owner string
 	token       int64
 	slot        int
-	ttl         time.Duration
-	holdUntil   time.Time // the end of the maximum hold time; zero means no limit
+	ctx         context.Context
+	*hold
+}
 
-	ctx     context.Context
+// hold is the state that copies of a Lock share. It is nil in the zero Lock, which applications use as a fake.
+type hold struct {
+	client    *Client
+	ttl       time.Duration
+	holdUntil time.Time // the end of the maximum hold time; zero means no limit
+
 	end     context.CancelCauseFunc // the first call decides between released and lost
 	timer   *time.Timer             // starts maintain
 	stopped chan struct{}           // closed when maintain returns
@@ -61,9 +63,7 @@ func (l *Lock) Context() context.Context { return l.ctx }
 // Err returns nil while the lock is held, and then an error that matches [ErrLost] or [ErrReleased].
 //
 // It reads the clock, so a process that was paused sees the loss even before the context has ended.
-func (l *Lock) Err() error { return l.err() }
-
-func (l *hold) err() error {
+func (l *Lock) Err() error {
 	if l.ctx.Err() == nil {
 		if time.Until(l.deadline()) <= 0 {
 			l.end(l.lossError(errNotRenewed))
@@ -89,7 +89,7 @@ func (l *Lock) Release() error {
 	return cmp.Or(outage, l.released)
 }
 
-func (l *hold) start(ctx context.Context) {
+func (l *Lock) start(ctx context.Context) {
 	l.client.addUsers(1) // until maintain returns, or is prevented from starting
 	l.ctx, l.end = context.WithCancelCause(context.WithoutCancel(ctx))
 	l.stopped = make(chan struct{})
@@ -101,14 +101,14 @@ func (l *hold) start(ctx context.Context) {
 	l.timer = time.AfterFunc(min(watchDelay, time.Until(l.renewAt())), l.maintain)
 }
 
-func (l *hold) exceedMaxHold() {
+func (l *Lock) exceedMaxHold() {
 	l.end(l.lossError(fmt.Errorf("it reached its maximum hold time of %v", *l.client.maxHold)))
 }
 
-func (l *hold) sendRelease() error {
+func (l *Lock) sendRelease() error {
 	l.client.addUsers(1)
 	defer l.client.addUsers(-1)
-	_ = l.err()        // a deadline that has passed is a loss
+	_ = l.Err()        // a deadline that has passed is a loss
 	l.end(ErrReleased) // from here on, a rejected renewal is not
 	if l.timer.Stop() {
 		l.client.addUsers(-1)
@@ -117,7 +117,7 @@ func (l *hold) sendRelease() error {
 	}
 	args := []string{"LOCK.RELEASE", l.name, l.owner, "VERSION", l.version()}
 	call := l.newCall()
-	if loss := l.err(); loss != ErrReleased {
+	if loss := l.Err(); loss != ErrReleased {
 		// The server may still have the lock, and this also ends its lock-delay.
 		ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 		defer cancel()
@@ -141,19 +141,19 @@ func (l *hold) sendRelease() error {
 }
 
 // maintain renews and watches the lock until it ends.
-func (l *hold) maintain() {
+func (l *Lock) maintain() {
 	defer close(l.stopped)
 	defer l.client.addUsers(-1)
 	watched := make(chan struct{})
 	go func() { l.watch(); close(watched) }()
-	for sleep(l.ctx, time.Until(l.renewAt())) && l.err() == nil {
+	for sleep(l.ctx, time.Until(l.renewAt())) && l.Err() == nil {
 		l.renewByDeadline()
 	}
 	<-watched
 }
 
 // renewByDeadline retries after any error, even a denied permission, until the lock is renewed or has ended.
-func (l *hold) renewByDeadline() {
+func (l *Lock) renewByDeadline() {
 	ctx, cancel := context.WithDeadline(l.ctx, l.deadline())
 	defer cancel()
 	call := l.newCall()
@@ -179,13 +179,13 @@ func (l *hold) renewByDeadline() {
 }
 
 // newCall returns the call for a renewal or a release. It leaves time to try other nodes before the deadline.
-func (l *hold) newCall() *call {
+func (l *Lock) newCall() *call {
 	call := l.client.newCall()
 	call.patience, call.isUrgent = min(max(l.ttl/6, minPatience), replyTimeout), true
 	return call
 }
 
-func (l *hold) renew(ctx context.Context, call *call) error {
+func (l *Lock) renew(ctx context.Context, call *call) error {
 	call.isWellFormed = func(reply any) bool { return field[int64](reply, "version") == l.token }
 	_, err := l.client.send(ctx, call, "LOCK.RENEW", l.name, l.owner, "VERSION", l.version(), "TTL", milliseconds(l.ttl))
 	if err == nil {
@@ -197,7 +197,7 @@ func (l *hold) renew(ctx context.Context, call *call) error {
 }
 
 // watch has the server report a loss immediately. If that fails, the next renewal detects the loss.
-func (l *hold) watch() {
+func (l *Lock) watch() {
 	c := l.client
 	select {
 	case c.watching <- struct{}{}:
@@ -213,7 +213,7 @@ func (l *hold) watch() {
 }
 
 // watchOnce watches the lock on one connection. It returns true if another connection is needed.
-func (l *hold) watchOnce() bool {
+func (l *Lock) watchOnce() bool {
 	var used []*conn
 	defer func() {
 		for _, cn := range used {
@@ -246,7 +246,7 @@ func (l *hold) watchOnce() bool {
 	return l.ctx.Err() == nil
 }
 
-// watchedLocks maps each watched owner to its *hold.
+// watchedLocks maps each watched owner to its *Lock.
 type watchedLocks struct{ sync.Map }
 
 // handlePush handles a lost-lock notification: "lock", event, database, key, owner, token and reason.
@@ -257,25 +257,25 @@ func (w *watchedLocks) handlePush(_ *conn, message push) {
 	owner, _ := message[4].(string)
 	if lock, ok := w.Load(owner); ok {
 		reason := strings.TrimSuffix(fmt.Sprintf("%v: %v", message[1], message[6]), ": ")
-		l := lock.(*hold)
+		l := lock.(*Lock)
 		l.end(l.lossError(errors.New(reason)))
 	}
 }
 
 // deadline returns the time until which the server cannot grant the lock to another owner. The margin
 // allows for clock drift.
-func (l *hold) deadline() time.Time { return l.afterStart(l.ttl - l.ttl/50 - 2*time.Millisecond) }
+func (l *Lock) deadline() time.Time { return l.afterStart(l.ttl - l.ttl/50 - 2*time.Millisecond) }
 
-func (l *hold) renewAt() time.Time { return l.afterStart(l.ttl / 3) }
+func (l *Lock) renewAt() time.Time { return l.afterStart(l.ttl / 3) }
 
-func (l *hold) afterStart(d time.Duration) time.Time {
+func (l *Lock) afterStart(d time.Duration) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.ttlStart.Add(d)
 }
 
-func (l *hold) version() string { return strconv.FormatInt(l.token, 10) }
+func (l *Lock) version() string { return strconv.FormatInt(l.token, 10) }
 
-func (l *hold) lossError(reason error) error {
+func (l *Lock) lossError(reason error) error {
 	return fmt.Errorf("resplock: %q: %w: %w", l.name, ErrLost, reason)
 }
