@@ -25,6 +25,7 @@ type commandRoute struct {
 	nodes     []node
 	onPush    func(*conn, push)
 	failovers *warning
+	held      heldTTLs
 
 	mu       sync.Mutex
 	current  *conn
@@ -128,7 +129,11 @@ func (r *commandRoute) dial(node int) {
 	node %= len(r.nodes)
 	delay := max(minDialInterval-time.Since(r.dialedAt), 0)
 	r.dialedAt = time.Now().Add(delay)
-	r.use(dial(node, r.nodes[node], dialOptions{delay: delay, onPush: r.onPush, onReply: r.onReply}))
+	r.use(dial(node, r.nodes[node], r.dialOptions(delay)))
+}
+
+func (r *commandRoute) dialOptions(delay time.Duration) dialOptions {
+	return dialOptions{delay: delay, held: &r.held, onPush: r.onPush, onReply: r.onReply}
 }
 
 func (r *commandRoute) use(cn *conn) {
@@ -234,7 +239,7 @@ func (d *delivery) next(ctx context.Context, notBefore time.Time) outcome {
 	for ctx.Err() == nil {
 		select {
 		case <-ready:
-			if ready = nil; !d.isUrgent {
+			if ready = nil; !d.isUrgent && !d.isOptional {
 				window = cn.window
 			} else if d.sendCopy(cn) {
 				failed = nil
@@ -290,6 +295,9 @@ func (d *delivery) next(ctx context.Context, notBefore time.Time) outcome {
 
 // trySendCopy is like sendCopy, but first checks that cn is ready and has room. It saves the usual call two selects.
 func (d *delivery) trySendCopy(cn *conn) bool {
+	if d.isOptional {
+		return d.sendCopy(cn)
+	}
 	if !cn.isReady() {
 		return false
 	}
@@ -303,15 +311,26 @@ func (d *delivery) trySendCopy(cn *conn) bool {
 	return d.sendCopy(cn)
 }
 
-// sendCopy returns false if the connection has failed. Unless the call is urgent, it holds a place in cn.window.
+// sendCopy returns false if the connection has failed. Unless the call is urgent or optional, it holds a place in cn.window.
 func (d *delivery) sendCopy(cn *conn) bool {
 	sentAt, isUrgent, outcomes := time.Now(), d.isUrgent, d.outcomes
-	isSent := cn.send(func(reply any, err error) {
-		if !isUrgent {
-			<-cn.window
-		}
-		outcomes <- outcome{cn, sentAt, reply, err}
-	}, d.args...)
+	var isSent bool
+	if d.isOptional {
+		isSent = cn.sendOptional(func(reply any, err error) {
+			if err != nil && cn.ctx.Err() != nil { // it may have been waiting for a login that was rejected
+				outcomes <- outcome{conn: cn, err: err}
+			} else {
+				outcomes <- outcome{cn, sentAt, reply, err}
+			}
+		}, d.args[0], d.args[1])
+	} else {
+		isSent = cn.send(func(reply any, err error) {
+			if !isUrgent {
+				<-cn.window
+			}
+			outcomes <- outcome{cn, sentAt, reply, err}
+		}, d.args...)
+	}
 	if isSent {
 		d.unanswered = append(d.unanswered, cn)
 		d.recordSend(cn, sentAt)

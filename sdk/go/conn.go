@@ -42,38 +42,46 @@ type conn struct {
 	mu        sync.Mutex
 	unsent    []byte
 	pending   []pendingCommand // in the order of sending
-	heardAt   time.Time        // the last sign of life, or else the start of the dial
-	roundTrip time.Duration    // the shortest so far
+	postponed postponedCommands
+	heardAt   time.Time     // the last sign of life, or else the start of the dial
+	roundTrip time.Duration // the shortest so far
 }
 
 // pendingCommand is a command without a reply.
 type pendingCommand struct {
-	sentAt time.Time
-	done   func(reply any, err error)
+	sentAt     time.Time
+	isOptional bool
+	done       func(reply any, err error)
 }
 
 // dialOptions has the callbacks of a connection, which run on its reader and must not block.
 type dialOptions struct {
 	delay     time.Duration // before the dial
 	asyncWait bool          // whether to ask for ASYNCWAIT
+	held      *heldTTLs     // required for optional commands
 	onPush    func(*conn, push)
 	onReply   func(*conn) // also called after the handshake
 }
 
 func dial(index int, to node, options dialOptions) *conn {
 	cn := &conn{
-		node: index, address: to.address, heardAt: time.Now().Add(options.delay),
+		node: index, address: to.address, heardAt: time.Now().Add(options.delay), postponed: postponedCommands{},
 		ready: make(chan struct{}), wake: make(chan struct{}, 1), window: make(chan struct{}, maxPipelined),
 	}
 	cn.ctx, cn.close = context.WithCancelCause(context.Background())
 	go func() {
 		cn.close(cn.run(to, options))
 		cn.mu.Lock()
-		unanswered := cn.pending
-		cn.pending = nil
+		unanswered, postponed := cn.pending, cn.postponed
+		cn.pending, cn.postponed = nil, nil
 		cn.mu.Unlock()
 		for _, each := range unanswered {
 			each.done(nil, context.Cause(cn.ctx))
+		}
+		for _, callbacks := range postponed {
+			for _, done := range callbacks {
+				done(nil, context.Cause(cn.ctx))
+			}
 		}
 	}()
 	return cn
@@ -87,7 +95,10 @@ func (cn *conn) run(to node, options dialOptions) error {
 	if err := cn.open(to, options.asyncWait); err != nil {
 		return err
 	}
+	cn.mu.Lock()
 	close(cn.ready)
+	cn.sendPostponed() // ahead of the first write
+	cn.mu.Unlock()
 	go cn.write()
 	return fmt.Errorf("%s: %w", to.address, cn.read(options))
 }
@@ -120,8 +131,9 @@ func (cn *conn) read(options dialOptions) error {
 		command := cn.pending[0]
 		cn.pending = cn.pending[1:]
 		cn.recordReply(command.sentAt)
-		cn.mu.Unlock()
 		err, _ = reply.(error)
+		cn.sendPostponedAfter(command, err, options.held)
+		cn.mu.Unlock()
 		command.done(reply, err)
 	}
 }
@@ -172,18 +184,23 @@ func (cn *conn) send(done func(reply any, err error), args ...string) bool {
 	if cn.ctx.Err() != nil {
 		return false
 	}
-	cn.unsent, cn.pending = appendCommand(cn.unsent, args), append(cn.pending, pendingCommand{time.Now(), done})
+	cn.enqueue(pendingCommand{sentAt: time.Now(), done: done}, args)
+	return true
+}
+
+// enqueue needs cn.mu.
+func (cn *conn) enqueue(command pendingCommand, args []string) {
+	cn.unsent, cn.pending = appendCommand(cn.unsent, args), append(cn.pending, command)
 	if len(cn.pending) == 1 && len(cn.unsent) <= maxDirectWrite {
 		// The server has read every earlier command, so this write cannot block. It saves a goroutine switch.
 		cn.flush(cn.unsent)
 		cn.unsent = cn.unsent[:0]
-		return true
+		return
 	}
 	select {
 	case cn.wake <- struct{}{}:
 	default:
 	}
-	return true
 }
 
 // closeIfDrained closes a ready connection unless a command awaits its reply. No send can come in between.

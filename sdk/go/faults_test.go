@@ -192,7 +192,7 @@ func TestErrDetectsPassedDeadlineWithoutTimer(t *testing.T) {
 
 func TestReconnectWatchesAndChecksAgain(t *testing.T) {
 	t.Parallel()
-	node := startFake(t, script{"LOCK.CHECK": {hangUp, ":1\r\n", ":0\r\n"}})
+	node := startFake(t, script{"LOCK.RENEW": {hangUp, "", "-NOTHELD x\r\n"}})
 	lock := MustAcquire(t, clientOf(t, node), "k", longTTL)
 	Eventually(t, "the loss", func() bool { return errors.Is(lock.Err(), ErrLost) })
 	Expect(t, "watches", len(node.received("LOCK.WATCH")), 2)
@@ -261,7 +261,7 @@ func TestMalformedReplyDoesNotRenew(t *testing.T) {
 // An election loop that is stopped while it steps down must not lead again.
 func TestCancellationAfterLossPreventsNextAcquire(t *testing.T) {
 	t.Parallel()
-	node := startFake(t, script{"LOCK.CHECK": {":0\r\n"}})
+	node := startFake(t, script{"LOCK.RENEW": {"-NOTHELD x\r\n"}})
 	client := clientOf(t, node)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()

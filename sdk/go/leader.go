@@ -103,7 +103,7 @@ func (r *commandRoute) findLeader(ctx context.Context, from *conn) bool {
 			}
 			tried = append(tried, address)
 			// The delay lets the previous probe's socket close first.
-			probe := dial(index, n.pinnedTo(address), dialOptions{delay: minDialInterval, onPush: r.onPush, onReply: r.onReply})
+			probe := dial(index, n.pinnedTo(address), r.dialOptions(minDialInterval))
 			isFound := probeLeader(ctx, probe)
 			if isFound && !isFarther(probe, from) && r.move(ctx, from, probe) {
 				return true
@@ -143,7 +143,7 @@ func probeLeader(ctx context.Context, probe *conn) bool {
 // askRole returns the role of a ready connection's node, or "" after a failure. Unlike ROLE, HELLO needs no permission.
 func askRole(ctx context.Context, cn *conn) string {
 	role := make(chan string, 1)
-	if !cn.send(func(reply any, _ error) { role <- field[string](reply, "role") }, "HELLO", "3") {
+	if !cn.sendOptional(func(reply any, _ error) { role <- field[string](reply, "role") }, "HELLO", "3") {
 		return ""
 	}
 	select {

@@ -71,10 +71,10 @@ func TestMoveLetsCommandInFlightFinishOnOldConnection(t *testing.T) {
 func TestLockIsStillWatchedAfterMove(t *testing.T) {
 	t.Parallel()
 	follower := startFarFollower(t, script{})
-	leader := startFake(t, script{"HELLO": {asLeader}, "LOCK.CHECK": {":0\r\n"}})
+	leader := startFake(t, script{"HELLO": {asLeader}, "LOCK.RENEW": {"-NOTHELD x\r\n"}})
 	client := clientOf(t, follower, leader)
 	lock := MustAcquire(t, client, "k", &Options{TTL: time.Hour})
-	follower.await(t, "LOCK.CHECK", 1)
+	follower.await(t, "LOCK.RENEW", 1)
 	client.PreferLeader()
 	Do(t, client, "PING")
 	Eventually(t, "the loss", func() bool { return lock.Err() != nil })

@@ -36,7 +36,7 @@ func TestDroppedClientDisconnectsAfterItsLastLock(t *testing.T) {
 		lock, err := client.Acquire(t.Context(), "k", longTTL)
 		ExpectError(t, err, nil)
 		runtime.GC()
-		node.await(t, "LOCK.CHECK", 1)
+		node.await(t, "LOCK.RENEW", 1)
 		Expect(t, "connections", node.addOpen(0), 2)
 		ExpectError(t, lock.Release(), nil)
 	}()

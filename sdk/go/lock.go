@@ -12,7 +12,10 @@ import (
 	"time"
 )
 
-const watchDelay = 500 * time.Millisecond // a shorter hold costs only its acquire and release
+const (
+	watchDelay   = 500 * time.Millisecond // a shorter hold costs only its acquire and release
+	pollInterval = 5 * time.Second        // between renewals, at most, while a lock's watch is postponed
+)
 
 var errNotRenewed = errors.New("it was not renewed in time")
 
@@ -35,6 +38,10 @@ type hold struct {
 	end     context.CancelCauseFunc // the first call decides between released and lost
 	timer   *time.Timer             // starts maintain
 	stopped chan struct{}           // closed when maintain returns
+
+	// Both request an early renewal, to detect a loss that no watch has covered.
+	recheck chan struct{}
+	poll    *time.Ticker
 
 	releaseOnce sync.Once
 	released    error // what later calls of Release return
@@ -144,12 +151,27 @@ func (l *Lock) sendRelease() error {
 func (l *Lock) maintain() {
 	defer close(l.stopped)
 	defer l.client.addUsers(-1)
+	l.client.commands.held.add(l.ttl, 1)
+	defer l.client.commands.held.add(l.ttl, -1)
+	l.recheck, l.poll = make(chan struct{}, 1), time.NewTicker(pollInterval)
+	l.poll.Stop()
 	watched := make(chan struct{})
 	go func() { l.watch(); close(watched) }()
-	for sleep(l.ctx, time.Until(l.renewAt())) && l.Err() == nil {
+	for l.awaitRenewal() {
 		l.renewByDeadline()
 	}
 	<-watched
+}
+
+// awaitRenewal returns true when a renewal is due, or false if the lock has ended.
+func (l *Lock) awaitRenewal() bool {
+	select {
+	case <-time.After(time.Until(l.renewAt())):
+	case <-l.recheck:
+	case <-l.poll.C:
+	case <-l.ctx.Done():
+	}
+	return l.Err() == nil
 }
 
 // renewByDeadline retries after any error, even a denied permission, until the lock is renewed or has ended.
@@ -207,8 +229,15 @@ func (l *Lock) watch() {
 	}
 	c.watched.Store(l.owner, l)
 	defer c.watched.Delete(l.owner)
-	for backoff := newBackoff(); l.watchOnce(); {
-		sleep(l.ctx, backoff.next())
+	for backoff := newBackoff(); ; {
+		startedAt := time.Now()
+		if !l.watchOnce() {
+			return
+		}
+		// A watch that has worked for a while is repeated immediately, to precede the new connection's renewals.
+		if time.Since(startedAt) < backoff.max {
+			sleep(l.ctx, backoff.next())
+		}
 	}
 }
 
@@ -217,21 +246,26 @@ func (l *Lock) watchOnce() bool {
 	var used []*conn
 	defer func() {
 		for _, cn := range used {
-			cn.send(ignoreReply, "LOCK.UNWATCH", l.owner)
+			cn.unwatch(l.owner)
 		}
 	}()
 	call := l.client.newCall()
-	call.retryTimeout, call.onSend = 0, func(cn *conn) {
+	call.isOptional, call.retryTimeout, call.onSend = true, 0, func(cn *conn) {
 		used = append(slices.DeleteFunc(used, func(each *conn) bool { return each == cn || each.ctx.Err() != nil }), cn)
 	}
-	if _, err := l.client.send(l.ctx, call, "LOCK.WATCH", l.owner); err != nil {
+	if l.ttl/3 > pollInterval {
+		l.poll.Reset(pollInterval)
+	}
+	_, err := l.client.send(l.ctx, call, "LOCK.WATCH", l.owner)
+	l.poll.Stop()
+	if err != nil {
 		return l.ctx.Err() == nil && hasCode(err, "NOAUTH", "WRONGPASS") // the credentials may change
 	}
 	watching := call.last.conn
-	// The lock may have ended before it was watched.
-	call.onSend = nil
-	if isHeld, _ := l.client.send(l.ctx, call, "LOCK.CHECK", l.name, l.version()); isHeld == int64(0) {
-		l.end(l.lossError(errors.New("the server ended it")))
+	// The lock may have ended before it was watched. LOCK.CHECK would delay the renewals behind it, as any read does.
+	select {
+	case l.recheck <- struct{}{}:
+	default:
 	}
 	if l.ctx.Err() != nil {
 		return false

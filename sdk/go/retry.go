@@ -44,6 +44,7 @@ type call struct {
 	nodes        []node
 	backoff      backoff
 	isUrgent     bool // a renewal or a release, which no other command of this client may hold up
+	isOptional   bool // see conn.sendOptional
 	onSend       func(*conn)
 	onFailure    func(error)
 	isWellFormed func(reply any) bool // nil if no lock depends on the reply

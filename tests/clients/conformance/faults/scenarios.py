@@ -46,9 +46,14 @@ def scenario(
     return register
 
 
-def wait_for_command(story: Story, task: Task, name: str) -> None:
+def wait_for_command(story: Story, task: Task, *names: str) -> None:
     job = task.job
-    story.wait_until(lambda: name in story.proxy.answered or job.is_stopping or job.is_done, name)
+    story.wait_until(
+        lambda: (
+            any(name in story.proxy.answered for name in names) or job.is_stopping or job.is_done
+        ),
+        " or ".join(names),
+    )
 
 
 def queue(story: Story, **options: object) -> Task:
@@ -80,7 +85,7 @@ def work_and_finish(story: Story, task: Task) -> None:
 @scenario(Feature.PROMPT_LOSS)
 def broken_lock(story: Story) -> None:
     task = story.hold()
-    wait_for_command(story, task, "LOCK.CHECK")
+    wait_for_command(story, task, "LOCK.CHECK", "LOCK.RENEW")  # either can verify a new watch
     story.break_lock()
     story.rival_acquires()  # too early, if the client has promised a lock-delay
     # Without the notification, only the next renewal would reveal the loss.

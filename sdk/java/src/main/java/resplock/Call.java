@@ -23,8 +23,8 @@ final class Call extends Exchange implements CommandRoute.Follower {
   /** The time within which every node must be tried. */
   long timeLimit = NEVER;
 
-  /** Whether this is a renewal or a release, which no other command may hold up. */
-  boolean isUrgent;
+  /** Urgent for a renewal or a release, which no other command may hold up. */
+  Connection.Priority priority = Connection.Priority.ORDINARY;
 
   Predicate<Exception> isFinal = Failures::isFinal;
   Consumer<Connection> onSend = connection -> {};
@@ -42,7 +42,7 @@ final class Call extends Exchange implements CommandRoute.Follower {
     final Connection connection = followed;
 
     Copy() {
-      super(Call.this.isUrgent);
+      super(Call.this.priority);
     }
 
     @Override
@@ -125,7 +125,9 @@ final class Call extends Exchange implements CommandRoute.Follower {
     } else if (failure instanceof Failures.Retired) {
       follow();
     } else {
-      if (isUrgent && !outcome.wasSent() && Failures.isConnectionLimit(failure)) {
+      if (priority == Connection.Priority.URGENT
+          && !outcome.wasSent()
+          && Failures.isConnectionLimit(failure)) {
         engine.waits.makeRoom(outcome.connection().node);
       }
       retry(outcome, this::follow);

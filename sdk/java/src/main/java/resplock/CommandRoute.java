@@ -6,6 +6,7 @@ import java.util.List;
 import java.util.Queue;
 import java.util.Set;
 import java.util.function.Consumer;
+import java.util.function.LongPredicate;
 
 /**
  * Provides the command connection, which carries every command that does not wait.
@@ -31,12 +32,14 @@ final class CommandRoute implements Connection.Listener {
 
   private final Settings settings;
   private final Consumer<List<Object>> onPush;
+  private final LongPredicate canAfford;
   private final Warning failovers;
   private final Queue<Connection> suspects = new ArrayDeque<>();
   private Connection current;
   private long nextDialAt;
 
-  CommandRoute(Settings settings, Consumer<List<Object>> onPush) {
+  CommandRoute(Settings settings, Consumer<List<Object>> onPush, LongPredicate canAfford) {
+    this.canAfford = canAfford;
     this.settings = settings;
     this.onPush = onPush;
     failovers = new Warning(settings.logger());
@@ -149,6 +152,11 @@ final class CommandRoute implements Connection.Listener {
     if (connection == current) {
       notifyFollowers();
     }
+  }
+
+  @Override
+  public boolean canAfford(long delay) {
+    return canAfford.test(delay);
   }
 
   private void dial(Node node) {

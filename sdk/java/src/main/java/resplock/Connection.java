@@ -43,17 +43,29 @@ final class Connection {
     default void onReply(Connection connection) {}
 
     void onClose(Connection connection);
+
+    /** Returns whether a delay is negligible for every lock that this connection renews. */
+    default boolean canAfford(long delay) {
+      return true;
+    }
+  }
+
+  enum Priority {
+    /** Exempt from {@link #MAX_PIPELINED}. */
+    URGENT,
+    ORDINARY,
+    /** See {@link OptionalCommands}. The command has one argument. */
+    OPTIONAL
   }
 
   /** One copy of a command. */
   abstract static class Command {
-    /** Whether it is exempt from {@link #MAX_PIPELINED}. */
-    private final boolean isUrgent;
+    private final Priority priority;
 
     private long sentAt;
 
-    Command(boolean isUrgent) {
-      this.isUrgent = isUrgent;
+    Command(Priority priority) {
+      this.priority = priority;
     }
 
     /** Returns the words to send now. */
@@ -80,6 +92,7 @@ final class Connection {
   private final Listener listener;
   private final EventLoop.Timer dialTimer = new EventLoop.Timer();
   private final Set<Command> queued = new LinkedHashSet<>();
+  private final OptionalCommands postponed = new OptionalCommands();
   private final Queue<Command> unanswered = new ArrayDeque<>();
   private int pipelined;
   private boolean isFlushDue;
@@ -110,7 +123,12 @@ final class Connection {
   /** Sends a command as soon as the connection is ready and has room. */
   void submit(Command command) {
     assert EventLoop.isCurrentThread() && isOpen();
-    if (isReady() && (command.isUrgent || pipelined < MAX_PIPELINED)) {
+    if (command.priority == Priority.OPTIONAL) {
+      postponed.add(command);
+      if (isDrained()) {
+        sendPostponed();
+      }
+    } else if (isReady() && (command.priority == Priority.URGENT || pipelined < MAX_PIPELINED)) {
       send(command);
     } else {
       queued.add(command);
@@ -119,14 +137,14 @@ final class Connection {
 
   /** Removes a command that has not been sent, and returns whether there was one. */
   boolean withdraw(Command command) {
-    return queued.remove(command);
+    return queued.remove(command) || postponed.remove(command);
   }
 
-  /** Sends a command whose outcome does not matter, if the connection is ready. */
+  /** Submits an optional command whose outcome does not matter, if the connection is ready. */
   void sendAndForget(String... words) {
     if (isReady()) {
-      send(
-          new Command(true) {
+      submit(
+          new Command(Priority.OPTIONAL) {
             @Override
             List<String> onSend(long now) {
               return List.of(words);
@@ -225,10 +243,15 @@ final class Connection {
       close(describe(e));
       return;
     }
+    sendPostponed(); // ahead of the first write
     List<Command> early = List.copyOf(queued);
     queued.clear();
     early.forEach(this::submit);
     listener.onReply(this);
+  }
+
+  private void sendPostponed() {
+    postponed.takeMerged().forEach(this::send);
   }
 
   private void send(Command command) {
@@ -239,7 +262,7 @@ final class Connection {
     } catch (RuntimeException | Error e) {
       close(describe(e)); // or later replies would be matched to the wrong commands
     }
-    pipelined += command.isUrgent ? 0 : 1;
+    pipelined += command.priority == Priority.ORDINARY ? 1 : 0;
     if (!isFlushDue) {
       isFlushDue = true;
       EventLoop.defer(this::flush); // one system call for all commands of this turn
@@ -298,12 +321,23 @@ final class Connection {
       throw new ProtocolException("received a reply without a command");
     }
     recordReply(command.sentAt);
-    pipelined -= command.isUrgent ? 0 : 1;
+    pipelined -= command.priority == Priority.ORDINARY ? 1 : 0;
+    var outcome = new Outcome(this, command.sentAt, reply);
+    if (!postponed.isEmpty() && (unanswered.isEmpty() || isFastCommit(command, outcome))) {
+      sendPostponed();
+    }
     if (pipelined < MAX_PIPELINED && !queued.isEmpty()) {
       send(takeQueued());
     }
     listener.onReply(this); // first, so that the caller's next command uses the node that replied
-    command.onOutcome(new Outcome(this, command.sentAt, reply));
+    command.onOutcome(outcome);
+  }
+
+  /** Errors and the replies to optional commands do not count: they are fast on slow disks too. */
+  private boolean isFastCommit(Command command, Outcome outcome) {
+    return command.priority != Priority.OPTIONAL
+        && outcome.failure() == null
+        && listener.canAfford(Time.since(command.sentAt));
   }
 
   private Command takeQueued() {
@@ -316,6 +350,9 @@ final class Connection {
     while (!unanswered.isEmpty() || !queued.isEmpty()) {
       Command command = unanswered.isEmpty() ? takeQueued() : unanswered.remove();
       command.onOutcome(new Outcome(this, command.sentAt, failure));
+    }
+    while (!postponed.isEmpty()) {
+      postponed.takeFirst().onOutcome(new Outcome(this, 0, failure));
     }
     listener.onClose(this);
   }

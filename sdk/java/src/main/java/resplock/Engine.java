@@ -8,6 +8,8 @@ import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
+import java.util.SortedMap;
+import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
 
 /**
@@ -27,6 +29,9 @@ final class Engine {
   /** Beyond this, abandoned requests and unreleased locks are left to expire. */
   private static final int MAX_CLEANUPS = 100_000;
 
+  /** The ratio of a lock's TTL to the latency at which its renewal can wait for a commit. */
+  private static final int TTL_PER_DELAY = 20;
+
   final Settings settings;
   final CommandRoute commands;
   final WaitRoute waits;
@@ -40,6 +45,7 @@ final class Engine {
   private final Set<Acquisition> acquisitions = new LinkedHashSet<>();
   private final Set<Cleanup> cleanups = new HashSet<>();
   private final Set<Hold> holds = new HashSet<>();
+  private final SortedMap<Long, Integer> holdsByTtl = new TreeMap<>();
   private int releases;
 
   private final EventLoop.Timer housekeeping = new EventLoop.Timer();
@@ -50,7 +56,7 @@ final class Engine {
   Engine(Settings settings, WeakReference<LockClient> client) {
     this.settings = settings;
     this.client = client;
-    commands = new CommandRoute(settings, watches::onPush);
+    commands = new CommandRoute(settings, watches::onPush, this::canAfford);
     waits = new WaitRoute(settings, commands);
     failedRenewals = new Warning(settings.logger());
     losses = new Warning(settings.logger());
@@ -87,6 +93,7 @@ final class Engine {
 
   void add(Hold hold) {
     holds.add(hold);
+    holdsByTtl.merge(hold.ttl, 1, Integer::sum);
   }
 
   void remove(Acquisition acquisition) {
@@ -100,13 +107,19 @@ final class Engine {
   }
 
   void remove(Hold hold) {
-    holds.remove(hold);
+    if (holds.remove(hold)) {
+      holdsByTtl.computeIfPresent(hold.ttl, (ttl, count) -> count == 1 ? null : count - 1);
+    }
     onWorkChanged();
   }
 
   void trackRelease(int change) {
     releases += change;
     onWorkChanged();
+  }
+
+  private boolean canAfford(long delay) {
+    return holdsByTtl.isEmpty() || delay <= holdsByTtl.firstKey() / TTL_PER_DELAY;
   }
 
   private void onWorkChanged() {

@@ -44,6 +44,7 @@ final class Hold {
   final String name;
   final String owner;
   final long token;
+  final long ttl;
 
   /** Negative if no slot was requested. */
   final int slot;
@@ -52,13 +53,15 @@ final class Hold {
   final CompletableFuture<Exception> ended = new CompletableFuture<>();
 
   private final Engine engine;
-  private final long ttl;
   private final long maxHold;
   private final AtomicBoolean isReleasing = new AtomicBoolean();
   private final CompletableFuture<Release> released = new CompletableFuture<>();
   private final EventLoop.Timer timer = new EventLoop.Timer();
   private final EventLoop.Timer maxHoldTimer = new EventLoop.Timer();
   private Call renewal;
+
+  /** Whether another renewal must follow the one in flight immediately. */
+  private boolean needsRecheck;
 
   /** The application's handle. Null once its leak has been reported. */
   private WeakReference<HeldLock> handle;
@@ -165,6 +168,18 @@ final class Hold {
     renewalFailure = null;
   }
 
+  /**
+   * Renews early, to detect a loss that no watch has covered. LOCK.CHECK would delay the renewals
+   * behind it, as any read does.
+   */
+  void recheck() {
+    if (renewal != null && renewal.isRunning()) {
+      needsRecheck = true;
+    } else {
+      renew();
+    }
+  }
+
   private long untilRenewal() {
     return Time.until(ttlStart + ttl / 3);
   }
@@ -174,6 +189,7 @@ final class Hold {
     if (!isHeld()) {
       return;
     }
+    needsRecheck = false;
     timer.set(timeLeft(), this::expire);
     renewal = newRenewal();
     renewal.retryTimeout = NEVER;
@@ -212,7 +228,7 @@ final class Hold {
   private void onRenewed(Outcome outcome) {
     if (outcome.failure() == null) {
       recordRenewal(outcome);
-      timer.set(untilRenewal(), this::renew);
+      timer.set(needsRecheck ? 0 : untilRenewal(), this::renew);
     } else {
       lose(outcome.failure());
     }
@@ -287,7 +303,7 @@ final class Hold {
   private Call newCall(String... words) {
     var call = new Call(engine, List.of(words));
     call.patience = Math.min(ttl / 6, Connection.REPLY_TIMEOUT);
-    call.isUrgent = true;
+    call.priority = Connection.Priority.URGENT;
     return call;
   }
 }

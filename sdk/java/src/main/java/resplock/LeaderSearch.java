@@ -84,6 +84,7 @@ final class LeaderSearch {
   private void endRound(int nextBackoffFactor) {
     if (round != null) {
       round.closeProbe();
+      round.origin.withdraw(round.hello); // it may still be postponed
       round = null;
     }
     backoffFactor = nextBackoffFactor;
@@ -100,6 +101,7 @@ final class LeaderSearch {
     private final Queue<Node> nodes = new ArrayDeque<>(settings.nodes());
     private final Set<InetSocketAddress> tried = new HashSet<>();
     private Connection probe;
+    private Connection.Command hello;
 
     Round(Connection origin) {
       this.origin = origin;
@@ -181,8 +183,8 @@ final class LeaderSearch {
 
     /** Sends HELLO, which needs no permission. The outcome is ignored once the round has ended. */
     private void hello(Connection connection, Consumer<Outcome> callback) {
-      connection.submit(
-          new Connection.Command(true) {
+      hello =
+          new Connection.Command(Connection.Priority.OPTIONAL) {
             @Override
             List<String> onSend(long now) {
               return List.of("HELLO", "3");
@@ -194,7 +196,8 @@ final class LeaderSearch {
                 callback.accept(outcome);
               }
             }
-          });
+          };
+      connection.submit(hello);
     }
   }
 }

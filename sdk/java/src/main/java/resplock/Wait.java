@@ -43,7 +43,8 @@ final class Wait extends Exchange {
     boolean isAcknowledged;
 
     Copy() {
-      super(true); // after a failover, all waiters must be back within the server's grace period
+      // After a failover, all waiters must be back within the server's grace period.
+      super(Connection.Priority.URGENT);
     }
 
     @Override

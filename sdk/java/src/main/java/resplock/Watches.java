@@ -1,6 +1,7 @@
 package resplock;
 
 import static resplock.Time.NEVER;
+import static resplock.Time.SECOND;
 
 import java.util.HashMap;
 import java.util.HashSet;
@@ -17,6 +18,9 @@ import java.util.Set;
 final class Watches {
   /** The server's limit for one connection. */
   private static final int MAX_WATCHED = 256;
+
+  /** The longest time between a lock's renewals while its watch is postponed. */
+  private static final long POLL_INTERVAL = 5 * SECOND;
 
   private final Engine engine;
   private final Map<String, Watch> byOwner = new HashMap<>();
@@ -66,6 +70,8 @@ final class Watches {
     private final Set<Connection> used = new HashSet<>();
     private final Backoff backoff = new Backoff();
     private final EventLoop.Timer restartTimer = new EventLoop.Timer();
+    private final EventLoop.Timer pollTimer = new EventLoop.Timer();
+    private long startedAt;
     private Call call;
     private Connection watching;
 
@@ -74,7 +80,11 @@ final class Watches {
     }
 
     void start() {
-      call = newCall("LOCK.WATCH", hold.owner);
+      startedAt = Time.now();
+      schedulePoll();
+      call = new Call(engine, List.of("LOCK.WATCH", hold.owner));
+      call.retryTimeout = NEVER;
+      call.priority = Connection.Priority.OPTIONAL;
       call.onSend =
           connection -> {
             used.removeIf(each -> !each.isOpen());
@@ -86,6 +96,7 @@ final class Watches {
     void stop() {
       call.stop();
       restartTimer.cancel();
+      pollTimer.cancel();
       engine.commands.followers.remove(this);
       used.forEach(connection -> connection.sendAndForget("LOCK.UNWATCH", hold.owner));
       used.clear();
@@ -105,35 +116,36 @@ final class Watches {
       start();
     }
 
+    private void schedulePoll() {
+      if (hold.ttl / 3 > POLL_INTERVAL) {
+        pollTimer.set(
+            POLL_INTERVAL,
+            () -> {
+              schedulePoll();
+              hold.recheck();
+            });
+      }
+    }
+
     private void onWatched(Outcome outcome) {
+      pollTimer.cancel();
       if (outcome.failure() == null) {
         watching = outcome.connection();
-        // The lock may have ended before it was watched.
-        call = newCall("LOCK.CHECK", hold.name, Long.toString(hold.token));
-        call.start(this::onChecked);
+        engine.commands.followers.add(this);
+        onRouteChange();
+        hold.recheck(); // the lock may have ended before it was watched
       } else if (Failures.hasCode(outcome.failure(), "NOAUTH", "WRONGPASS")) {
         restart(); // the credentials may change
       }
     }
 
-    private void onChecked(Outcome outcome) {
-      if (outcome.value() instanceof Long isHeld && isHeld == 0) {
-        hold.lose(new Exception("it expired or was force-released"));
-      } else {
-        engine.commands.followers.add(this);
-        onRouteChange();
-      }
-    }
-
+    /**
+     * A watch that has worked for a while is repeated immediately, to precede the new connection's
+     * renewals.
+     */
     private void restart() {
       stop();
-      restartTimer.set(backoff.next(), this::start);
-    }
-
-    private Call newCall(String... words) {
-      var created = new Call(engine, List.of(words));
-      created.retryTimeout = NEVER;
-      return created;
+      restartTimer.set(Time.since(startedAt) < SECOND ? backoff.next() : 0, this::start);
     }
   }
 }

@@ -51,11 +51,11 @@ class HoldTest extends Fixture {
   @Test
   void reconnectWatchesAndChecksAgain() throws Exception {
     FakeNode node =
-        node().on("CHECK", DEFAULT, ":0\r\n").on("HELLO", DEFAULT, "-WRONGPASS x\r\n", DEFAULT);
+        node().on("RENEW", DEFAULT, NOT_HELD).on("HELLO", DEFAULT, "-WRONGPASS x\r\n", DEFAULT);
     HeldLock lock = client(node).acquire("k", LONG_TTL);
-    node.await("CHECK", 1);
+    node.await("RENEW", 1);
     node.disconnect();
-    assertContains("force-released", awaitLoss(lock));
+    assertContains("NOTHELD", awaitLoss(lock));
   }
 
   @Test

@@ -178,16 +178,16 @@ class PreferLeaderTest extends Fixture {
   @Test
   void waitStaysAndWatchKeepsWorking() throws Exception {
     FakeNode first = follower().on("ACQUIRE", GRANTED, HELD).on("WAIT", DELAYED);
-    FakeNode next = node().on("HELLO", FOLLOWER).on("CHECK", ":0\r\n");
+    FakeNode next = node().on("HELLO", FOLLOWER).on("RENEW", "-NOTHELD x\r\n");
     LockClient client = preferringClient(first, next);
     HeldLock watched = client.acquire("watched", LONG_TTL);
-    first.await("CHECK", 1);
+    first.await("RENEW", 1);
     var waiter = client.acquireAsync("held");
     first.await("WAIT", 1);
     first.on("ACQUIRE", GRANTED);
     next.on("HELLO", LEADER);
     useUntil(client, next, "ACQUIRE", 1);
-    assertContains("force-released", awaitLoss(watched));
+    assertContains("NOTHELD", awaitLoss(watched));
     awaitConnections(first, 1);
     assertFalse(waiter.isDone());
     assertEquals(1, first.received("WAIT").size());
