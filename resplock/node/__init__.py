@@ -49,6 +49,7 @@ The node and its roles:
     lease_renewals.py        renewing the connection lease through the leader
     applier.py               applying committed entries, and routing their outcomes
     apply_delay.py           how far a follower is behind, for its readiness
+    apply_rate.py            how fast this node applies commands, for its write window
     snapshots.py             when to take a snapshot; sending and receiving one
     log_retention.py         delaying log compaction for lagging members
     pending_user_changes.py  ACL user changes that are logged but not yet applied

@@ -15,6 +15,7 @@ from resplock.errors import CommandError
 from resplock.node.admin_requests import AdminRequest, TransferLeadership
 from resplock.node.applier import Applier
 from resplock.node.apply_delay import ApplyDelay
+from resplock.node.apply_rate import ApplyRate
 from resplock.node.batches import Client, Replies
 from resplock.node.cluster.admission import Admission
 from resplock.node.cluster.disk_latency import DiskLatencies
@@ -178,6 +179,7 @@ class Node:
         self._forwarder = Forwarder(core, table, settings, peers, requests, admission)
         self._reply_lag = ReplyLag()
         self.apply_delay = ApplyDelay(core)
+        self.apply_rate = ApplyRate()
         self.applier = Applier(
             core, table, snapshot.term, requests, self.recovery, self._leader, self._forwarder
         )

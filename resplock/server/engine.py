@@ -146,6 +146,8 @@ class Engine(TurnIO):
         self._apply_deadline_ns = 0
         self._applied_ns = 0
         """The time spent applying entries since the last `_poll`."""
+        self._applied_commands = 0
+        """The commands in those entries."""
         self._will_propose = False
         """Whether a timer will start a turn for the commands that are being batched."""
         self._tick_timer: asyncio.TimerHandle | None = None
@@ -377,6 +379,7 @@ class Engine(TurnIO):
             self._apply_deadline_ns = start_ns + budget_ms * 1_000_000
             self.node.advance(ready, self._is_late_callback)
             self._applied_ns += monotonic_ns() - start_ns
+            self._applied_commands += self.node.core.applied_index + 1 - ready.committed[0].first
         else:
             self.node.advance(ready)
         if ready.installed is not None:
@@ -523,7 +526,8 @@ class Engine(TurnIO):
         self.cluster_log.log_handovers(self.node.priorities.unlogged)
         self.on_tick()
         self.snapshots.applied_ns += self._applied_ns
-        self._applied_ns = 0
+        self.node.apply_rate.record(self._applied_commands, self._applied_ns / 1e9)
+        self._applied_ns = self._applied_commands = 0
         if self.snapshots.is_due and not self.snapshots.running:
             self.snapshots.start()
 

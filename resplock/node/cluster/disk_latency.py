@@ -152,6 +152,12 @@ class DiskLatencies:
         peers = [each.typical_ms for id, each in self._announced.items() if id in self._peers.links]
         return max([self.own.typical_ms, *peers])
 
+    @property
+    def longest_ms(self) -> int:
+        """Like `slowest_ms`, but by the longest recent syncs, which show a change immediately."""
+        peers = [each.longest_ms for id, each in self._announced.items() if id in self._peers.links]
+        return max([self.own.longest_ms, *peers])
+
     def is_much_faster(self, id: NodeId, than_ms: int) -> bool:
         """Return whether a node's typical sync is known to be much shorter than `than_ms`."""
         latency = self.latency_of(id)

@@ -13,8 +13,13 @@ What a write costs depends on its command and on the nodes' CPU time, so no fixe
 window therefore has room for as many writes as have left it within the last *period*: one election timeout,
 plus four syncs. By Little's law, a write then stays for about that long. A write that stayed for longer
 counts only in part, because a whole window can leave in one burst, however slowly it was applied. The period
-is at least five times a write's round trips (see docs/multi-site.md), so neither distance nor slow disks keep
-the window small.
+is at least five times a write's round trips (see docs/multi-site.md), so distance does not keep the window
+small.
+
+Growing takes several round trips, and on slow disks, an application that renews many locks cannot wait that
+long. So from the first long sync on, the window also has room for the writes that the nodes can apply during
+such a sync. A node with CPU time to spare then has the full window, and any other adds at most one sync to
+the delay.
 
 Invariant: while a connection waits, the node has unresolved commands, or `_admit` is scheduled.
 """
@@ -34,6 +39,8 @@ _QUANTUM_MIN: Final = 16
 """With fewer commands at a time, the system calls for their replies would dominate."""
 _SIZE_MIN: Final = 128
 """The room that the window has in addition, so that it can start and grow."""
+_SYNCS_PER_WRITE: Final = 4
+"""The syncs that a write can wait for; see docs/slow-disks.md."""
 
 
 @final
@@ -60,7 +67,18 @@ class WriteWindow:
 
     @property
     def _size(self) -> int:
-        return min(_SIZE_MIN + self._departed, limits.WRITE_WINDOW_COMMANDS)
+        size = _SIZE_MIN + self._departed + self._room_for_slow_disks()
+        return min(size, limits.WRITE_WINDOW_COMMANDS)
+
+    def _room_for_slow_disks(self) -> int:
+        """Return this node's share of the writes that the nodes can apply during the longest recent sync."""
+        node = self._node
+        # Every period covers four syncs of this length. A CPU quota makes some syncs appear as long.
+        excess_ms = node.disks.longest_ms - node.settings.election_timeout_ms // _SYNCS_PER_WRITE
+        if excess_ms <= 0:
+            return 0
+        nodes = max(len(node.core.configuration.voters), 1)
+        return node.apply_rate.commands_in(excess_ms / 1000) // nodes
 
     @property
     def quantum(self) -> int:
@@ -102,7 +120,8 @@ class WriteWindow:
 
     def _has_room(self) -> bool:
         node, charges, now_s = self._node, self._charges, monotonic()
-        period_s = (node.settings.election_timeout_ms + 4 * node.disks.slowest_ms) / 1000
+        syncs_ms = _SYNCS_PER_WRITE * node.disks.slowest_ms
+        period_s = (node.settings.election_timeout_ms + syncs_ms) / 1000
         # Redirected commands give their sequence numbers back, so `resolved` may never reach a charge.
         is_idle = node.resolved == node.next_sequence
         while charges and (is_idle or charges[0][0] <= node.resolved):

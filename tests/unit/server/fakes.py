@@ -33,6 +33,7 @@ from resplock.limits import OUTPUT_PAUSE_BYTES
 from resplock.node import Client, NodeSettings
 from resplock.node.admin_requests import AdminRequest
 from resplock.node.apply_delay import ApplyDelay
+from resplock.node.apply_rate import ApplyRate
 from resplock.node.batches import wait_group_of
 from resplock.node.blocking.connection_lease import ConnectionLease
 from resplock.node.cluster.disk_latency import DiskLatencies
@@ -287,6 +288,7 @@ class FakeEngine:
             set_memory_limit=memory_limits.set_own,
             disks=disks,
             apply_delay=ApplyDelay(core),
+            apply_rate=ApplyRate(),
             priorities=PriorityPolicy(core, PeerLinks(core), disks, 1, 500),
             recovery=SimpleNamespace(
                 checker=SimpleNamespace(last=None, finished_ms=0),

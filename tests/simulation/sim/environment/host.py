@@ -64,6 +64,8 @@ VERSIONS = {
 """The version that a release reports to its peers, by its newest feature level."""
 _MARK_SYNC = 1 * S
 _WATERMARK_INTERVAL = 300 * MS
+_COMMAND_US = 20
+"""What a node measures as the time to apply a command, unless it is throttled. No virtual time passes."""
 _ROUNDS_MAX = 20_000
 _ROUNDS_PER_MS = 10
 """Virtual time stands still during a turn, so its time limit is measured in `Ready`s."""
@@ -674,6 +676,8 @@ class Process(TurnIO):
             entry = ready.committed[0]
             commands = min(entry.last - entry.first + 1, limits.OPERATIONS_PER_YIELD)
             self._busy_us += commands * self.host.command_delay
+            command_us = self.host.command_delay or _COMMAND_US
+            self.node.apply_rate.record(commands, commands * command_us / S)
         self.observer.advance(ready, self._is_late)
         self.simulation.safety.advanced(self, ready)
         self._crash_point()

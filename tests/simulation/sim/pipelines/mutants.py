@@ -148,6 +148,12 @@ def write_window_has_fixed_size(patch: Patch) -> None:
     patch.setattr(write_window, "_SIZE_MIN", limits.WRITE_WINDOW_COMMANDS)
 
 
+@mutant("H16", seed=15)
+def write_window_grows_slowly_on_slow_disks(patch: Patch) -> None:
+    """As in 0.10.0, the renewals of many locks need several round trips to open the window."""
+    patch.setattr(WriteWindow, "_room_for_slow_disks", lambda window: 0)
+
+
 @mutant("H16", seed=7)
 def lease_is_renewed_with_read(patch: Patch) -> None:
     """As in 0.9.0, a renewal of the lease waits until the leader has applied its log."""
@@ -165,7 +171,7 @@ def leader_steps_down_during_first_slow_sync(patch: Patch) -> None:
     edit_source(patch, replication.tick, "2 * replica.config.election_ticks", "0")
 
 
-@mutant("H16", seed=119)
+@mutant("H16", seed=567)
 def slow_follower_deposes_leader_in_first_slow_sync(patch: Patch) -> None:
     """As in 0.9.0, followers wait only for a leader that has announced a slow sync."""
     edit_source(patch, DiskLatencies.grace_ms, "id == self._core.leader_id", "False")

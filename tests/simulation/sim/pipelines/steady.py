@@ -6,6 +6,7 @@ The checks use only what the clients sent and were told, and the bounds in docs/
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from typing import TYPE_CHECKING, Any
 
 import hiredis
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from tests.simulation.sim.pipelines.steady_scenario import SteadySimulation
 
 _TTL = 10 * S
+_MANY_LOCKS = 500
 _RETRY = 50 * MS
 _READ_MAX = 1 * S
 _PENDING: Any = "PENDING"
@@ -84,6 +86,31 @@ class RenewingHolder(SteadyClient):
     def _check(self, renewed_at: int) -> None:
         if self._renewed_at == renewed_at:
             self.fail("renews on time, but reaches its deadline")
+
+
+class ManyLocksHolder(SteadyClient):
+    """Renews many locks on one connection, all together, after each third of the TTL."""
+
+    def start(self) -> None:
+        self._deadlines: dict[int, int] = {}
+        self._in_flight: deque[tuple[int, int]] = deque()
+        self._request("LOCK.ACQUIRE")
+
+    def _request(self, verb: str) -> None:
+        self._in_flight += ((lock, self._world.now) for lock in range(_MANY_LOCKS))
+        lines = (f"{verb} {self.name}:{lock} me TTL {_TTL // MS}" for lock in range(_MANY_LOCKS))
+        self.transport.write(b"".join(command(*line.split()) for line in lines))
+        self._world.after(_TTL // 3, self._request, "LOCK.RENEW")
+        self._world.after(_TTL * 98 // 100, self._check)
+
+    def on_reply(self, reply: Any) -> None:
+        lock, sent_at = self._in_flight.popleft()
+        if not isinstance(reply, Exception):
+            self._deadlines[lock] = sent_at + _TTL * 98 // 100
+
+    def _check(self) -> None:
+        if lost := sum(self._deadlines.get(n, 0) <= self._world.now for n in range(_MANY_LOCKS)):
+            self.fail(f"renews on time, but {lost} of its locks reach their deadline")
 
 
 class IdleHolder(SteadyClient):

@@ -16,6 +16,7 @@ from tests.simulation.sim.pipelines.simulations import RespSimulation
 from tests.simulation.sim.pipelines.steady import (
     Flooder,
     IdleHolder,
+    ManyLocksHolder,
     Monitor,
     Reader,
     RenewingHolder,
@@ -65,7 +66,7 @@ class SteadySimulation(RespSimulation):
             self._backlog,
             self._mass_expiry,
             self._slow_disks,
-            self._slow_disks,
+            self._slow_disks_with_many_locks,
             self._outage,
             self._outage,
             self._transfer,
@@ -128,6 +129,13 @@ class SteadySimulation(RespSimulation):
         self._write_steadily(
             self.rng.choice((leader, *followers)), self.rng.choice((20 * MS, 500 * MS))
         )
+
+    def _slow_disks_with_many_locks(self, leader: Process, followers: list[Process]) -> None:
+        """The same, shortly before two applications on one node renew their locks."""
+        process = self.rng.choice((leader, *followers))
+        for _ in range(2):
+            self.connect(ManyLocksHolder, process)
+        self.world.after(self.rng.randrange(S, 3 * S), self._slow_disks, leader, followers)
 
     def _outage(self, leader: Process, followers: list[Process]) -> None:
         """One node is cut off in one or both directions, and gets new holders as soon as it is back."""
