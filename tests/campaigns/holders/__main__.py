@@ -34,7 +34,7 @@ def _arguments() -> argparse.Namespace:
 
 def _run(event: str, row: table.Row, checkout: Path | None) -> bool:
     """Run an event on a new cluster, print its result, and return whether it passed."""
-    print(f"{event:20}", end="", flush=True)
+    print(f"{event:26}", end="", flush=True)
     directory, start_s = Path(tempfile.mkdtemp(prefix="resplock-holders-")), time.monotonic()
     logging.basicConfig(
         filename=directory / "clients.log", format="%(asctime)s %(message)s", force=True
@@ -68,7 +68,7 @@ def main() -> int:
         rows = table.parse(table.PAGE.read_text(), EVENTS)
     except ValueError as error:
         sys.exit(f"{table.PAGE}: {error}")
-    print(f"{'event':20}seconds  disturbed elections latency     lag")
+    print(f"{'event':26}seconds  disturbed elections latency     lag")
     passed = [_run(_NAMES[name], rows[_NAMES[name]], arguments.checkout) for name in arguments.only]
     print(f"{sum(passed)} of {len(passed)} events passed")
     return int(not all(passed))

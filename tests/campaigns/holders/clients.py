@@ -38,9 +38,11 @@ class Client(ABC):
 
     kind: ClassVar[Kind]
 
-    def __init__(self, nodes: Sequence[ClusterNode], name: str, cleanup: ExitStack) -> None:
-        """name: a new name for its key and its owner."""
-        self.nodes, self.node, self.name = nodes, nodes[0], name
+    def __init__(
+        self, nodes: Sequence[ClusterNode], name: str, ttl_s: int, cleanup: ExitStack
+    ) -> None:
+        """name: a new name for its key and its owner. ttl_s: its lock's TTL, if it renews one."""
+        self.nodes, self.node, self.name, self.ttl_s = nodes, nodes[0], name, ttl_s
         self._cleanup = cleanup
         self._start()
 
@@ -83,7 +85,7 @@ class OfficialHolder(Client):
 
     def _start(self) -> None:
         clients = [self._redis(node) for node in self.nodes]
-        self._lock = resplock.Lock(clients, self.name, ttl=TTL_S, thread_local=False)
+        self._lock = resplock.Lock(clients, self.name, ttl=self.ttl_s, thread_local=False)
         _expect(self._lock.acquire(blocking=False), "no grant")
         self._cleanup.callback(self._release)
 
@@ -102,13 +104,14 @@ class RedisPyHolder(Client):
     kind = Kind.REDIS_PY
 
     def _start(self) -> None:
-        self._lock = self._redis(self.node).lock(self.name, timeout=TTL_S, thread_local=False)
+        client = self._redis(self.node)
+        self._lock = client.lock(self.name, timeout=self.ttl_s, thread_local=False)
         self._renewed_s = time.monotonic()
         _expect(self._lock.acquire(blocking=False), "no grant")
 
     def poll(self) -> None:
         now_s = time.monotonic()
-        if now_s >= self._renewed_s + TTL_S / 3:
+        if now_s >= self._renewed_s + self.ttl_s / 3:
             try:
                 self._lock.reacquire()
             except LockNotOwnedError:

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import math
 import re
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 
 from tests.campaigns.drills.memory import call
+from tests.campaigns.holders.applications import LANGUAGES
 from tests.campaigns.holders.clients import TTL_S
 from tests.campaigns.holders.site import Site
 from tests.campaigns.holders.throttle import cpu_s, throttle
+from tests.campaigns.holders.verdict import NODES
 from tests.campaigns.overload import generators
 from tests.campaigns.overload.loads import Load
 from tests.framework.cluster import ClusterNode
@@ -38,6 +41,11 @@ _SCRIPTS_PER_S = 1_200
 _CPU_SHARE_MIN, _CPU_SHARE_MAX = 0.1, 0.25
 
 _LEADER_DISK_LATER_S = 0.7
+_APPLICATIONS = ((10, 100), (4, 20))
+"""(The applications per node, the locks of each)."""
+
+DEFAULT_TTL_S, SYNC_MS_MAX, LOCKS_MAX, CONNECTIONS_MAX = 30, 900, 10_000, 1_000
+"""The limits for the default TTL that docs/safety.md states. The connections are per node."""
 
 
 def _transfer(site: Site) -> str:
@@ -126,7 +134,7 @@ def _snapshot(site: Site) -> str:
 
 def _info(node: ClusterNode, field: str) -> int:
     """Return a counter from INFO, which the node serves without the leader."""
-    [count] = re.findall(rf"\b{field}:(\d+)", call(node, "INFO", "stats").decode())
+    [count] = re.findall(rf"\b{field}:(\d+)", call(node, "INFO", "stats", "clients").decode())
     return int(count)
 
 
@@ -216,21 +224,50 @@ def _deep_pipelines(site: Site) -> str:
 
 
 def _slow_syncs(delay_s: float, site: Site) -> str:
-    nodes = site.start(has_slow_disks=True)
-    with site.observed():
+    site.start(has_slow_disks=True)
+    for count, locks in _APPLICATIONS:
+        site.add_applications(count, locks)
+    with site.observed(), _slow_disks(site, delay_s):
+        time.sleep(_LOAD_S)
+    locks = call(site.nodes.leader(), "LOCK.STATS")[b"active_locks"]
+    return f"{locks:,} locks were held through syncs of {delay_s * 1000:.0f} ms"
+
+
+def _limits_of_default_ttl(site: Site) -> str:
+    nodes = site.start(has_slow_disks=True, ttl_s=DEFAULT_TTL_S)
+    site.add_applications(len(LANGUAGES), math.ceil(LOCKS_MAX / len(LANGUAGES) / len(NODES)))
+    load = Load("lock", "all", connections=CONNECTIONS_MAX, depth=1, seconds=_LOAD_S)
+    with site.observed(), _slow_disks(site, SYNC_MS_MAX / 1000), ExitStack() as sending:
         leader = nodes.leader()
-        try:
-            for node in nodes.followers():
-                site.disks[node.id].delay(delay_s)
-            time.sleep(_LEADER_DISK_LATER_S)
-            site.disks[leader.id].delay(delay_s)
-            time.sleep(_LOAD_S)
-        finally:
-            for disk in site.disks.values():
-                disk.delay(0)
-    for node in nodes:
+        for node in nodes:
+            for tool in generators.start(load, node.port, nodes.directory):
+                sending.enter_context(closing(tool))
+        time.sleep(DEFAULT_TTL_S / 3)
+        connections = min(_info(node, "connected_clients") for node in nodes)
+        site.mark_failed(leader)
+        leader.kill9()
+        time.sleep(DEFAULT_TTL_S + 2)
+        leader.start()
+    assert connections >= CONNECTIONS_MAX, f"a node had only {connections} connections"
+    locks = call(nodes.leader(), "LOCK.STATS")[b"active_locks"]
+    return f"{locks:,} locks were held, with {connections:,} connections per node"
+
+
+@contextmanager
+def _slow_disks(site: Site, delay_s: float) -> Iterator[None]:
+    """Delay every sync during the block, and check that each node has noticed."""
+    leader = site.nodes.leader()
+    try:
+        for node in site.nodes.followers():
+            site.disks[node.id].delay(delay_s)
+        time.sleep(_LEADER_DISK_LATER_S)
+        site.disks[leader.id].delay(delay_s)
+        yield
+    finally:
+        for disk in site.disks.values():
+            disk.delay(0)
+    for node in site.nodes:
         eventually(partial(_has_logged_sync, node, delay_s), f"{node.id} logs a slow sync")
-    return f"each node logged syncs of at least {delay_s * 1000:.0f} ms"
 
 
 def _has_logged_sync(node: ClusterNode, duration_s: float) -> bool:
@@ -248,6 +285,7 @@ EVENTS: dict[str, Callable[[Site], str]] = {
     "Deep pipelines": _deep_pipelines,
     "Syncs of 600 ms": partial(_slow_syncs, 0.6),
     "Syncs of 1 s": partial(_slow_syncs, 1.0),
+    "Limits of the default TTL": _limits_of_default_ttl,
     "Partition": _partition,
 }
 """By the name of their row."""

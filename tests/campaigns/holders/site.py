@@ -13,6 +13,7 @@ from pathlib import Path
 
 from bench.systems.slow_syncs import SlowDisk
 from tests.campaigns.drills.memory import call
+from tests.campaigns.holders.applications import LANGUAGES, Application
 from tests.campaigns.holders.clients import CLIENTS, DISTURBANCES, TTL_S, Client
 from tests.campaigns.holders.monitor import Monitor
 from tests.campaigns.holders.verdict import NODES, PROBES, Disturbance, Fate, Record
@@ -41,12 +42,16 @@ class Site:
         self.cleanup = ExitStack()
         self._directory, self._checkout = directory, checkout
         self._clients: list[tuple[Client, Fate]] = []
+        self._ttl_s = TTL_S
         self._serials = itertools.count()
         self._threads: list[threading.Thread] = []
         self._stopping = threading.Event()
 
-    def start(self, *, has_network: bool = False, has_slow_disks: bool = False) -> Cluster:
+    def start(
+        self, *, has_network: bool = False, has_slow_disks: bool = False, ttl_s: int = TTL_S
+    ) -> Cluster:
         """Start the nodes on loopback, in network namespaces, or on disks that can slow down."""
+        self._ttl_s = ttl_s
         hosts, through = None, None
         if has_network:
             self.network = Network(NODES)
@@ -82,7 +87,7 @@ class Site:
         try:
             for node in self.nodes:
                 self.add_clients(node)
-                time.sleep(TTL_S / 3 / len(NODES))  # spreads the renewals over their interval
+                time.sleep(self._ttl_s / 3 / len(NODES))  # spreads the renewals over their interval
             for node in self.nodes:
                 self._repeat(self._monitor(node).sample_progress)
                 for name in PROBES:
@@ -103,28 +108,34 @@ class Site:
 
     def add_clients(self, node: ClusterNode) -> None:
         """Start one client of each kind on a node, as soon as it serves."""
-        nodes = [node, *(each for each in self.nodes if each is not node)]
         first, *others = CLIENTS
-
-        def start(kind: type[Client]) -> bool:
-            with ExitStack() as cleanup:
-                client = kind(nodes, f"{kind.__name__}:{node.id}:{next(self._serials)}", cleanup)
-                self.cleanup.enter_context(cleanup.pop_all())
-            fate = Fate(kind.kind, node.id)
-            self._clients.append((client, fate))
-            self.record.fates.append(fate)
-            self._repeat(partial(_check, client.poll, fate))
-            return True
 
         def serves() -> bool:
             try:
-                return start(first)
+                self._add_client(first, first.__name__, node)
             except DISTURBANCES:
                 return False
+            return True
 
         eventually(serves, f"{node.id} grants a lock")
         for kind in others:
-            start(kind)
+            self._add_client(kind, kind.__name__, node)
+
+    def add_applications(self, count: int, locks: int) -> None:
+        """Start `count` applications per node, with `locks` locks each. The official clients take turns."""
+        nodes = [node for node in self.nodes for _ in range(count)]
+        for node, language in zip(nodes, itertools.cycle(LANGUAGES)):
+            self._add_client(partial(Application, language, locks), language, node)
+
+    def _add_client(self, kind: Callable[..., Client], label: str, node: ClusterNode) -> None:
+        nodes = [node, *(each for each in self.nodes if each is not node)]
+        with ExitStack() as cleanup:
+            client = kind(nodes, f"{label}:{node.id}:{next(self._serials)}", self._ttl_s, cleanup)
+            self.cleanup.enter_context(cleanup.pop_all())
+        fate = Fate(client.kind, node.id)
+        self._clients.append((client, fate))
+        self.record.fates.append(fate)
+        self._repeat(partial(_check, client.poll, fate))
 
     def mark_failed(self, node: ClusterNode) -> None:
         """Record that a node is about to stop or be cut off. That never excuses its later clients."""

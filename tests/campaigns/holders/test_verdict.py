@@ -6,7 +6,8 @@ from itertools import product
 
 import pytest
 
-from tests.campaigns.holders import table
+from tests import ROOT
+from tests.campaigns.holders import events, table
 from tests.campaigns.holders.events import EVENTS
 from tests.campaigns.holders.table import Affected, Election, Kind, Latency
 from tests.campaigns.holders.verdict import (
@@ -40,6 +41,14 @@ def clean_record(elections: int = 0) -> Record:
 def disturb(record: Record, kind: Kind, at_s: float, node_failed_s: float = float("inf")) -> Record:
     record.fates.append(Fate(kind, "n2", node_failed_s, Disturbance(at_s, "closed")))
     return record
+
+
+def test_manual_states_tested_limits_of_default_ttl() -> None:
+    assert (
+        f"the default TTL of {events.DEFAULT_TTL_S} s, even if the leader crashes, while syncs take at most "
+        f"{events.SYNC_MS_MAX} ms, the cluster has at most {events.LOCKS_MAX:,} locks, and each node has at "
+        f"most {events.CONNECTIONS_MAX:,} connections"
+    ) in " ".join((ROOT / "docs" / "safety.md").read_text().split())
 
 
 def test_cells_belong_to_their_columns() -> None:

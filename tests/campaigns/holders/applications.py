@@ -1,0 +1,66 @@
+"""Applications that hold many locks through one official client, as drivers of the conformance suite."""
+
+from __future__ import annotations
+
+import atexit
+import shutil
+import tempfile
+from collections.abc import Sequence
+from contextlib import ExitStack, closing
+from functools import cache
+from pathlib import Path
+
+from tests.campaigns.holders.clients import Client, Disturbed
+from tests.campaigns.holders.table import Kind
+from tests.clients.conformance import clients
+from tests.clients.conformance.driver import Driver
+from tests.framework.cluster import ClusterNode
+
+LANGUAGES = ("python", "go", "typescript", "java")
+
+
+@cache
+def _program(language: str) -> clients.Client:
+    directory = Path(tempfile.mkdtemp(prefix=f"resplock-holders-{language}-"))
+    atexit.register(shutil.rmtree, directory)
+    return clients.build(language, directory)
+
+
+class Application(Client):
+    """A process that lists all nodes. It acquires its locks together, so their renewals come in bursts."""
+
+    kind = Kind.OFFICIAL
+
+    def __init__(
+        self,
+        language: str,
+        locks: int,
+        nodes: Sequence[ClusterNode],
+        name: str,
+        ttl_s: int,
+        cleanup: ExitStack,
+    ) -> None:
+        self._language = language
+        self._keys = [f"{name}:{number}" for number in range(locks)]
+        super().__init__(nodes, name, ttl_s, cleanup)
+
+    def _start(self) -> None:
+        urls = [f"redis://{node.host}:{node.port}" for node in self.nodes]
+        driver = Driver(_program(self._language), {"urls": urls})
+        self._cleanup.enter_context(closing(driver))
+        driver.wait_until_ready()
+        ttl_ms = self.ttl_s * 1000
+        self._jobs = [driver.request("lock", name=key, ttl_ms=ttl_ms) for key in self._keys]
+        self._tokens = [job.wait_until_started() for job in self._jobs]
+
+    def poll(self) -> None:
+        self._expect_none_lost(sum(job.is_stopping or job.is_done for job in self._jobs))
+
+    def verify(self) -> None:
+        self.poll()
+        checks = [("LOCK.CHECK", *held) for held in zip(self._keys, self._tokens, strict=True)]
+        self._expect_none_lost(sum(reply != 1 for reply in self._wire().pipeline(*checks)))
+
+    def _expect_none_lost(self, lost: int) -> None:
+        if lost:
+            raise Disturbed(f"{self.name} lost at least {lost} of its {len(self._keys)} locks")
