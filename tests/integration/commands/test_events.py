@@ -317,7 +317,9 @@ def test_push_on_follower_does_not_wait_for_heartbeat(make_cluster: MakeCluster)
 def test_installing_snapshot_disconnects_subscribers(
     make_cluster: MakeCluster,
 ) -> None:
-    cluster = make_cluster(3, "--snapshot-entries=200").start()
+    # The leader keeps its log for a connected follower, and a paused one stays connected if its kernel can
+    # buffer all entries in flight. A small disk limits how much the leader keeps.
+    cluster = make_cluster(3, "--snapshot-entries=200", "--disk-size=100mb").start()
     leader, behind = cluster.leader(), cluster.followers()[0]
     with (
         Listener(behind) as listener,

@@ -117,7 +117,7 @@ def test_age_is_zero_if_local_clock_is_behind(state: State) -> None:
 
 @pytest.mark.parametrize("keys_per_step", [1, 7])
 @pytest.mark.parametrize("tag", [b"", b"{one slot}"])
-def test_pass_finds_any_lock_while_state_changes_and_is_replaced(
+def test_pass_finds_any_lock_while_state_changes_and_is_replaced_when_patched(
     keys_per_step: int, tag: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The deletions also shrink the large slot until it loses its index."""
@@ -138,7 +138,7 @@ def test_pass_finds_any_lock_while_state_changes_and_is_replaced(
 
 
 @pytest.mark.parametrize("tag", [b"", b"{one slot}"])
-def test_step_visits_limited_number_of_keys(
+def test_step_visits_limited_number_of_keys_when_patched(
     state: State, tag: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     index_small_slots(monkeypatch)
@@ -149,7 +149,7 @@ def test_step_visits_limited_number_of_keys(
     assert 300 // (20 + sorted_slots.LARGE_SLOT_THRESHOLD) <= steps <= 300 // 20 + 1
 
 
-def test_pass_ends_although_numbered_keys_keep_arriving(
+def test_pass_ends_although_numbered_keys_keep_arriving_when_patched(
     state: State, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     index_small_slots(monkeypatch)
