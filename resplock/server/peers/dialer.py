@@ -2,8 +2,8 @@
 
 I/O layer. Each member has one task, which sleeps while its session is open.
 
-The process that replies at a member's address is that member. While it has a session, another process with
-the same UUID is a copy of its disk, and is rejected; see `check_newcomer`.
+The process that replies at a member's address is that member. While it has a session and still replies,
+another process with the same UUID is a copy of its disk, and is rejected; see `check_newcomer`.
 """
 
 from __future__ import annotations
@@ -33,6 +33,8 @@ from resplock.server.tasks import raise_task_error
 if TYPE_CHECKING:
     from resplock.server.peers.peers import Peers
 
+_POLL_INTERVAL_MS = 100
+
 
 class Dialer:
     """Maintains an outbound session to one member."""
@@ -43,9 +45,9 @@ class Dialer:
         self._wake = asyncio.Event()
         self._unreachable_since_ms = now_ms()
         self._check: asyncio.Task[None] | None = None
-        """The latest probe that `check_newcomer` has started."""
+        """The latest check that `check_newcomer` has started."""
         self._duplicate = 0
-        """The incarnation that the latest such probe has shown to be a duplicate, or 0."""
+        """The incarnation that the latest such check has shown to be a duplicate, or 0."""
         self._task = asyncio.get_running_loop().create_task(self._run())
         self._task.add_done_callback(raise_task_error)
 
@@ -62,14 +64,14 @@ class Dialer:
     def check_newcomer(self, session: Session, newcomer: Hello) -> Rejection | None:
         """Reject an inbound connection from another process with the UUID of the dialed `session`.
 
-        The newcomer is either a duplicate, or the member after a power loss, which closes no connections. A
-        probe of the member's address tells them apart, and in the second case ends the session immediately.
+        The newcomer is either a duplicate, or the member after a power loss, which closes no connections. It
+        is a duplicate only if the session's process replies. Otherwise, the session ends.
         """
         known = session.peer_hello
         if newcomer.server.uuid != known.server.uuid or newcomer.incarnation == known.incarnation:
             return None
         if self._check is None or self._check.done():
-            self._check = asyncio.ensure_future(self._probe_for(session, newcomer.incarnation))
+            self._check = asyncio.ensure_future(self._check_session(session, newcomer.incarnation))
             self._check.add_done_callback(raise_task_error)
         id, address = self.member.id, self.member.peer_address
         if newcomer.incarnation != self._duplicate:
@@ -80,14 +82,36 @@ class Dialer:
             f"on a copy of the data directory of {id}",
         )
 
-    async def _probe_for(self, session: Session, newcomer: int) -> None:
-        # Without a reply, the session times out by itself, unless its process was only paused.
-        with contextlib.suppress(Unreachable):
-            found = (await probe_member(self._peers, self.member)).incarnation
-            self._duplicate = newcomer if found == session.incarnation else 0
-            if found == newcomer:
-                session.end("the peer restarted")
-                self.wake()
+    async def _check_session(self, session: Session, newcomer: int) -> None:
+        """End the session, unless its process replies at the member's address or on its link."""
+        found = None
+        with contextlib.suppress(Unreachable, TimeoutError):
+            async with asyncio.timeout(limits.PEER_SILENCE_MS_MAX / 1000):  # DNS can take longer
+                found = (await probe_member(self._peers, self.member)).incarnation
+        # A failed probe proves nothing, because only new connections may be failing. Neither does an open
+        # session, because a proxy can keep it open for a dead host.
+        if found == session.incarnation or (found != newcomer and await self._replies(session)):
+            self._duplicate = newcomer
+        else:
+            self._duplicate = 0
+            session.end("the peer restarted")
+            self.wake()
+
+    async def _replies(self, session: Session) -> bool:
+        """Ping the session's process, and return whether it sends anything in time, on either session."""
+        sessions = (session, session.link.accepted)
+        streams = [s for each in sessions if each and each.up for s in each.streams.values()]
+        for stream in streams:
+            stream.has_received = False
+        self._peers.events.ping(self.member.id)  # a link between followers is idle
+        # Polls are counted instead of time, so that a pause of this process is not blamed on the peer.
+        for _ in range(limits.PEER_SILENCE_MS_MAX // _POLL_INTERVAL_MS):
+            await asyncio.sleep(_POLL_INTERVAL_MS / 1000)
+            if session.ended.is_set():
+                break
+            if any(stream.has_received for stream in streams):
+                return True
+        return False
 
     async def _run(self) -> None:
         failures = 0
@@ -172,6 +196,7 @@ class Dialer:
             if isinstance(error, HandshakeRejected)
             else "peer cannot be reached",
             self.member.id,
+            code=error.rejection.code if isinstance(error, HandshakeRejected) else 0,
             address=self.member.peer_address,
             error=str(error),
         )

@@ -223,7 +223,7 @@ class Link:
 
     def warn(self, kind: str, **fields: object) -> None:
         """Log a problem with this peer."""
-        self.peers.warnings.warn_peer(kind, self.id, **fields)
+        self.peers.warnings.warn_peer(kind, self.id, code=0, **fields)
 
     def _bring_up(self, session: Session) -> None:
         self.sending = session

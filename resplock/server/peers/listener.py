@@ -114,7 +114,11 @@ class PeerListener:
         if rejection is not None:
             stream.reject(rejection)
             self._warnings.warn_peer(
-                "rejected a peer", hello.server.id, address=stream.address, error=rejection.text
+                "rejected a peer",
+                hello.server.id,
+                code=rejection.code,
+                address=stream.address,
+                error=rejection.text,
             )
 
     def _on_lost(self, stream: Stream, reason: str, is_violation: bool) -> None:

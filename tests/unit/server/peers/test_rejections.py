@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
@@ -12,7 +14,7 @@ from resplock.server.peers import HandshakeRejected, Unreachable, handshake
 from resplock.server.peers import peers as peers_module
 from resplock.server.peers.handshake import ConnectionKind
 from resplock.server.peers.stream import dial
-from tests.unit.server.peers.nodes import Node, eventually, nodes, on_uvloop
+from tests.unit.server.peers.nodes import Node, both_sessions, eventually, nodes, on_uvloop
 
 pytestmark = pytest.mark.standard
 
@@ -117,6 +119,53 @@ async def test_restart_after_power_loss_is_not_taken_for_a_duplicate() -> None:
             assert "duplicate" not in str(logs)
         finally:
             again.peers.close()
+
+
+@pytest.mark.parametrize("dials", ["are refused", "hang"])
+@on_uvloop
+async def test_restarted_node_replaces_silent_session_while_dials_fail(
+    dials: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A proxy keeps the old process's connections open, and does not route to the new one yet."""
+    monkeypatch.setattr("resplock.limits.PEER_SILENCE_MS_MAX", 300)
+    async with nodes("n1", "n2", "n2", acquainted=False) as (one, old, again):
+        one.set_members(old)
+        await one.linked(old)
+        old.peers.listener.close()
+        old.is_silent = True
+        if dials == "hang":
+            monkeypatch.setattr(one.peers.resolver, "resolve", lambda _: asyncio.Event().wait())
+        with capture_logs() as logs:
+            again.set_members(one)
+            await eventually(lambda: ("up", "n2", again.identity.incarnation) in one.events)
+        assert "duplicate" not in str(logs)
+
+
+@on_uvloop
+async def test_disk_copy_is_rejected_while_idle_original_replies_only_on_its_session() -> None:
+    async with nodes("n1", "n2", "n2", acquainted=False) as (one, original, copy):
+        one.set_members(original)
+        await one.linked(original)
+        original.peers.listener.close()
+        copy.set_members(one)
+        await eventually(lambda: "duplicate of n2" in error_of(copy, one))
+        assert copy.events_of("up") == one.events_of("down") == []
+
+
+@on_uvloop
+async def test_rejection_is_logged_soon_after_one_for_another_reason() -> None:
+    """Otherwise, the rate limit would hide a duplicate for a minute after a node's start."""
+    async with nodes(Node("n1", open=False), "n2", "n2", acquainted=False) as (one, two, copy):
+        with capture_logs() as logs:
+            two.set_members(one)
+            await eventually(lambda: "n1 is starting" in error_of(two, one))
+            one.peers.open(one.identity, one)
+            one.set_members(two)
+            await both_sessions(one, two)
+            copy.set_members(one)
+            await eventually(lambda: "duplicate of n2" in error_of(copy, one))
+        naming = {log["event"] for log in logs if "duplicate of n2" in log.get("error", "")}
+        assert naming == {"rejected a peer", "peer rejected this node"}
 
 
 @on_uvloop
