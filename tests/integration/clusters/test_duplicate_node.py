@@ -80,7 +80,7 @@ def test_clone_is_rejected_while_original_accepts_no_new_connection(
         original.through = (*original.through, *proxy.add(original))
         cluster.start()
         original.terminate()
-        cluster.wait_until_healthy()  # another node leads, so one link of the original will be idle
+        cluster.leader()  # another node leads, so one link of the original will be idle
         with clone_of(original, net) as clone:
             cluster.start()
             eventually(lambda: proxy.linked_to("n3") == {"n1", "n2"}, "both peers have dialed n3")
