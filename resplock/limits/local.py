@@ -121,7 +121,11 @@ CLIENTS_MAX: Final = 10_000
 CLIENTS_BYTES_MAX = 256 << 20
 """Total memory for all client connections. Above this, the largest consumers are disconnected."""
 DESCRIPTORS_RESERVED: Final = 128
-"""File descriptors that clients cannot use, so that the log can always open its files."""
+"""File descriptors that `maxclients` leaves for the node's own files and connections."""
+DESCRIPTORS_KEPT_FREE: Final = 64
+"""The highest descriptors, which no client gets on any port, so that the log can always open its files."""
+DESCRIPTORS_FOR_MONITORING: Final = 8
+"""How many of those the monitoring port may use, so that health checks work while clients have all others."""
 LISTEN_BACKLOG: Final = 65_535
 """Connections waiting to be accepted, for example after a failover. The kernel caps this at
 `net.core.somaxconn`, and older kernels support no higher value.
@@ -129,7 +133,7 @@ LISTEN_BACKLOG: Final = 65_535
 CLIENTS_MS_PER_TURN: Final = 20
 """Time per turn for serving clients. After that, expensive requests wait for the next turn."""
 ACCEPTED_PER_TURN: Final = 16
-"""Client connections accepted per turn."""
+"""Connections accepted per turn and listening socket."""
 TLS_MS_PER_TURN: Final = 5
 """Time per turn for the TLS handshakes on one port."""
 TLS_HANDSHAKE_S_MAX: Final = 30

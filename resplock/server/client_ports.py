@@ -5,6 +5,8 @@ I/O layer. As in Redis, --port 0 disables the plaintext port if --tls-port is se
 
 from __future__ import annotations
 
+from functools import partial
+
 from resplock.config import Settings
 from resplock.server.clients.listener import Listener, bind
 from resplock.server.clients.registry import Clients
@@ -28,12 +30,13 @@ class ClientPorts:
     async def open(self, clients: Clients) -> None:
         """Start accepting connections. Raises ConfigError."""
         if self._plain is not None:
-            await self._plain.open(clients.connect)
+            await self._plain.open(clients.connect, clients.reject_for_descriptors)
         if self._for_tls is not None:
             handshakes = HandshakeThrottle(lambda: clients.free_capacity, clients.handshake_failed)
             self._handshakes = handshakes
             await self._for_tls.open(
-                lambda: TlsLayer(self._tls.current.clients, clients.connect(), handshakes)
+                lambda: TlsLayer(self._tls.current.clients, clients.connect(), handshakes),
+                partial(clients.reject_for_descriptors, is_tls=True),
             )
 
     def close(self) -> None:

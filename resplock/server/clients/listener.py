@@ -5,7 +5,11 @@ before a cluster is bootstrapped, and connections are refused instead of hanging
 
 libuv accepts one connection per listening socket per event loop iteration. If 1,000 clients connect at the
 same time, as after a failover, the last would wait for 1,000 iterations, each busy with the earlier clients'
-work. Each socket is therefore registered with the loop several times.
+work. This module therefore accepts connections itself, several at a time.
+
+Invariant: no connection to these ports keeps one of the highest descriptors that the process may open. The
+kernel always assigns the lowest free number, so those remain for the node's files and peers, however many
+connections are admitted, in a TLS handshake, or being rejected.
 """
 
 from __future__ import annotations
@@ -13,12 +17,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import math
+import resource
 import socket
 from collections.abc import Callable
 from typing import Any, TypeAlias
 
 from resplock import limits
 from resplock.errors import ConfigError
+from resplock.server.tasks import raise_task_error
+
+_ACCEPT_RETRY_S = 0.1
+_EXHAUSTED_ERRNOS = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 
 
 class Listener:
@@ -31,31 +41,75 @@ class Listener:
         self._host = host
         self._flag = flag
         self._sockets = sockets
-        self._servers: list[asyncio.Server] = []
+        self._loop = asyncio.get_running_loop()
+        self._attaching: set[asyncio.Task[None]] = set()
         self.port: int = sockets[0].getsockname()[1]
         """The bound port, which the kernel chose if port 0 was requested."""
 
-    async def open(self, connect: Callable[[], asyncio.Protocol]) -> None:
-        """Start listening, with `connect` as the protocol factory. Raises ConfigError."""
-        loop = asyncio.get_running_loop()
+    async def open(
+        self,
+        connect: Callable[[], asyncio.Protocol],
+        reject: Callable[[], bytes] = bytes,
+        kept_free: int = limits.DESCRIPTORS_KEPT_FREE,
+    ) -> None:
+        """Start listening, with `connect` as the protocol factory. Raises ConfigError.
+
+        reject: called for a connection that is closed for lack of descriptors. Returns the bytes to send.
+        kept_free: the number of descriptors that this port's connections must not use.
+        """
+        self._connect, self._reject, self._kept_free = connect, reject, kept_free
         for bound in self._sockets:
             try:
                 bound.listen(limits.LISTEN_BACKLOG)
             except OSError as error:  # another process also bound the port, and listened first
                 raise _listen_error(self._host, self.port, error, self._flag) from error
-            for _ in range(limits.ACCEPTED_PER_TURN):
-                self._servers.append(
-                    await loop.create_server(
-                        connect, sock=bound.dup(), backlog=limits.LISTEN_BACKLOG
-                    )
-                )
+            self._watch(bound)
 
     def close(self) -> None:
         """Stop accepting connections. Idempotent."""
-        for server in self._servers:
-            server.close()
-        for bound in self._sockets:
+        while self._sockets:
+            bound = self._sockets.pop()
+            self._loop.remove_reader(bound)
             bound.close()
+
+    def _watch(self, bound: socket.socket) -> None:
+        if bound in self._sockets:
+            self._loop.add_reader(bound, self._accept, bound)
+
+    def _accept(self, bound: socket.socket) -> None:
+        end = _descriptors_end(self._kept_free)
+        for _ in range(limits.ACCEPTED_PER_TURN):
+            try:
+                client, _ = bound.accept()
+            except OSError as error:  # usually, no connection is waiting
+                if error.errno in _EXHAUSTED_ERRNOS:
+                    # The socket stays readable, so the event loop would spin.
+                    self._loop.remove_reader(bound)
+                    self._loop.call_later(_ACCEPT_RETRY_S, self._watch, bound)
+                return
+            if client.fileno() < end:
+                task = self._loop.create_task(self._attach(client))
+                self._attaching.add(task)
+                task.add_done_callback(self._attaching.discard)
+                task.add_done_callback(raise_task_error)
+            else:
+                with client, contextlib.suppress(OSError):
+                    client.send(self._reject(), socket.MSG_DONTWAIT)
+
+    async def _attach(self, client: socket.socket) -> None:
+        try:
+            await self._loop.connect_accepted_socket(self._connect, client)
+        except OSError:  # the client has already reset the connection
+            client.close()
+
+
+def _descriptors_end(kept_free: int) -> float:
+    """Return the lowest descriptor that a connection must not use."""
+    limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if limit == resource.RLIM_INFINITY:
+        return math.inf
+    # Under a very low limit, the node must still be able to serve a client.
+    return limit - min(kept_free, limit // 3)
 
 
 SocketFactory: TypeAlias = "Callable[[int, int], socket.socket]"

@@ -309,6 +309,13 @@ class Clients:
             connection.shut_down()
         return None
 
+    def reject_for_descriptors(self, *, is_tls: bool = False) -> bytes:
+        """Count a connection that is closed before it reaches `admit`, and return its reply."""
+        self.connections_received += 1
+        self.connections_rejected += 1
+        self._warnings.warn("client rejected: the open file limit (ulimit -n) is almost reached")
+        return b"" if is_tls else b"-ERR max number of clients reached\r\n"
+
     def new_serial(self) -> int:
         """Return a serial number for a connection ID or a `ClientId`, unique within this process."""
         self._serial += 1
@@ -662,8 +669,17 @@ def _first_id(node: Node) -> int:
 
 def _connection_capacity(requested: int) -> int:
     """Return how many connections this process can open, after trying to raise RLIMIT_NOFILE as needed."""
+    _raise_file_limit(requested + limits.DESCRIPTORS_RESERVED)
+    # If possible, also make room for as many TLS handshakes, and for connections that are being rejected.
+    soft = _raise_file_limit(2 * requested + 8 * limits.DESCRIPTORS_RESERVED)
+    if soft == resource.RLIM_INFINITY:
+        return requested
+    return max(soft - limits.DESCRIPTORS_RESERVED, 1)
+
+
+def _raise_file_limit(needed: int) -> int:
+    """Raise the soft RLIMIT_NOFILE as close to `needed` as possible, and return it."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    needed = requested + limits.DESCRIPTORS_RESERVED
     if soft != resource.RLIM_INFINITY and soft < needed:
         raised = needed if hard == resource.RLIM_INFINITY else min(needed, hard)
         while raised > soft:
@@ -672,9 +688,7 @@ def _connection_capacity(requested: int) -> int:
                 soft = raised
             except (OSError, ValueError):
                 raised = raised * 9 // 10  # macOS has a maximum that the hard limit does not show
-    if soft == resource.RLIM_INFINITY:
-        return requested
-    return max(soft - limits.DESCRIPTORS_RESERVED, 1)
+    return soft
 
 
 def _is_local_client(host: str, local: str) -> bool:

@@ -10,6 +10,7 @@ from http import HTTPStatus
 
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
 
+from resplock import limits
 from resplock.config import Settings
 from resplock.server.clients.listener import Listener, bind
 from resplock.server.clocks import unix_ms
@@ -40,7 +41,8 @@ class MonitoringServer:
         """Open the port. Raises ConfigError."""
         host = settings.metrics_host or settings.host
         monitor = cls(await bind(host, settings.metrics_port, flag="--metrics-port"))
-        await monitor._listener.open(monitor._connections.connect)
+        kept_free = limits.DESCRIPTORS_KEPT_FREE - limits.DESCRIPTORS_FOR_MONITORING
+        await monitor._listener.open(monitor._connections.connect, kept_free=kept_free)
         return monitor
 
     def close(self) -> None:

@@ -190,11 +190,12 @@ def test_client_ids_are_not_reused() -> None:
 @pytest.mark.parametrize(
     ("soft", "hard", "wanted", "granted", "soft_after"),
     [
-        (1024, 1_048_576, 10_000, 10_000, 10_128),
+        (1024, 1_048_576, 10_000, 10_000, 21_024),
         (1024, 4096, 10_000, 3_968, 4_096),
         (1024, 1024, 500, 500, 1024),
+        (1024, 1024, 896, 896, 1024),
         (100, 100, 500, 1, 100),
-        (256, resource.RLIM_INFINITY, 10_000, 10_000, 10_128),
+        (256, resource.RLIM_INFINITY, 10_000, 10_000, 21_024),
         (resource.RLIM_INFINITY, resource.RLIM_INFINITY, 10_000, 10_000, resource.RLIM_INFINITY),
     ],
 )
