@@ -29,7 +29,7 @@ from resplock.errors import StorageError
 from resplock.raft.core import RaftCore
 from resplock.raft.log_reports import AckWatermark
 from resplock.server.clocks import now_ms
-from resplock.server.disk.files import replace_file, storage_errors, sync_directory
+from resplock.server.disk.files import exists, replace_file, storage_errors, sync_directory
 from resplock.server.peers import Peers, Unreachable
 from resplock.server.peers.dialer import probe_member
 from resplock.server.tasks import in_thread, raise_task_error
@@ -67,12 +67,12 @@ class AckWatermarkStore:
     def load(self) -> None:
         """Load both files from the previous run. Call this before connecting to peers."""
         with storage_errors(self._stale_path, "read it"):
-            uuid = self._stale_path.read_bytes() if self._stale_path.exists() else None
+            uuid = self._stale_path.read_bytes() if exists(self._stale_path) else None
         if uuid == self._core.config.uuid.encode():
             self._has_stale_file = True
             self._core.mark_stale()
         with storage_errors(self._path, "read the ack watermarks"):
-            data = self._path.read_bytes() if self._path.exists() else encode(())
+            data = self._path.read_bytes() if exists(self._path) else encode(())
         try:
             stored = msgspec.json.decode(data, type=_WatermarkFile)
         except msgspec.MsgspecError:

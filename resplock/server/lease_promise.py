@@ -12,7 +12,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from resplock.errors import StorageError
-from resplock.server.disk.files import replace_file, storage_errors
+from resplock.server.disk.files import exists, replace_file, storage_errors
 
 _FILE = "promise"
 
@@ -38,7 +38,7 @@ class LeasePromise:
 
     def _read(self) -> int:
         with storage_errors(self._path, "read it"):
-            text = self._path.read_text() if self._path.exists() else "0"
+            text = self._path.read_text() if exists(self._path) else "0"
         try:
             return int(text)
         except ValueError:

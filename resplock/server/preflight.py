@@ -31,7 +31,7 @@ from resplock.server.disk.budget import (
     reserve_bytes,
     size_warnings,
 )
-from resplock.server.disk.files import NOT_PERMITTED, storage_errors, sync_directory
+from resplock.server.disk.files import NOT_PERMITTED, exists, storage_errors, sync_directory
 from resplock.server.disk.space import INODES_MIN, disk_space
 from resplock.server.membership import bootstrap, peer_port
 from resplock.server.membership.formation import ClusterFile
@@ -112,8 +112,8 @@ def _check_data_directory(settings: Settings) -> tuple[PreflightResult, bool]:
     """Check the data directory. Also return whether a running node is using it."""
     subject, path = "data directory", settings.data_dir.absolute()
     try:
-        if not (path / "identity").exists():
-            existing = next(each for each in (path, *path.parents) if each.exists())
+        if not exists(path / "identity"):
+            existing = next(each for each in (path, *path.parents) if exists(each))
             if not os.access(existing, os.W_OK | os.X_OK):
                 return PreflightResult(
                     subject, f"{existing}: not writable by this user", True

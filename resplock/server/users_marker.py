@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from resplock.server.clients.access_control.users_marker import UsersMarker
-from resplock.server.disk.files import replace_file, storage_errors
+from resplock.server.disk.files import exists, replace_file, storage_errors
 
 NAME: Final = "users"
 
@@ -23,4 +23,4 @@ def open_users_marker(directory: Path) -> UsersMarker:
             replace_file(path, data)
 
     with storage_errors(path, "read it"):
-        return UsersMarker(path.read_bytes() if path.exists() else None, store)
+        return UsersMarker(path.read_bytes() if exists(path) else None, store)

@@ -19,6 +19,7 @@ from pathlib import Path
 import structlog
 
 from resplock.server.disk.budget import DiskBudget
+from resplock.server.disk.files import exists
 from resplock.server.disk.space import disk_space
 
 logger = structlog.get_logger()
@@ -44,7 +45,7 @@ def allocated_bytes(directory: Path) -> int:
 def create(directory: Path, size_bytes: int) -> None:
     """Create the ballast file, unless it exists or space is short. Raises OSError."""
     path = directory / _FILE_NAME
-    if path.exists() and path.stat().st_size >= size_bytes:
+    if exists(path) and path.stat().st_size >= size_bytes:
         return
     if not disk_space(directory).has_room(_FREE_SPACE_FACTOR * size_bytes):
         return

@@ -42,6 +42,8 @@ from resplock.errors import DirectoryInUse, StorageError, UnsupportedFormat
 from resplock.raft.entries import HardState
 from resplock.server.disk import records, snapshot_files
 from resplock.server.disk.files import (
+    exists,
+    find_files,
     make_directory,
     replace_file,
     storage_errors,
@@ -138,7 +140,7 @@ class DataDirectory:
         Raises DirectoryInUse, UnsupportedFormat, or StorageError with the problem and a remedy.
         """
         path = path.absolute()
-        if os.path.exists(path) and not path.is_dir():
+        if os.path.exists(path) and not os.path.isdir(path):
             raise StorageError(
                 f"{path}: is not a directory. Specify the path of a directory, which is created if it "
                 "does not exist."
@@ -154,13 +156,13 @@ class DataDirectory:
             )
         lock_fd = _acquire_lock(path)
         try:
-            created = not (path / "identity").exists()
+            created = not _has(path, "identity")
             if created:
                 _initialize(path, node_id)
             identity = _read_identity(path / "identity")
             _check_owner(path, identity, node_id)
             directory = cls(path, lock_fd, identity, created)
-            if (path / "discard").exists():
+            if _has(path, "discard"):
                 directory._discard_data()
         except BaseException:
             os.close(lock_fd)
@@ -177,7 +179,7 @@ class DataDirectory:
         with storage_errors(self.path, "delete the data of a removed server"):
             for name in sorted(_KNOWN_NAMES - {"lock", "identity", "discard"}):
                 part = self.path / name
-                if part.is_dir():
+                if os.path.isdir(part):
                     shutil.rmtree(part)
                 else:
                     part.unlink(missing_ok=True)
@@ -272,13 +274,13 @@ def locked(path: Path) -> Iterator[None]:
     It can be a data directory, or corrupt data that a node has moved aside, which has no identity file.
     Raises the same errors as `DataDirectory.open`.
     """
-    if not (path / "log").exists():
+    if not _has(path, "log"):
         raise StorageError(
             f"{path}: is not a data directory, because it has no log. Check the path."
         )
     lock_fd = _acquire_lock(path)
     try:
-        if (path / "identity").exists():
+        if _has(path, "identity"):
             _read_identity(path / "identity")  # raises UnsupportedFormat for a later release's file
         yield
     finally:
@@ -299,12 +301,19 @@ def _crc(identity: Identity) -> int:
 
 
 def _quarantine_names(path: Path) -> set[str]:
-    return {each.name for each in path.glob("damaged-[0-9]*")}
+    with storage_errors(path, "list it"):
+        return {each.name for each in find_files(path, "damaged-[0-9]*")}
+
+
+def _has(path: Path, name: str) -> bool:
+    """Return whether a data directory contains `name`. Raises StorageError."""
+    with storage_errors(path / name, "access it"):
+        return exists(path / name)
 
 
 def _initialize(path: Path, node_id: NodeId) -> None:
     """Create a new node's files, with the identity file last. Safe to repeat after a crash."""
-    if (path / "cluster").exists():
+    if _has(path, "cluster"):
         raise StorageError(
             f"{path}: belongs to a cluster but has no identity file. Restore the file `identity` from a "
             f"backup. {REJOIN_ADVICE}"
@@ -314,14 +323,14 @@ def _initialize(path: Path, node_id: NodeId) -> None:
             f"{path}: has corrupt data in {_format_names(quarantined)}, but no identity file. "
             f"{REJOIN_ADVICE}"
         )
-    if (path / "log").exists():
+    if _has(path, "log"):
         # An unused log is left by a crash just before the identity file was written, and can be kept.
         if not _is_pristine(path):
             raise StorageError(
                 f"{path}: has a log but no identity file, so it could belong to any node. Restore the "
                 f"file `identity` from a backup. {REJOIN_ADVICE}"
             )
-    elif (path / "snapshots").exists() and os.listdir(path / "snapshots"):
+    elif _has(path, "snapshots") and os.listdir(path / "snapshots"):
         raise StorageError(
             f"{path}: has snapshots but neither a log nor an identity file. {REJOIN_ADVICE}"
         )
@@ -335,7 +344,7 @@ def create_log(directory: Path) -> None:
     """Atomically create an empty log in a data directory, replacing any partially created one."""
     log, new = directory / "log", directory / "log.new"
     with storage_errors(new, "create the log"):
-        if new.exists():
+        if exists(new):
             shutil.rmtree(new)
         make_directory(new)
         make_directory(snapshots_directory(directory))

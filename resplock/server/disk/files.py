@@ -5,6 +5,9 @@ I/O layer. The other modules use these functions for the files in the data direc
 Invariants: after a power failure, a replaced file has either its old or its new contents. A failed write or
 sync is never retried, because the kernel may have dropped the pages and marked them clean (Rebello et al.,
 "Can Applications Recover from fsync Failures?", ATC 2020).
+
+A check that fails is not evidence that a file is absent. `Path.exists`, `is_dir`, `is_file` and `glob` hide
+some errors, and more of them in each Python version, so the server uses `exists` and `find_files` instead.
 """
 
 from __future__ import annotations
@@ -13,6 +16,7 @@ import contextlib
 import errno
 import os
 from collections.abc import Iterator
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 from resplock.errors import CorruptLog, StorageError
@@ -33,6 +37,7 @@ READ_ONLY = (
     "The path is read-only for this process. A systemd service can write only below its StateDirectory "
     "and ReadWritePaths."
 )
+NO_DESCRIPTORS = "Raise the open file limit (ulimit -n), then start again."
 CHECK_PATH = "Check the path."
 FILE_DELETED = (
     "A file was deleted while the node was running: exclude the data directory from cleanup jobs, then start "
@@ -69,6 +74,8 @@ def advice(code: int | None, path: Path) -> str:
         return READ_ONLY
     if code in (errno.EACCES, errno.EPERM):
         return NOT_PERMITTED.format(uid=os.geteuid())
+    if code in (errno.EMFILE, errno.ENFILE):
+        return NO_DESCRIPTORS
     if code in (errno.ENOENT, errno.ENOTDIR, errno.EEXIST, errno.ENAMETOOLONG, errno.ELOOP):
         return CHECK_PATH
     return DISK_FAILED
@@ -97,15 +104,30 @@ def reading_errors(path: Path, action: str) -> Iterator[None]:
             raise
 
 
-def is_missing(path: Path) -> bool:
-    """Return whether `path` definitely does not exist. Other errors, such as EIO, return False."""
+def exists(path: Path) -> bool:
+    """Return whether `path` exists. Raises OSError if that cannot be determined."""
     try:
         os.stat(path)
     except (FileNotFoundError, NotADirectoryError):
-        return True
+        return False
+    return True
+
+
+def is_missing(path: Path) -> bool:
+    """Return whether `path` definitely does not exist. Other errors, such as EIO, return False."""
+    try:
+        return not exists(path)
     except OSError:
-        pass
-    return False
+        return False
+
+
+def find_files(directory: Path, pattern: str) -> list[Path]:
+    """Return the matching entries of a directory, sorted. Raises OSError, unless it does not exist."""
+    try:
+        names = os.listdir(directory)
+    except (FileNotFoundError, NotADirectoryError):
+        return []
+    return [directory / name for name in sorted(names) if fnmatchcase(name, pattern)]
 
 
 def write_all(fd: int, data: bytes) -> None:
@@ -160,9 +182,9 @@ def replace_file(path: Path, data: bytes) -> None:
 
 def make_directory(path: Path) -> None:
     """Create a directory with mode 0700, and any missing parents, durably."""
-    if path.is_dir():
+    if os.path.isdir(path):
         return
-    if not path.parent.exists():
+    if not exists(path.parent):
         make_directory(path.parent)
     path.mkdir(mode=0o700, exist_ok=True)
     sync_directory(path.parent)

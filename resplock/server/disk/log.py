@@ -53,7 +53,7 @@ from resplock.raft.entries import Entry, HardState, SnapshotMeta
 from resplock.raft.log import entry_bytes
 from resplock.server.disk import records, snapshot_files
 from resplock.server.disk.budget import reserve_bytes
-from resplock.server.disk.files import create_file, is_missing, storage_errors
+from resplock.server.disk.files import create_file, exists, is_missing, storage_errors
 from resplock.server.disk.log_verification import (
     CORRUPTION_ADVICE,
     VerifiedLog,
@@ -113,7 +113,7 @@ def read_corruption(directory: Path) -> str:
     """Return the corruption error that made the log unwritable in an earlier run, or an empty string."""
     path = directory / "log" / _CORRUPTION_FILE
     with storage_errors(path, "read it"):
-        return path.read_text("utf-8", "replace") if path.exists() else ""
+        return path.read_text("utf-8", "replace") if exists(path) else ""
 
 
 def clear_corruption(directory: Path) -> None:
@@ -186,7 +186,8 @@ class Log:
         """
         path = directory / "log"
         parts = [path / "rocksdb" / "CURRENT", path / "mark", path / "vote"]
-        missing = [str(part) for part in parts if not part.exists()]
+        with storage_errors(path, "open the log"):
+            missing = [str(part) for part in parts if not exists(part)]
         if missing:
             text = f"{path}: the log is corrupt: missing: {', '.join(missing)}."
             raise CorruptLog(f"{text} {CORRUPTION_ADVICE}")

@@ -48,6 +48,8 @@ from resplock.server.disk.files import (
     UNREADABLE_ERRNOS,
     advice,
     create_file,
+    exists,
+    find_files,
     is_missing,
     storage_errors,
 )
@@ -143,7 +145,7 @@ def _translate(path: Path, action: str, text: str) -> StorageError:
         return UnsupportedFormat(
             f"it was written by a newer version with a different RocksDB version. The error is: {text}"
         )
-    known = (*DISK_FULL_ERRNOS, errno.EACCES, errno.EPERM)
+    known = (*DISK_FULL_ERRNOS, errno.EACCES, errno.EPERM, errno.EMFILE, errno.ENFILE)
     code = next((code for code in known if os.strerror(code) in text), None)
     is_unreadable = action in _READING and any(
         os.strerror(code) in text for code in UNREADABLE_ERRNOS
@@ -177,7 +179,7 @@ class Rocks:
         self._wal_numbers: set[int] = set()
         """The WAL files that existed when `deleted_wal_files` first saw the newest one."""
         with _rocks_errors(path, _OPEN):
-            copy_bytes = sum(file.stat().st_size for file in path.glob("*.sst"))
+            copy_bytes = sum(file.stat().st_size for file in find_files(path, "*.sst"))
             self._defers_compactions = not disk_space(path).has_room(copy_bytes + reserve_bytes)
             options.set_disable_auto_compactions(self._defers_compactions)
             if self._defers_compactions:  # the files that accumulate must not block writes later
@@ -185,7 +187,7 @@ class Rocks:
                 options.set_level_zero_stop_writes_trigger(_DEFERRED_FILES_MAX)
             if accept_loss:
                 self._drop_write_ahead_log(options)
-            elif (path / "CURRENT").exists():
+            elif exists(path / "CURRENT"):
                 self._check_write_ahead_log(options)
             # Without `column_families`, the directory's OPTIONS file would override `options`.
             self.database = Rdict(str(path), options, column_families={})

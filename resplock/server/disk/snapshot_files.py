@@ -32,6 +32,8 @@ from resplock.errors import CorruptSnapshot, StorageError, UnsupportedFormat
 from resplock.raft.entries import SnapshotMeta
 from resplock.server.disk.files import (
     create_file,
+    exists,
+    find_files,
     make_directory,
     storage_errors,
     sync_data,
@@ -79,13 +81,17 @@ def snapshot_path(directory: Path, meta: SnapshotMeta) -> Path:
 
 
 def list_snapshots(directory: Path) -> list[SnapshotFile]:
-    """Return the complete snapshots, oldest first. Only the file names are read."""
-    found = []
+    """Return the complete snapshots, oldest first. Only the file names are read. Raises StorageError."""
     with storage_errors(directory, "list the snapshots"):
-        for path in directory.glob(f"*{_SUFFIX}"):
-            index, _, term = path.name.removesuffix(_SUFFIX).partition("-")
-            if index.isdecimal() and term.isdecimal():
-                found.append(SnapshotFile(int(index), int(term), path))
+        return _parse_names(find_files(directory, f"*{_SUFFIX}"))
+
+
+def _parse_names(paths: list[Path]) -> list[SnapshotFile]:
+    found = []
+    for path in paths:
+        index, _, term = path.name.removesuffix(_SUFFIX).partition("-")
+        if index.isdecimal() and term.isdecimal():
+            found.append(SnapshotFile(int(index), int(term), path))
     return sorted(found)
 
 
@@ -146,7 +152,7 @@ class SnapshotWriter:
             sync_directory(self.path.parent)
         remove_old(self._directory)
         # Quarantined snapshots are kept only until there is a new intact one.
-        _remove(sorted(self.path.parent.glob(f"*{_CORRUPT_SUFFIX}")))
+        _remove(_find_for_cleanup(self._directory, _CORRUPT_SUFFIX))
         return self._bytes
 
     def abort(self) -> None:
@@ -233,18 +239,19 @@ def latest(directory: Path) -> SnapshotMeta | None:
 
 def remove_old(directory: Path) -> None:
     """Delete all but the newest `SNAPSHOTS_KEPT` snapshots."""
-    _remove([file.path for file in list_snapshots(directory)[:-SNAPSHOTS_KEPT]])
+    files = _parse_names(_find_for_cleanup(directory, _SUFFIX))
+    _remove([file.path for file in files[:-SNAPSHOTS_KEPT]])
 
 
 def remove_before(directory: Path, meta: SnapshotMeta) -> None:
     """Delete the snapshots that are older than `meta`."""
-    older = [file.path for file in list_snapshots(directory) if file.index < meta.index]
-    _remove(older)
+    files = _parse_names(_find_for_cleanup(directory, _SUFFIX))
+    _remove([file.path for file in files if file.index < meta.index])
 
 
 def remove_unfinished(directory: Path) -> None:
     """Delete the temporary files left by a crash. Call only at startup, when no writer is active."""
-    _remove(sorted(directory.glob(f"*{_UNFINISHED_SUFFIX}")))
+    _remove(_find_for_cleanup(directory, _UNFINISHED_SUFFIX))
 
 
 def create_copy_marker(directory: Path) -> None:
@@ -258,7 +265,8 @@ def create_copy_marker(directory: Path) -> None:
 
 def has_copy_marker(directory: Path) -> bool:
     """Return whether the state was copied from another node, and has not passed a consistency check."""
-    return (directory / _COPY_MARKER).exists()
+    with storage_errors(directory / _COPY_MARKER, "read it"):
+        return exists(directory / _COPY_MARKER)
 
 
 def remove_copy_marker(directory: Path) -> None:
@@ -271,6 +279,14 @@ def quarantine(path: Path) -> None:
     with storage_errors(path, "rename the corrupt snapshot"):
         os.rename(path, path.with_name(path.name + _CORRUPT_SUFFIX))
         sync_directory(path.parent)
+
+
+def _find_for_cleanup(directory: Path, suffix: str) -> list[Path]:
+    """Return the files with a suffix. If the listing fails, they are left for the next cleanup."""
+    try:
+        return find_files(directory, f"*{suffix}")
+    except OSError:
+        return []
 
 
 def _remove(paths: list[Path]) -> None:

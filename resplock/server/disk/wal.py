@@ -25,6 +25,8 @@ from pathlib import Path
 
 import google_crc32c
 
+from resplock.server.disk.files import find_files
+
 BLOCK_BYTES = 32 * 1024
 WHOLE, FIRST, MIDDLE, LAST = 5, 6, 7, 8
 
@@ -36,8 +38,11 @@ _MASK_DELTA = 0xA282EAD8
 
 
 def files(directory: Path) -> list[Path]:
-    """Return a database's WAL files, oldest first, including files that are waiting to be recycled."""
-    return sorted(path for path in directory.glob("*.log") if path.stem.isdigit())
+    """Return a database's WAL files, oldest first, including files that are waiting to be recycled.
+
+    Raises OSError if the directory cannot be listed.
+    """
+    return [path for path in find_files(directory, "*.log") if path.stem.isdigit()]
 
 
 def file(directory: Path, number: int) -> Path:

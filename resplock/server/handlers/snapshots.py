@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -24,7 +25,7 @@ def raft_snapshot(context: ServerContext, connection: Connection, _: LocalCall) 
     last = context.engine.snapshots.last
     if last is not None and last.index == context.engine.node.core.applied_index:
         meta = SnapshotMeta(index=last.index, term=last.term)
-        if snapshot_path(context.engine.log.snapshot_directory, meta).exists():
+        if os.path.exists(snapshot_path(context.engine.log.snapshot_directory, meta)):
             return msgspec.structs.asdict(last)
     return _take_snapshot(context, connection, msgspec.structs.asdict)
 

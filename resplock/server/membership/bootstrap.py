@@ -45,6 +45,9 @@ from resplock.errors import (
 from resplock.raft.entries import Configuration, Member
 from resplock.server.disk.datadir import DataDirectory, create_log
 from resplock.server.disk.files import (
+    exists,
+    find_files,
+    is_missing,
     make_directory,
     replace_file,
     storage_errors,
@@ -400,7 +403,7 @@ def _reset_as_new_server(
     with storage_errors(quarantine, "move the corrupt data aside"):
         make_directory(quarantine)
         for name in ("log", "snapshots"):
-            if (directory.path / name).exists():
+            if exists(directory.path / name):
                 os.rename(directory.path / name, quarantine / name)
         sync_directory(quarantine)
         sync_directory(directory.path)
@@ -421,7 +424,9 @@ def _reset_as_new_server(
 def find_quarantine(path: Path) -> Path | None:
     """Return the directory in which this node last set corrupt data aside, if any. Raises StorageError."""
     with storage_errors(path, "look for data that was set aside"):
-        logs = [log for log in path.glob("damaged-*/log") if log.is_dir()]
+        logs = [
+            each / "log" for each in find_files(path, "damaged-*") if os.path.isdir(each / "log")
+        ]
         # Not by name: a number is reused once the operator has moved that directory away.
         return max(logs, key=lambda log: (log.stat().st_mtime_ns, log)).parent if logs else None
 
@@ -429,7 +434,7 @@ def find_quarantine(path: Path) -> Path | None:
 def _next_quarantine_path(path: Path) -> Path:
     for number in range(1, _QUARANTINE_DIRECTORIES_MAX + 1):
         quarantine = path / f"damaged-{number}"
-        if not quarantine.exists():
+        if is_missing(quarantine):
             return quarantine
     raise StorageError(
         f"{path}: its data has been corrupted {_QUARANTINE_DIRECTORIES_MAX} times, so the disk is failing or "

@@ -27,7 +27,7 @@ from resplock.addresses import split_host
 from resplock.errors import StorageError
 from resplock.node import Node, NotReadyReason, NotReadySource
 from resplock.raft.entries import Member
-from resplock.server.disk.files import replace_file, storage_errors
+from resplock.server.disk.files import exists, replace_file, storage_errors
 from resplock.server.membership.provenance import Origin
 from resplock.server.membership.rivals import RivalCheck
 from resplock.server.peers import Hello, Peers, Unreachable
@@ -94,7 +94,7 @@ class MembershipConflictDetector:
     def load(self) -> None:
         """Load the claim from the previous run. It stays valid until its cluster removes this node."""
         with storage_errors(self._path, "read the membership claim"):
-            if not self._path.exists():
+            if not exists(self._path):
                 return
             data = self._path.read_bytes()
         try:

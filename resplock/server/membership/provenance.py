@@ -20,7 +20,7 @@ import structlog
 from msgspec.structs import replace
 
 from resplock.errors import StorageError
-from resplock.server.disk.files import replace_file, storage_errors
+from resplock.server.disk.files import exists, replace_file, storage_errors
 from resplock.server.membership.formation import ClusterFile, has_clock_tokens
 from resplock.server.membership.rivals import Rivalry
 
@@ -79,7 +79,7 @@ class ProvenanceStore:
         path, uuid = self._directory / PROVENANCE_FILE, self.current.uuid
         try:
             with storage_errors(path, "read it"):
-                data = path.read_bytes() if path.exists() else None
+                data = path.read_bytes() if exists(path) else None
         except StorageError as error:
             self._fatal(error)
             return

@@ -54,7 +54,14 @@ from resplock.server import users_marker
 from resplock.server.clocks import unix_ms
 from resplock.server.disk import snapshot_files
 from resplock.server.disk.datadir import IGNORED_NAMES, DataDirectory, locked
-from resplock.server.disk.files import make_directory, storage_errors, sync_directory
+from resplock.server.disk.files import (
+    exists,
+    find_files,
+    is_missing,
+    make_directory,
+    storage_errors,
+    sync_directory,
+)
 from resplock.server.disk.log import Log, snapshots_directory
 from resplock.server.disk.snapshot_files import SnapshotWriter
 from resplock.server.disk.vote_and_mark import MarkFile, VoteFile
@@ -143,9 +150,9 @@ def restore_into(
         staged = staging / "made"
         _write(staged, node_id, table, meta)
         with storage_errors(target, "create it"):
-            _chown(owner, target, *staged.rglob("*"))
+            _chown(owner, target, *_descendants(staged))
             for name in _PARTS:
-                if not (staged / name).exists():
+                if not exists(staged / name):
                     continue  # a backup without users has no marker
                 os.rename(staged / name, target / name)
                 sync_directory(target)
@@ -164,11 +171,19 @@ def _owner(target: Path, source: Path | None) -> tuple[int, int] | None:
     A directory that root restores must be usable by a server that runs as another user. It therefore gets the
     owner of `target` if that exists, and otherwise the owner of the source directory.
     """
-    reference = target if target.exists() else source
-    if os.geteuid() != 0 or reference is None or not reference.is_dir():
+    with storage_errors(target, "create it"):
+        reference = target if exists(target) else source
+    if os.geteuid() != 0 or reference is None or not os.path.isdir(reference):
         return None
     found = reference.stat()
     return found.st_uid, found.st_gid
+
+
+def _descendants(directory: Path) -> Iterator[Path]:
+    """Yield everything below a directory. Raises OSError."""
+    for path in find_files(directory, "*"):
+        yield path
+        yield from _descendants(path)
 
 
 def _chown(owner: tuple[int, int] | None, *paths: Path) -> None:
@@ -184,7 +199,7 @@ def _staging_directory(target: Path) -> Iterator[Path]:
     The directory is deleted on exit. If the restore fails, a newly created `target` is deleted too.
     """
     with storage_errors(target, "create it"):
-        is_new = not target.exists()
+        is_new = not exists(target)
         make_directory(target)
         staging = Path(tempfile.mkdtemp(prefix="unfinished-", dir=target))
     try:
@@ -231,7 +246,9 @@ def _check_clock(source: Path, now_ms: int, newest_ms: int) -> None:
 def _check_target_empty(target: Path) -> None:
     """Raise StorageError if the target could contain data."""
     with storage_errors(target, "create it"):
-        if target.exists() and (not target.is_dir() or set(os.listdir(target)) - IGNORED_NAMES):
+        if exists(target) and (
+            not os.path.isdir(target) or set(os.listdir(target)) - IGNORED_NAMES
+        ):
             raise StorageError(
                 f"{target}: already exists. Specify a path that does not exist, or an empty directory."
             )
@@ -243,17 +260,17 @@ def _read(source: Path, copy: Path, accept_loss: bool) -> tuple[LockTable, Snaps
     Opening a log can modify it and truncates a corrupt part, so this function works on a copy. The source
     remains reusable, and a server that rejected it before still rejects it.
     """
-    if source.is_file():
+    if os.path.isfile(source):
         meta, chunks = snapshot_files.read_file(source)
         return restore(chunks), meta
     with locked(source), storage_errors(copy, "copy the data"):
         for part in (source / "log", snapshots_directory(source)):
-            if part.exists():
+            if exists(part):
                 shutil.copytree(part, copy / part.name, copy_function=_copy_file)
     if accept_loss:
         # These only reveal a loss, so a log that lacks them still has all of its entries.
         for name, create in (("mark", MarkFile.create), ("vote", VoteFile.create)):
-            if not (copy / "log" / name).exists():
+            if is_missing(copy / "log" / name):
                 create(copy / "log" / name)
     try:
         log = Log.open(copy, accept_loss=accept_loss)

@@ -41,6 +41,7 @@ from resplock.raft.snapshot_transfer import (
 )
 from resplock.server.disk import snapshot_files
 from resplock.server.disk.files import (
+    exists,
     make_directory,
     storage_errors,
     sync_data,
@@ -384,7 +385,7 @@ class _IncomingSnapshot:
     def remove(self) -> None:
         """Delete the files of an incomplete transfer."""
         with storage_errors(self._directory, "remove it"):
-            if self._directory.exists():
+            if exists(self._directory):
                 shutil.rmtree(self._directory)
 
 

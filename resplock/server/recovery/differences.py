@@ -14,7 +14,13 @@ import msgspec
 
 from resplock import limits
 from resplock.resp.quoting import readable
-from resplock.server.disk.files import create_file, make_directory, storage_errors, sync_directory
+from resplock.server.disk.files import (
+    create_file,
+    find_files,
+    make_directory,
+    storage_errors,
+    sync_directory,
+)
 from resplock.server.disk.space import disk_space
 from resplock.state.snapshots.diff import diff_tables
 from resplock.state.table import LockTable
@@ -30,7 +36,7 @@ def _directory(data_directory: Path) -> Path:
 
 def _files(directory: Path) -> list[Path]:
     """Return the files, oldest first."""
-    found = [path for path in directory.glob(f"*{_SUFFIX}") if path.stem.isdecimal()]
+    found = [path for path in find_files(directory, f"*{_SUFFIX}") if path.stem.isdecimal()]
     return sorted(found, key=lambda path: int(path.stem))
 
 
@@ -62,7 +68,8 @@ def save(data_directory: Path, before: LockTable, after: LockTable, unix_ms: int
 
 
 def last_unix_ms(data_directory: Path) -> int:
-    """Return the Unix time in ms of the newest file, or 0 if there is none. Raises StorageError."""
-    directory = _directory(data_directory)
-    with storage_errors(directory, "list it"):
-        return max([int(path.stem) for path in _files(directory)], default=0)
+    """Return the Unix time in ms of the newest file, or 0 if none is known."""
+    try:
+        return max([int(path.stem) for path in _files(_directory(data_directory))], default=0)
+    except OSError:
+        return 0  # the files are only diagnostics, so they must not keep a node from starting

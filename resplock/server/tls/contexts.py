@@ -6,6 +6,7 @@ I/O layer. Error messages start with the offending flag. `pem_files` produces th
 from __future__ import annotations
 
 import contextlib
+import os
 import ssl
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -167,7 +168,7 @@ def _ca_certificates(settings: Settings) -> Iterator[ChainCertificate]:
     if settings.tls_ca_cert_dir is not None:
         files += settings.tls_ca_cert_dir.iterdir()
     for file in files:
-        if file is not None and file.is_file():
+        if file is not None and os.path.isfile(file):
             with contextlib.suppress(ValueError, IndexError, OSError):
                 yield from parse_pem(file.read_text("latin-1"))
 

@@ -134,7 +134,7 @@ class TlsReloader:
         if settings is not self._settings:
             return  # reloaded in the meantime, which restarted the polling
         wait_s = settings.tls_auto_reload_interval
-        if found in (self.current.file_stats, self._failed_stats):
+        if found == self.current.file_stats:
             self._changed_stats = ()
         elif found != self._changed_stats:  # still changing: reload once two polls agree
             self._changed_stats = found
@@ -144,11 +144,13 @@ class TlsReloader:
                 self.reload(settings)
                 return  # `install` has restarted the polling
             except ConfigError as error:
+                # The next poll tries again: the files may be valid, and only unreadable for now.
+                if found != self._failed_stats:
+                    logger.error(
+                        "failed to reload the changed TLS files, keeping the current certificate",
+                        reason=str(error),
+                    )
                 self._failed_stats = found
-                logger.error(
-                    "failed to reload the changed TLS files, keeping the current certificate",
-                    reason=str(error),
-                )
         self._schedule_poll(wait_s)
 
     # --- expiry and warnings ---------------------------------------------------------------------

@@ -34,8 +34,9 @@ from tests.clients.python.programs import Program
 from tests.framework import certificates
 from tests.framework.certificates import Certificates
 from tests.framework.fixtures import MakeServer
+from tests.framework.platforms import needs_linux
 from tests.framework.ports import Ports
-from tests.framework.process import COMMAND, ServerProcess, run
+from tests.framework.process import COMMAND, ServerProcess, run, unprivileged
 from tests.framework.tools import find_tool
 from tests.framework.waiting import eventually
 
@@ -386,6 +387,22 @@ class TestCertificateReload:
         eventually(lambda: reason in tls_server.server.log())
         assert "BEGIN" not in tls_server.server.log()
         assert tls_server.client().ping()
+
+    @needs_linux
+    def test_certificate_is_reloaded_once_it_becomes_readable(
+        self, make_server: MakeServer, ports: Ports, tmp_path: Path
+    ) -> None:
+        """`chmod` changes nothing that the poll compares."""
+        files = certificates.make(tmp_path / "certificates")
+        flags = (f"--tls-port={ports.take()}", *files.flags, "--tls-auto-reload-interval=1")
+        server = make_server(*flags, port=ports.take(), through=unprivileged()).start()
+        server.pause()
+        certificates.make(files.directory, days=20)
+        (files.directory / "server.key").chmod(0)
+        server.resume()
+        eventually(lambda: "failed to reload the changed TLS files" in server.log())
+        (files.directory / "server.key").chmod(0o600)
+        eventually(lambda: "a new TLS certificate is in use" in server.log())
 
     def test_expired_certificate_only_warns_at_start(
         self, make_server: MakeServer, ports: Ports, tmp_path: Path

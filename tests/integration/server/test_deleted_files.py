@@ -20,7 +20,8 @@ import pytest
 
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.fixtures import MakeCluster, MakeServer
-from tests.framework.process import COMMAND, ServerProcess, run
+from tests.framework.platforms import needs_linux
+from tests.framework.process import COMMAND, ServerProcess, run, unprivileged
 from tests.framework.waiting import eventually
 from tests.framework.wire import ConnectionClosed, by_field
 
@@ -218,6 +219,25 @@ def test_cleanup_of_log_files_on_all_nodes_loses_nothing(
     make_cluster: MakeCluster, make_server: MakeServer
 ) -> None:
     assert delete_and_check(make_cluster, make_server, WAL, slice(None), on_all_nodes=True) > 1
+
+
+@needs_linux
+@pytest.mark.slow
+@pytest.mark.parametrize(("part", "mode"), [("log/rocksdb", 0o300), (".", 0)])
+def test_inaccessible_files_are_not_reported_as_deleted(
+    make_server: MakeServer, part: str, mode: int
+) -> None:
+    server, client = make_server(through=unprivileged()).start(), Client()
+    (server.data_dir / part).chmod(mode)
+    try:
+        deadline = time.monotonic() + NOTICE_S
+        while time.monotonic() < deadline:
+            assert client.write(server)
+    finally:
+        (server.data_dir / part).chmod(0o700)
+    assert "deleted" not in server.log()
+    server.kill9()
+    client.assert_nothing_lost(server.start())
 
 
 @pytest.mark.slow
