@@ -100,6 +100,7 @@ def test_lack_of_descriptors_is_not_corruption(path: Path) -> None:
         assert "ulimit" in str(failure) or "open files" in str(failure)
 
 
+@pytest.mark.standard
 def test_server_uses_no_pathlib_check_that_hides_errors() -> None:
     """Use `exists` and `find_files` in `disk/files.py`, or `os.path` where a wrong "no" is harmless."""
     sources = sorted((ROOT / "resplock" / "server").rglob("*.py"))
