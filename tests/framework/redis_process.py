@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import shlex
 import socket
 import tempfile
 from collections.abc import Sequence
@@ -16,7 +17,8 @@ class RedisServer(Process):
     """A redis-server or Sentinel that is configured, but not started.
 
     `settings` are the lines of its configuration file, which Sentinel rewrites after a failover. With port 0,
-    it opens no TCP port. `program` replaces the installed redis-server.
+    it opens no TCP port. `program` replaces the installed redis-server. Without a configuration file, as in
+    most containers, the settings are passed as arguments.
     """
 
     name = "redis-server"
@@ -30,13 +32,19 @@ class RedisServer(Process):
         through: Sequence[str] = (),
         flags: Sequence[str] = (),
         program: Path | None = None,
+        has_config_file: bool = True,
     ) -> None:
         self.directory, self.host, self.port = directory, host, port
         self.log_file = directory / "log"
         (directory / "data").mkdir(parents=True)
-        config = directory / "redis.conf"
-        config.write_text("\n".join([f"bind {host}", f"port {port}", "dir data", *settings, ""]))
-        self._command = [*through, str(program or find_tool("redis-server")), str(config), *flags]
+        lines = [f"bind {host}", f"port {port}", "dir data", *settings]
+        if has_config_file:
+            config = directory / "redis.conf"
+            config.write_text("\n".join([*lines, ""]))
+            arguments = [str(config)]
+        else:
+            arguments = [word for line in lines for word in shlex.split(f"--{line}")]
+        self._command = [*through, str(program or find_tool("redis-server")), *arguments, *flags]
 
     def spawn(self) -> None:
         self.launch(self._command, self.directory)

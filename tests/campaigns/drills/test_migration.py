@@ -37,7 +37,7 @@ from tests.framework.waiting import eventually
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
 
-_, FUNCTIONS, CONNECT, CHECK, LOCK_REDIS, COPY, OPEN_RESPLOCK = page.blocks("Cutover")
+_, FUNCTIONS, CHECK_SAVE, CONNECT, CHECK, LOCK_REDIS, COPY, OPEN_RESPLOCK = page.blocks("Cutover")
 (CANCEL,) = page.blocks("Canceling a cutover")
 CLEAR, CHECK_BACK, LOCK_RESPLOCK, COPY_BACK, OPEN_REDIS = page.blocks("Rolling back a cutover")
 WAIT_FOR_TTL, SET_FLOOR = page.blocks("Rolling back without a quorum")
@@ -45,9 +45,9 @@ RAISE_REDISSON, RAISE_REDIS_PY = page.blocks("Raising the counters")
 
 
 @pytest.fixture
-def site(tmp_path: Path) -> Iterator[MigrationSite]:
+def site(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[MigrationSite]:
     with ExitStack() as stack:
-        yield MigrationSite(tmp_path, stack)
+        yield MigrationSite(tmp_path, stack, users_in=getattr(request, "param", "aclfile"))
 
 
 @pytest.fixture
@@ -142,7 +142,7 @@ def test_cutover_and_rollback(site: MigrationSite, fleet: Fleet) -> None:
     reclaimed = "redisson_lock_token:{shipping:Redisson/rare}"
     with contending(workers, *jobs):
         wait_for_jobs(workers, "short")
-        site.run(CONNECT, CHECK)
+        site.run(CHECK_SAVE, CONNECT, CHECK)
         kill_while_holding(victims, "orphaned")
         for holder in holders:
             holder.hold("long")
@@ -360,6 +360,67 @@ def test_redis_stays_locked_and_former_primary_is_not_copied(site: MigrationSite
         site.run(COPY)
     site.run(f"REDIS={url(source.primary.port)} REPLICAS=", COPY)
     assert site.resplock.get("shipping:held") == b"me"
+
+
+def admitting(site: MigrationSite) -> list[bool]:
+    """Return whether the primary and the replica admit the applications."""
+    servers = (site.source.primary, site.source.replica)
+    return [site.source.client(each).acl_getuser("shipping")["enabled"] for each in servers]
+
+
+@pytest.mark.parametrize("site", ["arguments"], indirect=True)
+@pytest.mark.usefixtures("cutover")
+def test_cutover_from_redis_that_can_save_nothing(site: MigrationSite) -> None:
+    site.redis.set("shipping:held", "me")
+    with pytest.raises(AssertionError, match=r"(?s)(cannot save its users.*){2}SAVE_USERS=no"):
+        site.run(CHECK_SAVE, CONNECT, CHECK, LOCK_REDIS)
+    assert admitting(site) == [True, True]
+
+    # An operator who skips the check gets errors, but each step reaches all servers.
+    with pytest.raises(AssertionError, match="cannot save"):
+        site.run(LOCK_REDIS)
+    assert admitting(site) == [False, False]
+    site.run(COPY)
+    with pytest.raises(AssertionError, match="cannot save"):
+        site.run(CANCEL)
+    assert (admitting(site), site.resplock.keys()) == ([True, True], [])
+
+    site.run("SAVE_USERS=no", CHECK_SAVE, CONNECT, CHECK, LOCK_REDIS, COPY, CANCEL)
+    assert (admitting(site), site.resplock.keys()) == ([True, True], [])
+    site.run("SAVE_USERS=no", LOCK_REDIS, COPY, OPEN_RESPLOCK)
+    assert (admitting(site), site.resplock.get("shipping:held")) == ([False, False], b"me")
+
+    site.source.replica.kill9()
+    site.source.start(site.source.replica)
+    assert admitting(site) == [False, True], "as the page warns"
+    site.run("SAVE_USERS=no", LOCK_REDIS, CLEAR, CHECK_BACK, LOCK_RESPLOCK, COPY_BACK, OPEN_REDIS)
+    assert (admitting(site), site.redis.get("shipping:held")) == ([True, True], b"me")
+
+
+@pytest.mark.parametrize("site", ["config"], indirect=True)
+def test_redis_without_aclfile_stays_locked_after_restart(site: MigrationSite) -> None:
+    site.run(CHECK_SAVE, LOCK_REDIS)
+    site.source.replica.kill9()
+    site.source.start(site.source.replica)
+    assert admitting(site) == [False, False]
+
+
+def test_first_step_detects_aclfile_that_cannot_be_written(site: MigrationSite) -> None:
+    """CONFIG REWRITE would succeed, but save no users."""
+    file = Path(site.redis.config_get("aclfile")["aclfile"])
+    file.unlink()
+    file.mkdir()  # permissions do not stop root
+    with pytest.raises(AssertionError, match=f"{site.source.primary.port} cannot save its users"):
+        site.run(CHECK_SAVE)
+
+
+def test_failed_server_does_not_keep_step_from_the_others(site: MigrationSite) -> None:
+    source = site.source
+    source.primary.kill9()
+    for step, is_admitted in ((LOCK_REDIS, False), (CANCEL, True)):
+        with pytest.raises(AssertionError, match=f"failed on 127.0.0.1:{source.primary.port}"):
+            site.run(step)
+        assert source.client(source.replica).acl_getuser("shipping")["enabled"] == is_admitted
 
 
 def test_client_without_a_password_cuts_over_and_back(tmp_path: Path, programs: Programs) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 import redis
 
 from tests.campaigns.drills.migration import page
-from tests.campaigns.drills.migration.source import MASTER_NAME, PASSWORD, Source, url
+from tests.campaigns.drills.migration.source import MASTER_NAME, PASSWORD, Source, UsersIn, url
 from tests.campaigns.drills.migration.switch import Switch
 from tests.campaigns.drills.migration.target import Target
 from tests.clients.recipes import hosts, postgres, recipes
@@ -23,13 +23,20 @@ _, _FUNCTIONS, *_ = page.blocks("Cutover")
 class MigrationSite:
     """The servers before a migration, with a CA for each system. `stack` stops them."""
 
-    def __init__(self, directory: Path, stack: ExitStack, *, has_users_file: bool = True) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        stack: ExitStack,
+        *,
+        has_users_file: bool = True,
+        users_in: UsersIn = "aclfile",
+    ) -> None:
         self.directory, self.stack = directory, stack
         self._shell = hosts.Site(directory, [])
         stack.callback(self._shell.close)
         self._shell.write("raise_counters.py", *page.blocks("Raising the counters", "python"))
 
-        self.source = Source(directory / "redis", stack)
+        self.source = Source(directory / "redis", stack, users_in)
         self.target = Target(directory / "resplock", stack, has_users_file=has_users_file)
         self._authorities = directory / "both-cas.crt"
         files = [each.certificates.client_files.authority for each in (self.source, self.target)]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import ExitStack, suppress
 from pathlib import Path
+from typing import Any, Literal
 
 import redis
 
@@ -17,16 +18,19 @@ MASTER_NAME = "mymaster"
 _USERS = ("user default off", "user ops on >ops ~* &* +@all")
 _APPLICATION = f"user shipping on >{PASSWORD} ~* &* +@all"
 
+UsersIn = Literal["aclfile", "config", "arguments"]
+"""Where a Redis server's users are defined. With "arguments", it can save nothing."""
+
 
 def url(port: int, user: str = "ops") -> str:
     return f"rediss://{user}:{'ops' if user == 'ops' else PASSWORD}@127.0.0.1:{port}"
 
 
 class Source:
-    """The servers, which keep their users but no data across a restart. `stack` stops them."""
+    """The servers, which keep no data across a restart. `stack` stops them."""
 
-    def __init__(self, directory: Path, stack: ExitStack) -> None:
-        self._directory, self._stack = directory, stack
+    def __init__(self, directory: Path, stack: ExitStack, users_in: UsersIn = "aclfile") -> None:
+        self._directory, self._stack, self._users_in = directory, stack, users_in
         self.certificates = certificates.make(directory / "certificates")
         self._ports = Ports()
         stack.callback(self._ports.release)
@@ -44,20 +48,30 @@ class Source:
         )
         self.start(self.sentinel)
 
-    def _configure(self, name: str, *settings: str, flags: tuple[str, ...] = ()) -> RedisServer:
+    def _configure(self, name: str, *settings: str, **options: Any) -> RedisServer:
         port = self._ports.take()
         tls = [each.removeprefix("--").replace("=", " ") for each in self.certificates.flags]
         tls += [f"tls-port {port}", "tls-replication yes", "tls-auth-clients no"]
-        server = RedisServer(self._directory / name, *tls, *settings, flags=flags)
+        server = RedisServer(self._directory / name, *tls, *settings, **options)
         server.port = port
         self._stack.callback(server.discard)
         return server
 
     def _start_redis(self, name: str, *settings: str) -> RedisServer:
-        users = self._directory / f"{name}.acl"
-        users.write_text("\n".join([*_USERS, _APPLICATION, ""]))
+        users = [*_USERS, _APPLICATION]
+        if self._users_in == "aclfile":
+            file = self._directory / f"{name}.acl"
+            file.write_text("\n".join([*users, ""]))
+            users = [f"aclfile {file}"]
         replication = ("masteruser ops", "masterauth ops", "repl-diskless-sync-delay 0")
-        server = self._configure(name, f"aclfile {users}", 'save ""', *replication, *settings)
+        server = self._configure(
+            name,
+            *users,
+            'save ""',
+            *replication,
+            *settings,
+            has_config_file=self._users_in != "arguments",
+        )
         self.start(server)
         return server
 
