@@ -58,6 +58,21 @@ def address(cluster: Cluster, tmp_path: Path) -> Iterator[str]:
         yield opened
 
 
+@pytest.mark.slow
+def test_once_marker_cannot_be_broken(cluster: Cluster, address: str, page: Page) -> None:
+    cluster.leader().call("LOCK.ACQUIRE", "a:once:b", "worker-a", "TTL", 600_000)
+    cluster.leader().call("SET", "a:once:v7", 1, "NX", "PX", 600_000)
+    page.goto(address)
+    found = page.get_by_role("region", name="Matching locks").get_by_role("link")
+    expect(found).to_have_text(["a:once:b"])
+    found.click()
+    button = page.get_by_role("button", name="Break the lock")
+    expect(button).to_have_count(1)
+    page.goto(page.url.replace("%3Ab", "%3Av7"))
+    expect(page.locator("main .state").first).to_contain_text("resplock run --once")
+    expect(button).to_have_count(0)
+
+
 @pytest.mark.timeout(180)  # it starts a browser, and waits for an election
 def test_operator_finds_lock_and_breaks_it_after_failover(
     cluster: Cluster, address: str, page: Page
