@@ -8,8 +8,8 @@ process during its work (kill -STOP), wait until its lock has expired and anothe
 resume it (kill -CONT). It still assumes that it holds the lock, and writes its stale result.
 
 No lock server can prevent that write, but the counter can reject it. Each grant has a higher fencing token
-(`lock.version`) than all earlier grants. The counter stores the highest token that it has seen, and rejects
-lower ones. With --no-check, it accepts any token, and updates are lost.
+(`lock.fencing_token`) than all earlier grants. The counter stores the highest token that it has seen, and
+rejects lower ones. With --no-check, it accepts any token, and updates are lost.
 
 Reads record the token too. Otherwise, a stale write could arrive between the next holder's read and its
 write, before the counter has seen the higher token.
@@ -74,16 +74,16 @@ def increment(counter: Counter, lock: resplock.Lock, think_s: float) -> bool:
     is_stored = False
     try:
         with lock:
-            assert lock.version is not None
-            value = counter.read(lock.version)
-            print(f"read {value} with token {lock.version}", flush=True)
+            assert lock.fencing_token is not None
+            value = counter.read(lock.fencing_token)
+            print(f"read {value} with token {lock.fencing_token}", flush=True)
             time.sleep(think_s)
             try:
-                counter.write(value + 1, lock.version)
+                counter.write(value + 1, lock.fencing_token)
             except StaleToken:
                 print("rejected: the counter has seen a higher token", flush=True)
             else:
-                print(f"wrote {value + 1} with token {lock.version}", flush=True)
+                print(f"wrote {value + 1} with token {lock.fencing_token}", flush=True)
                 is_stored = True
     except resplock.LockNotOwnedError as error:
         # The lock was lost, but a write that the counter accepted is valid: it had the highest token.

@@ -77,9 +77,9 @@ class Election(_ElectionBase[Any], SyncLock):
         while True:
             with resplock.Election(client, "scheduler", candidate="web-1") as election:
                 while not election.lost:
-                    schedule(version=election.version)
+                    schedule(version=election.fencing_token)
 
-    An Election has the methods and properties of a Lock. `version` is the leader's fencing token, and `lost`
+    An Election has the methods and properties of a Lock. `fencing_token` is the leader's, and `lost`
     and `on_lost` report the loss of leadership. Such a loss is normal, so by default leaving the `with` block
     does not raise an exception for it.
     """

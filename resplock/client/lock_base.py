@@ -13,7 +13,7 @@ import random
 import socket
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Generic, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
 
 from redis.exceptions import LockError, LockNotOwnedError
 
@@ -56,6 +56,14 @@ logger = logging.getLogger("resplock.client")
 LostT = TypeVar("LostT")
 
 _ID_BYTES = 12
+
+
+class _FencingToken:
+    """The fencing token, the same value as `version`: available from the grant until the release."""
+
+    # Not a property, which would reject the assignment in a subclass that has an attribute of this name.
+    def __get__(self, lock: LockBase[Any] | None, kind: type | None = None) -> Any:
+        return self if lock is None else lock.version
 
 
 class LockBase(Generic[LostT]):
@@ -118,12 +126,17 @@ class LockBase(Generic[LostT]):
     def version(self) -> int | None:
         """The fencing token, available from the grant until the release; otherwise None.
 
-        Send it with every write to the protected resource, and have the resource reject a token lower than
-        the highest that it has seen. Only this check keeps writes safe if this process is paused or
-        disconnected.
+        It is also named `fencing_token`. Send it with every write to the protected resource, and have the
+        resource reject a token lower than the highest that it has seen. Only this check keeps writes safe if
+        this process is paused or disconnected.
         """
         hold = self._hold(self._caller)
         return None if hold is None else hold.version
+
+    if TYPE_CHECKING:
+        fencing_token: int | None
+    else:
+        fencing_token = _FencingToken()
 
     @property
     def slot(self) -> int | None:
@@ -138,7 +151,7 @@ class LockBase(Generic[LostT]):
     def token(self) -> bytes | None:
         """The owner ID that the server sees, or None if the lock is not acquired.
 
-        This is not the fencing token; for that, see `version`.
+        This is not the fencing token; for that, see `fencing_token`.
         """
         hold = self._hold(self._caller)
         return None if hold is None else hold.token

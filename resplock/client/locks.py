@@ -182,10 +182,10 @@ class Lock(SyncLock):
     """An exclusive distributed lock.
 
         with resplock.Lock(redis.Redis(port=7379), "orders/42", ttl=30.0) as lock:
-            write(order, version=lock.version)
+            write(order, version=lock.fencing_token)
 
     The API follows redis-py's Lock, and redis-py can create this class with `client.lock(name, timeout=30,
-    lock_class=resplock.Lock)`. It adds a fencing token (`version`), server-side queuing, automatic renewal
+    lock_class=resplock.Lock)`. It adds a `fencing_token`, server-side queuing, automatic renewal
     until the release, and lost-lock notifications (`lost` and `on_lost`).
     """
 
@@ -313,7 +313,7 @@ class RWLock(_RWLockBase[SyncLock]):
         with library.reader() as lock:
             ...
         with library.writer() as lock:
-            write(entry, version=lock.version)
+            write(entry, version=lock.fencing_token)
 
     New readers do not overtake a waiting writer, so writers are not starved.
     """
@@ -331,7 +331,7 @@ class MultiLock(SyncLock):
     """Several exclusive locks that are acquired atomically, with one fencing token.
 
         with resplock.MultiLock(client, ["account/1", "account/2"]) as locks:
-            transfer(version=locks.version)
+            transfer(version=locks.fencing_token)
 
     The server grants all of the locks or none, so the order of the names does not matter, and two MultiLocks
     cannot deadlock by each acquiring part of a set.

@@ -38,7 +38,7 @@ def locked(
 
         @resplock.locked(client, "orders/{order_id}", ttl=10)
         def ship(order_id):
-            write(order_id, version=resplock.current_lock().version)
+            write(order_id, version=resplock.current_lock().fencing_token)
 
     A call raises LockTimeoutError if the lock is not granted in time, and LockNotOwnedError if it is lost.
     It raises TypeError if the key would differ between processes, or if the result is a generator, a

@@ -288,3 +288,35 @@ async def wait_for_waiters(server: ServerProcess, name: str, count: int) -> None
         return info is not None and by_field(info)["waiter_count"] == count
 
     await asyncio.to_thread(eventually, look)
+
+
+@pytest.mark.parametrize("kind", ["Lock", "Semaphore", "MultiLock", "Election", "reader", "writer"])
+async def test_fencing_token_is_version(program: Program, r: Any, name: str, kind: str) -> None:
+    if kind in ("reader", "writer"):
+        lock = Adapter(getattr(program.lock(r, name, kind="RWLock").lock, kind)())
+    else:
+        arguments = {"Semaphore": (name, 2), "MultiLock": ([name],), "Election": (name, "me")}
+        lock = program.lock(r, *arguments.get(kind, (name,)), kind=kind)
+    assert lock.fencing_token is None
+    async with lock:
+        assert lock.fencing_token == lock.version > 0
+    assert lock.fencing_token is None
+
+
+def test_subclass_can_assign_fencing_token(server: ServerProcess, name: str) -> None:
+    class Remembering(resplock.Lock):
+        def __init__(self, *arguments: Any) -> None:
+            self.fencing_token = 0
+            super().__init__(*arguments)
+
+        def acquire(self) -> bool:
+            is_acquired = super().acquire()
+            self.fencing_token = self.version
+            return is_acquired
+
+    with redis.Redis(port=server.port) as client:
+        lock = Remembering(client, name)
+        assert lock.fencing_token == 0
+        with lock:
+            version = lock.version
+        assert (lock.fencing_token, lock.version) == (version, None)
