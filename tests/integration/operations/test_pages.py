@@ -42,6 +42,7 @@ ELSEWHERE = {
     r"^resplock status$|RAFT.UPGRADE": "test_upgrade.py does this during an update",
     r"^(resplock|redis-cli) .*-h(ost)? n1( |$)|right = ": "`make upgrades` does this with nodes of 0.3.0",
     r"from (fastapi|flask|django\.http|celery) import": "tests/clients/python/test_frameworks.py covers this",
+    r"from opentelemetry import": "tests/clients/deployments/test_tracing.py runs it",
     r"\n# (conftest|test_app)\.py\n": "tests/clients/python/test_frameworks.py runs these files with pytest",
     r"^// \S+\.mts\n|sdk/typescript": "tests/clients/sdk/test_typescript.py runs these",
     r"^package (main|app)\n": "tests/clients/sdk/test_go.py compiles and runs these",
