@@ -22,6 +22,7 @@ from resplock.client.process import process_key
 from resplock.client.protocol.effects import Args, Send, SharedWait, clock
 from resplock.client.protocol.named_owners import NamedOwners
 from resplock.client.runtime.borrowing import BorrowingSession, Lender, observe_client, observe_pool
+from resplock.client.runtime.dialing import ONE_CLIENT_PER_URL
 from resplock.client.runtime.driver import Driver
 from resplock.client.runtime.hooks import overrides, weak_method
 from resplock.client.runtime.nodes import pool_of
@@ -238,7 +239,8 @@ def _check_client(client: Any, is_async: bool) -> None:
         return
     if not (hasattr(client, "connection_pool") or hasattr(client, "nodes_manager")):
         expected = "a redis.Redis, a redis.RedisCluster, or a list of clients"
-        raise TypeError(f"the client must be {expected}, got {type(client).__name__}")
+        hint = f"; {ONE_CLIENT_PER_URL}" if isinstance(client, str) else ""
+        raise TypeError(f"the client must be {expected}, got {type(client).__name__}{hint}")
     bases = client.__class__.__mro__  # isinstance is slow, because the clients are protocols
     for base in bases:  # the exceptions and connections of redis-py's forks differ
         if (library := base.__module__.partition(".")[0]) in ("valkey", "aioredis", "coredis"):

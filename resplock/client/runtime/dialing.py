@@ -7,6 +7,7 @@ all apply. This runs in the background, so that neither a hung node nor a callba
 from __future__ import annotations
 
 import ipaddress
+import re
 import weakref
 from collections.abc import Callable
 from contextlib import suppress
@@ -29,6 +30,7 @@ from resplock.client.runtime.pipeline import Pipeline
 
 TIMEOUT_S = 10.0
 """The limit for each step of the handshake, if the client has no socket timeout."""
+ONE_CLIENT_PER_URL = "call from_url for each URL separately, and pass the list of clients"
 
 
 async def dial(driver: Driver, pipeline: Pipeline, *, for_waits: bool) -> None:
@@ -86,6 +88,9 @@ async def _connect_probe(connection: Any) -> None:
 def _with_likely_cause(error: Exception, pipeline: Pipeline) -> Exception:
     login = {name: getattr(pipeline.connection, name, None) for name in ("username", "password")}
     explain_login(error, login)
+    if re.search(r"[,\s]", str(getattr(pipeline.connection, "host", ""))):
+        error.args = (f"{error} (the host looks like a list; {ONE_CLIENT_PER_URL})",)
+        return error
     is_tls = isinstance(pipeline.connection, (redis.SSLConnection, redis.asyncio.SSLConnection))
     is_cut_off = any(each in str(error) for each in ("closed by server", "reset by peer"))
     if is_tls or not (is_cut_off or isinstance(error, exceptions.InvalidResponse)):

@@ -207,3 +207,21 @@ async def test_exception_of_block_is_context_of_lost_lock_error(
     with pytest.raises(resplock.LockNotOwnedError) as raised:
         await run_job()
     assert raised.value.__context__ is failure
+
+
+@pytest.mark.parametrize(
+    "url", ["redis://n1,redis://n2", "redis://:secret@n1,n2:7379", "redis://n1 n2"]
+)
+async def test_list_in_one_url_gets_error_that_says_so(
+    program: Program, url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*arguments: Any, **options: Any) -> None:
+        raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+
+    monkeypatch.setattr(socket, "getaddrinfo", fail)
+    lock = program.lock(program.keep(program.module.from_url(url)), "k", retry_timeout=0)
+    with pytest.raises(redis.ConnectionError, match=r"looks like a list.*each URL") as raised:
+        await lock.locked()
+    with pytest.raises(TypeError, match="each URL") as rejected:
+        program.lock(url, "k")
+    assert "secret" not in f"{raised.value} {rejected.value}"
