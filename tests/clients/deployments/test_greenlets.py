@@ -30,18 +30,24 @@ pytestmark = [
     ],
 )
 def test_locks_work_after_patch(server: ServerProcess, library: str, moment: str) -> None:
-    run_program(server, library, moment)
+    run_program("greenlets.py", library, moment, str(server.port))
 
 
 @pytest.mark.parametrize("library", ["gevent", "eventlet"])
 def test_locks_work_if_select_is_not_patched(server: ServerProcess, library: str) -> None:
-    run_program(server, library, "before_import", "--keep-select")
+    run_program("greenlets.py", library, "before_import", str(server.port), "--keep-select")
 
 
-def run_program(server: ServerProcess, library: str, moment: str, *flags: str) -> None:
-    program = Path(__file__).parent / "app" / "greenlets.py"
+@pytest.mark.parametrize(
+    "moment", ["before_import", pytest.param("after_import", marks=pytest.mark.standard)]
+)
+def test_fork_waits_for_native_thread_but_not_for_greenlet(moment: str) -> None:
+    run_program("gevent_fork.py", moment)
+
+
+def run_program(name: str, *arguments: str) -> None:
     result = subprocess.run(
-        [sys.executable, program, library, moment, str(server.port), *flags],
+        [sys.executable, Path(__file__).parent / "app" / name, *arguments],
         env=environment({"PYTHONPATH": str(fetch(GREENLETS).packages)}),
         capture_output=True,
         text=True,
