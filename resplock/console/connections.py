@@ -8,6 +8,7 @@ address, and a reply times out only if it stops arriving.
 from __future__ import annotations
 
 import asyncio
+import inspect
 from contextlib import suppress
 from typing import Any
 
@@ -16,6 +17,8 @@ import redis.asyncio
 from resplock.resolver import Resolver
 
 _RESOLVER = Resolver()
+_ACCEPTS_PASSPHRASE = "ssl_password" in inspect.signature(redis.asyncio.SSLConnection).parameters
+"""False for old versions of redis-py, which also ignore a certificate file that contains its key."""
 
 
 class Connection(redis.asyncio.Connection):
@@ -66,8 +69,17 @@ class Connection(redis.asyncio.Connection):
 class SSLConnection(Connection, redis.asyncio.SSLConnection):
     """A TLS connection, which verifies the host name and not the address."""
 
+    def __init__(self, **arguments: Any) -> None:
+        names = () if _ACCEPTS_PASSPHRASE else ("certfile", "keyfile", "password")
+        self._certificate = {name: arguments.pop(f"ssl_{name}", None) for name in names}
+        """The client certificate, if this class loads it instead of redis-py."""
+        super().__init__(**arguments)
+
     def _connection_arguments(self) -> dict[str, Any]:
-        return {**super()._connection_arguments(), "server_hostname": self.host}
+        arguments = super()._connection_arguments()
+        if self._certificate.get("certfile"):
+            arguments["ssl"].load_cert_chain(**self._certificate)
+        return {**arguments, "server_hostname": self.host}
 
 
 REPLACEMENTS = {redis.asyncio.Connection: Connection, redis.asyncio.SSLConnection: SSLConnection}
