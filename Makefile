@@ -63,7 +63,7 @@
 
 # Special benchmarks
 #   make bench-cluster     `make bench` with three nodes.
-#   make bench-figures     Compare with Redis, RedisRaft and etcd, and update docs/figures.md and the README's chart.
+#   make bench-figures     Compare with Redis, RedisRaft and etcd, and update the published figures.
 #   make bench-deployed    The same systems with TLS, a password and the commands that real clients send.
 #   make bench-endurance   Ten million lock cycles in the production setup: CPU time and memory must stay flat.
 #   make bench-contention  One hot lock: handoffs, waits and fairness, compared with etcd, redis-py and Redisson.

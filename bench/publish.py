@@ -1,4 +1,4 @@
-"""Generate the tables in docs/figures.md and the README's chart and table from the stored results.
+"""Generate the tables and charts of bench/RESULTS.md, docs/figures.md and the README from the stored results.
 
 usage: .venv/bin/python -m bench.publish
 
@@ -24,7 +24,12 @@ DATA = ROOT / "docs" / "figures.json"
 DEPLOYED_DATA = ROOT / "docs" / "figures-deployed.json"
 ENDURANCE_DATA = ROOT / "docs" / "figures-endurance.json"
 CHART = "docs/images/benchmarks.svg"
-PLOT = "images/endurance.svg"
+PLOT = "docs/images/endurance.svg"
+
+
+def link_to(data: Path) -> str:
+    """Return a link from bench/RESULTS.md to a file of results."""
+    return f"[{data.name}](../{data.relative_to(ROOT)})"
 
 
 def setup_section(results: Dataset) -> str:
@@ -32,7 +37,7 @@ def setup_section(results: Dataset) -> str:
     text = (
         f"Measured on {results.date} with `make bench-figures`, on a machine with {results.machine}. "
         f"Each value is the median of {results.rounds} runs of {results.seconds:g} s, after a warm-up of "
-        f"{results.warmup_s:g} s. The systems take turns. [figures.json](figures.json) has every run."
+        f"{results.warmup_s:g} s. The systems take turns. {link_to(DATA)} has every run."
     )
     if results.discarded:
         text += f" Runs that failed and were repeated: {len(results.discarded)}."
@@ -55,7 +60,7 @@ def throughput_section(results: Dataset) -> str:
 
 def deployed_section(results: Dataset) -> str:
     """Format the tables of bench.deployed."""
-    text = f"[{DEPLOYED_DATA.name}]({DEPLOYED_DATA.name}) has the versions and every run."
+    text = f"{link_to(DEPLOYED_DATA)} has the versions and every run."
     return f"{text}\n\n{report.sections(results)}"
 
 
@@ -74,8 +79,8 @@ def failover_section(results: Dataset) -> str:
     ]
     columns = [f"{fault}, {name}" for fault in FAULTS.values() for name in ("median", "maximum")]
     text = paragraph(
-        f"Measured on {results.date} with `make bench-figures`, for the versions under "
-        "[Throughput and latency](#throughput-and-latency)."
+        f"Measured on {results.date} with `make bench-figures`, for "
+        "[these versions](../bench/RESULTS.md#throughput-and-latency)."
     )
     return f"{text}\n\n{table(['System', 'Election timeout', 'Rounds', *columns], rows)}"
 
@@ -84,25 +89,25 @@ def endurance_section(timeline: Timeline) -> str:
     """Describe the run of bench.endurance, and format its summary."""
     text = (
         f"Measured on {timeline.date} with `make bench-endurance`, for {short_version(timeline.version)}. "
-        f"[{ENDURANCE_DATA.name}]({ENDURANCE_DATA.name}) has the samples."
+        f"{link_to(ENDURANCE_DATA)} has the samples."
     )
     rows = (
         [each.what, f"{each.value:,.{1 if each.unit == '%' else 0}f} {each.unit}".rstrip()]
         for each in timeline.measurements()
     )
-    parts = paragraph(text), f"![{plot.TITLE}]({PLOT})", table(["Measurement", "Result"], rows)
+    parts = paragraph(text), f"![{plot.TITLE}](../{PLOT})", table(["Measurement", "Result"], rows)
     return "\n\n".join(parts)
 
 
 def summary_section(results: Dataset, deployed: Dataset, timeline: Timeline) -> str:
     """Format the README's figures."""
     text = (
-        f"Under a [mixed load](docs/figures.md#endurance) of {timeline.cycles:,} cycles, three nodes "
+        f"Under a [mixed load](bench/RESULTS.md#endurance) of {timeline.cycles:,} cycles, three nodes "
         f"sustain {timeline.median(lambda each: each.cycles_per_s):,.0f} cycles per second, and no node "
         f"uses more than {max(each.memory_mb for each in timeline.samples):,.0f} MB of memory "
         f"(`make bench-endurance`, {release_of(timeline.version)})."
     )
-    parts = [report.headline(deployed), paragraph(text)]
+    parts = [report.headline(deployed, with_ratios=False), paragraph(text)]
     if failover := results.failovers.get(dataset.COMPILED_CLUSTER):
         killed_ms, paused_ms = (statistics.median(failover.times_ms[fault]) for fault in FAULTS)
         text = (
@@ -116,7 +121,7 @@ def summary_section(results: Dataset, deployed: Dataset, timeline: Timeline) -> 
 
 
 def sections(results: Dataset) -> dict[str, str]:
-    """Return the generated sections of docs/figures.md by name."""
+    """Return the generated sections of bench.figures by name."""
     return {
         "setup": setup_section(results),
         "throughput": throughput_section(results),
@@ -139,18 +144,24 @@ def with_sections(page: Path, texts: dict[str, str]) -> str:
 
 def generated_files(results: Dataset, deployed: Dataset, timeline: Timeline) -> dict[Path, str]:
     """Return the content of each file that depends on the results."""
-    figures, readme = ROOT / "docs" / "figures.md", ROOT / "README.md"
-    headlines = {
-        "chart": f"![{chart.TITLE}]({CHART})",
-        "summary": summary_section(results, deployed, timeline),
+    pages = {
+        ROOT / "bench" / "RESULTS.md": {
+            "deployed": deployed_section(deployed),
+            "endurance": endurance_section(timeline),
+            "setup": setup_section(results),
+            "throughput": throughput_section(results),
+        },
+        ROOT / "docs" / "figures.md": {
+            "headline": report.headline(deployed),
+            "failover": failover_section(results),
+        },
+        ROOT / "README.md": {
+            "chart": f"![{chart.TITLE}]({CHART})",
+            "summary": summary_section(results, deployed, timeline),
+        },
     }
-    sustained = {"deployed": deployed_section(deployed), "endurance": endurance_section(timeline)}
-    return {
-        figures: with_sections(figures, sections(results) | sustained),
-        readme: with_sections(readme, headlines),
-        ROOT / CHART: chart.render(results),
-        figures.parent / PLOT: plot.render(timeline),
-    }
+    images = {ROOT / CHART: chart.render(results), ROOT / PLOT: plot.render(timeline)}
+    return {page: with_sections(page, texts) for page, texts in pages.items()} | images
 
 
 def stored_results() -> tuple[Dataset, Dataset, Timeline]:

@@ -1,4 +1,4 @@
-"""Format the results of bench.deployed, for the terminal, docs/figures.md and the README. No I/O."""
+"""Format the results of bench.deployed, for the terminal and the docs. No I/O."""
 
 from __future__ import annotations
 
@@ -57,13 +57,14 @@ def sections(results: Dataset) -> str:
     return "\n\n".join(parts)
 
 
-def headline(results: Dataset) -> str:
+def headline(results: Dataset, *, with_ratios: bool = True) -> str:
     """Format one client's latency and the throughput at one load point, on each disk."""
     disks = results.disks(CONNECTIONS)
     point = HEADLINE_POINT if HEADLINE_POINT in results.points else results.points[0]
+    cycles_cell = _headline_cell if with_ratios else throughput_cell
     columns: list[tuple[str, Dataset, str, Callable[..., str]]] = [
         *(("Latency", disk, "1", _p50_cell) for disk in disks if "1" in disk.points),
-        *(("Cycles/s", disk, point, _headline_cell) for disk in disks if point in disk.points),
+        *(("Cycles/s", disk, point, cycles_cell) for disk in disks if point in disk.points),
     ]
     header = [f"{what}, {_disk_name(disk)}" for what, disk, _, _ in columns]
     rows = (
@@ -74,12 +75,12 @@ def headline(results: Dataset) -> str:
     text = f"Measured with {_command_and_release(results)}."
     if "1" in results.points:
         text += " Latency is the median time of a single client's acquire."
-    text += f" Throughput is for {point} connections"
-    text += (
-        ", with its median ratio to RedisRaft's in parentheses."
-        if REDISRAFT in results.versions
-        else "."
-    )
+    text += f" Throughput is for {point} connections."
+    if with_ratios and REDISRAFT in results.versions:
+        text += (
+            " In parentheses is the median of the ratios to RedisRaft within each round, which can"
+            " differ from the ratio of the medians."
+        )
     return f"{table(['System', 'Clients connect to', *header], rows, 2)}\n\n{paragraph(text)}"
 
 

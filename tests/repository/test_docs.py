@@ -33,7 +33,7 @@ def files(*patterns: str) -> list[Path]:
     return sorted(found)
 
 
-PAGES = files("*.md", "docs/*.md", "sdk/*.md", "spec/*.md", "tests/**/*.md")
+PAGES = files("*.md", "bench/RESULTS.md", "docs/*.md", "sdk/*.md", "spec/*.md", "tests/**/*.md")
 LINK = re.compile(r"(?<!!)\[(?:[^\]\\]|\\.)*\]\(([^)\s]+)\)")
 TARGETS = {
     "bench-list",

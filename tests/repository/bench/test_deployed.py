@@ -81,12 +81,14 @@ def test_tables_contain_expected_row(results: Dataset, row: str) -> None:
     assert row in report.sections(results).splitlines()
 
 
-def test_readme_shows_both_disks_and_where_clients_connect(results: Dataset) -> None:
+def test_headline_shows_both_disks_and_where_clients_connect(results: Dataset) -> None:
     rows = report.headline(results).splitlines()
     assert (
         "| resplock, 3 nodes | The leader | 3.00 ms | 3.00 ms | 1,500 (1.50) | 750 (1.50) |" in rows
     )
     assert "| RedisRaft, 3 nodes | The leader | 4.00 ms | 4.00 ms | 1,000 | 500 |" in rows
+    rows = report.headline(results, with_ratios=False).splitlines()
+    assert "| resplock, 3 nodes | The leader | 3.00 ms | 3.00 ms | 1,500 | 750 |" in rows
 
 
 def test_each_section_names_its_command_and_release(results: Dataset) -> None:

@@ -119,8 +119,8 @@ def test_only_text_between_the_markers_is_replaced(tmp_path: Path) -> None:
 
 
 def test_docs_have_marker_for_each_generated_section(results: Dataset) -> None:
-    page, readme, *_ = publish.generated_files(results, results, TIMELINE).values()
-    assert all(section in page for section in publish.sections(results).values())
+    details, summary, readme, *_ = publish.generated_files(results, results, TIMELINE).values()
+    assert all(section in details + summary for section in publish.sections(results).values())
     assert f"({publish.CHART})" in readme
 
 
