@@ -12,9 +12,10 @@ from resplock.node.messages import LeaseRenewed, RenewLease
 from resplock.operations import AcquireOptions, NodeGone
 from resplock.raft.messages import Message
 from resplock.types import NodeId
+from tests.simulation.sim.mutants.mutation import edit_source
 from tests.unit.node.clients import Waiter, execute, holder_of
 from tests.unit.node.poison import POISON, Bug, trio_with
-from tests.unit.node.servers import Caller, Server, Trio, acquire, led_by_n1
+from tests.unit.node.servers import TICK_MS, Caller, Server, Trio, acquire, led_by_n1, release
 from tests.unit.state.harness import new_table
 
 LONG_MS = 3 * limits.NODE_GONE_MS
@@ -233,6 +234,66 @@ def test_round_of_later_term_confirms_no_renewal(
     trio.pass_time(100)
     assert leader.node.core.confirmed_round == round
     assert not [each for each in received if isinstance(each, LeaseRenewed)]
+
+
+def check_renewals_keep_lock_over_flapping_link(trio: Trio) -> None:
+    """H14: the link is down whenever the leader searches for failed nodes, and up in between."""
+    leader, follower = trio["n1"], trio["n3"]
+    reasons = hold(follower)
+    trio.pass_time(1_000)
+    for _ in range(LONG_MS // TICK_MS):
+        is_down = leader.node._leader.failure_detector.is_due(leader.now_ms + TICK_MS)
+        if is_down:
+            leader.node.link_down(follower.id)
+        trio.pass_time(TICK_MS)
+        if is_down:
+            leader.node.link_up(follower.id, follower.incarnation, levels.NEWEST, follower.release)
+        assert holder_of(leader) == b"holder", "released under a valid lease"
+        assert not reasons
+
+
+def check_new_leader_reveals_lag(trio: Trio) -> None:
+    """H15: only the old leader knows that the lock was released, and the new one cannot commit its no-op."""
+    old = trio["n1"]
+    old.do(acquire("a"))
+    watcher = watch(trio["n3"])
+    trio.pass_time(1_000)
+    old.do(release("a"))
+    while holder_of(old) is not None:
+        assert trio.deliver_all()
+        for server in trio.servers.values():
+            server.turn()
+    trio.isolated, trio.drops_entries = {"n1"}, True
+    trio.pass_time(limits.NODE_GONE_MS)
+    assert any(trio[id].node.core.is_leader for id in ("n2", "n3"))
+    assert holder_of(trio["n3"]) == b"me"
+    assert watcher, "the watcher has outlived its lock"
+    assert "behind the leader" in watcher[0]
+
+
+def test_renewals_keep_lock_over_flapping_link(trio: Trio) -> None:
+    check_renewals_keep_lock_over_flapping_link(trio)
+
+
+def test_new_leader_reveals_lag_before_it_knows_commit_index(trio: Trio) -> None:
+    check_new_leader_reveals_lag(trio)
+
+
+def test_mutant_that_hides_renewals_from_failure_detector_is_detected(
+    trio: Trio, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    call = "self._failure_detector.on_request(link.peer, link.incarnation)"
+    edit_source(monkeypatch, LeaseRenewals.receive, call, "pass")
+    with pytest.raises(AssertionError, match="valid lease"):
+        check_renewals_keep_lock_over_flapping_link(trio)
+
+
+def test_mutant_that_omits_term_start_is_detected(
+    trio: Trio, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    edit_source(monkeypatch, LeaseRenewals._confirm, "core.term_start", "0")
+    with pytest.raises(AssertionError, match="outlived"):
+        check_new_leader_reveals_lag(trio)
 
 
 @pytest.mark.parametrize("takes_snapshot", [False, True])
