@@ -1,12 +1,14 @@
 """A release gate: the client tests of earlier releases pass with today's client and server.
 
 The tests come from the Git history, with their own harness. Only their imports of internal names are
-changed, so that a test which uses one is skipped. Every other test that does not run is in `EXCLUDED`.
+changed, so that a test which uses one is skipped, and counted in `SKIPS`. Every other test that does not run
+is in `EXCLUDED`.
 """
 
 from __future__ import annotations
 
 import ast
+import re
 import shutil
 import subprocess
 import sys
@@ -15,6 +17,7 @@ from pathlib import Path
 import pytest
 
 import resplock.client
+from tests.clients.python import fakes
 from tests.framework.process import environment, reset_libc_signal
 from tests.framework.releases import LEVELS, check_out
 from tests.release.old_clients import python_internals
@@ -90,6 +93,19 @@ EXCLUDED_IN = {
     },
 }
 
+SKIPS = {
+    "0.6.0": """cluster:1 congestion:3 connectors:11 contention:8 discovery:6 errors:3 loss_listener:18
+        options:21 pool_replacement:1 threads:10 waiting:2""",
+    "0.7.0": """cluster:1 congestion:6 connections:2 connectors:11 contention:8 discovery:6 errors:3
+        late_commands:9 loss_listener:18 options:21 pool_replacement:1 threads:10 uwsgi:2 waiting:5""",
+    "0.8.0": """borrowing:1 contention:8 discovery:6 errors:3 late_commands:9 like_redis_py:2
+        loss_listener:18 options:21 pool_replacement:1 threads:9 uwsgi:2 waiting:5""",
+    "0.9.0": "borrowing:3 discovery:6 like_redis_py:2 pool_replacement:1 threads:9 uwsgi:2 waiting:5",
+    "0.10.0": """background_release:1 borrowing:3 discovery:6 like_redis_py:2 pool_replacement:2
+        threads:9 uwsgi:2 waiting:5""",
+}
+"""The number of tests in each file that use an internal name. Any other file must skip none."""
+
 _HELPERS = {
     "logs": "resplock.client.protocol",
     "Hold": "resplock.client.protocol.hold",
@@ -101,9 +117,17 @@ _HELPERS = {
     "compile_key": "resplock.client.decorator.keys",
 }
 """Today's module of each internal name through which tests check documented behavior."""
+_FAKES = ("tests.client.fakes", "tests.clients.python.fakes")
+_SETUP_NAMES = {"MultiTarget", "parse_options", "loss_listener", "leader", "routing"}
+"""The internal names with which tests set up a lock on the fake runtime, or shorten a timer."""
 
 
-def _import_of(module: str, alias: ast.alias) -> str:
+def _import_of(version: str, module: str, alias: ast.alias) -> str:
+    if LEVELS[version] >= LEVELS["0.9.0"]:
+        if module in _FAKES:
+            return f"from current_fakes import {ast.unparse(alias)}"
+        if alias.name in _SETUP_NAMES:
+            return f"from {module} import {ast.unparse(alias)}"
     if module == "resplock.client" and alias.name in resplock.client.__all__:
         return f"from {module} import {ast.unparse(alias)}"
     if alias.name in _HELPERS:
@@ -112,15 +136,15 @@ def _import_of(module: str, alias: ast.alias) -> str:
     return f"{alias.asname or alias.name} = {stand_in}"
 
 
-def _replace_internal_imports(path: Path) -> None:
+def _replace_internal_imports(version: str, path: Path) -> None:
     """Rewrite a file's top-level imports of the client, and keep its line numbers."""
     source = path.read_text()
     lines = source.split("\n")
     for node in ast.parse(source).body:
         if isinstance(node, ast.ImportFrom) and node.module.startswith(
-            ("resplock.client", "tests.client.fakes", "tests.clients.python.fakes")
+            ("resplock.client", *_FAKES)
         ):
-            imports = "; ".join(_import_of(node.module, alias) for alias in node.names)
+            imports = "; ".join(_import_of(version, node.module, alias) for alias in node.names)
             lines[node.lineno - 1 : node.end_lineno] = [
                 imports,
                 *[""] * (node.end_lineno - node.lineno),
@@ -138,8 +162,13 @@ def prepare(version: str, directory: Path) -> None:
     check_out(version, directory, "tests", "bench", "docs", "examples", "pyproject.toml")
     (directory / "resplock").symlink_to(Path(resplock.__file__).parent)
     shutil.copy(python_internals.__file__, directory)
+    shutil.copy(fakes.__file__, directory / "current_fakes.py")
     for path in (directory / folder_of(version)).glob("*.py"):
-        _replace_internal_imports(path)
+        _replace_internal_imports(version, path)
+
+
+def pinned_skips(version: str) -> dict[str, int]:
+    return {name: int(count) for name, count in re.findall(r"(\w+):(\d+)", SKIPS[version])}
 
 
 @pytest.mark.parametrize("version", FILES)
@@ -147,6 +176,7 @@ def test_every_file_is_run_or_excluded(version: str, tmp_path: Path) -> None:
     released = check_out(version, tmp_path, folder_of(version))
     found = {path.name for path in released.rglob("test_*.py")}
     assert found - EXCLUDED_IN[version].keys() == {f"test_{name}.py" for name in FILES[version]}
+    assert pinned_skips(version).keys() <= set(FILES[version])
 
 
 @pytest.mark.parametrize(
@@ -157,7 +187,7 @@ def test_released_tests_pass(version: str, name: str, tmp_path: Path) -> None:
     reset_libc_signal()
     folder = folder_of(version)
     command = [
-        *(sys.executable, "-m", "pytest", "-q", "--tb=short", f"{folder}/test_{name}.py"),
+        *(sys.executable, "-m", "pytest", "-q", "-rfEs", "--tb=short", f"{folder}/test_{name}.py"),
         f"--confcutdir={folder}",  # the top-level fixtures use internals
         *("-p", "python_internals"),
         *(f"--deselect={folder}/{test}" for test in EXCLUDED_IN[version]),
@@ -167,4 +197,7 @@ def test_released_tests_pass(version: str, name: str, tmp_path: Path) -> None:
     }
     result = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True)
     assert result.returncode == 0, result.stdout + result.stderr
-    assert " passed" in result.stdout.splitlines()[-1], "all tests were skipped"
+    summary = result.stdout.splitlines()[-1]
+    assert " passed" in summary, "all tests were skipped"
+    skips = sum(map(int, re.findall(r"(\d+) skipped", summary)))
+    assert skips == pinned_skips(version).get(name, 0), result.stdout
