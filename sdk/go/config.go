@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -132,9 +133,12 @@ func (n node) hello(ctx context.Context) ([]string, error) {
 	return []string{"HELLO", "3", "AUTH", cmp.Or(login.Username(), "default"), password, "SETNAME", n.clientName}, nil
 }
 
-// explain adds the likely cause to a rejected login. redis-cli reads redis://WORD@HOST as a password, so the
-// user name may be a secret, and is not quoted.
+// explain adds the likely cause to a failed connect or login. redis-cli reads redis://WORD@HOST as a password, so
+// the user name may be a secret, and is not quoted.
 func (n node) explain(err error) error {
+	if strings.Contains(n.address, ",") { // New accepts such a host, because the other URLs may work
+		return fmt.Errorf("%w; %w", err, errList)
+	}
 	if _, hasColon := n.login.Password(); hasColon || n.login.Username() == "" || n.credentials != nil || !hasCode(err, "WRONGPASS") {
 		return err
 	}
@@ -142,14 +146,26 @@ func (n node) explain(err error) error {
 	return &ServerError{Code: "WRONGPASS", Message: err.(*ServerError).Message + hint}
 }
 
+var errList = errors.New("the URL seems to be a list of several; give each node its own element of Config.URLs")
+
+// listPattern matches a second URL, or a comma among the hosts. It only explains an error, because a password may
+// look the same.
+var listPattern = regexp.MustCompile(`(?i)[,\s]rediss?://|,[^@]*$`)
+
 // parseURL never quotes the URL in an error, because it may contain a password.
 func parseURL(text, name string, tlsConfig *tls.Config) (node, error) {
 	u, err := url.Parse(strings.TrimSpace(text))
+	invalid := func(problem string) (node, error) {
+		if listPattern.MatchString(text) {
+			return node{}, errList
+		}
+		return node{}, errors.New(problem)
+	}
 	if errors.As(err, new(url.EscapeError)) {
-		return node{}, errors.New("invalid percent-encoding; write a % in the user or password as %25")
+		return invalid("invalid percent-encoding; write a % in the user or password as %25")
 	}
 	if err != nil || u.Scheme != "redis" && u.Scheme != "rediss" || u.Hostname() == "" || u.RawQuery+u.Fragment != "" {
-		return node{}, errors.New("expected redis[s]://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], with the user and password percent-encoded")
+		return invalid("expected redis[s]://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], with the user and password percent-encoded")
 	}
 	port := cmp.Or(u.Port(), "6379")
 	n := node{
@@ -160,7 +176,7 @@ func parseURL(text, name string, tlsConfig *tls.Config) (node, error) {
 		login:      u.User,
 	}
 	if _, err := strconv.ParseUint(n.database, 10, 16); err != nil {
-		return node{}, errors.New("the path must be a database number")
+		return invalid("the path must be a database number")
 	}
 	if u.Scheme == "rediss" {
 		n.tls = cmp.Or(tlsConfig.Clone(), &tls.Config{})

@@ -2,7 +2,10 @@ package resplock
 
 import (
 	"bufio"
+	"context"
 	"crypto/tls"
+	"errors"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -49,6 +52,34 @@ func TestInvalidConfigIsRejectedWithoutQuotingPassword(t *testing.T) {
 		if _, err := New(config); err == nil || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%v: got %v", config, err)
 		}
+	}
+}
+
+func TestListInOneURLIsExplained(t *testing.T) {
+	for _, text := range []string{
+		"redis://a:1,redis://b:2", "redis://a,redis://b", "rediss://:secret@a:1/0, rediss://:secret@b:2/0",
+		"redis://:secret@a:1 redis://:secret@b:2", "redis://a:1,b",
+	} {
+		if _, err := New(Config{URLs: []string{text}}); !errors.Is(err, errList) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%s: got %v", text, err)
+		}
+	}
+}
+
+func TestListOfHostsIsExplainedWhenItsLookupFails(t *testing.T) {
+	client := Connect(t, Config{URLs: []string{"redis://a,b:7379"}, RetryTimeout: time.Millisecond})
+	client.nodes[0].host.lookup = func(context.Context, string) ([]net.IPAddr, error) { return nil, errors.New("no such host") }
+	_, err := client.Acquire(t.Context(), "k", nil)
+	ExpectError(t, err, ErrUnavailable)
+	Expect(t, "explained", errors.Is(err, errList), true)
+}
+
+func TestPasswordMayLookLikeList(t *testing.T) {
+	for text, want := range map[string]string{"redis://:a,b@h": "a,b", "redis://:a,redis:%2F%2Fb@h": "a,redis://b"} {
+		n, err := parseURL(text, "me", nil)
+		ExpectError(t, err, nil)
+		password, _ := n.login.Password()
+		Expect(t, "password", password, want)
 	}
 }
 

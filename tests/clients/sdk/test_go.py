@@ -119,7 +119,9 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 @pytest.fixture
 def site(cluster: Cluster, tmp_path: Path) -> Iterator[Site]:
     cluster.restore()
-    made = Site(tmp_path, [f"redis://{node.host}:{node.port}" for node in cluster])
+    urls = [f"redis://{node.host}:{node.port}" for node in cluster]
+    made = Site(tmp_path, urls)
+    made.variables["RESPLOCK_URL"] = "{},{}, {}".format(*urls)  # as the tools accept it
     yield made
     made.close()
 

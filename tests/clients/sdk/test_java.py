@@ -125,7 +125,6 @@ def test_every_example_is_run() -> None:
 @pytest.mark.parametrize(
     ("name", "printed"),
     [
-        ("Demo", r"holding orders/42 with fencing token [1-9]\d*"),
         ("Shards", "processing shard 0"),
         ("Async", "shipped orders/42"),
         ("View", r"fencing token [1-9]\d*"),
@@ -136,6 +135,16 @@ def test_example_acquires_and_releases(
 ) -> None:
     assert re.search(printed, output(site.host(f"{java} {name} $RESPLOCK_URL")))
     assert node.call("EXISTS", "orders/42", "shards") == 0
+
+
+@pytest.mark.parametrize("separator", [",", ", ", " "])
+def test_first_example_reads_list_of_urls(
+    separator: str, java: str, site: Site, node: ClusterNode
+) -> None:
+    urls = separator.join([f"redis://127.0.0.1:{node.port}"] * 2)
+    printed = output(site.host(f"{java} Demo", RESPLOCK_URL=urls))
+    assert re.search(r"holding orders/42 with fencing token [1-9]\d*", printed)
+    assert node.call("EXISTS", "orders/42") == 0
 
 
 def test_documented_job_runs_once(java: str, site: Site) -> None:
@@ -187,7 +196,8 @@ def test_own_tls_context_works_and_open_client_lets_jvm_exit(java: str, site: Si
 @pytest.mark.slow
 def test_old_server_is_named(java: str, site: Site) -> None:
     with servers.start(Setup(release="0.7.0")) as old:
-        printed = output(site.host(f"{java} Demo redis://127.0.0.1:{old.nodes[0].port}"), status=1)
+        url = f"redis://127.0.0.1:{old.nodes[0].port}"
+        printed = output(site.host(f"{java} Demo", RESPLOCK_URL=url), status=1)
     assert re.search(r"UnsupportedServerException.*0\.8\.0 or later.* runs 0\.7\.0", printed)
 
 

@@ -21,6 +21,12 @@ record NodeUrl(boolean isTls, Credentials login, String host, int port, int data
               + "(?:(?<name>[\\w.-]+)|\\[(?<ipv6>[\\p{XDigit}:.]+)])"
               + "(?::(?<port>\\d{1,9}))?(?:/(?<database>\\d{1,9})?)?");
 
+  /**
+   * A second URL, or a comma among the hosts. It only explains an error, because a password may
+   * look the same.
+   */
+  private static final Pattern LIST = Pattern.compile("(?i)[,\\s]rediss?://|,[^@]*$");
+
   static List<NodeUrl> parseAll(List<String> texts) {
     var urls = new ArrayList<NodeUrl>();
     for (String text : texts) {
@@ -37,6 +43,10 @@ record NodeUrl(boolean isTls, Credentials login, String host, int port, int data
   private static NodeUrl parse(String text, String where) {
     Matcher parts = SYNTAX.matcher(text);
     if (!parts.matches()) {
+      if (LIST.matcher(text).find()) {
+        throw new IllegalArgumentException(
+            where + "the URL seems to be a list of several; pass each node's URL separately");
+      }
       throw new IllegalArgumentException(
           where
               + "expected redis[s]://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE],"

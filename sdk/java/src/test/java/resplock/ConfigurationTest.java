@@ -53,6 +53,26 @@ class ConfigurationTest extends Fixture {
     assertNull(error.getCause());
   }
 
+  @ParameterizedTest
+  @ValueSource(
+      strings = {
+        "redis://a:1,redis://b:2",
+        "rediss://:secret@a:1/0, rediss://:secret@b:2/0",
+        "redis://:secret@a:1 redis://:secret@b:2",
+        "redis://:secret@a:1,b:2"
+      })
+  void listInOneUrlIsExplained(String url) {
+    var error = assertThrows(IllegalArgumentException.class, () -> LockClient.create(url));
+    assertContains("list", error);
+    assertFalse(error.getMessage().contains("secret"));
+  }
+
+  @Test
+  void passwordMayLookLikeList() {
+    NodeUrl url = NodeUrl.parseAll(List.of("redis://:a,redis:%2F%2Fb@h")).get(0);
+    assertEquals("a,redis://b", url.login().password());
+  }
+
   @Test
   void invalidSettingsAreRejected() {
     assertInvalid("at least one", LockClient::create);
