@@ -258,6 +258,13 @@ func TestMalformedReplyDoesNotRenew(t *testing.T) {
 	}
 }
 
+func TestErrorOfWorkIsKeptAfterLoss(t *testing.T) {
+	client, failure := clientOf(t, startFake(t, script{"LOCK.RELEASE": {"-NOTHELD x\r\n"}})), errors.New("the work failed")
+	err := client.WithLock(t.Context(), "k", longTTL, func(context.Context, *Lock) error { return failure })
+	ExpectError(t, err, ErrLost)
+	Expect(t, "wraps the work's error", errors.Is(err, failure), true)
+}
+
 // An election loop that is stopped while it steps down must not lead again.
 func TestCancellationAfterLossPreventsNextAcquire(t *testing.T) {
 	t.Parallel()

@@ -98,6 +98,28 @@ func TestCloseEndsBackgroundRelease(t *testing.T) {
 	Eventually(t, "the disconnect", func() bool { return node.addOpen(0) == 0 })
 }
 
+func TestCloseDoesNotWaitForHandshakeOfBackgroundRelease(t *testing.T) {
+	node := startFake(t, script{"HELLO": {"", silence}, "LOCK.RELEASE": {noQuorum}})
+	client, _ := failRelease(t, node, longTTL)
+	node.await(t, "HELLO", 2)
+	client.Close()
+	Expect(t, "Close has waited for its timeout", client.closed.Err() != nil, false)
+}
+
+// An owner that acquires a lock that it still holds gets the same fencing token, which the retries would match.
+func TestLaterHoldsDoNotShareOwnerWithBackgroundRelease(t *testing.T) {
+	node := startFake(t, script{"LOCK.RELEASE": {"-BUSY x\r\n"}})
+	client, first := failRelease(t, node, longTTL)
+	owners := map[string]bool{first.Owner(): true}
+	for _, each := range []*Client{client, client.MaxHold(time.Hour), Connect(t, Config{URLs: []string{node.url}, RetryTimeout: 1})} {
+		owners[MustAcquire(t, each, "k", longTTL).Owner()] = true
+	}
+	Expect(t, "owners", len(owners), 4)
+	for _, release := range node.await(t, "LOCK.RELEASE", len(node.received("LOCK.RELEASE"))+1) {
+		Expect(t, "released owner", release[2], first.Owner())
+	}
+}
+
 func TestRejectedReleaseIsNotRetried(t *testing.T) {
 	client := clientOf(t, startFake(t, script{"LOCK.RELEASE": {"-NOPERM x\r\n", silence}}))
 	lock := MustAcquire(t, client, "k", longTTL)

@@ -9,6 +9,7 @@ import re
 import shlex
 import shutil
 import signal
+import socket
 import urllib.request
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -25,6 +26,7 @@ from tests.clients.sdk.readme import block
 from tests.framework import certificates
 from tests.framework.cluster import ClusterNode
 from tests.framework.origins import Conda, Maven
+from tests.framework.proxy import Fault, Proxy
 from tests.framework.waiting import eventually
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900), java_toolchain.REQUIRED]
@@ -75,7 +77,9 @@ def java(tmp_path_factory: pytest.TempPathFactory) -> str:
     )
     (directory / "Stopped.java").write_text(SNIPPET_CLASS % ("Stopped", stopped))
     (directory / "Demo.java").write_text(block(PAGE, "class Demo"))
-    programs = [PROGRAMS / "ManyWaiters.java", PROGRAMS / "OwnContext.java"]
+    programs = [
+        PROGRAMS / f"{name}.java" for name in ("ManyWaiters", "OwnContext", "FailedRelease")
+    ]
     return shlex.join(java_toolchain.build(directory, *directory.glob("*.java"), *programs))
 
 
@@ -191,6 +195,19 @@ def test_leader_that_is_shut_down_after_loss_does_not_campaign_again(
 def test_own_tls_context_works_and_open_client_lets_jvm_exit(java: str, site: Site) -> None:
     printed = output(site.host(f"{java} OwnContext $TLS_URL ca.crt"))
     assert re.findall(r"(\S+) Optional.empty", printed) == ["TLSv1.2", "TLSv1.3"]
+
+
+@pytest.mark.slow
+def test_background_release_lets_jvm_exit(java: str, site: Site, node: ClusterNode) -> None:
+    # The second node's backlog is full, so further connection attempts get no reply.
+    with (
+        Proxy([node.port]) as proxy,
+        socket.create_server(("127.0.0.1", 0), backlog=0) as full,
+        socket.create_connection(full.getsockname()),
+    ):
+        proxy.inject("LOCK.RELEASE", Fault.DROP_COMMAND)
+        urls = f"redis://127.0.0.1:{proxy.port} redis://127.0.0.1:{full.getsockname()[1]}"
+        assert "the release failed" in output(site.host(f"{java} FailedRelease {urls}"))
 
 
 @pytest.mark.slow

@@ -54,4 +54,40 @@ class LeakTest extends Fixture {
     }
     return new WeakReference<>(logger);
   }
+
+  @Test
+  void releasedLockIsCollectedIfItsListenerRefersToIt() throws Exception {
+    awaitCollection(releaseWithListener(client(node())));
+  }
+
+  @Test
+  void reentrantLockIsUnlockedThroughAnotherInstanceAfterCollection() throws Exception {
+    FakeNode node = node();
+    LockClient client = client(node);
+    awaitCollection(lockReentrantly(client));
+    client.reentrantLock("k").unlock();
+    node.await("RELEASE", 1);
+  }
+
+  private static WeakReference<?> releaseWithListener(LockClient client) throws Exception {
+    HeldLock lock = client.acquire("k", LONG_TTL);
+    lock.onLost(loss -> lock.close());
+    lock.close();
+    return new WeakReference<>(lock.hold);
+  }
+
+  private static WeakReference<?> lockReentrantly(LockClient client) {
+    ReentrantDistributedLock lock = client.reentrantLock("k");
+    lock.lock();
+    return new WeakReference<>(lock);
+  }
+
+  private static void awaitCollection(WeakReference<?> reference) {
+    eventually(
+        "the collection",
+        () -> {
+          System.gc();
+          return reference.refersTo(null);
+        });
+  }
 }

@@ -3,6 +3,7 @@ package resplock;
 import static java.util.concurrent.TimeUnit.SECONDS;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static resplock.FakeNode.DEFAULT;
@@ -80,6 +81,30 @@ class OutageTest extends Fixture {
     assertEquals(
         Set.of(List.of("LOCK.RELEASE", "k", lock.owner(), "VERSION", "7")),
         Set.copyOf(node.received("RELEASE")));
+  }
+
+  /** A reused owner would get the same fencing token, which the retries would match. */
+  @Test
+  void laterHoldsDoNotShareOwnerWithBackgroundRelease() throws Exception {
+    FakeNode node = node().on("RELEASE", "-BUSY x\r\n");
+    LockClient client = impatientClient(node);
+    ReentrantDistributedLock reentrant = client.reentrantLock("k", LONG_TTL);
+    reentrant.lock();
+    String first = reentrant.heldLock().owner();
+    assertThrows(ReleaseFailedException.class, reentrant::unlock);
+
+    reentrant.lock();
+    List<HeldLock> later =
+        List.of(
+            reentrant.heldLock(),
+            client.acquire("k", LONG_TTL),
+            impatientClient(node).acquire("k", LONG_TTL));
+    later.forEach(lock -> assertNotEquals(first, lock.owner()));
+    for (List<String> release : node.await("RELEASE", node.received("RELEASE").size() + 1)) {
+      assertEquals(first, release.get(2));
+    }
+    node.on("RELEASE", DEFAULT);
+    later.forEach(HeldLock::close);
   }
 
   @Test
