@@ -85,6 +85,7 @@ class OutageTest extends Fixture {
 
   /** A reused owner would get the same fencing token, which the retries would match. */
   @Test
+  @SuppressWarnings("LockNotBeforeTry") // the test expects the unlock to fail
   void laterHoldsDoNotShareOwnerWithBackgroundRelease() throws Exception {
     FakeNode node = node().on("RELEASE", "-BUSY x\r\n");
     LockClient client = impatientClient(node);
