@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 import shutil
 from collections.abc import Iterable
+from functools import reduce
 from pathlib import Path
 
 from tests import ROOT
@@ -39,3 +40,18 @@ def replace_once(paths: Iterable[Path], pattern: str, replacement: str) -> None:
         path.write_text(text)
         matches += count
     assert matches == 1, f"{pattern} has {matches} matches"
+
+
+def script_renewals_instead_of_checks(paths: Iterable[Path]) -> None:
+    """Adapt the fake nodes of tests that expect LOCK.CHECK after a watch, where Go and Java now renew."""
+    replacements = {
+        'CHECK"': 'RENEW"',
+        r'":1\r\n"': '""',
+        r'":0\r\n"': r'"-NOTHELD it expired or was force-released\r\n"',
+    }
+
+    def adapt(line: re.Match[str]) -> str:
+        return reduce(lambda text, pair: text.replace(*pair), replacements.items(), line[0])
+
+    for path in paths:
+        path.write_text(re.sub(r'(?m)^.*"(LOCK\.)?CHECK".*$', adapt, path.read_text()))

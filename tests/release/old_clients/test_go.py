@@ -11,7 +11,12 @@ import pytest
 
 from tests.clients.sdk import go_toolchain
 from tests.framework.process import environment
-from tests.release.old_clients.sdk_sources import RELEASES, combine, replace_once
+from tests.release.old_clients.sdk_sources import (
+    RELEASES,
+    combine,
+    replace_once,
+    script_renewals_instead_of_checks,
+)
 
 pytestmark = [pytest.mark.e2e, pytest.mark.nightly, pytest.mark.timeout(600)]
 
@@ -50,6 +55,7 @@ def prepare(release: str, directory: Path) -> Path:
         replace_once(sdk.glob("*_test.go"), rf"^func {name}\(.*?^}}\n", "")
     if cases := FAKE_NODE_CASES.get(release):
         replace_once([sdk / "fake_test.go"], '(?=case reply == "":)', cases)
+    script_renewals_instead_of_checks(sdk.glob("*_test.go"))
     for path in sdk.glob("*_test.go"):
         remove_unused_imports(path)
     return sdk

@@ -13,7 +13,11 @@ from tests.clients.sdk import java_toolchain
 from tests.framework.process import environment
 from tests.framework.releases import LEVELS
 from tests.release.old_clients import sdk_sources
-from tests.release.old_clients.sdk_sources import combine, replace_once
+from tests.release.old_clients.sdk_sources import (
+    combine,
+    replace_once,
+    script_renewals_instead_of_checks,
+)
 
 pytestmark = [
     pytest.mark.e2e,
@@ -27,7 +31,10 @@ RELEASES = [release for release in sdk_sources.RELEASES if LEVELS[release] >= LE
 
 
 def prepare(release: str, directory: Path) -> Path:
-    return combine("sdk/java", "src/test/java/resplock/*.java", release, directory)
+    tests = "src/test/java/resplock/*.java"
+    sdk = combine("sdk/java", tests, release, directory)
+    script_renewals_instead_of_checks(sdk.glob(tests))
+    return sdk
 
 
 def maven_test(sdk: Path, *flags: str) -> subprocess.CompletedProcess[str]:
