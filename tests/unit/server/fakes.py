@@ -292,6 +292,7 @@ class FakeEngine:
             priorities=PriorityPolicy(core, PeerLinks(core), disks, 1, 500),
             recovery=SimpleNamespace(
                 checker=SimpleNamespace(last=None, finished_ms=0),
+                hasher=SimpleNamespace(failure=""),
                 health=SimpleNamespace(failure=None, is_intact=True),
             ),
             not_ready_reason=None,
