@@ -267,6 +267,16 @@ COMMANDS = (
     )("""
         LOCK.GET key [WAITERS]
         Returns the state of a lock: its holders, expiry, fencing token and metadata.
+
+        The holders of a hash, set or sorted set are its elements. Each new element gets a new fencing token,
+        and keeps it when its value, score or expiry changes. The lock is `exclusive` with one holder and
+        `shared` with several, and `holds` is the value of the hash field. Redisson's `mode` field and
+        Symfony's `__write__` member are not holders, but can make the lock exclusive. Such a key has no
+        queue: LOCK.ACQUIRE, LOCK.RELEASE and LOCK.RENEW reply with WRONGTYPE, and the commands that act on
+        all locks of an owner ignore it.
+
+        These keys are plain data, not locks: lists, hashes with a value that is not a number, sorted sets
+        with a score that is not a Unix timestamp, the keys of rate limiters, and Redisson's auxiliary keys.
         * WAITERS: Also return the waiters, in queue order.
         O(N) where N is the number of holders and waiters returned
     """),
