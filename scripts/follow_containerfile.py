@@ -1,25 +1,61 @@
 """Execute a Containerfile in chroot directories, on machines that cannot run containers. Requires root.
 
-usage: follow_containerfile.py CONTAINERFILE CONTEXT BASE PLACE
+usage: follow_containerfile.py [--build-arg NAME=VALUE] CONTAINERFILE CONTEXT BASE PLACE
+       follow_containerfile.py [--build-arg NAME=VALUE] CONTAINERFILE
 
-CONTEXT is the build context for COPY, and BASE is the root file system that every FROM starts from.
+CONTEXT is the build context for COPY, and BASE is the root file system that every FROM starts from. It must
+have the Debian release that FROM names; the second form prints that release's codename, for debootstrap.
 Each stage becomes a directory in PLACE, numbered from 0. In the last stage, /start runs the image's
 entry point with the arguments that it is given.
 """
 
 from __future__ import annotations
 
+import argparse
 import json
 import re
 import shlex
 import subprocess
 import sys
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from string import Template
 
 IGNORED_INSTRUCTIONS = {"CMD", "EXPOSE", "HEALTHCHECK", "STOPSIGNAL", "VOLUME"}
 """Instructions that only provide metadata for the container runtime, and are ignored."""
+CODENAMES = {
+    "docker.io/library/debian:12-slim": "bookworm",
+    "docker.io/library/debian:13-slim": "trixie",
+}
+"""The base images for which a root file system from debootstrap can stand in."""
+
+
+def instructions(text: str) -> list[tuple[str, str]]:
+    """Return the name and the rest of each instruction in a Containerfile."""
+    lines = re.sub(r"\\\n|^#.*\n", "", text, flags=re.MULTILINE).splitlines()
+    return [line.partition(" ")[::2] for line in lines if line]
+
+
+def base_image(text: str, build_args: Sequence[str] = ()) -> str:
+    """Return the image that all stages start from, which is a key of CODENAMES, or exit.
+
+    build_args: NAME=VALUE for each ARG whose default is replaced.
+    """
+    values = dict(rest.partition("=")[::2] for name, rest in instructions(text) if name == "ARG")
+    for name, _, value in (each.partition("=") for each in build_args):
+        if name not in values:
+            sys.exit(f"--build-arg {name}: the Containerfile has no such ARG")
+        values[name] = value
+    images = {
+        Template(rest.split()[0]).substitute(values)
+        for name, rest in instructions(text)
+        if name == "FROM"
+    }
+    if len(images) != 1 or not images <= set(CODENAMES):
+        found, known = ", ".join(sorted(images)), " or ".join(CODENAMES)
+        sys.exit(f"FROM names {found}, but all stages must start from either {known}")
+    return images.pop()
 
 
 @dataclass
@@ -62,12 +98,13 @@ class Stage:
 
 
 def execute(text: str, context: Path, base: Path, output_dir: Path) -> None:
-    """Execute the instructions of a Containerfile."""
+    """Execute the instructions of a Containerfile, with `base` in place of its base image."""
     stages: dict[str, Stage] = {}
-    for line in re.sub(r"\\\n|^#.*\n", "", text, flags=re.MULTILINE).splitlines():
-        name, _, rest = line.partition(" ")
+    for name, rest in instructions(text):
         words = rest.split()
         match name:
+            case "ARG" if not stages:
+                pass  # only FROM can use it
             case "FROM":
                 tree = output_dir / str(len(stages))
                 stage = stages[words[-1]] = Stage(tree)
@@ -90,9 +127,25 @@ def execute(text: str, context: Path, base: Path, output_dir: Path) -> None:
             case "ENTRYPOINT":
                 stage.write_start(json.loads(rest))
             case _:
-                assert not name or name in IGNORED_INSTRUCTIONS, f"unsupported instruction: {line}"
+                assert name in IGNORED_INSTRUCTIONS, f"unsupported instruction: {name} {rest}"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("--build-arg", action="append", default=[])
+    parser.add_argument("containerfile", type=Path)
+    parser.add_argument("directories", type=Path, nargs="*")
+    options = parser.parse_args()
+    text = options.containerfile.read_text()
+    image = base_image(text, options.build_arg)
+    if not options.directories:
+        sys.stdout.write(f"{CODENAMES[image]}\n")
+        return
+    context, base, output_dir = options.directories
+    if f"VERSION_CODENAME={CODENAMES[image]}" not in (base / "etc/os-release").read_text().split():
+        sys.exit(f"FROM names {image}, but {base} is not Debian {CODENAMES[image]}")
+    execute(text, context, base, output_dir)
 
 
 if __name__ == "__main__":
-    containerfile, *directories = map(Path, sys.argv[1:])
-    execute(containerfile.read_text(), *directories)
+    main()

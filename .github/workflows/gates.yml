@@ -1,4 +1,4 @@
-# Runs gates on Debian 12, for the other workflows. None of them has run on GitHub yet.
+# Runs gates on Debian, for the other workflows. None of them has run on GitHub yet.
 name: Gates
 
 on:
@@ -11,6 +11,10 @@ on:
         description: The name under which to store the logs and any packages
         type: string
         required: true
+      debian:
+        description: The codename of the Debian release
+        type: string
+        default: bookworm
 
 permissions:
   contents: read
@@ -19,7 +23,7 @@ jobs:
   run:
     runs-on: ubuntu-24.04
     container:
-      image: buildpack-deps:bookworm-scm
+      image: buildpack-deps:${{ inputs.debian }}-scm
       # The tests create namespaces, mount file systems and leave orphans to reap.
       options: --privileged --init --volume /tmp --volume /var/tmp
     steps:

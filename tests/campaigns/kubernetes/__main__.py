@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import signal
 import subprocess
 import sys
@@ -10,7 +11,7 @@ import tempfile
 from pathlib import Path
 
 from tests import ROOT
-from tests.campaigns.kubernetes.images import Builder
+from tests.campaigns.kubernetes.images import Builder, current_base
 
 HERE = Path(__file__).parent
 PYTEST = (
@@ -30,12 +31,20 @@ def main() -> int:
     parser.add_argument(
         "--shell", action="store_true", help="open a shell in the cluster instead of the drill"
     )
+    parser.add_argument(
+        "--build-arg",
+        action="append",
+        default=[],
+        metavar="NAME=VALUE",
+        help="for the current image's Containerfile, such as DEBIAN_VERSION=13",
+    )
     options, for_pytest = parser.parse_known_args()
+    base = os.environ["DRILL_BASE_IMAGE"] = current_base(options.build_arg)
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))  # clean up
     with tempfile.TemporaryDirectory(prefix="resplock-images-") as temporary:
         builder = Builder(Path(temporary))
-        current = builder.pure_python if options.pure_python else builder.current
-        archives = [builder.base(), builder.previous(), current()]
+        current = builder.current(options.build_arg, compiled=not options.pure_python)
+        archives = [builder.base(base), builder.previous(), current]
     # After an interrupt, the cluster's processes can still write here for a moment.
     with tempfile.TemporaryDirectory(prefix="resplock-k8s-", ignore_cleanup_errors=True) as state:
         Path(state, "images").mkdir()

@@ -1,6 +1,6 @@
 """Build the drill's container images with buildah, and cache them by the content of their sources.
 
-No registry is contacted: a tree from debootstrap stands in for the Containerfile's Debian image.
+No registry is contacted: a tree from debootstrap stands in for the Debian image that FROM names.
 """
 
 from __future__ import annotations
@@ -9,9 +9,10 @@ import hashlib
 import re
 import shutil
 import subprocess
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from scripts.follow_containerfile import CODENAMES, base_image
 from tests import ROOT
 from tests.framework.releases import COMMITS
 
@@ -21,9 +22,11 @@ PREVIOUS_TAG = "0.10.0"
 
 _CACHE = ROOT / ".tools" / "kubernetes-images"
 _CONTAINERFILE = "deploy/Containerfile"
-_SOURCES = ("resplock", "scripts", "Makefile", "pyproject.toml", _CONTAINERFILE)
+_SOURCES = (
+    *("resplock", "scripts", "Makefile", "pyproject.toml", "constraints.txt"),
+    *("deploy/licenses", _CONTAINERFILE),
+)
 """The files that determine what the image does."""
-_SITE_PACKAGES = "/usr/lib/resplock/lib/python3.11/site-packages"
 _COMPILATION = (
     r"gcc git libc6-dev make python3-dev "
     r"|make compile-release \\\s+&& "
@@ -32,18 +35,24 @@ _COMPILATION = (
 """The parts of the Containerfile that only the compiled build needs."""
 
 
+def current_base(build_args: Sequence[str]) -> str:
+    """Return the base image that the working tree's Containerfile names."""
+    return base_image((ROOT / _CONTAINERFILE).read_text(), build_args)
+
+
 class Builder:
     """Builds image archives. `directory` is for temporary files."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
 
-    def base(self) -> Path:
-        """Return a minimal Debian, which also serves as the pods' sandbox image."""
+    def base(self, image: str) -> Path:
+        """Return a minimal Debian that stands in for `image`. It also serves as the pods' sandbox image."""
+        codename = CODENAMES[image]
 
         def build(name: str) -> None:
-            tree = self._directory / "debian"
-            _run("unshare", "--mount", "debootstrap", "--variant=minbase", "bookworm", tree)
+            tree = self._directory / codename
+            _run("unshare", "--mount", "debootstrap", "--variant=minbase", codename, tree)
             # A package mirror may need this machine's apt settings and CA certificates.
             for each in ("etc/apt/apt.conf.d", "usr/local/share/ca-certificates"):
                 if Path("/", each).is_dir():
@@ -54,7 +63,7 @@ class Builder:
             steps = f'FROM scratch\nADD . /\nENV {path}\nCMD ["sleep", "infinity"]\n'
             self._build(name, tree, steps)
 
-        return self._cached("base", "bookworm", "localhost/pause:1", build)
+        return self._cached(codename, "minbase", "localhost/pause:1", build)
 
     def previous(self) -> Path:
         """Return the image of the previous release, built from its own Containerfile, but not compiled."""
@@ -64,33 +73,18 @@ class Builder:
             context = self._directory / "previous"
             _run("git", "clone", "--quiet", "--no-checkout", ROOT, context)
             _run("git", "-C", context, "checkout", "--quiet", commit)
-            file = context / _CONTAINERFILE
-            steps, count = re.subn(_COMPILATION, "", file.read_text())
-            assert count == 3, f"the Containerfile of {PREVIOUS_TAG} compiles in other steps"
-            file.write_text(steps)
-            self._build_containerfile(name, context)
+            self._build_containerfile(name, context, (), compiled=False)
 
         return self._cached("previous", commit, f"{REPOSITORY}:{PREVIOUS_TAG}", build)
 
-    def current(self) -> Path:
-        """Return the image of the working tree."""
-        name = f"{REPOSITORY}:{CURRENT_TAG}"
-        return self._cached(
-            "current", _digest(), name, lambda name: self._build_containerfile(name, self._copy())
-        )
-
-    def pure_python(self) -> Path:
-        """Return the previous image with the working tree's uncompiled package, which is quick to build."""
+    def current(self, build_args: Sequence[str], *, compiled: bool) -> Path:
+        """Return the image of the working tree. build_args: NAME=VALUE for the Containerfile's ARGs."""
 
         def build(name: str) -> None:
-            steps = (
-                f"FROM {self._load(self.previous())}\nUSER 0\n"
-                f"RUN rm -r {_SITE_PACKAGES}/resplock\nCOPY resplock {_SITE_PACKAGES}/resplock\n"
-                f"RUN python3 -m compileall -q {_SITE_PACKAGES}/resplock\nUSER 7379\n"
-            )
-            self._build(name, self._copy(), steps)
+            self._build_containerfile(name, self._copy(), build_args, compiled=compiled)
 
-        return self._cached("pure", _digest(), f"{REPOSITORY}:{CURRENT_TAG}", build)
+        kind = "current" if compiled else "pure"
+        return self._cached(kind, _digest(build_args), f"{REPOSITORY}:{CURRENT_TAG}", build)
 
     def _cached(self, kind: str, key: str, name: str, build: Callable[[str], None]) -> Path:
         """Return the archive of an image. Only the newest archive of each kind is kept."""
@@ -114,16 +108,21 @@ class Builder:
             shutil.copy(ROOT / name, context / name, follow_symlinks=False)
         return context
 
-    def _build_containerfile(self, name: str, context: Path) -> None:
+    def _build_containerfile(
+        self, name: str, context: Path, build_args: Sequence[str], *, compiled: bool
+    ) -> None:
         steps = (context / _CONTAINERFILE).read_text()
-        (debian,) = set(re.findall(r"^FROM (\S+)", steps, re.MULTILINE))
-        self._buildah("tag", self._load(self.base()), debian)
-        self._build(name, context, steps)
+        if not compiled:
+            steps, count = re.subn(_COMPILATION, "", steps)
+            assert count == 3, f"the Containerfile of {name} compiles in other steps"
+        image = base_image(steps, build_args)
+        self._buildah("tag", self._load(self.base(image)), image)
+        self._build(name, context, steps, *(f"--build-arg={each}" for each in build_args))
 
-    def _build(self, name: str, context: Path, steps: str) -> None:
+    def _build(self, name: str, context: Path, steps: str, *options: str) -> None:
         file = self._directory / "Containerfile"
         file.write_text(steps)
-        flags = ("--pull-never", "--isolation=chroot", "--format=docker")
+        flags = ("--pull-never", "--isolation=chroot", "--format=docker", *options)
         self._buildah("build", *flags, f"--file={file}", f"--tag={name}", context)
 
     def _load(self, archive: Path) -> str:
@@ -151,8 +150,8 @@ def _files(*paths: str) -> list[str]:
     return sorted(name for name in names if (ROOT / name).is_file() or (ROOT / name).is_symlink())
 
 
-def _digest() -> str:
-    digest = hashlib.sha256()
+def _digest(build_args: Sequence[str]) -> str:
+    digest = hashlib.sha256(" ".join(build_args).encode())
     for name in _files(*_SOURCES):
         digest.update(name.encode() + hashlib.sha256((ROOT / name).read_bytes()).digest())
     return digest.hexdigest()[:16]

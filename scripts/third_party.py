@@ -1,0 +1,161 @@
+"""List the third-party code in an environment that contains only resplock and its dependencies.
+
+usage: PYTHON third_party.py notices          print the license notices
+       PYTHON third_party.py sbom < SBOM      complete a CycloneDX SBOM of the environment
+
+PYTHON is the environment's interpreter. SBOM tools read the metadata of Python packages, which omits the
+libraries that are linked into their wheels. deploy/licenses/embedded.toml lists those.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import sys
+import tempfile
+import tomllib
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from importlib import metadata, resources
+from pathlib import Path
+from typing import Any
+
+LICENSES = Path(__file__).resolve().parent.parent / "deploy" / "licenses"
+_NOTICE_FILE = re.compile(r"LICEN[CS]E|COPYING|NOTICE", re.IGNORECASE)
+
+
+@dataclass(frozen=True)
+class Library:
+    """An entry of embedded.toml."""
+
+    name: str
+    license: str
+    texts: list[str]
+    notice: str = ""
+    source: str = ""
+    """The repository on GitHub."""
+
+
+def _rocksdb_version() -> str:
+    """Return the version that RocksDB writes to a new database, because rocksdict has no call for it."""
+    from rocksdict import Rdict
+
+    with tempfile.TemporaryDirectory() as directory:
+        Rdict(directory).close()
+        options = max(Path(directory).glob("OPTIONS-*")).read_text()
+    return re.findall(r"rocksdb_version=(\S+)", options)[0]
+
+
+def _openssl_version() -> str:
+    from cryptography.hazmat.backends.openssl import backend
+
+    return backend.openssl_version_text().split()[1]
+
+
+def _libuv_version() -> str:
+    from uvloop.loop import libuv_get_version
+
+    return ".".join(map(str, libuv_get_version().to_bytes(3)))
+
+
+def _uplot_version() -> str:
+    code = resources.files("resplock") / "console/static/vendor/uplot/uPlot.esm.js"
+    return re.findall(r"/uPlot \(v(\S+)\)", code.read_text("utf-8"))[0]
+
+
+_VERSIONS: dict[str, Callable[[], str]] = {
+    "RocksDB": _rocksdb_version,
+    "OpenSSL": _openssl_version,
+    "libuv": _libuv_version,
+    "uPlot": _uplot_version,
+}
+"""The libraries that report their version. For the others, a version in a list would soon be outdated."""
+
+
+def normalized(name: str) -> str:
+    """Return a package's name as in PEP 503."""
+    return re.sub(r"[-_.]+", "-", name).lower()
+
+
+def embedded(package: str) -> list[Library] | None:
+    """Return the libraries inside a Python package, or None if the package has no entry."""
+    entry = tomllib.loads((LICENSES / "embedded.toml").read_text()).get(normalized(package))
+    return None if entry is None else [Library(name, **fields) for name, fields in entry.items()]
+
+
+def notices(packages: Iterable[metadata.Distribution]) -> str:
+    """Return the licenses of the packages and their libraries. Exit if any may be missing."""
+    sections = []
+    for package in sorted(packages, key=lambda each: normalized(each.name)):
+        files, title = package.files or [], f"{package.name} {package.version}"
+        texts = [
+            file.read_text("utf-8")
+            for file in files
+            if file.parts[0].endswith(".dist-info") and _NOTICE_FILE.match(file.name)
+        ]
+        if not texts:
+            sys.exit(f"third_party: {title} has no license file in its .dist-info directory")
+        libraries = embedded(package.name)
+        if libraries is None and any(".so" in file.suffixes for file in files):
+            sys.exit(
+                f"third_party: {title} has native code, but no entry in {LICENSES}/embedded.toml. "
+                f"List the libraries that it embeds, or add an empty [{normalized(package.name)}]."
+            )
+        sections.append(_section(title, texts))
+        for library in libraries or []:
+            texts = [(LICENSES / name).read_text("utf-8") for name in library.texts]
+            heading = f"{library.name}, in {title}: {library.license}"
+            sections.append(_section(heading, [library.notice, *texts]))
+    return "\n".join(sections)
+
+
+def _section(title: str, texts: list[str]) -> str:
+    rule = "=" * 80
+    return f"{rule}\n{title}\n{rule}\n" + "".join(f"\n{text.rstrip()}\n" for text in texts if text)
+
+
+def complete_sbom(sbom: dict[str, Any]) -> None:
+    """Add each embedded library as a dependency of its package, and make resplock the SBOM's subject."""
+    edges = {each["ref"]: each for each in sbom["dependencies"]}
+    packages = list(sbom["components"])
+    for package in packages:
+        for library in embedded(package["name"]) or []:
+            reference = f"{package['bom-ref']}/{library.name}"
+            sbom["components"].append({"bom-ref": reference, **_component(library)})
+            sbom["dependencies"].append({"ref": reference})
+            edges[package["bom-ref"]].setdefault("dependsOn", []).append(reference)
+    (subject,) = (each for each in packages if each["name"] == "resplock")
+    sbom["components"].remove(subject)
+    subject.pop("externalReferences", None)  # the path of the wheel on the build machine
+    sbom["metadata"]["component"] = subject | {"type": "application"}
+
+
+def _component(library: Library) -> dict[str, Any]:
+    component: dict[str, Any] = {
+        "type": "library",
+        "name": library.name,
+        "licenses": [{"expression": library.license}],
+    }
+    if library.name in _VERSIONS:
+        component["version"] = _VERSIONS[library.name]()
+    if library.source:
+        component["purl"] = f"pkg:github/{library.source.lower()}"
+        if "version" in component:
+            component["purl"] += f"@{component['version']}"
+    return component
+
+
+def main() -> None:
+    match sys.argv[1:]:
+        case ["notices"]:
+            sys.stdout.buffer.write(notices(metadata.distributions()).encode())
+        case ["sbom"]:
+            sbom = json.load(sys.stdin.buffer)
+            complete_sbom(sbom)
+            sys.stdout.write(json.dumps(sbom, indent=2) + "\n")
+        case _:
+            sys.exit(__doc__)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,131 @@
+"""The parts of the package and image builds that need no build: pins, license notices, the SBOM and FROM."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+import tomllib
+from importlib import metadata
+from pathlib import Path
+
+import pytest
+from packaging.requirements import Requirement
+
+from scripts import third_party
+from scripts.follow_containerfile import CODENAMES, base_image
+from tests import ROOT
+
+CONTAINERFILE = ROOT / "deploy" / "Containerfile"
+
+
+def bundled() -> list[metadata.Distribution]:
+    """Return the installed dependencies of resplock[console], direct or not."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    pending = project["dependencies"] + project["optional-dependencies"]["console"]
+    found: dict[str, metadata.Distribution] = {}
+    while pending:
+        requirement = Requirement(pending.pop())
+        if requirement.marker is None or requirement.marker.evaluate({"extra": ""}):
+            package = metadata.distribution(requirement.name)
+            if package.name not in found:
+                found[package.name] = package
+                pending += package.requires or []
+    return list(found.values())
+
+
+def fake_package(directory: Path, *files: str) -> metadata.Distribution:
+    info = directory / "example-1.0.dist-info"
+    info.mkdir()
+    (info / "METADATA").write_text("Name: example\nVersion: 1.0\n")
+    (info / "RECORD").write_text("".join(f"{name},,\n" for name in files))
+    for name in files:
+        (directory / name).write_text("content")
+    return metadata.Distribution.at(info)
+
+
+def test_every_bundled_dependency_is_pinned() -> None:
+    pins = re.findall(r"^(\S+)==", (ROOT / "constraints.txt").read_text(), re.MULTILINE)
+    names = {third_party.normalized(package.name) for package in bundled()}
+    assert "rocksdict" in names
+    assert names - set(map(third_party.normalized, pins)) == set()
+
+
+def test_notices_have_licenses_of_packages_and_embedded_libraries() -> None:
+    packages = bundled()
+    notices = third_party.notices(packages)
+    for package in packages:
+        assert f"\n{package.name} {package.version}\n" in notices
+    rocksdb = notices.partition("\nRocksDB, in rocksdict ")[2].partition(", in rocksdict ")[0]
+    assert "Apache License" in rocksdb
+    assert "The LevelDB Authors" in rocksdb
+
+
+def test_license_texts_match_their_list() -> None:
+    entries = tomllib.loads((third_party.LICENSES / "embedded.toml").read_text())
+    libraries = [each for package in entries.values() for each in package.values()]
+    listed = {third_party.LICENSES / name for each in libraries for name in each["texts"]}
+    assert [file for file in listed if not file.is_file()] == []
+    assert set(third_party.LICENSES.glob("*.txt")) <= listed
+
+
+@pytest.mark.parametrize(
+    ("files", "problem"),
+    [
+        (["example.py"], "no license file"),
+        (["example-1.0.dist-info/LICENSE", "example.abi3.so"], "native code"),
+    ],
+)
+def test_notices_reject_incomplete_package(files: list[str], problem: str, tmp_path: Path) -> None:
+    with pytest.raises(SystemExit, match=f"example 1.0 has {problem}"):
+        third_party.notices([fake_package(tmp_path, *files)])
+
+
+def test_sbom_lists_embedded_libraries_with_versions() -> None:
+    names = ("resplock", "rocksdict", "cryptography", "uvloop")
+    sbom = {
+        "metadata": {},
+        "components": [{"name": name, "bom-ref": name} for name in names],
+        "dependencies": [{"ref": name} for name in names],
+    }
+    third_party.complete_sbom(sbom)
+    components = {each["name"]: each for each in sbom["components"]}
+    for name in ("RocksDB", "OpenSSL", "libuv", "uPlot"):
+        assert re.fullmatch(r"pkg:github/\S+@\d+\.\d+\.\d+", components[name]["purl"])
+    assert components["RocksDB"]["version"] == "9.8.4"  # review embedded.toml if this changes
+    assert components["RocksDB"]["bom-ref"] in sbom["dependencies"][1]["dependsOn"]
+    assert sbom["metadata"]["component"]["name"] == "resplock"
+
+
+def test_default_image_stays_on_debian_12() -> None:
+    """Debian 13's Python rejects certificates that work in the images of earlier releases."""
+    assert CODENAMES[base_image(CONTAINERFILE.read_text())] == "bookworm"
+
+
+def test_base_image_follows_from_and_build_argument() -> None:
+    assert CODENAMES[base_image(CONTAINERFILE.read_text(), ["DEBIAN_VERSION=13"])] == "trixie"
+    assert CODENAMES[base_image("FROM docker.io/library/debian:13-slim AS build\n")] == "trixie"
+
+
+@pytest.mark.parametrize(
+    ("text", "build_args", "problem"),
+    [
+        ("FROM alpine:3\n", [], "FROM names alpine:3"),
+        ("".join(f"FROM {image}\n" for image in CODENAMES), [], "all stages"),
+        (CONTAINERFILE.read_text(), ["DEBIAN=13"], "no such ARG"),
+    ],
+    ids=["unknown image", "two images", "unknown argument"],
+)
+def test_unusable_base_image_is_rejected(text: str, build_args: list[str], problem: str) -> None:
+    with pytest.raises(SystemExit, match=problem):
+        base_image(text, build_args)
+
+
+def test_containerfile_steps_reject_root_of_other_release(tmp_path: Path) -> None:
+    (tmp_path / "etc").mkdir()
+    (tmp_path / "etc" / "os-release").write_text("VERSION_CODENAME=trixie\n")
+    script = ROOT / "scripts" / "follow_containerfile.py"
+    command = [sys.executable, script, CONTAINERFILE, tmp_path, tmp_path, tmp_path]
+    done = subprocess.run(command, capture_output=True, text=True)
+    assert done.returncode == 1
+    assert "is not Debian bookworm" in done.stderr
