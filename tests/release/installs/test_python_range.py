@@ -33,7 +33,7 @@ def fake_python(program: Path, setup: str = "") -> None:
     program.write_text(
         f"""#!/bin/sh
 [ "$1" != -m ] || {{ echo "$0 $*" >>commands; exit; }}
-PYTHONPATH={site} exec {sys.executable} "$@"
+PYTHONPATH='{site}' exec {sys.executable} "$@"
 """
     )
     program.chmod(0o755)
@@ -42,7 +42,7 @@ PYTHONPATH={site} exec {sys.executable} "$@"
 @pytest.fixture
 def checkout(tmp_path: Path) -> Path:
     shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
-    for name in ("Makefile", "pyproject.toml"):
+    for name in ("Makefile", "pyproject.toml", "constraints.txt"):
         shutil.copy(ROOT / name, tmp_path)
     return tmp_path
 
@@ -69,6 +69,32 @@ def test_make_replaces_unsupported_venv_using_supported_python(checkout: Path) -
     done = make(checkout, ".venv/.ready-to-run")
     assert re.search("replacing .venv: .* too new", done.stderr)
     assert "python3.14 -m venv --clear .venv" in (checkout / "commands").read_text()
+
+
+@pytest.mark.parametrize("installer", ["uv", "micromamba"])
+def test_make_finds_python_that_its_advice_installs(installer: str, checkout: Path) -> None:
+    """The installers are stubs that accept only the real ones' commands. No other Python is usable."""
+    newest, installed = PYTHON_RANGE[1], checkout / "from installer" / "python3"
+    fake_python(installed, "sys.is_installed = True")
+    (checkout / "scripts" / "check_python.py").write_text(
+        "import sys; sys.exit(not hasattr(sys, 'is_installed'))"
+    )
+    stubs = {
+        "uv": f"""case "$*" in
+            "python install {newest}") touch uv-has-it ;;
+            "python find "*" {newest}") [ -e uv-has-it ] && echo '{installed}' ;;
+            *) exit 2 ;; esac""",
+        "micromamba": f"""[ "$1 $3 $8" = "create --prefix python={newest}" ] &&
+            mkdir -p "$4/bin" && cp '{installed}' "$4/bin" """,
+    }
+    (checkout / "bin").mkdir()
+    for name, script in stubs.items():
+        (checkout / "bin" / name).write_text(f"#!/bin/sh\n{script}")
+        (checkout / "bin" / name).chmod(0o755)
+    (command,) = re.findall(rf"^  ({installer} .*)", make(checkout, "test").stderr, re.MULTILINE)
+    subprocess.run(f"bin/{command}", shell=True, cwd=checkout, check=True)
+    assert "creating .venv" in make(checkout, "run").stdout
+    assert "python3 -m venv --clear .venv" in (checkout / "commands").read_text()
 
 
 def test_metadata_and_messages_have_same_python_range() -> None:
