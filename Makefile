@@ -24,6 +24,7 @@
 #   make check-chart       Lint and render the Helm chart, and check that deploy/kubernetes.yaml is current.
 #   make check-workflows   Lint the GitHub workflows with actionlint.
 #   make test-slow         Run the tests that are too slow for CI.
+#   make newest-python     `make test` on the newest supported Python; with ARGS=--tier=standard, `make test-all`.
 #   make fuzz              Run the property tests with many more examples.
 #   make nightly           Run all suites, or the gates in ARGS. Takes most of a day. Needs root.
 #
@@ -43,7 +44,7 @@
 #   make kubernetes        docs/kubernetes.md on a real, private Kubernetes. Needs root.
 #   make conformance       The same failure scenarios for all official clients.
 #   make deployments       The Python client inside uWSGI, gunicorn, uvicorn, Celery and multiprocessing.
-#   make python-versions   The Python client's tests on Python 3.9, 3.10 and 3.14.
+#   make python-versions   The Python client's tests on Python 3.9, 3.10 and 3.15.
 #   make recipes           The recipes of docs/recipes.md, while hosts fail.
 #   make compat            Redis clients and lock libraries, for docs/compatibility.md; then recipes and conformance.
 #   make compat-production Lock libraries on the production setup, under faults. Needs root.
@@ -51,6 +52,8 @@
 #   make upgrades          Upgrades and rollbacks of every earlier release.
 #   make old-clients       Earlier releases' client tests, against today's clients.
 #   make installs          Installs of the packages, and from source with pip, pipx and uv.
+#   make lowest-versions   A smoke test with TLS, on the lowest declared version of every dependency.
+#   make arm64             An emulated ARM64 node in a cluster with x86-64 nodes, and the recorded releases on ARM64.
 #   make checkers          The checkers themselves: every simulator mutant, and a cross-check with porcupine.
 #
 # Packages and benchmarks
@@ -168,8 +171,15 @@ SERIAL_PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n 0
 # Selects every test in the folder that is named after the target, unless ARGS names other paths or tiers.
 SUITE = --tier=all -o testpaths=$(wildcard tests/*/$(subst -,_,$@))
 
-test: $(if $(ARGS),test-tools,$(TEST_READY))
-	@$(PYTEST) $(or $(ARGS),--tier=fast)
+# Unit tests fetch nothing. The few that compare with Redis or use strace are skipped if it is missing.
+TEST_PATHS := $(filter tests%,$(ARGS:./%=%))
+ONLY_UNIT_TESTS := $(if $(filter-out tests/unit tests/unit/%,$(TEST_PATHS)),,$(TEST_PATHS))
+ONLY_FAST_TESTS := $(filter --tier=fast,$(or $(ARGS),--tier=fast))
+test: $(if $(ONLY_UNIT_TESTS)$(ONLY_FAST_TESTS),$(TEST_READY),test-tools)
+	@$(if $(ONLY_UNIT_TESTS),SKIP_MISSING_TOOLS=1) $(PYTEST) $(or $(ARGS),--tier=fast)
+
+newest-python: $(TEST_READY)
+	scripts/make-with-newest-python $(if $(filter --tier=standard,$(ARGS)),test-all,test) ARGS='$(subst ','\'',$(ARGS))'
 
 macos: $(TEST_READY)
 	PYTHONPATH="$$PWD/tests/integration/macos/simulation" $(PYTEST) --tier=fast $(ARGS)
@@ -195,6 +205,9 @@ conformance old-clients recipes: $(DEV_READY) $(COMPILED)
 upgrades: $(DEV_READY) $(COMPILED)
 	@scripts/fetch-redis
 	$(BIN)/python -m tests.release.upgrades.compiled_release 0.3.0
+	$(SERIAL_PYTEST) $(SUITE) $(ARGS)
+
+arm64 lowest-versions: $(DEV_READY)
 	$(SERIAL_PYTEST) $(SUITE) $(ARGS)
 
 history: $(DEV_READY) $(COMPILED)

@@ -11,7 +11,8 @@ from pathlib import Path
 
 _PROJECT = (Path(__file__).resolve().parent.parent / "pyproject.toml").read_text("utf-8")
 _OLDEST, _TOO_NEW = map(int, re.findall(r'requires-python = ">=3\.(\d+),<3\.(\d+)"', _PROJECT)[0])
-SUPPORTED = f"CPython 3.{_OLDEST} to 3.{_TOO_NEW - 1}"
+OLDEST, NEWEST = f"3.{_OLDEST}", f"3.{_TOO_NEW - 1}"
+SUPPORTED = f"CPython {OLDEST} to {NEWEST}"
 
 
 def version_problem() -> str | None:

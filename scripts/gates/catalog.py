@@ -54,6 +54,7 @@ _CI_WITH_BUILD = (
         2,
         f"make python-versions ARGS='--python 3.9 --tier=fast,standard {_OLDEST_PYTHON_TESTS}'",
     ),
+    Gate("newest-python-slice", 3, "make newest-python"),
     Gate("compat-slice", 1, "make compat ARGS=\"--only redis-py --mode 'one node'\""),
     Gate("compat-production-slice", 2, "make compat-production ARGS=--slice"),
     Gate("safety-slice", 2, "make safety ARGS='--minutes 0.5 --seed 1'"),
@@ -100,6 +101,9 @@ NIGHTLY = (
     _nightly_tier("drills", 80),
     _nightly_tier("deployments", 25),
     Gate("python-versions", 15, "make python-versions"),
+    Gate("newest-python", 27, "make newest-python ARGS=--tier=standard"),
+    Gate("lowest-versions", 2, "make lowest-versions"),
+    Gate("arm64", 15, "make arm64"),
     Gate(
         "compat",
         50,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import select
 import signal
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -14,9 +14,12 @@ from tests.framework.waiting import DEADLINE_S
 
 
 @contextmanager
-def console(url: str, directory: Path, *flags: str) -> Iterator[str]:
-    """Run a console for the node at `url`, and yield its address. It logs to `directory`."""
-    words = [*COMMAND, "console", f"--url={url}", "--port=0", *flags]
+def console(url: str, directory: Path, *flags: str, through: Sequence[str] = ()) -> Iterator[str]:
+    """Run a console for the node at `url`, and yield its address. It logs to `directory`.
+
+    through: a command prefix, as for `ServerProcess`.
+    """
+    words = [*through, *COMMAND, "console", f"--url={url}", "--port=0", *flags]
     log = directory / "console.log"
     with log.open("w") as stderr:
         process = spawn(words, cwd=directory, settings=None, stdout=None, stderr=stderr)

@@ -50,6 +50,18 @@ def fetch(origin: Origin) -> Fetched:
     return Fetched(place / packages, place / source)
 
 
+def find_interpreter(version: str) -> Path:
+    """Return an interpreter from PATH or conda-forge. Raises CannotFetch."""
+    found = shutil.which(f"python{version}")
+    # A pyenv shim may name a version that is not active, and Debian's interpreters may lack ensurepip.
+    if (
+        found
+        and not subprocess.run([found, "-c", "import ensurepip"], capture_output=True).returncode
+    ):
+        return Path(found)
+    return fetch(Conda(f"python={version}")).packages / f"python{version}"
+
+
 def _fetch(origin: Origin, place: Path) -> Fetched:
     match origin:
         case Pip():
@@ -202,21 +214,48 @@ def fetch_debian_source(package: str, suite: str, place: Path) -> Path:
     source = place / "source"
     if source.exists():
         return source
-    if shutil.which("apt-get") is None:
-        raise CannotFetch(f"{package} is taken from Debian's sources, and there is no apt-get")
-    if not _DEBIAN_KEYS.exists():
-        _client([str(ROOT / "scripts" / "apt-install"), "debian-archive-keyring"], ROOT)
-    shutil.rmtree(place, ignore_errors=True)
-    (place / "lists" / "partial").mkdir(parents=True)
-    line = f"deb-src [signed-by={_DEBIAN_KEYS}] http://deb.debian.org/debian {suite} main\n"
-    (place / "sources.list").write_text(line)
-    settings = (
-        *(f"Dir::Etc::sourcelist={place / 'sources.list'}", "Dir::Etc::sourceparts=-"),
-        *(f"Dir::State::lists={place / 'lists'}", "APT::Sandbox::User=root"),
-    )
-    apt = ["apt-get", "-q", *[word for setting in settings for word in ("-o", setting)]]
-    _client([*apt, "update"], place)
+    apt = _private_apt("deb-src", suite, place)
     _client([*apt, "source", "--download-only", "--tar-only", package], place)
     shutil.unpack_archive(next(place.glob("*.orig.tar.*")), place / "unpacked")
     next((place / "unpacked").iterdir()).rename(source)
     return source
+
+
+def fetch_debian_tree(packages: Sequence[str], suite: str, architecture: str, place: Path) -> Path:
+    """Unpack Debian packages and their dependencies into a directory, and return it. Raises CannotFetch.
+
+    No package script runs, so this works for any architecture, and does not change this machine.
+    """
+    tree = place / "tree"
+    if tree.exists():
+        return tree
+    settings = (f"APT::Architecture={architecture}", f"APT::Architectures={architecture}")
+    apt = _private_apt("deb", suite, place, *settings)
+    options = ("--yes", "--download-only", "--no-install-recommends")
+    _client([*apt, "install", *options, *packages], place)
+    for package in place.glob("cache/archives/*.deb"):
+        _client(["dpkg-deb", "--extract", str(package), "unpacked"], place)
+    shutil.rmtree(place / "cache")
+    return (place / "unpacked").rename(tree)
+
+
+def _private_apt(kind: str, suite: str, place: Path, *settings: str) -> list[str]:
+    """Empty `place`, and return an apt-get command that keeps its state there. kind: deb or deb-src."""
+    if shutil.which("apt-get") is None:
+        raise CannotFetch(f"it is taken from Debian {suite}, and there is no apt-get")
+    if not _DEBIAN_KEYS.exists():
+        _client([str(ROOT / "scripts" / "apt-install"), "debian-archive-keyring"], ROOT)
+    shutil.rmtree(place, ignore_errors=True)
+    for directory in ("lists", "cache/archives"):
+        (place / directory / "partial").mkdir(parents=True)
+    line = f"{kind} [signed-by={_DEBIAN_KEYS}] http://deb.debian.org/debian {suite} main\n"
+    (place / "sources.list").write_text(line)
+    (place / "status").touch()
+    settings += (
+        *(f"Dir::Etc::sourcelist={place / 'sources.list'}", "Dir::Etc::sourceparts=-"),
+        *(f"Dir::State::lists={place / 'lists'}", f"Dir::State::status={place / 'status'}"),
+        *(f"Dir::Cache={place / 'cache'}", "APT::Sandbox::User=root"),
+    )
+    apt = ["apt-get", "-q", *[word for setting in settings for word in ("-o", setting)]]
+    _client([*apt, "update"], place)
+    return apt

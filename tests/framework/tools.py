@@ -12,9 +12,14 @@ TOOLS = ROOT / ".tools" / "bin"
 
 
 def find_tool(name: str) -> str:
-    """Return a program's path, searching PATH and then .tools/bin. Fail the test if it is missing."""
+    """Return a program's path, searching PATH and then .tools/bin. Fail the test if it is missing.
+
+    With SKIP_MISSING_TOOLS, which `make test` sets if it runs only unit tests, skip the test instead.
+    """
     path = os.pathsep.join([os.environ.get("PATH", os.defpath), str(TOOLS)])
     found = shutil.which(name, path=path)
+    if found is None and os.environ.get("SKIP_MISSING_TOOLS"):
+        pytest.skip(f"needs {name}, which `make test-tools` fetches")
     if found is None:
         pytest.fail(
             f"this test needs {name}, which is neither on PATH nor in .tools/bin. `make test-all` "

@@ -10,17 +10,15 @@ support it. A version that cannot be installed counts as a failure.
 from __future__ import annotations
 
 import argparse
-import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 from tests import ROOT
-from tests.framework.fetching import CannotFetch, fetch
-from tests.framework.origins import Conda
+from tests.framework.fetching import CannotFetch, find_interpreter
 from tests.framework.process import environment
 
-VERSIONS = ("3.9", "3.10", "3.14")
+VERSIONS = ("3.9", "3.10", "3.15")
 PACKAGES = (
     *("redis", "hiredis", "click", "async-timeout"),
     *("pytest", "pytest-asyncio", "pytest-timeout", "pytest-xdist"),
@@ -39,18 +37,6 @@ NEED_SERVER_PACKAGE = (
 
 _TESTS = "tests/clients/python"
 _ENVIRONMENTS = ROOT / ".tools" / "pythons"
-
-
-def find_interpreter(version: str) -> Path:
-    """Return an interpreter from PATH or conda-forge. Raises CannotFetch."""
-    found = shutil.which(f"python{version}")
-    # A pyenv shim may name a version that is not active, and Debian's interpreters may lack ensurepip.
-    if (
-        found
-        and not subprocess.run([found, "-c", "import ensurepip"], capture_output=True).returncode
-    ):
-        return Path(found)
-    return fetch(Conda(f"python={version}")).packages / f"python{version}"
 
 
 def prepare(version: str) -> Path:

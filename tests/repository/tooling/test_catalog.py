@@ -103,6 +103,22 @@ def test_target_runs_its_whole_tier(tier: str, target: str) -> None:
     assert [group for group in missing if group[1] == tier] == []
 
 
+@pytest.mark.parametrize(
+    ("arguments", "fetches"),
+    [
+        ("", False),
+        ("--tier=fast -x", False),
+        ("tests/unit/resp -k inline", False),
+        ("./tests/unit -n 0", False),
+        ("tests/unit tests/integration", True),
+        ("-k inline", True),
+    ],
+)
+def test_unit_and_fast_tests_fetch_no_tools(arguments: str, fetches: bool) -> None:
+    script = make("--dry-run", "test", f"ARGS={arguments}")
+    assert bool(re.search("scripts/(fetch-|apt-install)", script)) == fetches
+
+
 def test_nightly_test_is_run_by_gate_and_target_named_after_its_folder() -> None:
     nightly = sorted(group for group in all_groups() if group[1] == "nightly")
     assert nightly
@@ -154,9 +170,9 @@ def test_gate_names_are_unique_and_their_paths_exist() -> None:
     assert [path for path in paths if not (ROOT / path).exists()] == []
 
 
-def test_release_check_includes_ci_and_fits_two_hours() -> None:
+def test_release_check_includes_ci_and_fits_its_budget() -> None:
     assert set(CI) < set(RELEASE)
-    assert sum(gate.budget_minutes for gate in RELEASE if gate.name != "compile-release") <= 120
+    assert sum(gate.budget_minutes for gate in RELEASE if gate.name != "compile-release") <= 150
 
 
 def test_release_check_tests_clients_of_last_release() -> None:

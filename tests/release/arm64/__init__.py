@@ -1,0 +1,1 @@
+"""The pure-Python build on ARM64, under QEMU's user-mode emulation."""
