@@ -26,7 +26,8 @@ Invariants:
 - The target reaches every member that the leader reaches, learners included, because a node that cannot
   reach the leader cannot serve its clients. Reaching equally many members is not enough. The evidence is a
   survey (`resplock.node.cluster.reachability`) that is at most two check intervals old, and newer than the
-  last priority change.
+  last priority change. A link that fails after the survey goes unnoticed, and only RAFT.TRANSFER then moves
+  leadership back.
 - A 0.5.0 leader runs no surveys, so a node tells it that it is eligible only while it reaches every voter.
 - Leadership that an operator has placed stays pinned for `limits.LEADER_PIN_MS`, or until a priority changes
   or the leader's disk becomes an outlier.

@@ -4,7 +4,8 @@ I/O layer. A node that has lost both its disk and the settings that name its pee
 and would grant locks that the real cluster has already granted. But the real members still connect to it. A
 standalone node therefore inspects their handshakes and probes the sender. If the reply lists this node as a
 member, the node rejects commands until an operator decides which side is right. The claim persists across
-restarts.
+restarts. For this detection, a standalone node listens on its peer port, but it establishes links only with
+processes on its own machine and with nodes that it has added.
 
 With TLS, the probed server must present the same certificate as the sender. A client, whose certificate is
 not valid for servers, therefore cannot halt a node, even by pointing it to another cluster.

@@ -3,7 +3,9 @@
 Pure. After SIGTERM, the runtime (`departures`) probes the other voters in rounds, and passes their replies to
 `finish_round`. An orchestrator may stop several nodes concurrently, so a node first announces that it is
 `LEAVING`, and stops only if the next round still finds a quorum without it. Of two nodes that decide
-concurrently, at least one therefore sees the other's announcement.
+concurrently, at least one therefore sees the other's announcement. Nodes that are signaled together stop in
+the order of their IDs, as far as the quorum allows. A node that is the only voter, or is not a voter, stops
+immediately.
 
 Invariant: a node stops only if a quorum of other voters serves, is not leaving and has the links to elect a
 leader, or if waiting cannot help. These rules affect only availability: no lock depends on them.
