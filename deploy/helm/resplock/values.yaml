@@ -15,7 +15,8 @@ clusterDomain: cluster.local
 commonLabels: {}
 
 safeguards:
-  # How long a deleted pod keeps running while the quorum needs it. 0 stops it immediately.
+  # How long a deleted pod keeps running while the quorum needs it. 0 stops it immediately. Tools that drain
+  # machines can wait for less: the Cluster Autoscaler waits for --max-graceful-termination-sec, 600 s by default.
   stopWaitSeconds: 86400
   # Whether `helm upgrade` rejects a change that does not fit the running cluster.
   checkUpgrades: true
@@ -59,7 +60,7 @@ tls:
   clientSecret: ""
 
 # The limit on the size of the data, such as 64Mi. The default is the most that the memory limit and the volume allow.
-# A node needs 5 times as much memory plus 256Mi, and 12 times as much disk space.
+# A node needs 5 times as much memory plus 256Mi, and 12 times as much disk space. 95% of storage.size counts.
 maxmemory: ""
 resources:
   requests: { cpu: 500m, memory: 768Mi }
@@ -69,9 +70,12 @@ storage:
   className: "" # the default is the cluster's default class
 
 # Other settings of `resplock serve`, such as { log-format: json, sentinel-name: mymaster }; see docs/settings.md.
+# To give up a cluster with ignore-cluster, upgrade without --wait, delete that cluster's claims, and then delete all
+# pods. Remove the setting once the cluster is healthy.
 settings: {}
 
-# Whether the nodes run in different zones and on different machines: preferred, required or none.
+# Whether the nodes run in different zones and on different machines: preferred, required or none. With required, a pod
+# stays pending rather than break the spread. Required zone spread needs at least three zones.
 spread:
   zones: preferred
   hosts: preferred
@@ -99,6 +103,7 @@ extraEnvFrom: []
 extraVolumes: []
 extraVolumeMounts: []
 
+# With NodePort or LoadBalancer, enable TLS, and add the external name to the certificate.
 service:
   type: "" # ClusterIP (the default), NodePort or LoadBalancer
   loadBalancerSourceRanges: []
@@ -111,6 +116,7 @@ networkPolicy:
   # The pods that may connect to the client ports, as the `from` list of an ingress rule. The default is all.
   clients: []
 
+# The web console, behind the Service NAME-console on port 7400. Expose it only through HTTPS.
 console:
   enabled: false
   resources:
@@ -128,7 +134,7 @@ restore: false
 
 # These need the Prometheus Operator.
 metrics:
-  serviceMonitor: false
+  serviceMonitor: false # the job name is NAMESPACE/NAME
   alerts: true # a PrometheusRule, together with the ServiceMonitor
   lockAgeAlertSeconds: 0 # alert if a lock is held for longer than this; 0 for never
   # Up to 32 key patterns with a lock age of their own, and the seconds after which each alerts (0 for never), such as
