@@ -96,7 +96,7 @@ def build_contexts(settings: Settings) -> TlsContexts:
 
     clients = context(True, _VERIFY_MODES[settings.tls_auth_clients], is_for_peers=False)
     # OpenSSL's default is two tickets, for clients that use each only once. Ours can be reused, and each one
-    # costs a copy of the client's certificate.
+    # costs a copy of the client's certificate. A ticket is valid for two hours, and only with this context.
     clients.num_tickets = 1
     accepting, dialing = context(True, ssl.CERT_REQUIRED), context(False, ssl.CERT_REQUIRED)
     validation_error, parsed_certificate = "", None
