@@ -1,6 +1,10 @@
 """Parse ACL SETUSER rules into a `User`, and format a `User` as rules.
 
 Pure. Rules are applied in order. The first (root) selector holds the rules outside parentheses.
+
+Rules may name any command, subcommand or category of Redis 8.8 (including its modules) and Valkey 9.1. Names
+that resplock does not implement have no effect. Valkey's `alldbs` is accepted, but `db=` and `resetdbs` are
+rejected, because resplock cannot restrict a user to specific databases.
 """
 
 from __future__ import annotations

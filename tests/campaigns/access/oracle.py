@@ -1,4 +1,4 @@
-"""What docs/users.md promises to a client after a revocation. It uses nothing from the server's code."""
+"""What docs/users.md and spec/access-rules.md promise after a revocation. It uses no server code."""
 
 from __future__ import annotations
 

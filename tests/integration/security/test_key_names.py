@@ -1,4 +1,4 @@
-"""No command shows a restricted user a key name outside its patterns, except as docs/users.md says."""
+"""No command shows a restricted user a key name outside its patterns, except as in spec/access-rules.md."""
 
 from __future__ import annotations
 

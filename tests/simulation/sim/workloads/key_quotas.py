@@ -3,7 +3,8 @@
 The client attaches a random remaining quota to its commands, in place of a node's own count. It does so at
 every feature level, so the leader must keep them out of the log during a rolling upgrade.
 
-The oracle follows docs/users.md and docs/older-upgrades.md. It tracks only which keys exist; none expires.
+The oracle follows spec/access-rules.md and docs/older-upgrades.md.
+It tracks only which keys exist; none expires.
 """
 
 from __future__ import annotations

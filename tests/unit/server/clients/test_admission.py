@@ -161,7 +161,7 @@ MAY_REJECT = {
     max_commands: (),
     max_connections: ("AUTH", "HELLO"),
 }
-"""The commands that each condition may reject, from docs/users.md."""
+"""The commands that each condition may reject, from spec/access-rules.md."""
 REJECT_WRITES = (starting, lost_log, loading, no_leader, out_of_memory, max_locks, max_commands)
 
 
