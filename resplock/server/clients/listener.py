@@ -20,12 +20,11 @@ import errno
 import math
 import resource
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from typing import Any, TypeAlias
 
 from resplock import limits
 from resplock.errors import ConfigError
-from resplock.server.tasks import raise_task_error
 
 _ACCEPT_RETRY_S = 0.1
 _EXHAUSTED_ERRNOS = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
@@ -42,7 +41,6 @@ class Listener:
         self._flag = flag
         self._sockets = sockets
         self._loop = asyncio.get_running_loop()
-        self._attaching: set[asyncio.Task[None]] = set()
         self.port: int = sockets[0].getsockname()[1]
         """The bound port, which the kernel chose if port 0 was requested."""
 
@@ -88,10 +86,7 @@ class Listener:
                     self._loop.call_later(_ACCEPT_RETRY_S, self._watch, bound)
                 return
             if client.fileno() < end:
-                task = self._loop.create_task(self._attach(client))
-                self._attaching.add(task)
-                task.add_done_callback(self._attaching.discard)
-                task.add_done_callback(raise_task_error)
+                _run_eagerly(self._attach(client))
             else:
                 with client, contextlib.suppress(OSError):
                     client.send(self._reject(), socket.MSG_DONTWAIT)
@@ -101,6 +96,16 @@ class Listener:
             await self._loop.connect_accepted_socket(self._connect, client)
         except OSError:  # the client has already reset the connection
             client.close()
+
+
+def _run_eagerly(coroutine: Coroutine[asyncio.Future[Any], None, None]) -> None:
+    """Run a coroutine until it awaits a future, and continue it when that future is done.
+
+    A task would start one event loop iteration later, which delays a new connection by a whole sync on a slow
+    disk. Python 3.11 has no eager tasks.
+    """
+    with contextlib.suppress(StopIteration):
+        coroutine.send(None).add_done_callback(lambda _: _run_eagerly(coroutine))
 
 
 def _descriptors_end(kept_free: int) -> float:

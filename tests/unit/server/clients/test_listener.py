@@ -52,6 +52,28 @@ async def test_connections_are_refused_before_open_and_after_close() -> None:
             await asyncio.open_connection(HOST, listener.port)
 
 
+@needs_linux  # where loopback delivers within the sender's system call
+@on_uvloop
+async def test_new_connections_are_read_in_the_iteration_after_their_accept() -> None:
+    """On a slow disk, every iteration of the event loop takes a sync."""
+    iteration = 0
+    read_in: list[int] = []
+
+    class Reader(asyncio.Protocol):
+        def data_received(self, data: bytes) -> None:
+            read_in.append(iteration)
+
+    async with bound() as listener:
+        await listener.open(Reader)
+        with contextlib.ExitStack() as stack:
+            for _ in range(limits.ACCEPTED_PER_TURN):
+                stack.enter_context(socket.create_connection((HOST, listener.port))).send(b"x")
+            while len(read_in) < limits.ACCEPTED_PER_TURN:
+                iteration += 1
+                await asyncio.sleep(0)
+    assert set(read_in) == {2}
+
+
 @needs_linux
 @on_uvloop
 async def test_listen_backlog_is_capped_by_somaxconn() -> None:
