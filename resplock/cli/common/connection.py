@@ -7,7 +7,12 @@ The address comes from the first of these that is set:
    read them: a server's settings must not move the locks of `resplock run` to another cluster.
 3. RESPLOCK_URL.
 
-Credentials and TLS files come from a flag, or else from the URL, or else from a variable.
+Credentials and TLS files come from a flag, or else from the URL, or else from a variable. A password file
+never overrides a password in the URL. A wildcard in RESPLOCK_HOST, such as 0.0.0.0, yields to RESPLOCK_URL.
+
+RESPLOCK_TLS applies to a host and port, while a URL's scheme decides for that URL. If RESPLOCK_TLS is set,
+RESPLOCK_USER and RESPLOCK_PASSWORD are not sent to a redis:// URL, and administrative commands ignore such a
+URL in RESPLOCK_URL.
 """
 
 from __future__ import annotations

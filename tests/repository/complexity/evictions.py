@@ -26,7 +26,7 @@ class Cache(NamedTuple):
     """Adds the nth entry."""
     count: Callable[[LockTable], int]
     degree: int = 0
-    """The exponent of the capacity in the documented cost; see "Cost of commands" in docs/limits.md."""
+    """The exponent of the capacity in the documented cost; see spec/resource-rules.md."""
 
 
 def _commands(*lines: str) -> Callable[[LockTable, int], None]:

@@ -144,7 +144,7 @@ class Row(NamedTuple):
     @property
     def is_mismatch(self) -> bool:
         allowed = degree(self.case.command.complexity, self.case.variable)
-        if self.mode in (COPY, ROLLBACK):  # see "Cost of commands" in docs/limits.md
+        if self.mode in (COPY, ROLLBACK):  # see "Cost of commands" in spec/resource-rules.md
             allowed = max(allowed, 1)
         return self.ratio > RATIO_MAX[allowed]
 
