@@ -13,6 +13,16 @@
     write_watch.py   notifications of writes to the source
 
 docs/migrating.md has the procedure around the command.
+
+It copies strings, hashes, sets, sorted sets and lists, and keeps them in memory while it runs. A copy
+outlives its original by 100 ms plus the latency. A run lasts at least one second, so that writes are
+noticed: a renewal is a write, but an expiry is not.
+
+The source's user can have `-@write`. A Redis source needs CLIENT TRACKING, but never CONFIG or KEYS, and
+reports every write to the command if a pattern starts with a wildcard. A resplock source is read as a
+snapshot, whose format an older release may not know. A Redis database is scanned once as the source, and
+twice as the target, so unrelated keys add time. The dry run times these scans, and assumes about twice the
+measured time per copied key.
 """
 
 from resplock.cli.migrate.command import migrate

@@ -1,4 +1,4 @@
-"""The procedures of docs/migrating.md, there and back, with the page's own commands and code.
+"""The procedures of docs/migrating.md, there and back, with the page's own commands and examples/.
 
 The target is the production checklist's cluster, and the source is a Redis that Sentinel manages.
 """
@@ -37,7 +37,7 @@ from tests.framework.waiting import eventually
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
 
-_, FUNCTIONS, CHECK_SAVE, CONNECT, CHECK, LOCK_REDIS, COPY, OPEN_RESPLOCK = page.blocks("Cutover")
+_, SETUP, CHECK_SAVE, CONNECT, CHECK, LOCK_REDIS, COPY, OPEN_RESPLOCK = page.blocks("Cutover")
 (CANCEL,) = page.blocks("Canceling a cutover")
 CLEAR, CHECK_BACK, LOCK_RESPLOCK, COPY_BACK, OPEN_REDIS = page.blocks("Rolling back a cutover")
 WAIT_FOR_TTL, SET_FLOOR = page.blocks("Rolling back without a quorum")
@@ -428,7 +428,7 @@ def test_client_without_a_password_cuts_over_and_back(tmp_path: Path, programs: 
         site = MigrationSite(tmp_path, stack, has_users_file=False)
 
         def run(*steps: str) -> None:
-            script = re.sub("(USER|--user) shipping", r"\1 default", "\n".join([FUNCTIONS, *steps]))
+            script = re.sub("(USER[ =]|--user )shipping", r"\1default", "\n".join([SETUP, *steps]))
             site.run(script.replace('">${PASSWORD:?}"', "nopass"))
 
         site.redis.execute_command("ACL SETUSER default on nopass ~* &* +@all")
@@ -548,7 +548,7 @@ def test_raises_counters_on_redis_cluster(site: MigrationSite) -> None:
         shards[-1].execute_command("CLUSTER", "ADDSLOTSRANGE", *slots)
     shards[0].execute_command("CLUSTER", "MEET", "127.0.0.1", *second)
     eventually(lambda: all(shard.cluster("INFO")["cluster_state"] == "ok" for shard in shards))
-    site.run(f"seq 20 | REDIS=redis://127.0.0.1:{first[0]} python raise_counters.py")
+    site.run(f"seq 20 | REDIS=redis://127.0.0.1:{first[0]} python examples/raise_counters.py")
     counters = [int(shard.get(name)) for shard in shards for name in shard.scan_iter()]
     assert len(counters) == 20
     assert min(counters) > 10**15

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import redis
 
+from tests import ROOT
 from tests.campaigns.drills.migration import page
 from tests.campaigns.drills.migration.source import MASTER_NAME, PASSWORD, Source, UsersIn, url
 from tests.campaigns.drills.migration.switch import Switch
@@ -17,7 +18,7 @@ from tests.campaigns.drills.migration.target import Target
 from tests.clients.recipes import hosts, postgres, recipes
 from tests.framework.process import environment
 
-_, _FUNCTIONS, *_ = page.blocks("Cutover")
+_, _SETUP, *_ = page.blocks("Cutover")
 
 
 class MigrationSite:
@@ -34,7 +35,7 @@ class MigrationSite:
         self.directory, self.stack = directory, stack
         self._shell = hosts.Site(directory, [])
         stack.callback(self._shell.close)
-        self._shell.write("raise_counters.py", *page.blocks("Raising the counters", "python"))
+        (directory / "examples").symlink_to(ROOT / "examples")
 
         self.source = Source(directory / "redis", stack, users_in)
         self.target = Target(directory / "resplock", stack, has_users_file=has_users_file)
@@ -105,7 +106,7 @@ class MigrationSite:
 
     def run(self, *scripts: str) -> None:
         """Run shell commands as the operator, and fail at the first error."""
-        host = self._shell.host("\n".join([_FUNCTIONS, *scripts]))
+        host = self._shell.host("\n".join([_SETUP, *scripts]))
         assert host.ends() == 0, host.printed()
         print(host.printed(), end="")
 
