@@ -65,7 +65,7 @@ def test_rules_cited_by_safety_page_exist() -> None:
 
 
 def test_documented_example_history_is_linearizable(tmp_path: Path) -> None:
-    (tmp_path / "history.jsonl").write_text(re.search(r"```json\n(.*?)```", PAGE, re.DOTALL)[1])
+    (tmp_path / "history.jsonl").write_text(re.search(r"```json\n(.*?)```", CHECKS, re.DOTALL)[1])
     history = history_files.load(tmp_path / "history.jsonl")
     assert len(history.commands) == 2
     check(history)
