@@ -1,7 +1,7 @@
 """Parse times as people type them, and format them in the local time zone. Results are Unix milliseconds.
 
 A typed time is a span as wide as its precision: `14:02` is that whole minute. A formatted past time can be
-typed back in.
+typed back in. A time without a day is the latest such time, or for --until, the first one after --since.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 Each marker is an expiring key, `<lock>:once:<ID>`. It is written while the lock is still held, so the next
 holder sees it. It is never overwritten, so a delayed write cannot shorten the marker of a later run.
+
+If the cluster is unreachable, reads and writes are retried for as long as the lock is held. If the marker
+cannot be read, the command does not run, and the exit status is 125. SIGHUP often means "reload", so it does
+not keep a running command's success from being recorded.
 """
 
 from __future__ import annotations

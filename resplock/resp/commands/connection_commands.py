@@ -76,6 +76,20 @@ COMMANDS = (
     )("""
         HELLO [protover [AUTH username password] [SETNAME clientname] [ASYNCWAIT]]
         Switches the protocol version, and optionally authenticates and names the connection.
+
+        With ASYNCWAIT, a LOCK.ACQUIRE or LOCK.MACQUIRE with WAIT gets the reply WAITING, and later exactly
+        one push message, even if the lock was free. The message contains `wait`, the owner, the REQUEST ID,
+        and the reply or error of the blocking command. An error instead of WAITING means that the command was
+        not executed, and no message follows.
+
+        WAITING means only that the node has accepted the command, so another connection may not see the
+        acquire yet. Later commands on this connection run after it is granted or queued. Further waits stay
+        pipelined, in order, and PING and HELLO do not wait. Queue order, deadlocks, REQUEST, ONCLOSE,
+        disconnects and permissions are the same as for a blocked wait. A node without a leader closes the
+        connection after a few seconds, so that its waiters can resume elsewhere.
+
+        To end one wait, send LOCK.CANCEL with REQUEST. CLIENT UNBLOCK ends the oldest one. RESET ends the
+        mode and its waits. HELLO 2 also ends the mode, but it and AUTH are rejected while a wait is pending.
         * protover AUTH SETNAME ASYNCWAIT as arguments
         * protover (default the current version): The protocol version: 2 for RESP2, 3 for RESP3.
         * AUTH as username-password: Authenticate the connection, as AUTH does.

@@ -166,8 +166,18 @@ COMMANDS = (
         for as long as the lock is held. After `resplock restore`, the first acquire of a restored lock
         without REENTRANT gets a new token.
 
-        An acquire with REQUEST may arrive after its client has given up on it, so it never
-        [weakens another grant](locking.md#late-and-repeated-commands) of the same hold.
+        An acquire with REQUEST may [arrive late](locking.md#late-and-repeated-commands). Once the request has
+        been answered or canceled, a copy has no effect. Before that, it can extend the owner's lock, but it
+        never shortens the TTL or DELAY, and its ONCLOSE RELEASE does not apply to a lock that another
+        connection acquired without it. A command that reuses an ID for another lock, for a release, or for a
+        granted lock in another mode gets ERR, even while the first command waits.
+
+        An ID is remembered for {limits.REPLY_CACHE_TTL_MS} ms, with two exceptions. While the cluster has
+        {limits.REQUESTS_MAX} IDs, an ID is kept until {limits.REQUESTS_PER_LIGHT_USER} newer ones have
+        arrived from its owner or its connection, or {limits.REQUESTS_MAX} from all clients. A flood therefore
+        displaces its own IDs first, unless each request has a new owner and connection. While the data
+        exceeds 75% of the memory limit, an ID is kept for {limits.REPLY_CACHE_TTL_MS_MIN} ms if it is among
+        its owner's latest {limits.REQUESTS_PER_OWNER}, unless the first limit applies too.
 
         With WAIT, the command blocks until the lock is granted or the wait times out. Set your [client's read
         timeout](waiting.md#read-timeouts) higher than WAIT. The queue is fair: a new attempt never overtakes
@@ -178,9 +188,30 @@ COMMANDS = (
         at most one position in a queue: a second request takes it over with its own WAIT, and the first
         connection gets UNBLOCKED, or INDOUBT if the REQUEST is the same.
 
-        A grant to a waiter that has disconnected is [unclaimed](waiting.md#unclaimed-grants): it is released
-        within {limits.WAITER_GRACE_MS} ms unless the owner repeats the request or renews the lock. LOCK.GET
-        does not claim it, and DELAY and ATLEAST do not apply to such a release.
+        A waiter also gets INDOUBT if its node catches up from a snapshot that skips the end of the wait.
+        After INDOUBT, a client that is still waiting should repeat the request. WAIT works on a RESP3
+        connection that has subscriptions. Inside MULTI, WAIT and LOCK.ENQUEUE are errors, and EXEC replies
+        with EXECABORT.
+
+        [Deadlock detection](waiting.md#deadlock-detection) checks only waits, so it misses a cycle that is
+        closed by a grant to an owner that waits on another connection. It also allows a wait after searching
+        {limits.DEADLOCK_STEPS_MAX} wait-for edges.
+
+        A grant to a waiter with REQUEST that has disconnected is [unclaimed](waiting.md#unclaimed-grants). It
+        is released {limits.WAITER_GRACE_MS} ms after the disconnect was detected, without DELAY, ATLEAST or a
+        reserved slot, unless its TTL ends first. Commands that report or use its expiry see the earlier of
+        these times. The owner claims it with LOCK.ACQUIRE, LOCK.RENEW or LOCK.KEEPALIVE, but not with a read.
+        A claimed grant has its full TTL, as does one that the node sent before it detected the disconnect.
+
+        With [ONCLOSE RELEASE](waiting.md#release-on-disconnect), a new acquire on another connection moves
+        the tie. If that connection closes first, the server closes the earlier one within about a second,
+        which also releases its other tied locks. An acquire that would exceed the [limit of tied
+        connections](limits.md#sizes) gets BUSY.
+
+        If one holder of a semaphore uses SLOT, all must. LIMIT is then at most 4096, and each holder gets a
+        slot below its own LIMIT. Acquiring again with a LIMIT that excludes the slot is an error. A waiter
+        blocks those behind it, even if slots above its LIMIT are free. A released slot is free immediately,
+        but is reused last, and assignment restarts at 0 when no slot is held.
 
         Send the fencing token with each write to the protected resource, and have the resource reject any
         token lower than the highest one it has seen. This prevents a client that was paused past its TTL from
@@ -220,8 +251,10 @@ COMMANDS = (
         LOCK.RELEASE key owner [VERSION version] [REQUEST id]
         Releases a lock.
 
-        Releasing a lost lock returns an error. If VERSION is given, it also ends the lost lock's DELAY, so
-        send the release as soon as the protected work has stopped.
+        Releasing a lost lock returns an error. If VERSION is given, it also ends the lost lock's DELAY and
+        frees its slot, so send the release as soon as the protected work has stopped. That does not apply to
+        a reentrant lock that was lost with a count above 1, because an outer acquisition may still be
+        working.
 
         Until the minimum hold time (ATLEAST) has passed, a repeated release succeeds, unless the owner has
         acquired the lock again in the meantime.
@@ -235,6 +268,9 @@ COMMANDS = (
         LOCK.RENEW key owner [VERSION version] [TTL ms] [SEQUENCE number]
         Renews a lock, so that it expires exactly TTL milliseconds from now. The fencing token does not
         change.
+
+        The lock stores the TTL as the default for later renewals, and for the lock-delay of a semaphore slot.
+        SEQUENCE protects that value too.
         * TTL (default the lock's current TTL)
         * SEQUENCE: Orders the renewals of a client that changes the TTL. After a renewal with SEQUENCE, only
           one with a higher number can shorten the lock, so a late copy of an earlier renewal is harmless.
@@ -267,6 +303,9 @@ COMMANDS = (
     )("""
         LOCK.GET key [WAITERS]
         Returns the state of a lock: its holders, expiry, fencing token and metadata.
+
+        `user`, `client_name` and `address` describe the client that acquired the lock, or that last renewed
+        it with a LOCK command. Names are truncated to 64 bytes.
 
         The holders of a hash, set or sorted set are its elements. Each new element gets a new fencing token,
         and keeps it when its value, score or expiry changes. The lock is `exclusive` with one holder and
@@ -330,6 +369,8 @@ COMMANDS = (
         with the same owner, which returns the fencing token.
 
         A repeated REQUEST returns the outcome of the wait: `granted`, `timeout` or UNBLOCKED.
+
+        With ONCLOSE RELEASE, a second LOCK.ENQUEUE of a queued owner ties the lock to both connections.
         * WAIT (default {limits.WAIT_MS_MAX}): How long the owner stays in the queue unless it enqueues again.
         {_ACQUIRE_COMPLEXITY}
     """),
@@ -339,6 +380,17 @@ COMMANDS = (
 
         If a connection is blocked waiting for this owner, it gets UNBLOCKED. Without REQUEST, a lock that was
         already granted is not revoked, and must be released.
+
+        With REQUEST, a granted lock is released as `unclaimed`, without DELAY or ATLEAST. The count of a
+        reentrant lock decreases by one, and ATLEAST still applies if the owner has released another
+        acquisition. Later copies of the request get UNBLOCKED for as long as its ID is remembered.
+
+        If the owner held the lock before the request, or has acquired it again since, the lock stays held,
+        and the reply is 0. It ends when each of those acquires has been canceled or released too. A request
+        can no longer be undone after 16 further acquires of its lock without REENTRANT.
+
+        At the memory limit, a waiting or granted request can always be canceled. Canceling one that has not
+        arrived yet needs memory, and gets OOM once half of the reserve is used.
         * REQUEST (default any wait): Cancel [the attempt](waiting.md#canceling-an-attempt) with this ID:
           remove it from the queue, undo its grant, and reject it with UNBLOCKED if it arrives later. The
           owner's other waits and holds are not affected. Needs feature level 16.
@@ -392,6 +444,35 @@ COMMANDS = (
         With KEY and without LOST, the current holds are included too. One hold was granted after another had
         ended if its `version` is greater than the other's `end_version`. Use that instead of the times, which
         come from the clocks of different leaders.
+
+        Late attempts are LOCK.RENEW, LOCK.RELEASE, LOCK.CHECK, a script that is given the owner, `SET key
+        owner XX` (ShedLock) and `HEXISTS key owner` (Redisson), but not other reads. The holder at the time
+        is kept for the first four attempts of each lost hold. `resplock_overlaps_total` counts those that
+        follow a conflicting grant, also while releases are sampled, but not if the lost hold exceeded its key
+        pattern's [budget](lock-history.md#what-is-kept). Keys without digits share the budget of their common
+        prefix, and when space runs out, the patterns with the most lost holds give way first.
+
+        An overlap can be reported although no two workers ran concurrently: for two readers of a Redisson
+        read-write lock; for a client that stalls for a whole TTL before it starts its work; for an expired
+        key with data that another client recreates, if the old field or value is then used with HEXISTS or
+        XX; and for an attempt less than a millisecond before the next grant.
+
+        DEL, UNLINK and GETDEL name no owner. They count as `released` from the holder's connection, or from a
+        script that is given the owner. From a connection that has lost the key and not tried to acquire it
+        since, they are a late attempt, and any current hold is `deleted`. From another connection with the
+        holder's user, host and client name, as in a pool, they count as `released`, unless the lock came from
+        a LOCK command or is a hash. An unnamed connection also matches a default name, so name services that
+        share a user and a host. All other cases count as `deleted`.
+
+        These go unrecorded without a gap: a single rejected attempt; a late attempt more than an hour after
+        the loss, if the node has restarted or needed the memory since; a LOCK.CHECK or HEXISTS in the last
+        second before its node crashed; and the polling waits of a former leader whose data directory was
+        wiped.
+
+        Masked owners are the values of string keys, set members, and owners longer than 128 bytes. Other
+        owners can be masked after a restart, or while over 10,000 owners hold locks. The reason `slow-disk`
+        means that a sync took at least 500 ms and 10% of the TTL, on the holder's node, the leader or a node
+        that the quorum needed.
         * OWNER (default any): Only holds whose owner matches this glob pattern. A masked owner also matches
           its whole original value.
         * LOST: Only holds that ended without a release.

@@ -5,6 +5,9 @@ I/O layer, for the worker thread only. Methods raise `sqlite3.Error` or `OSError
 The `sqlite3` module releases the GIL for every row and column, and getting it back from a busy event loop can
 take milliseconds. So rows pass in both directions as one JSON array per statement.
 
+Operators can query the `holds` view and the `waits` table of a stopped node; a running one locks the file. In
+a full file, the `successors` table has releases that `holds` no longer has.
+
 Invariant: a transaction that deletes records, or advances the progress past missing ones, declares a gap.
 """
 

@@ -1,7 +1,7 @@
 """Differential tests: a command behaves the same under `resplock run` as directly from a shell.
 
 A test either compares the two runs, or takes the fixture `wrapper` and makes the same assertions about both.
-The differences that remain are listed in docs/run.md, and the tests name them where they exclude them.
+`resplock.cli.run` lists the differences that remain, and the tests name them where they exclude them.
 """
 
 from __future__ import annotations
