@@ -1,7 +1,7 @@
 """`make safety`: a fault campaign on real nodes, fresh simulator seeds, and Redis as a control.
 
 The clients, the cluster, the network, the peer proxy and the checkers come from tests/framework and the
-simulator. docs/safety.md explains how to read the result.
+simulator. README.md explains how to read the result.
 
     campaign        the command line, and the order and time budget of the phases
     faults          the fault schedule of each round, drawn from the seed
