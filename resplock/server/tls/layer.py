@@ -329,6 +329,9 @@ def explain(error: Exception) -> str:
     """Return a human-readable reason for a TLS error."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"certificate verification failed: {error.verify_message}"
+    # From OpenSSL 3.2 on, this error hides the specific one. Not every Python has a `reason` for it.
+    if "record layer failure" in str(error):
+        return "received a corrupt TLS record, or data that is not TLS"
     reason = getattr(error, "reason", None)
     if not reason:
         return str(error) or type(error).__name__

@@ -18,7 +18,7 @@ from tests.framework.waiting import eventually
 from tests.framework.wire import ErrorReply, Wire
 from tests.release.arm64 import emulator
 
-pytestmark = [pytest.mark.nightly, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(3600)]
 
 PATIENCE_S = 600
 TTL_MS = 3_600_000
