@@ -2,8 +2,9 @@
 
 I/O layer. Each member has one task, which sleeps while its session is open.
 
-The process that replies at a member's address is that member. While it has a session and still replies,
-another process with the same UUID is a copy of its disk, and is rejected; see `check_newcomer`.
+The process that replies at a member's address is that member. If it still replies after another process with
+the same UUID has appeared, that one is a copy of its disk, and is rejected for as long as the member has a
+session; see `check_newcomer`.
 """
 
 from __future__ import annotations
@@ -65,7 +66,7 @@ class Dialer:
         """Reject an inbound connection from another process with the UUID of the dialed `session`.
 
         The newcomer is either a duplicate, or the member after a power loss, which closes no connections. It
-        is a duplicate only if the session's process replies. Otherwise, the session ends.
+        is a duplicate only if the session's process has replied since. Otherwise, the session ends.
         """
         known = session.peer_hello
         if newcomer.server.uuid != known.server.uuid or newcomer.incarnation == known.incarnation:
@@ -83,14 +84,19 @@ class Dialer:
         )
 
     async def _check_session(self, session: Session, newcomer: int) -> None:
-        """End the session, unless its process replies at the member's address or on its link."""
+        """End the session, unless its process has replied since `newcomer` appeared."""
         found = None
         with contextlib.suppress(Unreachable, TimeoutError):
             async with asyncio.timeout(limits.PEER_SILENCE_MS_MAX / 1000):  # DNS can take longer
                 found = (await probe_member(self._peers, self.member)).incarnation
-        # A failed probe proves nothing, because only new connections may be failing. Neither does an open
-        # session, because a proxy can keep it open for a dead host.
-        if found == session.incarnation or (found != newcomer and await self._replies(session)):
+        if found in (session.incarnation, newcomer):
+            is_duplicate = found != newcomer
+        else:
+            # A failed probe proves nothing, because only new connections may be failing. Neither does an open
+            # session, because a proxy can keep it open for a dead host. But a process that has run beside the
+            # member is not its restart, so it must not replace a member whose disk stalls.
+            is_duplicate = newcomer == self._duplicate or await self._replies(session)
+        if is_duplicate:
             self._duplicate = newcomer
         else:
             self._duplicate = 0

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -149,6 +150,24 @@ async def test_disk_copy_is_rejected_while_idle_original_replies_only_on_its_ses
         original.peers.listener.close()
         copy.set_members(one)
         await eventually(lambda: "duplicate of n2" in error_of(copy, one))
+        assert copy.events_of("up") == one.events_of("down") == []
+
+
+@on_uvloop
+async def test_known_disk_copy_stays_rejected_while_original_stalls(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("resplock.limits.PEER_SILENCE_MS_MAX", 300)
+    async with nodes("n1", "n2", "n2", acquainted=False) as (one, original, copy):
+        one.set_members(original)
+        await one.linked(original)
+        copy.set_members(one)
+        await eventually(lambda: "duplicate of n2" in error_of(copy, one))
+        original.is_silent = True
+        probe = AsyncMock(side_effect=Unreachable("the handshake timed out"))
+        monkeypatch.setattr(one.peers, "probe", probe)
+        # A check starts only after the previous one has ended.
+        await eventually(lambda: probe.await_count >= 2 or one.events_of("down"))
         assert copy.events_of("up") == one.events_of("down") == []
 
 
