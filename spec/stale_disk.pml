@@ -7,7 +7,7 @@
  *      restart, until a leader has caught it up.
  *   3. Every node gives up its vote, and its candidacy, in a term that a peer reports.
  *   4. A wiped node has a new UUID, and does not vote until it has replaced the old member.
- * These rules are safe only under the three ASSUME_ conditions below, which docs/recovery.md states.
+ * These rules are safe only under the three ASSUME_ conditions below, which spec/recovery-rules.md states.
  *
  * Plain Raft is coarse: a vote or a catch-up is one step. Any node may campaign at any time, which covers
  * pre-votes, timeouts, their backoff, and partitions. A candidate may win however late, so it also stands for a

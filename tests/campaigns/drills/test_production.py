@@ -36,6 +36,7 @@ NOT_RUN = {
     r"-p 7390|\.lua$|trial\.log": "for a trial server of its own",
     r"^resplock run --lock NAME|^resplock (backup|remove|history)$|^RAFT.(ADD|REMOVE|SKIP)$": "only a name",
     r"^WAIT$|^LOCK.BREAK$|^CONFIG SET maxmemory$|^d[fu] [^/]*$": "only a name",
+    r"^resplock run( --max-hold)?$": "only a name",
     r"resplock restore|^mv /var/lib|^RESPLOCK_\w+=|^5 3 ": "the rehearsal runs these",
     r"new-ca.crt": "test_certificates.py runs these",
 }

@@ -11,7 +11,7 @@ reads, leadership transfers or membership changes.
 
 The checks: each term has one election, a new leader has all committed entries, all nodes apply the same
 entries, and only a restored node is ever stale. After a restore, they hold only under the assumptions in
-docs/recovery.md. A step that breaks one of `RaftSpace.assumptions` is not taken. Whether it does is decided
+spec/recovery-rules.md. A step that breaks one of `RaftSpace.assumptions` is not taken. That is decided
 from the messages and reports, never from what the restored node has concluded.
 """
 
