@@ -113,7 +113,12 @@ def test_late_renewal_reply_counts_unless_ttl_was_set_since(is_extended: bool) -
 @pytest.mark.parametrize("owner", [None, b"me"], ids=["generated", "named"])
 def test_late_cancellation_on_old_server_releases_only_generated_owner(owner: Any) -> None:
     """The first cancellation follows the acquire on a connection that has gone silent."""
-    runtime = FakeRuntime(KeyboardInterrupt(), NO_REPLY, error_reply("syntax error"), otherwise=1)
+
+    def lock_info(_: Any) -> dict[str, Any]:
+        return {"owner": runtime.sent[0].split()[2], "version": VERSION, "metadata": {}}
+
+    rejected = error_reply("syntax error")
+    runtime = FakeRuntime(KeyboardInterrupt(), NO_REPLY, rejected, 1, lock_info, otherwise=1)
     with pytest.raises(KeyboardInterrupt):
         FakeLock(runtime).acquire(token=owner)
     runtime.advance(10.0)
