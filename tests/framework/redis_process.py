@@ -54,6 +54,7 @@ class RedisProcess(RedisServer):
     """A redis-server on a Unix socket, and optionally a port. It runs until `stop`, and persists nothing."""
 
     def __init__(self, *settings: str, port: int = 0) -> None:
+        find_tool("redis-server")  # may end the test, which must not leave the directory behind
         # Avoid tmp_path, because Unix socket paths are limited to about 100 bytes.
         self._temporary = tempfile.TemporaryDirectory(prefix="resplock-")
         directory = Path(self._temporary.name)
