@@ -63,6 +63,11 @@
 #   make packages          Build the sdist, wheels, the Java SDK's jar and a Debian package in dist/.
 #   make smoke-packages    Build the packages, install them, and acquire a lock with each server.
 #   make bench-NAME        Run a special benchmark. `make bench-list` describes them.
+#
+# The targets of 0.5.0, which every later release keeps, some as aliases
+#   bench, bench-{client,cluster,complexity,extras,failover,far,figures,history,layouts,memory,release,stability,waiting},
+#   check, compat, compile, conformance, console, drills, format, fuzz, packages, recipes, redis-suites, run, safety, scale,
+#   sim, test, test-{all,checkers,history,packages,rare,tools,update}
 
 # Special benchmarks
 #   make bench-cluster     `make bench` with three nodes.
