@@ -25,7 +25,8 @@ var (
 // Acquire waits for the named lock. The caller must call [Lock.Release].
 //
 // ctx limits only the wait, and has no effect on a lock that was returned. The error matches ctx.Err(),
-// [ErrHeld] after [Options.Wait], [ErrUnavailable] or [ErrClosed], or wraps a [*ServerError].
+// [ErrHeld] after [Options.Wait], [ErrUnavailable] or [ErrClosed], or wraps a [*ServerError]. If no node was
+// reachable at the deadline of ctx, it matches both ctx.Err() and [ErrUnavailable].
 func (c *Client) Acquire(ctx context.Context, name string, options *Options) (*Lock, error) {
 	return c.acquire(ctx, name, options, (*acquisition).wait)
 }

@@ -22,7 +22,8 @@ const (
 	maxWatched   = 256                   // the server's limit for LOCK.WATCH on one connection
 )
 
-// Client is a connection to a cluster. Create one for the whole program.
+// Client is a connection to a cluster. Create one for the whole program. One that is never closed
+// disconnects when it is garbage collected, which a held lock prevents.
 type Client struct {
 	*clientState
 	maxHold *time.Duration // nil means no limit

@@ -23,9 +23,11 @@ import (
 type Config struct {
 	// URLs lists the nodes of one cluster, as redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], or with
 	// rediss:// for TLS. As in Redis clients, the default port is 6379, not resplock's 7379. If a host name has
-	// several addresses, each counts as a node.
+	// several addresses, each counts as a node. A redirect never leads to an address that is not listed.
 	URLs []string
-	// TLS configures rediss:// connections. By default, the system's CAs verify the server.
+	// TLS configures rediss:// connections. By default, the system's CAs verify the server. Sessions are
+	// resumed, through ClientSessionCache if it is set. To change a client certificate, use
+	// GetClientCertificate: a resumed session keeps its certificate until the server rejects the login.
 	TLS *tls.Config
 	// Name identifies this client in LOCK.GET, the lock history and [HeldError]. Default: PROGRAM@HOST.
 	Name string
@@ -37,6 +39,7 @@ type Config struct {
 	// that connection, which is retried.
 	Credentials func(ctx context.Context) (user, password string, err error)
 	// Logger gets warnings about failovers and failed renewals, at most one of each per 10 seconds.
+	// Their attributes are node or lock, error, and suppressed, which counts the skipped ones.
 	// Default: no logging.
 	Logger *slog.Logger
 }

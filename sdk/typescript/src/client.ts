@@ -61,7 +61,8 @@ export class Client implements AsyncDisposable {
    * Acquire the lock, run `work`, release the lock, and return the result of `work`.
    *
    * Throws like `acquire`, and throws `LockLostError` if the lock was lost before `work` returned.
-   * After a cancellation, the lock is renewed until `work` returns.
+   * After a cancellation, the lock is renewed until `work` returns. If `work` returns a generator, which
+   * would run after the release, a `ResplockWarning` says so.
    */
   withLock<T>(name: string, work: Work<T>): Promise<T>;
   withLock<T>(name: string, options: LockOptions, work: Work<T>): Promise<T>;

@@ -45,7 +45,8 @@ export interface Lock extends AsyncDisposable {
   /**
    * Release the lock. Throws `LockLostError` if it was lost. After `UnavailableError`, the client retries
    * in the background until the lock expires or the client is closed, and later calls succeed. Otherwise,
-   * they have the same result.
+   * they have the same result. The end of an `await using` block throws the loss unless `throwIfLost` has,
+   * inside a `SuppressedError` if the block is throwing another error.
    */
   release(): Promise<void>;
 }

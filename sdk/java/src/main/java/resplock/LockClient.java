@@ -36,6 +36,14 @@ import javax.net.ssl.SSLContext;
  *
  * <p>The client connects on first use. It normally has two connections, however many locks and
  * waiters there are. Its threads are daemon threads, and exit when no client needs them.
+ *
+ * <p>All clients share {@code resplock-io} for sockets and renewals, {@code resplock-async} for the
+ * stages of futures, and {@code resplock-worker} for lookups, handshakes and callbacks. In a {@code
+ * ForkJoinPool}, a blocking call lets the pool start a spare thread, and never runs another task.
+ *
+ * <p>A client without locks or waiters disconnects after five minutes, or if it is garbage
+ * collected. Spring cannot proxy this final class for a {@code Lazy} injection point, so inject it
+ * directly, or through an {@code ObjectProvider}.
  */
 public final class LockClient implements AutoCloseable {
   private static final int MAX_NAME_BYTES = 1024;
