@@ -124,7 +124,8 @@ class Election(_ElectionBase[Any], SyncLock):
     def observe(self) -> Iterator[Leader | None]:
         """Yield the current leader and then each change, indefinitely. None means that there is no leader.
 
-        Changes in quick succession may be coalesced.
+        A change is reported immediately after an event, and otherwise within 5 seconds. Changes in quick
+        succession may be coalesced. Each observer has a connection of its own.
         """
         known: Any = _UNKNOWN
         push_connection = self._sync.push_connection(self._subscription)

@@ -55,7 +55,9 @@ class SyncLock(LockBase[Lost]):
     def release(self) -> None:
         """Release the lock.
 
-        If no server is available, this raises redis-py's error, and the client retries in the background.
+        If no server is available, this raises redis-py's error, and the client retries in the background,
+        except for an owner that was passed as `token`, or in a uWSGI master. After an error or a
+        cancellation, the lock is no longer renewed, and calling this again frees it sooner.
 
         Raises:
             LockNotOwnedError: The lock was lost before the release.
@@ -187,6 +189,11 @@ class Lock(SyncLock):
     The API follows redis-py's Lock, and redis-py can create this class with `client.lock(name, timeout=30,
     lock_class=resplock.Lock)`. It adds a `fencing_token`, server-side queuing, automatic renewal
     until the release, and lost-lock notifications (`lost` and `on_lost`).
+
+    Each thread or task that shares this object has its own acquisition; `resplock.client.ownership` has the
+    rules. Pass `lock.lost` to helpers: it keeps describing the same acquisition. A holder that waits again
+    through the same object gets DeadlockError. To detect deadlocks among several locks, acquire them with
+    the same `token`. An owner holds a lock only once, so a release through one object ends it for all.
     """
 
     def __init__(

@@ -3,6 +3,9 @@
 `os.register_at_fork` is not enough, because servers that fork in C, such as uWSGI, do not run its hooks.
 The PID is not enough either, because a child in a new PID namespace can have the same PID as its parent.
 A restore from a process snapshot cannot be detected at all, so no ID may depend on this module.
+
+In a child, leaving an inherited `with` block does nothing, no `on_lost` callback runs, and a call that was
+in progress raises LockError. An inherited `lost` flag becomes true at the deadline that it had at the fork.
 """
 
 from __future__ import annotations

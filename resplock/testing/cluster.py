@@ -40,6 +40,8 @@ class Cluster:
 
     Entering the block starts the nodes and waits until they serve commands. Leaving it kills them and deletes
     their data. Methods that wait raise ClusterError after 30 seconds, or if a node exits unexpectedly.
+
+    `settings` apply to all nodes, which get no RESPLOCK_* environment variables.
     """
 
     def __init__(self, nodes: int = 1, **settings: object) -> None:

@@ -45,6 +45,11 @@ def locked(
     coroutine or a generator-based context manager, whose code would run after the release.
     Locks are not reentrant: a nested call with the same key waits for the outer call.
 
+    Below another decorator, a template uses the arguments that that decorator passes on. Above one, it uses
+    the caller's, and raises TypeError if it needs one that is supplied later. It cannot detect a decorator
+    that changes a value, supplies an argument that has a default, renames parameters, or moves `*args`
+    indirectly, as through a helper. Apply `locked` below such a decorator, or use a key function.
+
     Args:
         redis: A client as for Lock, or a redis.asyncio client for an `async def` function. It can also be a
             function without parameters that returns the client, or a proxy; both are evaluated on each call.
@@ -107,6 +112,7 @@ def current_lock() -> SyncLock | AsyncLockBase:
     """Return the lock of the innermost `locked` call in this context, to read its `version` or `lost`.
 
     Works in every task and thread that has a copy of the call's context, as with `asyncio.to_thread`.
+    For a thread pool, submit `contextvars.copy_context().run`, or pass the lock as an argument.
     Raises LockError outside such a call, and after the call has returned.
     """
     call = _current.get(None)

@@ -1,7 +1,8 @@
 """Reject a result of a `locked` function whose code would run after the lock is released.
 
 The check is on the result, not on the function: a decorator can hide a generator function behind a plain one,
-and a decorator that consumes the generator is safe.
+and a decorator that consumes the generator is safe. An `async def` may also return a task that it started, or
+an awaitable that has public methods, such as an ORM model.
 """
 
 from __future__ import annotations

@@ -31,7 +31,7 @@ class LockOptions(TypedDict, total=False):
         priority: The priority in the queue. Higher values go first, and equal values are served in order of
             arrival. Default: 0.
         delay: The lock-delay: how long the lock stays unavailable after it is lost rather than released.
-            Default: 0.
+            Default: 0, or the TTL for a semaphore with slots.
         at_least: The minimum hold time: how long after the grant the lock stays unavailable, even if it is
             released sooner. Default: 0.
         max_hold: The maximum hold time: how long after the grant the lock counts as lost and is no longer
@@ -42,9 +42,12 @@ class LockOptions(TypedDict, total=False):
         discover_nodes: Whether to ask the server for the cluster's other nodes, and fail over to them. Once
             enabled, this applies to all locks of the client. Default: False.
         prefer_leader: Whether to move commands to the cluster's leader, if it is among the client's addresses
-            and not clearly farther away. Once enabled, this applies to all locks of the client.
-            Default: False.
-        thread_local: Whether each thread sees only its own acquisition, as in redis-py. Default: True.
+            and not clearly farther away. Once enabled, this applies to all locks of the client. It skips
+            discovered nodes, and a listed client whose `db`, `username`, `credential_provider` or connect
+            callback differs from that of the one in use. It does not affect Sentinel, RedisCluster or
+            borrowed connections. Default: False.
+        thread_local: Whether each thread sees only its own acquisition, as in redis-py. Default: True,
+            except for an election.
         raise_on_release_error: Whether leaving the `with` block raises an exception if the lock was lost.
             If False, the loss is logged instead. Default: True.
         timeout: redis-py's name for `ttl`. Overrides `ttl` if given.

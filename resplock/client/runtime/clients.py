@@ -3,6 +3,10 @@
 Sessions are stored on the pool, so that all clients of a pool share them, and they end with it. redis-py has
 no event for closing, so the pool's `disconnect` is wrapped. It also runs in `Redis.__del__`. The connections
 of a pool that is only dropped close when they are idle, or when ORPHANS_MAX newer pools have been dropped.
+
+A held lock reconnects after a close, for up to 10 seconds after each use, except in a `__del__` at
+interpreter shutdown, where `release` raises RuntimeError. If a client gets a new `connection_pool`, all its
+locks use that one, and a held lock is lost if it leads to another cluster.
 """
 
 from __future__ import annotations

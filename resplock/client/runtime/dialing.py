@@ -2,6 +2,9 @@
 
 redis-py connects and logs in, so that its credential providers, Sentinel, TLS settings and connect callbacks
 all apply. This runs in the background, so that neither a hung node nor a callback can block a failover.
+
+Callbacks see the context variables of the call that connects or, for a renewal, of the `acquire`. After a
+change to `connection_kwargs`, `pool.reset()` makes locks reconnect.
 """
 
 from __future__ import annotations

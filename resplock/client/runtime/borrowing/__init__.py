@@ -5,6 +5,12 @@ override of `get_connection` may change any connection, depending on its caller.
 cannot reproduce that, and would lock in another database or as another user. A full pool also lends its
 connections while the server accepts no further one.
 
+Where the database or the user differs, waiters borrow too. After SELECT or AUTH, they do not reconnect to
+check a silent node, which would undo that command. With a credential provider, they ignore AUTH. In another
+database, only renewals detect a loss. Without CLIENT INFO, a waiter cannot confirm its database while the
+lock has no holder: it borrows for 4 seconds, and then joins the end of the queue. If an override still
+connects to a failed node, held locks survive, but new acquires fail.
+
     routing.py       choosing between the own and a pooled connection
     comparison.py    finding out how the two differ
     sending.py       sending a command on a pooled connection
