@@ -13,7 +13,7 @@ import ipaddress
 import re
 import weakref
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from functools import partial
 from typing import Any
 
@@ -69,7 +69,11 @@ async def _connect(driver: Driver, pipeline: Pipeline) -> None:
         if pipeline.is_suspect:
             # Its caller has timed out during the lookup, so no timeout will report this address if it hangs.
             node.endpoint.try_last(node, ips[0])
-    with tls.handshake(type(getattr(connection, "_conn", connection))):  # a cache may wrap it
+    if ips and hasattr(type(connection), "_wrap_socket_with_ssl"):
+        handshake: AbstractContextManager[None] = tls.handshake_after_connect(connection)
+    else:  # Sentinel or an override may use TLS earlier, and a cache may wrap the connection
+        handshake = tls.handshake(type(getattr(connection, "_conn", connection)))
+    with handshake:
         await (
             resolved(connection.connect()) if node.probed is None else _connect_probe(connection)
         )

@@ -12,6 +12,8 @@ Invariants:
 
 Each side announces itself and then checks for the other. Unlike a mutex, that works between native threads
 and greenlets, whenever gevent or eventlet patches.
+
+Exclude as little as possible: Python discards any exception that a signal handler raises while a fork waits.
 """
 
 from __future__ import annotations

@@ -10,7 +10,8 @@ import asyncio
 import socket
 import ssl
 import weakref
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from functools import cache, partial
 from typing import Any, NamedTuple
 
@@ -59,6 +60,25 @@ def handshake(connection_class: Any) -> AbstractContextManager[None]:
     """Return the context in which to open a connection. For a sync TLS connection, it delays forks."""
     is_tls = hasattr(connection_class, "_wrap_socket_with_ssl")
     return forks.excluded() if is_tls else nullcontext()
+
+
+@contextmanager
+def handshake_after_connect(connection: Any) -> Iterator[None]:
+    """Like `handshake`, but delay no fork during the TCP connect, which an unreachable node prolongs."""
+    own, wrap = vars(connection).get("_wrap_socket_with_ssl"), connection._wrap_socket_with_ssl
+
+    def exclude_forks_and_wrap(plain: Any) -> Any:
+        stack.enter_context(forks.excluded())  # also for the login, which reads the session tickets
+        return wrap(plain)
+
+    with ExitStack() as stack:
+        connection._wrap_socket_with_ssl = exclude_forks_and_wrap
+        try:
+            yield
+        finally:
+            del connection._wrap_socket_with_ssl
+            if own is not None:
+                connection._wrap_socket_with_ssl = own
 
 
 def remember(connection: Any, owner: object) -> None:

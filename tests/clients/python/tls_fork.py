@@ -113,7 +113,29 @@ def hung_handshake(port: int, secure: dict[str, Any]) -> None:
             raise AssertionError("the hung node has replied")
 
 
-SCENARIOS = (probe, asyncio_probe, loss_listener, borrowed_connection, hung_handshake)
+def unreachable_node(port: int, secure: dict[str, Any]) -> None:
+    """A TCP connect delays no fork. Python would discard a signal handler's exception during that wait."""
+    forks.WAIT_MAX_S = 600
+    is_connecting = threading.Event()
+
+    def connect_forever(*_: Any) -> None:
+        is_connecting.set()
+        threading.Event().wait()
+
+    socket.socket.connect = connect_forever
+    threading.Thread(target=resplock.Lock(redis.Redis(**secure), "a").locked, daemon=True).start()
+    assert is_connecting.wait(DEADLINE_S)
+    fork()
+
+
+SCENARIOS = (
+    probe,
+    asyncio_probe,
+    loss_listener,
+    borrowed_connection,
+    hung_handshake,
+    unreachable_node,
+)
 
 if __name__ == "__main__":
     signal.alarm(int(2 * DEADLINE_S))
