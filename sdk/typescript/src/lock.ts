@@ -169,6 +169,12 @@ export class HeldLock implements Lock {
     return time <= this.#renewAt + this.#grant.ttlMs * SLACK_FRACTION;
   }
 
+  /** Renew early, to detect a loss, if the TTL started this long ago. */
+  renewIfOlderThan(ageMs: number): void {
+    const startedAt = this.#renewAt - this.#grant.ttlMs * RENEW_AFTER_FRACTION;
+    if (!this.#renewal && now() - startedAt >= ageMs && this.#isHeld) void this.#renew();
+  }
+
   /** Let the process exit between renewals. */
   unref(): void {
     this.#keepsAlive = false;

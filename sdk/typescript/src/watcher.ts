@@ -21,6 +21,8 @@ const INTERVAL_MS = 250;
 const OWNERS_MAX = 256;
 /** The server runs this many reads of a connection together. More would take another round. */
 const CHECKS_MAX = 16;
+/** The time between a lock's renewals, at most, while its watch is postponed. */
+const POLL_INTERVAL_MS = 5_000;
 
 export class Watcher {
   readonly #nodes: Nodes;
@@ -85,7 +87,17 @@ export class Watcher {
     if (this.#checking === connection) return;
     // An idle connection has nothing that a watch could wait for.
     if (connection.isIdle || this.#hasSlack()) this.#updateWatches(connection);
+    else this.#pollUnwatched();
     void this.#checkAll(connection);
+  }
+
+  /** Many locks with short TTLs can postpone a watch indefinitely. An early renewal delays none of them. */
+  #pollUnwatched(): void {
+    let count = 0;
+    for (const lock of this.#locks.keys()) {
+      if (++count > OWNERS_MAX) break;
+      if (!this.#watched.has(lock.owner)) lock.renewIfOlderThan(POLL_INTERVAL_MS);
+    }
   }
 
   #updateWatches(connection: Connection): void {

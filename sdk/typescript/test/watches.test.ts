@@ -4,7 +4,9 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { Connection } from "../src/connection.js";
 import { Client, type LockOptions } from "../src/index.js";
+import { Nodes } from "../src/nodes.js";
 import { delayed, FakeNode, GRANTED, hangUp, OK, RENEWED, setUp, skewClock } from "./fake-node.js";
 
 const LONG = { ttlMs: 600_000 };
@@ -96,6 +98,19 @@ test("connection that is never idle does not starve watches", TIMEOUT, async (t)
   previous.send(GRANTED);
   await Promise.all(cycles);
   assert.equal(signal.reason.name, "LockLostError");
+});
+
+test("lock whose watch is postponed is renewed early, which detects its loss", TIMEOUT, async (t) => {
+  const advance = skewClock(t);
+  const { node, client } = await setUp(t);
+  // Writes take so long that no renewal has slack, and one is always in flight.
+  t.mock.getter(Nodes.prototype, "latencyMs", () => LONG.ttlMs);
+  t.mock.getter(Connection.prototype, "isIdle", () => false);
+  node.script("LOCK.RENEW", "-NOTHELD the lock is not held\r\n");
+  const { signal } = await client.acquire("long", LONG);
+  advance(5_000);
+  await once(signal, "abort");
+  assert.deepEqual([node.commands("LOCK.RENEW").length, node.commands("LOCK.WATCH").length], [1, 0]);
 });
 
 test("after a slow write, an idle connection gets watches but no reads", TIMEOUT, async (t) => {
