@@ -156,6 +156,7 @@ export class Nodes {
         );
         if (outcome && !outcome.failure) {
           this.#lastLatencyMs = now() - call.sentAt;
+          this.dialer.tasks.forget();
           this.leaderSearch?.checkIfDue();
           return outcome.reply;
         }

@@ -6,17 +6,23 @@ import { now } from "./time.js";
 const AGE_MAX_MS = 60_000;
 
 export class Tasks {
-  #count = 0;
+  readonly #running = new Set<symbol>();
   #lastStartedAt = -Infinity;
 
   get areRunning(): boolean {
-    return this.#count > 0 && now() - this.#lastStartedAt < AGE_MAX_MS;
+    return this.#running.size > 0 && now() - this.#lastStartedAt < AGE_MAX_MS;
   }
 
   /** Return the function that ends the task. */
   start(): () => void {
-    this.#count++;
+    const task = Symbol();
+    this.#running.add(task);
     this.#lastStartedAt = now();
-    return () => this.#count--;
+    return () => this.#running.delete(task);
+  }
+
+  /** Stop counting the current tasks, so that a hung one cannot delay the retries of a later outage. */
+  forget(): void {
+    if (this.#running.size > 0) this.#running.clear();
   }
 }

@@ -107,6 +107,19 @@ test("retries leave a slow connect to the call that waits for it", { timeout: 30
   while (node.commands("LOCK.RELEASE").filter(([, name]) => name === "a").length < 2) await sleep(20);
 });
 
+test("callback that hung before an outage does not delay its retries", { timeout: 30_000 }, async (t) => {
+  const node = await FakeNode.start(t);
+  let calls = 0;
+  const credentials = () => (calls++ === 0 ? new Promise<never>(() => {}) : { password: "x" });
+  const client = new Client(node.url, { retryTimeoutMs: 0, credentials });
+  t.after(() => client.close());
+  await assert.rejects(client.acquire("a", LONG), UNAVAILABLE);
+  const lock = await client.acquire("a", LONG);
+  node.script("LOCK.RELEASE", hangUp, OK);
+  await assert.rejects(lock.release(), UNAVAILABLE);
+  await node.received("LOCK.RELEASE", 2);
+});
+
 test("retried release cannot match a later hold", { timeout: 30_000 }, async (t) => {
   const { node, client } = await setUp(t, { retryTimeoutMs: 0 });
   t.mock.method(process, "emitWarning", () => {});
