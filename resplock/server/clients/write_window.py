@@ -18,8 +18,8 @@ small.
 
 Growing takes several round trips, and on slow disks, an application that renews many locks cannot wait that
 long. So from the first long sync on, the window also has room for the writes that the nodes can apply during
-such a sync. A node with CPU time to spare then has the full window, and any other adds at most one sync to
-the delay.
+such a sync, up to one second. A node with CPU time to spare then has the full window, and any other adds at
+most that much to the delay.
 
 Invariant: while a connection waits, the node has unresolved commands, or `_admit` is scheduled.
 """
@@ -73,8 +73,10 @@ class WriteWindow:
     def _room_for_slow_disks(self) -> int:
         """Return this node's share of the writes that the nodes can apply during the longest recent sync."""
         node = self._node
+        # A stall of any node stays on record after it has ended, and must not lift the bound on the delay.
+        sync_ms = min(node.disks.longest_ms, 2 * limits.LONG_SYNC_MS)
         # Every period covers four syncs of this length. A CPU quota makes some syncs appear as long.
-        excess_ms = node.disks.longest_ms - node.settings.election_timeout_ms // _SYNCS_PER_WRITE
+        excess_ms = sync_ms - node.settings.election_timeout_ms // _SYNCS_PER_WRITE
         if excess_ms <= 0:
             return 0
         nodes = max(len(node.core.configuration.voters), 1)

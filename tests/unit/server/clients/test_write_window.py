@@ -209,8 +209,13 @@ def test_growing_window_splits_short_pipelines_only_if_writes_are_slow(
 @pytest.mark.parametrize("node_id", ["n1", "n2"], ids=["own", "peer"])
 @pytest.mark.parametrize(
     ("sync_ms", "commands_per_s", "room"),
-    [(900, 50_000, limits.WRITE_WINDOW_COMMANDS), (625, 500, 128 + 250), (125, 50_000, 128)],
-    ids=["slow disk", "slow disk and CPU", "CPU quota"],
+    [
+        (900, 50_000, limits.WRITE_WINDOW_COMMANDS),
+        (625, 500, 128 + 250),
+        (125, 50_000, 128),
+        (8_000, 400, 128 + 350),
+    ],
+    ids=["slow disk", "slow disk and CPU", "CPU quota", "stall and slow CPU"],
 )
 def test_first_long_sync_opens_window_for_what_node_applies_meanwhile(
     node_id: str, sync_ms: int, commands_per_s: int, room: int
