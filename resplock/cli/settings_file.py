@@ -1,4 +1,8 @@
-"""Parse the TOML file given by --config, and explain common syntax errors."""
+"""Parse the TOML file given by --config, and explain common syntax errors.
+
+As in flags and variables, keywords such as `yes` are case-insensitive, whitespace around a value is ignored
+(except in passwords), and `~` in a path expands to the home directory.
+"""
 
 from __future__ import annotations
 

@@ -17,6 +17,8 @@ commonLabels: {}
 safeguards:
   # How long a deleted pod keeps running while the quorum needs it. 0 stops it immediately. Tools that drain
   # machines can wait for less: the Cluster Autoscaler waits for --max-graceful-termination-sec, 600 s by default.
+  # A rollout continues after Helm's --timeout has reported a failure. Deleting the namespace takes up to five minutes
+  # longer than stopping the pods, because Kubernetes checks them only that often.
   stopWaitSeconds: 86400
   # Whether `helm upgrade` rejects a change that does not fit the running cluster.
   checkUpgrades: true

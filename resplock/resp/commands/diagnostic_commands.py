@@ -38,7 +38,9 @@ COMMANDS = (
         Each command is one line, in the same format as in Redis: `unix-seconds.microseconds [database
         address] "word" ...`.
 
-        Administrative commands are omitted, and passwords are redacted.
+        Administrative commands and the commands that scripts call are omitted, and passwords are redacted.
+        The commands of a transaction are shown when they are queued. A monitor that stops reading is
+        disconnected.
         -> simple string: OK.
         O(N) where N is the number of connections
     """),

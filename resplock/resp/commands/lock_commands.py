@@ -258,6 +258,8 @@ COMMANDS = (
 
         Until the minimum hold time (ATLEAST) has passed, a repeated release succeeds, unless the owner has
         acquired the lock again in the meantime.
+
+        In a transaction, the next waiter gets the lock after the last command, and `promoted` names it.
         * REQUEST: An idempotency key that the owner has not used yet. A release that is repeated with it
           takes effect once. Without it, each copy lowers the count of a reentrant lock. Needs feature level
           17.

@@ -191,6 +191,11 @@ COMMANDS = (
     _script(grammar=Grammar("EVAL", -3, _eval_parser()))("""
         EVAL script numkeys key [key ...] [arg [arg ...]]
         Runs a Lua script atomically.
+
+        Unlike in Redis, a script cannot call these commands, whose results depend on the node or the
+        connection: KEYS, SCAN, RANDOMKEY, INFO, WAIT, WAITAOF, LASTSAVE, OBJECT, MEMORY, PUBSUB, SLOWLOG,
+        COMMAND, CLUSTER, ASKING, READONLY and READWRITE. Nor can it call the slow commands FLUSHDB, FLUSHALL,
+        DUMP and RESTORE.
         -> bulk string: The value that the script returns, of any type.
         O(N) where N is the number of steps executed
     """),

@@ -125,7 +125,9 @@ COMMANDS = (
         Atomically changes configuration parameters on this node. The changes last until the node restarts.
 
         These parameters can be changed: {", ".join(f"`{name}`" for name in MUTABLE_PARAMETERS)}.
-        Any other parameter can be set only to its current value, as some tools do as a precaution.
+        So can the TLS settings that SIGHUP reloads, such as `tls-cert-file`. Any other parameter can be set
+        only to its current value, as some tools do as a precaution. `loglevel` accepts both Redis's and
+        resplock's level names.
         -> simple string: OK.
         O(N) where N is the number of configuration parameters
         Tips: request_policy:all_nodes response_policy:all_succeeded
@@ -137,6 +139,18 @@ COMMANDS = (
         With more than 200 connections, the fields that aggregate over all connections (`blocked_clients`,
         `mem_clients_normal`, `total_commands_processed`, `instantaneous_ops_per_sec` and `total_net_*`) are
         cached for 1 ms per 10 connections, or 1 s with 10,000 connections.
+
+        `maxmemory` is this node's setting, and `maxmemory_effective` the cluster's limit. `maxmemory_state`
+        is `ok`, `full`, or `unenforced` if writes are accepted although the data exceeds this node's limit.
+        With default limits, `maxmemory_node` can be empty until there is 1 MiB of data.
+
+        `disk_total_bytes` and `disk_available_bytes` describe the data directory's file system, regardless
+        of `--disk-size`; the total is 0 if it is unknown. `disk_ballast_bytes` is the space that deleting
+        the ballast file would free. `rdb_last_bgsave_status` is `err` if the last snapshot was canceled for
+        lack of space.
+
+        `last_overlap_at` is the Unix time of the last overlap, in milliseconds. `log_lines_lost` counts the
+        log lines that could not be written. `tls_certificate_warning` warns of an expiring certificate.
         * section ... (default the default sections): The sections to return.
         -> verbatim string: Lines of `field:value`, grouped under `# Section` lines.
         Tips: nondeterministic_output request_policy:all_shards response_policy:special
