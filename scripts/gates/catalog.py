@@ -29,8 +29,13 @@ def _nightly_tier(suite: str, budget_minutes: int) -> Gate:
 LAST_RELEASE = "0.10.0"
 
 _OLDEST_PYTHON_TESTS = " ".join(
-    f"tests/clients/python/test_{name}.py"
-    for name in ("cancellation", "forks", "decorators", "keys")
+    f"tests/clients/python/{name}.py"
+    for name in (
+        "runtime/test_cancellation",
+        "applications/test_forks",
+        "decorator/test_decorators",
+        "decorator/test_keys",
+    )
 )
 
 # As for a new contributor: pure Python, and only the `test` extra.

@@ -24,30 +24,30 @@ for part in (resplock.raft.core, resplock.resp.parser, resplock.script.compiler,
 sys.exit(pytest.main(["-q", "-p", "no:cacheprovider", *sys.argv[1:]]))
 """
 NODE_TESTS_WITH_MOCKS = (
-    "connection_lease",
-    "consistency_check",
-    "forwarded_outcomes",
-    "idempotent_set",
-    "item_reports",
-    "pipeline",
-    "poison_entries",
-    "query_window",
-    "reads",
-    "reply_order",
-    "taint",
-    "upgrade",
-    "users_barrier",
-    "waiters",
-    "waiting",
+    "blocking/test_connection_lease",
+    "blocking/test_item_reports",
+    "blocking/test_waiters",
+    "blocking/test_waiting",
+    "cluster/test_upgrade",
+    "recovery/test_consistency_check",
+    "recovery/test_poison_entries",
+    "recovery/test_taint",
+    "requests/test_forwarded_outcomes",
+    "requests/test_idempotent_set",
+    "requests/test_pipeline",
+    "requests/test_query_window",
+    "requests/test_reads",
+    "requests/test_reply_order",
+    "test_users_barrier",
 )
 """Compiled code ignores monkeypatches, and rejects a mock of the wrong type."""
 SUITES = {
     "raft": ("tests/unit/raft",),
     "node": (
         "tests/unit/node",
-        *(f"--ignore=tests/unit/node/test_{name}.py" for name in NODE_TESTS_WITH_MOCKS),
+        *(f"--ignore=tests/unit/node/{name}.py" for name in NODE_TESTS_WITH_MOCKS),
     ),
-    "state": ("tests/unit/state", "-k", "not model and not redis and not when_patched"),
+    "state": ("tests/unit/state", "-k", "not model and not _redis and not when_patched"),
     "scripts": ("tests/unit/script",),
     "requests": tuple(
         f"tests/unit/resp/test_{name}.py" for name in ("parser_redis", "binding", "replies")

@@ -63,7 +63,7 @@ OTHER_TREES = {
     "tests/release/old_clients/test_python.py": "tests?client*",
     # Third parties' repositories
     "tests/clients/compat/catalogue.py": "*/test_*.py",
-    "tests/clients/python/test_like_redis_py.py": "*/test_lock.py",
+    "tests/clients/python/locks/test_like_redis_py.py": "*/test_lock.py",
     "tests/clients/redis_suites/runner.py": "*.tcl",
     "tests/clients/redis_suites/test_redis_suites.py": "*.tcl",
     "tests/integration/security/test_tls.py": "*.tcl",

@@ -26,13 +26,13 @@ del sys.modules["hiredis"]  # the test harness needs it
 sys.exit(pytest.main(sys.argv[1:]))
 """
 TESTS = (
-    "test_failover.py",
-    "test_connections.py",
-    "test_cluster.py::test_renewal_and_acquire_fail_over_from_hung_leader",
-    "test_cluster.py::test_holder_and_waiter_survive_two_failovers",
-    "test_borrowing.py",
-    "test_observation.py",
-    "test_discovery.py",
+    "runtime/test_failover.py",
+    "runtime/test_connections.py",
+    "runtime/test_cluster.py::test_renewal_and_acquire_fail_over_from_hung_leader",
+    "runtime/test_cluster.py::test_holder_and_waiter_survive_two_failovers",
+    "borrowing/test_borrowing.py",
+    "borrowing/test_observation.py",
+    "protocol/test_discovery.py",
 )
 
 

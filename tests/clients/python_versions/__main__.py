@@ -25,11 +25,11 @@ PACKAGES = (
     *("fastapi", "httpx", "django", "flask", "celery", "valkey", "wrapt"),
 )
 NEED_SERVER_PACKAGE = (
-    "test_nodes.py::TestErrorKinds::test_every_server_error_code_is_classified",
-    "test_import.py::test_package_and_server_do_not_import_redis_py[import resplock.server.app]",
-    "test_frameworks.py::test_documented_fastapi_application_passes_its_tests",
+    "runtime/test_nodes.py::TestErrorKinds::test_every_server_error_code_is_classified",
+    "applications/test_import.py::test_package_and_server_do_not_import_redis_py[import resplock.server.app]",
+    "applications/test_frameworks.py::test_documented_fastapi_application_passes_its_tests",
     *(
-        f"test_errors.py::test_commands_mention_missing_colon[{command}]"
+        f"locks/test_errors.py::test_commands_mention_missing_colon[{command}]"
         for command in ("status", "backup", "migrate")
     ),
 )

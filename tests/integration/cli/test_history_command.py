@@ -1,4 +1,4 @@
-"""`resplock history` against a real server. tests/unit/cli/test_history.py covers its text and options."""
+"""`resplock history` against a real server. tests/unit/cli/history covers its text and options."""
 
 from __future__ import annotations
 

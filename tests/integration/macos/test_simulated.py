@@ -134,7 +134,7 @@ def test_fast_tests_that_depend_on_platform_pass() -> None:
     assert_pytest_passes(
         ROOT,
         "--tier=fast",
-        "tests/clients/python/test_run.py",
+        "tests/clients/python/run/test_run.py",
         "tests/unit/server/clients/test_listener.py",
         "tests/unit/server/disk/test_snapshot_files.py",
     )

@@ -40,9 +40,9 @@ ELSEWHERE = {
     r"^resplock serve --check": "test_self_check.py does this with nodes of its own",
     r"^resplock status$|RAFT.UPGRADE": "test_upgrade.py does this during an update",
     r"^(resplock|redis-cli) .*-h(ost)? n1( |$)|right = ": "`make upgrades` does this with nodes of 0.3.0",
-    r"from (fastapi|flask|django\.http|celery) import": "tests/clients/python/test_frameworks.py covers this",
+    r"from (fastapi|flask|django\.http|celery) import": "test_frameworks.py covers this",
     r"from opentelemetry import": "tests/clients/deployments/test_tracing.py runs it",
-    r"\n# (conftest|test_app)\.py\n": "tests/clients/python/test_frameworks.py runs these files with pytest",
+    r"\n# (conftest|test_app)\.py\n": "tests/clients/python/applications/test_frameworks.py runs these",
     r"^// \S+\.mts\n|sdk/typescript": "tests/clients/sdk/test_typescript.py runs these",
     r"^package (main|app)\n": "tests/clients/sdk/test_go.py compiles and runs these",
     r"^Config config |^LockProvider |^RedisLockRegistry ": "Java libraries of tests/clients/compat",
@@ -60,7 +60,7 @@ ELSEWHERE = {
     r"^defaults\n": "test_load_balancer.py runs HAProxy with it",
     r"RAFT\.(COMPARE TRUST|SKIP) ": "test_compare.py and test_stuck.py do this",
     r"-n 0 --(scan|memkeys)": "test_memory_limit.py runs these commands against a full server",
-    r" audit ": "a line of the log, which tests/unit/server/clients/test_users.py reads",
+    r" audit ": "a line of the log, which tests/unit/server/clients/access_control/test_users.py reads",
 }
 """What is shown on the pages and not run here, and why."""
 

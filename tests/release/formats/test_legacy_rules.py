@@ -26,7 +26,8 @@ assert SOURCES
 FLAGS = set(vars(LegacyRules(levels.FIRST)))
 RECORD = "run `python -m tests.release.formats.recordings scenarios`"
 WITHOUT_EFFECT = {
-    # The node writes this set, and no command reads it. tests/unit/node/test_taint.py covers both formats.
+    # The node writes this set, and no command reads it.
+    # tests/unit/node/recovery/test_taint.py covers both formats.
     ("snapshots/codec.py", "snapshots_omit_skipped_commands"),
 }
 """The checks that cannot change the result of `apply`."""

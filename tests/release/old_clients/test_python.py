@@ -163,7 +163,7 @@ def prepare(version: str, directory: Path) -> None:
     (directory / "resplock").symlink_to(Path(resplock.__file__).parent)
     shutil.copy(python_internals.__file__, directory)
     shutil.copy(fakes.__file__, directory / "current_fakes.py")
-    for path in (directory / folder_of(version)).glob("*.py"):
+    for path in (directory / folder_of(version)).rglob("*.py"):
         _replace_internal_imports(version, path)
 
 
@@ -186,11 +186,13 @@ def test_released_tests_pass(version: str, name: str, tmp_path: Path) -> None:
     prepare(version, tmp_path)
     reset_libc_signal()
     folder = folder_of(version)
+    # From 0.11.0 on, the files are in subfolders.
+    [path] = (each.relative_to(tmp_path) for each in (tmp_path / folder).rglob(f"test_{name}.py"))
     command = [
-        *(sys.executable, "-m", "pytest", "-q", "-rfEs", "--tb=short", f"{folder}/test_{name}.py"),
+        *(sys.executable, "-m", "pytest", "-q", "-rfEs", "--tb=short", str(path)),
         f"--confcutdir={folder}",  # the top-level fixtures use internals
         *("-p", "python_internals"),
-        *(f"--deselect={folder}/{test}" for test in EXCLUDED_IN[version]),
+        *(f"--deselect={path.parent}/{test}" for test in EXCLUDED_IN[version]),
     ]
     variables = {
         key: value for key, value in environment().items() if not key.startswith("PYTEST_")

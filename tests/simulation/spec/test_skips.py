@@ -77,7 +77,7 @@ SCENARIOS = {
 
 
 CI_SCENARIOS = [name for name in SCENARIOS if name not in ("same_index", "lost_skip_entry")]
-"""Those two take longest to find. `tests/unit/node/test_taint.py` has the regression test for the first."""
+"""Those two take longest to find. `tests/unit/node/recovery/test_taint.py` also covers the first."""
 
 
 def model(skip_index: int, restarts: int, snapshots: int, transfers: int, nodes: int = 2) -> Model:

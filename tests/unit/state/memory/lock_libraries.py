@@ -13,7 +13,7 @@ from redis.lock import Lock
 from resplock.state.redis import native_hashes, native_read_locks
 from tests.simulation.sim.workloads import library_scripts as sim
 from tests.unit.script import lock_scripts
-from tests.unit.state.scripts import library_sources
+from tests.unit.state.redis.scripts import library_sources
 
 Command = tuple[Any, ...]
 

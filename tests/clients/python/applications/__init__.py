@@ -1,0 +1,1 @@
+"""The client in whole programs: imports, forks, frameworks and test suites."""

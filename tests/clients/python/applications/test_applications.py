@@ -1,0 +1,66 @@
+"""Ordinary applications leak no threads, tasks, descriptors or connections, however they manage clients."""
+
+from __future__ import annotations
+
+import sys
+
+import pytest
+
+from tests import ROOT
+from tests.framework.process import ServerProcess, run
+
+pytestmark = pytest.mark.e2e
+
+
+@pytest.mark.parametrize(
+    "scenario",
+    [
+        "client_per_request_with_shared_pool",
+        "closed_client_per_request",
+        "dropped_client_per_request",
+        pytest.param(
+            "dropped_pool_per_request", marks=pytest.mark.slow
+        ),  # waits for the idle limit
+        "closed_client_per_event_loop",
+        "dropped_asyncio_client_per_request",
+        "without_unix_functions",
+        "timeout_error_of_signal_handler_propagates",
+        "interrupts_do_not_crash_or_mix_up_replies",
+    ],
+)
+def test_scenario(server: ServerProcess, scenario: str) -> None:
+    program = (
+        sys.executable,
+        "-Walways::ResourceWarning",
+        "-m",
+        "tests.clients.python.applications.application_scenarios",
+    )
+    result = run(*program, scenario, str(server.port), cwd=ROOT)
+    assert (result.status, result.errors) == (0, ""), result.errors
+
+
+RELEASE_AT_EXIT = """
+import sys, redis, resplock
+
+class Job:
+    def __del__(self):
+        self.lock.release()
+
+client = redis.Redis(port=int(sys.argv[1]))
+if sys.argv[3] == "borrowed":
+    client.acl_setuser("exiting", True, nopass=True, keys="*", categories=["+@all"])
+    client.auth("any", "exiting")
+job = Job()
+job.lock = resplock.Lock(client, sys.argv[2], 600)
+assert job.lock.acquire()
+client.close()
+"""
+
+
+@pytest.mark.parametrize("path", ["own", "borrowed"])
+def test_release_in_finalizer_does_not_block_exit(
+    server: ServerProcess, name: str, path: str
+) -> None:
+    result = run(sys.executable, "-c", RELEASE_AT_EXIT, str(server.port), name, path)
+    assert result.status == 0, result.errors
+    assert "at interpreter shutdown" in result.errors

@@ -1,0 +1,1 @@
+"""How locks follow and borrow from the application's connection pool."""

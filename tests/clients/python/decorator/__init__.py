@@ -1,0 +1,1 @@
+"""The `locked` decorator and its keys."""

@@ -1,0 +1,1 @@
+"""The lock classes, as an application uses them."""

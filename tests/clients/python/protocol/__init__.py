@@ -1,0 +1,1 @@
+"""The rules for acquiring, renewing, losing and releasing a lock."""

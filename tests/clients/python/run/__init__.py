@@ -1,0 +1,1 @@
+"""`resplock run`: a command that runs while a lock is held."""

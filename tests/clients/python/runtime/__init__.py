@@ -1,0 +1,1 @@
+"""Connections, failover, threads and tasks."""

@@ -1,0 +1,1 @@
+"""What the subcommands share: connections, units and usage errors."""

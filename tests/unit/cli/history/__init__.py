@@ -1,0 +1,1 @@
+"""`resplock history`: its options and its output."""

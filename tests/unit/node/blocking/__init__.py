@@ -1,0 +1,1 @@
+"""Blocked clients, and the connections that locks depend on."""

@@ -1,0 +1,1 @@
+"""Membership, leader placement, readiness and feature levels."""

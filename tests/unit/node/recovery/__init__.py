@@ -1,0 +1,1 @@
+"""Diverged nodes, and entries that fail to apply."""

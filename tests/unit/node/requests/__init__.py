@@ -1,0 +1,1 @@
+"""Commands and queries in flight, and the order of their replies."""

@@ -1,0 +1,1 @@
+"""DUMP payloads, and the Redis commands that are not supported."""

@@ -1,0 +1,1 @@
+"""ACL users: their permissions and limits, and when changes take effect."""

@@ -1,0 +1,1 @@
+"""Pub/Sub, lock events and MONITOR."""

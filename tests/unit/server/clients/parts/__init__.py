@@ -1,0 +1,1 @@
+"""The parts of one connection: flow control, reply order, waits and transactions."""

@@ -1,0 +1,1 @@
+"""Forming, joining, leaving and restoring a cluster."""

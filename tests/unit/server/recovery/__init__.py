@@ -1,0 +1,1 @@
+"""What a node logs and saves when its state has diverged."""

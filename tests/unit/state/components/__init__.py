@@ -1,0 +1,1 @@
+"""The components of the state machine, each in isolation."""

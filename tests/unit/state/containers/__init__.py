@@ -1,0 +1,1 @@
+"""The data structures that the state machine is built on."""

@@ -1,0 +1,1 @@
+"""The journal of ended holds and waits."""

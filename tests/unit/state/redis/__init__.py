@@ -1,0 +1,1 @@
+"""The Redis commands of the state machine."""

@@ -1,0 +1,125 @@
+"""The native release of Redisson's read lock behaves exactly like the interpreter."""
+
+from __future__ import annotations
+
+from random import Random
+from unittest.mock import patch
+
+import pytest
+
+from resplock import levels
+from resplock.operations import (
+    Acquire,
+    AcquireOptions,
+    Del,
+    Eval,
+    HSet,
+    Operation,
+    RemoveElements,
+    ScriptReply,
+    SetString,
+)
+from resplock.state.dry_run import DryRun
+from resplock.state.redis import native_read_locks, scripts
+from resplock.types import LockName, TimestampMs, lock_name
+from tests.unit.state.harness import new_table
+from tests.unit.state.redis.scripts.native_comparison import (
+    TTLS,
+    Steps,
+    assert_native_matches_interpreter,
+)
+
+LOCK, CHANNEL, TIMES, LATCH = (lock_name(0, each) for each in (b"rw", b"c", b"{rw}", b"latch"))
+RELEASE = native_read_locks.RELEASE_SCRIPT.encode()
+TAKE = b"""
+    local mode = redis.call('hget', KEYS[1], 'mode')
+    if mode == 'write' then
+        return redis.call('pttl', KEYS[1])
+    end
+    redis.call('hset', KEYS[1], 'mode', 'read')
+    local times = redis.call('hincrby', KEYS[1], ARGV[2], 1)
+    redis.call('set', KEYS[2] .. ':' .. times, 1, 'px', ARGV[1])
+    redis.call('pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), ARGV[1]))
+"""
+
+
+def own_times(reader: bytes) -> LockName:
+    return LockName(b"%b:%b:rwlock_timeout" % (TIMES, reader))
+
+
+def take(reader: bytes, ttl: bytes = b"20") -> Eval:
+    return Eval(TAKE, (LOCK, own_times(reader)), (ttl, reader))
+
+
+def release(reader: bytes, publish: bytes = b"PUBLISH", latch_ttl: bytes = b"3") -> Eval:
+    names = (LOCK, CHANNEL, own_times(reader), TIMES, LATCH)
+    return Eval(RELEASE, names, (b"0", reader, publish, latch_ttl))
+
+
+def steps(seed: int) -> Steps:
+    """Return random acquires, releases and interfering writes, as (elapsed ms, operations)."""
+    chance = Random(seed)
+    return [
+        (chance.choice([0, 0, 1, 5]), [_operation(chance) for _ in range(chance.randint(1, 3))])
+        for _ in range(60)
+    ]
+
+
+def _operation(chance: Random) -> Operation:
+    reader = chance.choice([b"one", b"two", b"three"])
+    if (kind := chance.random()) < 0.4:
+        return take(reader, chance.choice([b"9", b"20", b"50"]))
+    if kind < 0.85:
+        publish = chance.choice([b"PUBLISH"] * 5 + [b"publish", b"SPUBLISH", b"GET", b"X"])
+        ttl = chance.choice(TTLS) if chance.random() < 0.1 else b"3"
+        released = release(reader, publish, ttl)
+        return released if chance.random() < 0.97 else Eval(RELEASE, released.names[:4])
+    return chance.choice(
+        [
+            *[Del(LATCH)] * 4,
+            Del(LOCK),
+            Del(LockName(own_times(reader) + b":1")),
+            SetString(LockName(own_times(reader) + b":1"), b"1"),
+            SetString(LATCH, chance.choice([b"1", b"x"]), 20),
+            SetString(LOCK, b"text", 5),
+            HSet(LOCK, (reader, chance.choice([b"2", b"02", b"x", b"-1", b"9999"]))),
+            HSet(LOCK, (b"mode", chance.choice([b"write", b"read"]))),
+            RemoveElements(LOCK, "hash", (chance.choice([reader, b"mode"]),)),
+            Acquire(LATCH, reader, 5, options=AcquireOptions(delay_ms=4)),
+        ]
+    )
+
+
+@pytest.mark.standard
+@pytest.mark.parametrize("seed", range(30))
+def test_native_read_lock_release_matches_interpreter(seed: int) -> None:
+    assert_native_matches_interpreter(steps(seed), levels.NEWEST)
+
+
+def test_common_releases_bypass_interpreter() -> None:
+    """Otherwise the comparison above would prove little."""
+    table, ran = new_table(), list[bytes]()
+    readers = [b"%d" % number for number in range(200)]
+    table.apply(1, 1, [take(reader) for reader in readers])
+    with patch.object(scripts, "ScriptContext", side_effect=AssertionError("the interpreter runs")):
+        for index, reader in enumerate(readers, 1000):
+            table.apply(index, 1, [Del(LATCH)])
+            [answer] = table.apply(index + 1000, 1, [release(reader)])
+            assert isinstance(answer, ScriptReply)
+            ran.append(answer.resp2)
+    assert ran == [b":0\r\n"] * 199 + [b":1\r\n"]
+    assert table.locks.get(LOCK) is None
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_dry_run_of_native_release_matches_apply(seed: int) -> None:
+    table = new_table()
+    trial, stamp_ms = DryRun(table), 1000
+    for index, (later_ms, operations) in enumerate(steps(seed), 1):
+        stamp_ms += later_ms
+        table.apply(10 * index, stamp_ms, [])
+        for number, operation in enumerate(operations):
+            trial.start_entry(TimestampMs(stamp_ms))
+            tried = trial.try_apply(operation)
+            [outcome] = table.apply(10 * index + number, stamp_ms, [operation])
+            assert tried in (None, outcome)
