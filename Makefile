@@ -8,7 +8,7 @@
 #   make test-all          Run the fast and the standard tests on the compiled build, as CI does.
 #   make sim               Run 200 simulator seeds, starting at a random seed, and 100 with the real Python client.
 #   make bench             Throughput of one node, compared with Redis with `appendfsync always`.
-#   make release-check     Run the gates of a release: about two hours, after compiling. Needs root.
+#   make release-check     Run the gates of a release: about 150 minutes, after compiling. Needs root.
 #   make help              Show this list.
 #   make help-all          Also list the checks, the long test suites and the packaging targets.
 #

@@ -68,6 +68,7 @@ _CI_WITH_BUILD = (
 CI = (*_CI_BEFORE_BUILD, *_CI_WITH_BUILD)
 
 _RELEASE_AND_NIGHTLY = (
+    Gate("slow", 25, "make test-slow"),  # has the regression tests of several safety bugs
     Gate("sim-joining", 2, "make sim-joining ARGS='--seeds 100 --start {seed}'"),
     Gate("sim-pipelines", 2, "make sim-pipelines ARGS='--seeds 100 --start {seed}'"),
     Gate("safety", 16, "make safety ARGS='--seed {seed}'"),
@@ -95,7 +96,6 @@ NIGHTLY = (
     Gate("sim", 60, "make sim ARGS='--seeds 300 --start {seed}'"),
     Gate("sim-client", 35, "make sim-client ARGS='--seeds 100 --start {seed}' && make sim-client"),
     *_RELEASE_AND_NIGHTLY,
-    Gate("slow", 25, "make test-slow"),
     Gate("macos", 10, "make macos"),
     _nightly_tier("conformance", 115),
     Gate("compat-production", 60, "make compat-production"),

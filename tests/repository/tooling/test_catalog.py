@@ -175,6 +175,10 @@ def test_release_check_includes_ci_and_fits_its_budget() -> None:
     assert sum(gate.budget_minutes for gate in RELEASE if gate.name != "compile-release") <= 150
 
 
+def test_release_check_runs_slow_tier() -> None:
+    assert "make test-slow" in [gate.command for gate in RELEASE]
+
+
 def test_release_check_tests_clients_of_last_release() -> None:
     assert list(COMMITS)[-1] == LAST_RELEASE
 
