@@ -193,7 +193,7 @@ COMMANDS = (
         connection that has subscriptions. Inside MULTI, WAIT and LOCK.ENQUEUE are errors, and EXEC replies
         with EXECABORT.
 
-        [Deadlock detection](waiting.md#deadlock-detection) checks only waits, so it misses a cycle that is
+        The [deadlock check](waiting.md#deadlock-detection) covers only waits, so it misses a cycle that is
         closed by a grant to an owner that waits on another connection. It also allows a wait after searching
         {limits.DEADLOCK_STEPS_MAX} wait-for edges.
 
