@@ -153,10 +153,18 @@ class DiskLatencies:
         return max([self.own.typical_ms, *peers])
 
     @property
-    def longest_ms(self) -> int:
-        """Like `slowest_ms`, but by the longest recent syncs, which show a change immediately."""
-        peers = [each.longest_ms for id, each in self._announced.items() if id in self._peers.links]
-        return max([self.own.longest_ms, *peers])
+    def longest_needed_ms(self) -> int:
+        """The longest recent sync of the disks that a write needs: this node's, the leader's and the fastest
+        quorum's. Unlike a typical latency, it shows a change immediately.
+        """
+        if not self.is_active:
+            return 0
+        membership = self._core.membership
+        latencies = [(id, self.latency_of(id)) for id in membership.voter_ids]
+        longest_ms = {id: each.longest_ms for id, each in latencies if each is not None}
+        leader_ms = [ms for id, ms in longest_ms.items() if id == self._core.leader_id]
+        quorum_ms = sorted(longest_ms.values())[: membership.quorum]
+        return max([self.own.longest_ms, *leader_ms, *quorum_ms])
 
     def is_much_faster(self, id: NodeId, than_ms: int) -> bool:
         """Return whether a node's typical sync is known to be much shorter than `than_ms`."""

@@ -73,8 +73,8 @@ class WriteWindow:
     def _room_for_slow_disks(self) -> int:
         """Return this node's share of the writes that the nodes can apply during the longest recent sync."""
         node = self._node
-        # A stall of any node stays on record after it has ended, and must not lift the bound on the delay.
-        sync_ms = min(node.disks.longest_ms, 2 * limits.LONG_SYNC_MS)
+        # A stall stays on record after it has ended, and must not lift the bound on the delay.
+        sync_ms = min(node.disks.longest_needed_ms, 2 * limits.LONG_SYNC_MS)
         # Every period covers four syncs of this length. A CPU quota makes some syncs appear as long.
         excess_ms = sync_ms - node.settings.election_timeout_ms // _SYNCS_PER_WRITE
         if excess_ms <= 0:

@@ -56,6 +56,7 @@ from resplock.operations import (
     WaitEnded,
 )
 from resplock.raft.entries import Configuration, Member, SnapshotMeta
+from resplock.raft.membership import Membership
 from resplock.server.clients import acl_changes, write_window
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.registry import Clients
@@ -267,6 +268,7 @@ class FakeEngine:
             status=lambda: SimpleNamespace(role="leader", peers=()),
             voting_peers=[],
         )
+        core.membership = Membership(Index(0), core.configuration)
         memory_limits = MemoryLimitTracker(core, PeerLinks(core), mock.Mock(), None)
         disks = DiskLatencies(core, PeerLinks(core))
         self.node = SimpleNamespace(

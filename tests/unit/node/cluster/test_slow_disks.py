@@ -62,6 +62,20 @@ def test_peers_learn_latency(
     assert (latency.typical_ms, latency.longest_ms) == (pytest.approx(typical_ms, 0.3), longest_ms)
 
 
+@pytest.mark.parametrize(
+    ("slow", "needed_ms"),
+    [(["n2"], [0, 900, 0]), (["n1"], [900] * 3), (["n2", "n3"], [900] * 3)],
+    ids=["follower", "leader", "quorum"],
+)
+def test_long_sync_counts_only_where_writes_wait_for_it(
+    trio: Trio, slow: list[str], needed_ms: list[int]
+) -> None:
+    for id in slow:
+        sync(trio[id], 900)
+    trio.pass_time(100)
+    assert [each.node.disks.longest_needed_ms for each in trio.servers.values()] == needed_ms
+
+
 def test_grace_ends_after_fast_syncs_or_idle_time_or_restart(trio: Trio) -> None:
     core = trio["n1"].node.core
     for recover in (

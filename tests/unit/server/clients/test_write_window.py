@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from resplock import levels, limits
-from resplock.node.messages import SyncLatency
+from resplock import limits
 from resplock.server.clients import write_window
-from resplock.types import NodeId
 from tests.unit.server.fakes import FakeClient, FakeServer, array, call
 
 WINDOW = 64
@@ -206,7 +204,6 @@ def test_growing_window_splits_short_pipelines_only_if_writes_are_slow(
     assert in_flight == {0, 16 if is_split else 64}
 
 
-@pytest.mark.parametrize("node_id", ["n1", "n2"], ids=["own", "peer"])
 @pytest.mark.parametrize(
     ("sync_ms", "commands_per_s", "room"),
     [
@@ -218,16 +215,12 @@ def test_growing_window_splits_short_pipelines_only_if_writes_are_slow(
     ids=["slow disk", "slow disk and CPU", "CPU quota", "stall and slow CPU"],
 )
 def test_first_long_sync_opens_window_for_what_node_applies_meanwhile(
-    node_id: str, sync_ms: int, commands_per_s: int, room: int
+    sync_ms: int, commands_per_s: int, room: int
 ) -> None:
     server = FakeServer()
     node = server.engine.node
     node.apply_rate.record(commands_per_s, 1)
-    if node_id == "n1":
-        node.disks.record_sync(1_000, sync_ms)
-    else:
-        node.disks._peers.connect(NodeId(node_id), 1, levels.NEWEST, "")
-        node.disks.on_announcement(NodeId(node_id), SyncLatency(0, sync_ms), 1_000)
+    node.disks.record_sync(1_000, sync_ms)
     for _ in range(50):
         send(server, INCR * 100)
     assert room <= len(server.engine.waiting) < room + 100
