@@ -109,7 +109,7 @@ def locked(
 
 
 def current_lock() -> SyncLock | AsyncLockBase:
-    """Return the lock of the innermost `locked` call in this context, to read its `version` or `lost`.
+    """Return the lock of the innermost `locked` call in this context, for its `fencing_token` or `lost`.
 
     Works in every task and thread that has a copy of the call's context, as with `asyncio.to_thread`.
     For a thread pool, submit `contextvars.copy_context().run`, or pass the lock as an argument.

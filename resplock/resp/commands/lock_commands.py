@@ -195,7 +195,8 @@ COMMANDS = (
 
         The [deadlock check](waiting.md#deadlock-detection) covers only waits, so it misses a cycle that is
         closed by a grant to an owner that waits on another connection. It also allows a wait after searching
-        {limits.DEADLOCK_STEPS_MAX} wait-for edges.
+        {limits.DEADLOCK_STEPS_MAX} wait-for edges. An owner that gets DEADLOCK loses any position that it had
+        in this queue.
 
         A grant to a waiter with REQUEST that has disconnected is [unclaimed](waiting.md#unclaimed-grants). It
         is released {limits.WAITER_GRACE_MS} ms after the disconnect was detected, without DELAY, ATLEAST or a
@@ -465,6 +466,12 @@ COMMANDS = (
         holder's user, host and client name, as in a pool, they count as `released`, unless the lock came from
         a LOCK command or is a hash. An unnamed connection also matches a default name, so name services that
         share a user and a host. All other cases count as `deleted`.
+
+        A gap's reason is `sampled` or `limit` if releases or lost holds exceeded their budgets; `start` if
+        the node was not recording yet; `snapshot` or `resync` if it caught up from a snapshot or had
+        diverged; `dropped` if its file was slow, full or corrupt; `retention` for deleted records; `clock` if
+        the wall clock stepped back; `pollers` or `contention` if there were too many polling clients or
+        contended locks; and `timeout` if a ranking took too long, and covers only the last hour.
 
         These go unrecorded without a gap: a single rejected attempt; a late attempt more than an hour after
         the loss, if the node has restarted or needed the memory since; a LOCK.CHECK or HEXISTS in the last

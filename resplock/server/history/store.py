@@ -6,7 +6,8 @@ The `sqlite3` module releases the GIL for every row and column, and getting it b
 take milliseconds. So rows pass in both directions as one JSON array per statement.
 
 Operators can query the `holds` view and the `waits` table of a stopped node; a running one locks the file. In
-a full file, the `successors` table has releases that `holds` no longer has.
+a full file, the `successors` table has releases that `holds` no longer has. Each byte of a name is stored as
+one Latin-1 character.
 
 Invariant: a transaction that deletes records, or advances the progress past missing ones, declares a gap.
 """
