@@ -108,7 +108,7 @@ NIGHTLY = (
     Gate("python-versions", 15, "make python-versions"),
     Gate("newest-python", 27, "make newest-python ARGS=--tier=standard"),
     Gate("lowest-versions", 2, "make lowest-versions"),
-    Gate("arm64", 15, "make arm64"),
+    Gate("arm64", 10, "make arm64"),
     Gate(
         "compat",
         50,
