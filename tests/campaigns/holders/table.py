@@ -18,7 +18,7 @@ class Kind(Enum):
     OFFICIAL = "Official client"
     REDIS_PY = "redis-py lock"
     ONCLOSE = "`ONCLOSE` holder"
-    WATCHER = "Watcher"
+    WATCHER = "`CLIENT ALIVE` holder"
     SUBSCRIBER = "Subscriber"
     WAITER = "Waiter"
 
@@ -28,7 +28,7 @@ class Affected(Enum):
 
     NEVER = "Never"
     ON_FAILED_NODE = "On that node"
-    ON_LAGGING_NODE = "If its node lags"
+    ON_LAGGING_NODE = "If its node is 2 s behind"
     ON_ANY_NODE = "On any node"
 
 
