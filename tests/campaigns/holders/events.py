@@ -44,7 +44,7 @@ _LEADER_DISK_LATER_S = 0.7
 _APPLICATIONS = ((10, 100), (4, 20))
 """(The applications per node, the locks of each)."""
 
-DEFAULT_TTL_S, SYNC_MS_MAX, LOCKS_MAX, CONNECTIONS_MAX = 30, 900, 10_000, 1_000
+DEFAULT_TTL_S, SYNC_MS_MAX, LOCKS_MAX, CONNECTIONS_MAX = 30, 500, 10_000, 1_000
 """The limits for the default TTL that docs/safety.md states. The connections are per node."""
 
 
