@@ -8,6 +8,7 @@ import shutil
 import socket
 import ssl
 import subprocess
+import urllib.error
 import urllib.parse
 import urllib.request
 from collections.abc import Iterator
@@ -352,8 +353,12 @@ class Prometheus:
     def ask(self, path: str, **parameters: str) -> Any:
         """The data that the API returns."""
         query = urllib.parse.urlencode(parameters)
-        with urllib.request.urlopen(f"{self._address}{path}?{query}", timeout=10) as reply:
-            return json.load(reply)["data"]
+        try:
+            with urllib.request.urlopen(f"{self._address}{path}?{query}", timeout=10) as reply:
+                return json.load(reply)["data"]
+        except urllib.error.HTTPError as error:
+            error.close()  # from Python 3.14 on, an unclosed one warns
+            raise
 
     def has_data(self, expression: str) -> bool:
         """Whether an expression has a result now."""

@@ -67,6 +67,8 @@ def simulate_macos():
     for module, pattern in LINUX_NAMES.items():
         for name in filter(re.compile(pattern).fullmatch, dir(module)):
             delattr(module, name)
+    if hasattr(os, "process_cpu_count"):  # since Python 3.13; on Linux, it calls sched_getaffinity
+        os.process_cpu_count = os.cpu_count
     for name in ("selectors", "shutil", "tempfile"):
         sys.modules.pop(name, None)  # it has already detected Linux's features
     resource.getrusage, signal.sigpending = getrusage, sigpending
