@@ -33,7 +33,10 @@ def files(*patterns: str) -> list[Path]:
     return sorted(found)
 
 
-PAGES = files("*.md", "bench/RESULTS.md", "docs/*.md", "sdk/*.md", "spec/*.md", "tests/**/*.md")
+PAGES = files(
+    *("*.md", "bench/RESULTS.md", "compiled/*.md", "docs/*.md", "examples/*.md"),
+    *("sdk/*.md", "spec/*.md", "tests/**/*.md"),
+)
 LINK = re.compile(r"(?<!!)\[(?:[^\]\\]|\\.)*\]\(([^)\s]+)\)")
 TARGETS = {
     "bench-list",

@@ -136,7 +136,14 @@ def test_no_doc_or_message_installs_resplock_by_name() -> None:
         r"(?:(?:pipx?|tool) (?:install|run)|uv add|uvx) +(?:-\S+ +)*['\"]?resplock(?![\w/.-]|(?:\[\w+\])? @)"
     )
     assert by_name.search("pip install 'resplock[console]'")
-    patterns = ("*.md", "docs/*.md", "resplock/**/*.py", "examples/*.*", "deploy/*.*")
+    patterns = (
+        "*.md",
+        "compiled/*.md",
+        "docs/*.md",
+        "resplock/**/*.py",
+        "examples/*.*",
+        "deploy/*.*",
+    )
     assert all(any(ROOT.glob(pattern)) for pattern in patterns)
     files = [file for pattern in patterns for file in ROOT.glob(pattern)]
     assert [file.name for file in files if by_name.search(file.read_text())] == []

@@ -1,4 +1,4 @@
-"""The procedures of docs/migrating.md, there and back, with the page's own commands and examples/.
+"""The procedures of docs/migrating.md and examples/cutover.md, there and back, with their own commands.
 
 The target is the production checklist's cluster, and the source is a Redis that Sentinel manages.
 """
@@ -37,7 +37,7 @@ from tests.framework.waiting import eventually
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(600)]
 
-_, SETUP, CHECK_SAVE, CONNECT, CHECK, LOCK_REDIS, COPY, OPEN_RESPLOCK = page.blocks("Cutover")
+_, SETUP, CHECK_SAVE, CONNECT, CHECK, LOCK_REDIS, COPY, OPEN_RESPLOCK = page.blocks("Steps")
 (CANCEL,) = page.blocks("Canceling a cutover")
 CLEAR, CHECK_BACK, LOCK_RESPLOCK, COPY_BACK, OPEN_REDIS = page.blocks("Rolling back a cutover")
 WAIT_FOR_TTL, SET_FLOOR = page.blocks("Rolling back without a quorum")

@@ -1,4 +1,4 @@
-"""Extract the code blocks of docs/recipes.md."""
+"""Extract the code blocks of docs/recipes.md and examples/recipes.md."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import shlex
 
 from tests import ROOT
 
-_PAGE = (ROOT / "docs" / "recipes.md").read_text()
+_PAGE = "".join((ROOT / folder / "recipes.md").read_text() for folder in ("docs", "examples"))
 _BLOCK = re.compile(r"^```\w+\n((?:.*\n)*?)```$", re.MULTILINE)
 
 

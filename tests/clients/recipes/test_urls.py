@@ -13,7 +13,7 @@ from tests import ROOT
 
 SPLITS = [
     found
-    for page in sorted(ROOT.glob("docs/*.md"))
+    for page in sorted([*ROOT.glob("docs/*.md"), *ROOT.glob("examples/*.md")])
     for found in re.findall(r"^ *urls = (re\.split.*)$", page.read_text(), re.MULTILINE)
 ]
 

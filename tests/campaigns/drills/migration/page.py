@@ -1,4 +1,4 @@
-"""The code blocks of docs/migrating.md."""
+"""The code blocks of docs/migrating.md, and of the pages in examples/ that continue it."""
 
 from __future__ import annotations
 
@@ -6,9 +6,15 @@ import re
 
 from tests import ROOT
 
+_PAGES = (
+    ROOT / "docs" / "migrating.md",
+    ROOT / "examples" / "both-locks.md",
+    ROOT / "examples" / "cutover.md",
+)
+
 
 def blocks(heading: str, language: str = "sh") -> list[str]:
     """Return the blocks between this heading and the next one."""
-    text = (ROOT / "docs" / "migrating.md").read_text()
+    text = "".join(page.read_text() for page in _PAGES)
     section = text.split(f"# {heading}\n")[1].partition("\n##")[0]
     return re.findall(rf"^```{language}\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)

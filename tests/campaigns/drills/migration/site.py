@@ -18,7 +18,7 @@ from tests.campaigns.drills.migration.target import Target
 from tests.clients.recipes import hosts, postgres, recipes
 from tests.framework.process import environment
 
-_, _SETUP, *_ = page.blocks("Cutover")
+_, _SETUP, *_ = page.blocks("Steps")
 
 
 class MigrationSite:
