@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Bash functions for the steps in cutover.md. Set these variables, and then source this file:
+# Bash functions for the steps in docs/cutover.md. Set these variables, and then source this file:
 #
 #   REDIS       the URL of the Redis primary, with an administrator's user name and password
 #   REPLICAS    the URLs of all replicas, separated by spaces

@@ -39,9 +39,7 @@ NO_WARNINGS = Path(BUILD, "no-warnings")
 """A marker that the cached mypyc output had no warnings. mypyc warns only about what it recompiles."""
 HEADER = Path("scripts/machine_code.h")
 PROGRESS_INTERVAL_S = 20.0
-EXPECTED_TIME = (
-    "a normal build takes about 9 CPU minutes, or 5 to 7 minutes on two idle 2 GHz cores"
-)
+EXPECTED_TIME = "a normal build takes 5 to 9 CPU minutes, or 3 to 7 minutes on two idle cores"
 EXIT_WARNINGS = 3
 FLAGS = (
     "-fvisibility=hidden",

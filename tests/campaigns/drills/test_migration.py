@@ -1,4 +1,4 @@
-"""The procedures of docs/migrating.md and examples/cutover.md, there and back, with their own commands.
+"""The procedures of docs/migrating.md and docs/cutover.md, there and back, with their own commands.
 
 The target is the production checklist's cluster, and the source is a Redis that Sentinel manages.
 """

@@ -20,7 +20,14 @@ PAGES = {
     for path in [ROOT / "README.md", *sorted(ROOT.glob("docs/*.md"))]
     # The reference has only syntax. `make recipes`, `make kubernetes` and `make drills` run the others.
     if path.name
-    not in ("reference.md", "lock-commands.md", "recipes.md", "kubernetes.md", "migrating.md")
+    not in (
+        "reference.md",
+        "lock-commands.md",
+        "recipes.md",
+        "kubernetes.md",
+        "migrating.md",
+        "cutover.md",
+    )
 }
 
 COMMENTS = re.findall(

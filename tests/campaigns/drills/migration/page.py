@@ -1,4 +1,4 @@
-"""The code blocks of docs/migrating.md, and of the pages in examples/ that continue it."""
+"""The code blocks of docs/migrating.md, and of the pages that continue it."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests import ROOT
 _PAGES = (
     ROOT / "docs" / "migrating.md",
     ROOT / "examples" / "both-locks.md",
-    ROOT / "examples" / "cutover.md",
+    ROOT / "docs" / "cutover.md",
 )
 
 
