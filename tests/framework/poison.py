@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 
 from tests.framework.process import ServerProcess
+from tests.framework.waiting import eventually
 
 POISONED_SERVER = """
 import sys
@@ -33,5 +35,10 @@ def expect_poison_tracebacks(*nodes: ServerProcess) -> Iterator[None]:
     """Expect these nodes to log an error with its traceback."""
     yield
     for node in nodes:
-        assert "KeyError: 'planted'" in node.log(), f"{node.log_file} lacks the injected error"
+        # A node can reply before it has logged the error.
+        eventually(partial(_has_logged_error, node), f"{node.log_file} has the injected error")
         node.log_file.write_text(node.log().replace("Traceback", "traceback"))
+
+
+def _has_logged_error(node: ServerProcess) -> bool:
+    return "KeyError: 'planted'" in node.log()
