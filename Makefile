@@ -177,7 +177,7 @@ SERIAL_PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n 0
 SUITE = --tier=all -o testpaths=$(wildcard tests/*/$(subst -,_,$@))
 
 # Unit tests fetch nothing. The few that compare with Redis or use strace are skipped if it is missing.
-TEST_PATHS := $(filter tests%,$(ARGS:./%=%))
+TEST_PATHS := $(filter tests%,$(subst --ignore ,--ignore=,$(subst --deselect ,--deselect=,$(ARGS:./%=%))))
 ONLY_UNIT_TESTS := $(if $(filter-out tests/unit tests/unit/%,$(TEST_PATHS)),,$(TEST_PATHS))
 ONLY_FAST_TESTS := $(filter --tier=fast,$(or $(ARGS),--tier=fast))
 test: $(if $(ONLY_UNIT_TESTS)$(ONLY_FAST_TESTS),$(TEST_READY),test-tools)

@@ -112,6 +112,9 @@ def test_target_runs_its_whole_tier(tier: str, target: str) -> None:
         ("./tests/unit -n 0", False),
         ("tests/unit tests/integration", True),
         ("-k inline", True),
+        ("--ignore tests/unit", True),
+        ("--deselect ./tests/unit/resp", True),
+        ("tests/unit --ignore tests/unit/resp", False),
     ],
 )
 def test_unit_and_fast_tests_fetch_no_tools(arguments: str, fetches: bool) -> None:
