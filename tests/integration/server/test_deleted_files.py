@@ -97,9 +97,12 @@ class Client:
             eventually(lambda: self.write(node, 50_000), "the cluster accepts a write")
 
     def assert_nothing_lost(self, node: ServerProcess) -> None:
-        expected = len(self.acknowledged)
         eventually(lambda: isinstance(node.call("DBSIZE"), int), "the cluster accepts a read")
-        assert node.call("EXISTS", *self.acknowledged) == expected
+        for start in range(
+            0, len(self.acknowledged), 1000
+        ):  # a command has 1,024 arguments at most
+            keys = self.acknowledged[start : start + 1000]
+            assert node.call("EXISTS", *keys) == len(keys)
 
 
 def start_with_every_kind_of_file(make_cluster: MakeCluster, client: Client) -> Cluster:
