@@ -19,6 +19,9 @@ pytestmark = [
     pytest.mark.timeout(600),  # the first run downloads the libraries
 ]
 
+GEVENT_FORK_ERROR = "TypeError: _ThreadHandle._set_done() takes no keyword arguments"
+"""From Python 3.13 on, gevent prints this in a child if any thread was started before the patch."""
+
 
 @pytest.mark.parametrize(
     ("library", "moment"),
@@ -55,4 +58,4 @@ def run_program(name: str, *arguments: str) -> None:
     )
     sys.stderr.write(result.stderr)  # pytest shows it if the test fails
     assert result.returncode == 0
-    assert "Traceback" not in result.stderr
+    assert result.stderr.count("Traceback") == result.stderr.count(GEVENT_FORK_ERROR)

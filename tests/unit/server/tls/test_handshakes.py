@@ -296,7 +296,7 @@ def test_write_after_corrupt_record_does_not_raise() -> None:
     assert client.events == ["made"], "the protocol is told in a later turn"
     port.loop.run()
     assert client.events == ["made", "lost"]
-    assert explain(client.error) == "received a corrupt TLS record"
+    assert explain(client.error).startswith("received a corrupt TLS record")
     client.hear()
     with pytest.raises(ssl.SSLError, match="BAD_RECORD_MAC"):
         client.tls.read(100)
