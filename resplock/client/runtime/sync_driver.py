@@ -411,10 +411,24 @@ class _Wakeup:
     def __init__(self) -> None:
         self.reader, self.writer = socket.socketpair()
         self.writer.setblocking(False)
-        for each in (self.reader, self.writer):
-            _close_with(self, each)
+        _close_with(self, self.reader, self.writer)
 
 
-def _close_with(owner: object, own: socket.socket) -> None:
-    finalizer: Any = weakref.finalize(owner, own.close)
-    finalizer.atexit = False  # the application's exit handlers may still release locks
+_owners: set[weakref.ref[object]] = set()
+"""A weak reference calls back only if it outlives its referent."""
+
+
+def _close_with(owner: object, *sockets: socket.socket) -> None:
+    """Close the sockets when `owner` is collected. Call this once per owner.
+
+    `weakref.finalize` does nothing once the process is exiting, and Python 3.14 hangs if it then stops a
+    daemon thread that is printing the ResourceWarning.
+    """
+    owners = _owners  # the module's globals may be cleared before the callback
+
+    def close(reference: weakref.ref[object]) -> None:
+        owners.discard(reference)
+        for each in sockets:
+            each.close()
+
+    owners.add(weakref.ref(owner, close))

@@ -64,3 +64,28 @@ def test_release_in_finalizer_does_not_block_exit(
     result = run(sys.executable, "-c", RELEASE_AT_EXIT, str(server.port), name, path)
     assert result.status == 0, result.errors
     assert "at interpreter shutdown" in result.errors
+
+
+THREADS_END_DURING_EXIT = """
+import atexit, sys, threading
+
+@atexit.register  # before any other, so that it runs last
+def join_io_threads():
+    for each in threading.enumerate():
+        if each.name == "resplock-io":
+            each.join()
+    print("joined")
+
+import redis, resplock
+
+client = redis.Redis(port=int(sys.argv[1]))
+with resplock.Lock(client, sys.argv[2], 1.5) as lock:
+    assert not lock.lost.wait(0.8)  # an I/O thread sends the renewal
+"""
+
+
+def test_io_thread_closes_its_sockets_during_exit(server: ServerProcess, name: str) -> None:
+    """Python 3.14 hangs if it stops a daemon thread that is printing a ResourceWarning."""
+    program = (sys.executable, "-Walways::ResourceWarning", "-c", THREADS_END_DURING_EXIT)
+    result = run(*program, str(server.port), name)
+    assert (result.status, result.output, result.errors) == (0, "joined\n", "")
