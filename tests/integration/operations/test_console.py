@@ -71,9 +71,8 @@ def test_once_marker_cannot_be_broken(cluster: Cluster, address: str, page: Page
     page.goto(page.url.replace("%3Ab", "%3Av7"))
     expect(page.locator("main .state").first).to_contain_text("resplock run --once")
     expect(button).to_have_count(0)
-    cluster.leader().call(
-        "LOCK.RELEASE", "a:once:b", "worker-a"
-    )  # the next test shares the cluster
+    # The next test shares the cluster, and counts its locks.
+    cluster.leader().call("LOCK.RELEASE", "a:once:b", "worker-a")
     cluster.leader().call("DEL", "a:once:v7")
 
 

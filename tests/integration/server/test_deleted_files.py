@@ -98,9 +98,8 @@ class Client:
 
     def assert_nothing_lost(self, node: ServerProcess) -> None:
         eventually(lambda: isinstance(node.call("DBSIZE"), int), "the cluster accepts a read")
-        for start in range(
-            0, len(self.acknowledged), 1000
-        ):  # a command has 1,024 arguments at most
+        # A command has at most 1,024 arguments.
+        for start in range(0, len(self.acknowledged), 1000):
             keys = self.acknowledged[start : start + 1000]
             assert node.call("EXISTS", *keys) == len(keys)
 
