@@ -16,6 +16,7 @@ import importlib
 import select
 import socket
 import ssl
+import sys
 import threading
 import weakref
 from collections.abc import Callable, Coroutine
@@ -424,11 +425,13 @@ def _close_with(owner: object, *sockets: socket.socket) -> None:
     `weakref.finalize` does nothing once the process is exiting, and Python 3.14 hangs if it then stops a
     daemon thread that is printing the ResourceWarning.
     """
-    owners = _owners  # the module's globals may be cleared before the callback
+    # The module's globals may be cleared before the callback.
+    owners, is_finalizing = _owners, sys.is_finalizing
 
     def close(reference: weakref.ref[object]) -> None:
         owners.discard(reference)
-        for each in sockets:
-            each.close()
+        if not is_finalizing():  # an application's `__del__` may still use the connection
+            for each in sockets:
+                each.close()
 
     owners.add(weakref.ref(owner, close))

@@ -66,6 +66,26 @@ def test_release_in_finalizer_does_not_block_exit(
     assert "at interpreter shutdown" in result.errors
 
 
+ACQUIRE_AT_EXIT = """
+import sys, redis, resplock
+
+class Buffer:
+    def __del__(self):
+        with self.lock:
+            print("flushed")
+
+buffer = Buffer()
+buffer.lock = resplock.Lock(redis.Redis(port=int(sys.argv[1])), sys.argv[2], 600)
+with buffer.lock:
+    pass
+"""
+
+
+def test_finalizer_can_use_open_connection_at_exit(server: ServerProcess, name: str) -> None:
+    result = run(sys.executable, "-c", ACQUIRE_AT_EXIT, str(server.port), name)
+    assert (result.status, result.output) == (0, "flushed\n"), result.errors
+
+
 THREADS_END_DURING_EXIT = """
 import atexit, sys, threading
 
@@ -84,6 +104,7 @@ with resplock.Lock(client, sys.argv[2], 1.5) as lock:
 """
 
 
+@pytest.mark.slow  # a thread waits for the next health check
 def test_io_thread_closes_its_sockets_during_exit(server: ServerProcess, name: str) -> None:
     """Python 3.14 hangs if it stops a daemon thread that is printing a ResourceWarning."""
     program = (sys.executable, "-Walways::ResourceWarning", "-c", THREADS_END_DURING_EXIT)
