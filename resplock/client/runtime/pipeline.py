@@ -77,6 +77,8 @@ class Request:
     repeat_at = math.inf
     """For a wait: when to send it again, which restarts its WAIT."""
     abandoned_at = math.inf
+    is_alone = False
+    """Whether no other call uses the connection."""
     is_answered = False
     """Whether the immediate reply has arrived. For a wait, that is WAITING."""
 
@@ -176,7 +178,11 @@ class Pipeline:
     @property
     def is_busy(self) -> bool:
         """Whether there is anything to write or to read."""
-        return bool(self._due or self._waits or self.inboxes or any(self._outboxes))
+        return bool(self._due or self._waits or self.inboxes or self.is_write_due)
+
+    @property
+    def is_write_due(self) -> bool:
+        return any(self._outboxes)
 
     @property
     def read_options(self) -> dict[str, bool]:

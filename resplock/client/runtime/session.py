@@ -176,6 +176,7 @@ class Session:
         # A caller that reads the socket itself would miss the reply to an earlier copy.
         may_read = not channel.has_pushes and (command.waits or not hasattr(call, "pipeline"))
         call.pipeline = pipeline
+        request.is_alone = channel is call.channel
         if wait is not None:
             request.wait, request.repeat_at = wait, now + timeout_s
         elif pipeline.node.endpoint.members is not None and channel is self.connections.commands:

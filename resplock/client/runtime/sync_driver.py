@@ -45,6 +45,8 @@ _READ_BYTES = 32768
 _LINGER_S = 1.0
 """How long an I/O thread waits for more work."""
 _WRITE_RETRY_S = 0.005
+_WRITE_CHECK_S = 0.02
+"""How often a caller that awaits its reply writes the requests of other threads, which cannot wake it."""
 _BLOCK_MAX_S = 60.0
 _CLOSE_CHECK_S = 4.0
 """A poll misses another thread's close if the descriptor is reused. A waiter has 10 s to reconnect."""
@@ -285,9 +287,14 @@ class SyncTransport:
             self._read()
         self._write()
         while not (request.is_answered or pipeline.error or self._unwritten):
-            if not self._driver.readable(descriptors, until - clock()):
+            left_s = until - clock()
+            wait_s = left_s if request.is_alone else min(left_s, _WRITE_CHECK_S)
+            if self._driver.readable(descriptors, wait_s):
+                self._read()
+            elif wait_s == left_s:  # the time is up
                 return
-            self._read()
+            if pipeline.is_write_due and not request.is_answered:
+                self._write()
 
     def _write(self) -> None:
         if self._pipeline.error:
