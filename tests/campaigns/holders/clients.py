@@ -108,6 +108,8 @@ class RedisPyHolder(Client):
         self._lock = client.lock(self.name, timeout=self.ttl_s, thread_local=False)
         self._renewed_s = time.monotonic()
         _expect(self._lock.acquire(blocking=False), "no grant")
+        # A cluster's first renewal also loads the script, which takes three round trips in all.
+        self._lock.reacquire()
 
     def poll(self) -> None:
         now_s = time.monotonic()
