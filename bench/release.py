@@ -43,7 +43,7 @@ from bench.systems.servers import (
 
 Pair = tuple[Run, Run]
 """The runs of the release and of the checkout."""
-LAST_RELEASE = "0.10.0"
+LAST_RELEASE = "0.11.0"
 TURN_S = 0.05
 WORKLOADS = {"lock": (), "client": OFFICIAL_CLIENTS, "script": REDIS_PY}
 """The `scripts` argument of `Lockbench.command`, by workload."""

@@ -17,8 +17,9 @@ COMMITS = {
     "0.8.0": "d5cd7be",
     "0.9.0": "6df00fc5",
     "0.10.0": "f226067a",
+    "0.11.0": "3705530b",
 }
-"""The commit of each release that can still run in a cluster with the current one."""
+"""The commit of each release, oldest first."""
 LEVELS = {
     "0.1.0": 1,
     "0.3.0": 13,
@@ -29,8 +30,11 @@ LEVELS = {
     "0.8.0": 18,
     "0.9.0": 19,
     "0.10.0": 20,
+    "0.11.0": 20,
 }
 """The feature level of each release. A release that changes no rule shares the level of the one before."""
+PREVIOUS = list(COMMITS)[-1]
+"""The last release, whose nodes form one cluster with the current ones during a rolling upgrade."""
 
 
 def check_out(version: str, into: Path, *parts: str) -> Path:

@@ -18,7 +18,7 @@ from tests.framework.releases import COMMITS
 
 REPOSITORY = "localhost/resplock"
 CURRENT_TAG = "current"
-PREVIOUS_TAG = "0.10.0"
+PREVIOUS_TAG = "0.11.0"
 
 _CACHE = ROOT / ".tools" / "kubernetes-images"
 _CONTAINERFILE = "deploy/Containerfile"
