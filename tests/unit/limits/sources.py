@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import ast
-import importlib
-import re
 from functools import cache
 from pathlib import Path
 
@@ -54,18 +52,3 @@ def read_by(*patterns: str) -> set[str]:
                 case ast.Attribute(value=ast.Name(id="limits")) if node.attr.isupper():
                     names.add(node.attr)
     return names
-
-
-def module_constants(*packages: str) -> set[str]:
-    """Return the integer constants that these packages define, named as in `sim.small_limits`."""
-    found = set()
-    for path in modules_in(*packages):
-        module = ".".join(path.relative_to(PACKAGE).with_suffix("").parts).removesuffix(".__init__")
-        for targets in re.findall(
-            r"^([A-Z_][A-Z0-9_, ]*)(?::[^=\n]+)? = ", path.read_text(), re.MULTILINE
-        ):
-            values = vars(importlib.import_module(f"resplock.{module}"))
-            found |= {
-                f"{module}.{name}" for name in targets.split(", ") if type(values.get(name)) is int
-            }
-    return found

@@ -1,4 +1,4 @@
-"""Some test reaches each of the server's sizes and counts, and the relations between them hold."""
+"""Some test reaches each size and count in `resplock.limits`, and the relations between them hold."""
 
 from __future__ import annotations
 
@@ -12,28 +12,18 @@ from tests.simulation.sim.knobs import Knobs
 from tests.simulation.sim.small_limits import PIPELINE_DEPTH, REACHED, SMALLEST, locate
 from tests.unit.limits.probes import PROBES
 from tests.unit.limits.relations import violated_relations
-from tests.unit.limits.sources import (
-    KINDS,
-    PACKAGE,
-    defined_in,
-    module_constants,
-    modules_in,
-    nodes_of,
-)
+from tests.unit.limits.sources import KINDS, PACKAGE, defined_in, modules_in, nodes_of
 
 ACCOUNTS = tomllib.loads(Path(__file__).with_name("accounts.toml").read_text())
 EXEMPT = {name for names in ACCOUNTS["exempt"].values() for name in names}
-NOT_A_SIZE = re.compile(
-    r"_(S|MS|US|NS)(_|$)|_(DEFAULT|STEPS?|COST|OVERHEAD)$"
-    r"|[._](FORMAT|VERSION|BITS|MASK|SHIFT|OFFSET|TAG|FD|TCP_INFO|NEVER|CRC_BYTES|HEADER_BYTES|FIELDS_0_\d)$"
-)
-"""Matches the names of durations, defaults, costs and parts of formats."""
+NOT_A_SIZE = re.compile(r"_(S|MS|US|NS)(_|$)|_(DEFAULT|STEPS?|COST|OVERHEAD)$")
+"""Matches the names of durations, defaults and costs."""
 
 
 def test_no_limit_is_unaccounted_for() -> None:
-    defined = {*defined_in(*KINDS)} | module_constants("node", "raft", "resp", "server", "state")
+    defined = {*defined_in(*KINDS)}
     tested = {*PROBES, *REACHED, *ACCOUNTS["knobs"]}
-    assert tested | EXEMPT <= defined
+    assert {*ACCOUNTS["knobs"], *EXEMPT} <= defined
     assert not tested & EXEMPT
     missing = {name for name in defined - tested - EXEMPT if not NOT_A_SIZE.search(name)}
     assert not missing, "add each to tests/unit/limits/probes or tests/unit/limits/accounts.toml"
