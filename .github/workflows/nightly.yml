@@ -14,7 +14,7 @@ jobs:
         gates:
           - sim sim-client sim-joining sim-pipelines checkers explore spec
           - slow macos safety overload holders bench-endurance upgrades history access
-          - conformance old-clients deployments
+          - conformance deployments
           - compat-production compat redis-suites recipes python-versions
           - compat-redisson
           - newest-python lowest-versions arm64

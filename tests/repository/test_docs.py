@@ -62,8 +62,6 @@ TEST_PROGRAM = re.compile(r"""-m["',\s]+(tests(?:\.\w+)+)(?![\w{]|\.[{$])""")
 TEST_MODULE = re.compile(r"(?<![\w./-])tests(?:\.[a-z_]\w*){2,}(?![\w{])")
 """A dotted name. One with a single dot is usually an attribute of a variable that is named `tests`."""
 OTHER_TREES = {
-    # The layout of earlier releases
-    "tests/release/old_clients/test_python.py": "tests?client*",
     # Third parties' repositories
     "tests/clients/compat/catalogue.py": "*/test_*.py",
     "tests/clients/python/locks/test_like_redis_py.py": "*/test_lock.py",

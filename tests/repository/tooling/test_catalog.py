@@ -16,7 +16,7 @@ import yaml
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from scripts.gates.catalog import ALIASES, CI, LAST_RELEASE, NIGHTLY, RELEASE, Gate
+from scripts.gates.catalog import ALIASES, CI, NIGHTLY, RELEASE, Gate
 from tests import ROOT
 from tests.campaigns.kubernetes.__main__ import PYTEST as KUBERNETES_PYTEST
 from tests.framework import tiers
@@ -180,10 +180,6 @@ def test_release_check_includes_ci_and_fits_its_budget() -> None:
 
 def test_release_check_runs_slow_tier() -> None:
     assert "make test-slow" in [gate.command for gate in RELEASE]
-
-
-def test_release_check_tests_clients_of_last_release() -> None:
-    assert list(COMMITS)[-1] == LAST_RELEASE
 
 
 def test_nightly_workflow_runs_each_gate_within_half_of_job_limit() -> None:

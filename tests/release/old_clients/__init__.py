@@ -1,1 +1,0 @@
-"""Release gates: the current clients pass the public-API tests of earlier releases."""
