@@ -10,30 +10,21 @@ from `clients` to `engine`, which persists it with `disk`. The reply returns thr
     handlers/    handlers of node-local commands, which bypass the log
     disk/        the Raft log, snapshots and the data directory
     peers/       connections to the other nodes
-    membership/  forming, joining and restoring a cluster
+    membership/  forming, joining, leaving and restoring a cluster
     recovery/    hashes, resyncs and rebuilds the state machine
     tls/         TLS for client and peer connections
     history/     the lock history: ended holds and waits, in SQLite
     monitoring/  metrics and health checks over HTTP
     reporting/   logging, the slow log, latencies and error counts
+    process/     the process itself: its memory, its tasks, and when it must exit
 
-    client_ports     the plaintext and TLS client ports
     client_service   connects the parts that serve clients
-    topology         the cluster as clients see it: its leader and members
     health           whether the node can serve, and advice for the operator
     preflight        preflight checks for `serve --check`
     ack_watermarks   persists what peers have acknowledged, to detect stale disks
     lease_promise    persists the duration of the node's leader lease promise
     datadir_watcher  takes a node out of service after its data directory was deleted
-    departures       runs --stop-wait and --auto-remove
-    systemd          extends systemd's stop timeout
     reload           reloads settings on SIGHUP
-    users_file       reads and watches the users file
     users_marker     the file with what a starting node must know about its ACL users
     clocks           monotonic and wall-clock time
-    heap             garbage collector and allocator settings; loading and freeing copies of the state
-    memory_limit     the default for maxmemory, and warnings about the limit
-    tasks            reports failed tasks, and makes calls in threads safe to cancel
-    assertions       exits the process if an assertion fails
-    watchdog         exits the process if the event loop hangs
 """

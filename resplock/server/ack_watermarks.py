@@ -32,7 +32,7 @@ from resplock.server.clocks import now_ms
 from resplock.server.disk.files import exists, replace_file, storage_errors, sync_directory
 from resplock.server.peers import Peers, Unreachable
 from resplock.server.peers.dialer import probe_member
-from resplock.server.tasks import in_thread, raise_task_error
+from resplock.server.process.tasks import in_thread, raise_task_error
 
 logger = structlog.get_logger()
 

@@ -10,13 +10,13 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from resplock.server.client_ports import ClientPorts
 from resplock.server.clients import acl_changes
 from resplock.server.clients.access_control.enforcement import Enforcement
 from resplock.server.clients.messaging.leader_events import LeaderEvents
+from resplock.server.clients.ports import ClientPorts
+from resplock.server.clients.users_file import UsersFileWatcher
 from resplock.server.clocks import now_ms
 from resplock.server.handlers import LocalHandlers, ServerContext
-from resplock.server.users_file import UsersFileWatcher
 from resplock.server.users_marker import open_users_marker
 
 _HEALTH_POLL_INTERVAL_MS = 250

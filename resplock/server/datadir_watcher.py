@@ -27,7 +27,7 @@ from resplock.server.disk.files import is_missing
 from resplock.server.disk.log import log_replaced_file
 from resplock.server.disk.snapshot_files import snapshot_path
 from resplock.server.engine import Engine
-from resplock.server.tasks import raise_task_error
+from resplock.server.process.tasks import raise_task_error
 
 logger = structlog.get_logger()
 

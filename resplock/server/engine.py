@@ -48,16 +48,16 @@ from resplock.raft.ready import Ready
 from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.disk.log import Log
 from resplock.server.disk.snapshot_job import SnapshotJob
-from resplock.server.memory_limit import MemoryLog
 from resplock.server.peers import Peers
 from resplock.server.peers.snapshots import SnapshotTransfers
+from resplock.server.process.memory_limit import MemoryLog
+from resplock.server.process.watchdog import Watchdog
 from resplock.server.recovery import RecoveryJobs
 from resplock.server.reporting.cluster_log import ClusterLog
 from resplock.server.reporting.commit_latency import CommitLatency
 from resplock.server.reporting.histogram import DurationHistogram
 from resplock.server.reporting.long_syncs import LongSyncs
 from resplock.server.reporting.observer import Observer
-from resplock.server.watchdog import Watchdog
 from resplock.state.table import LockTable
 from resplock.types import Index, NodeId
 

@@ -16,10 +16,10 @@ import msgspec
 from resplock import limits
 from resplock.node import Node, NotReadyReason
 from resplock.raft.core import RaftCore
+from resplock.server.clients.topology import ClusterView
 from resplock.server.clocks import now_ms
-from resplock.server.membership.formation import is_peer_down
+from resplock.server.peers.handshake import is_peer_down
 from resplock.server.peers.peers import LinkStatus
-from resplock.server.topology import ClusterView
 from resplock.types import NodeId
 
 

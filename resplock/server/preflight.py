@@ -21,9 +21,10 @@ from resplock.config import Settings
 from resplock.errors import ConfigError, DirectoryInUse, ResplockError, StorageError
 from resplock.node.messages import decode, encode
 from resplock.raft.entries import Member
-from resplock.server.client_ports import bind_ports
 from resplock.server.clients.access_control.access import DEFAULT_USER
 from resplock.server.clients.access_control.auth import requirepass_warning
+from resplock.server.clients.ports import bind_ports
+from resplock.server.clients.users_file import load_users_file
 from resplock.server.disk import datadir
 from resplock.server.disk.budget import (
     DiskBudget,
@@ -35,11 +36,10 @@ from resplock.server.disk.files import NOT_PERMITTED, exists, storage_errors, sy
 from resplock.server.disk.space import INODES_MIN, disk_space
 from resplock.server.membership import bootstrap, peer_port
 from resplock.server.membership.formation import ClusterFile
-from resplock.server.memory_limit import configured_limit
 from resplock.server.peers import Hello, Identity, Peers, Unreachable
 from resplock.server.peers.handshake import ConnectionKind, clock_skew_ms, hello
+from resplock.server.process.memory_limit import configured_limit
 from resplock.server.tls import TlsReloader
-from resplock.server.users_file import load_users_file
 from resplock.types import NodeId
 
 

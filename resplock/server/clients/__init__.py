@@ -2,6 +2,8 @@
 
 I/O layer. A module imports only the modules below it in this list:
 
+    ports                 the plaintext and TLS client ports
+    users_file            reads and watches the users file
     acl_changes           applies ACL changes to open connections
     registry              all connections: admission, timeouts, memory limit
     scheduler             decides when a command may start, to keep program order
@@ -19,6 +21,7 @@ I/O layer. A module imports only the modules below it in this list:
     registry_interface    the registry's interface to a connection
     access_control/       authentication, permissions and per-user limits
     messaging/            what the server pushes: messages, lock events and MONITOR output
+    topology              the cluster as clients see it: its leader and members
     binders               binder lookup for the fast path
     traffic               network byte counters
     pause                 CLIENT PAUSE

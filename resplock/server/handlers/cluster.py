@@ -12,9 +12,9 @@ from resplock.limits import LIST_COUNT_MAX, SLOTS
 from resplock.resp.binder import LocalCall
 from resplock.resp.values import VerbatimString
 from resplock.server.clients.connection import Connection
+from resplock.server.clients.topology import SHARD_NAME, ClusterView, NodeView
 from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.handlers.context import OK, Handler, NodeReport, ServerContext
-from resplock.server.topology import SHARD_NAME, ClusterView, NodeView
 from resplock.types import hash_slot, key_of, lock_name
 
 _LAST_SLOT = SLOTS - 1

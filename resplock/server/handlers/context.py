@@ -16,8 +16,9 @@ from resplock.resp.binder import LocalCall
 from resplock.resp.values import SimpleString
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.registry import Clients
+from resplock.server.clients.topology import ClusterView, Topology, with_guessed_owner
+from resplock.server.clients.users_file import UsersFileWatcher
 from resplock.server.clocks import now_ms, unix_ms
-from resplock.server.departures import Departures
 from resplock.server.disk.budget import DiskBudget, maxmemory_warnings
 from resplock.server.disk.snapshot_download import SnapshotDownload
 from resplock.server.engine import Engine
@@ -30,12 +31,11 @@ from resplock.server.health import (
     assess,
 )
 from resplock.server.membership.auto_join import AutoJoin
-from resplock.server.memory_limit import set_limit
+from resplock.server.membership.departures import Departures
 from resplock.server.peers import Hello, Identity, LinkStatus
-from resplock.server.tasks import raise_task_error
+from resplock.server.process.memory_limit import set_limit
+from resplock.server.process.tasks import raise_task_error
 from resplock.server.tls import TlsReloader
-from resplock.server.topology import ClusterView, Topology, with_guessed_owner
-from resplock.server.users_file import UsersFileWatcher
 from resplock.types import NodeId
 
 if TYPE_CHECKING:

@@ -21,6 +21,7 @@ from typing import TypeAlias
 from resplock import __version__, build
 from resplock.limits import SLOTS
 from resplock.server.clients.connection import Connection
+from resplock.server.clients.topology import SHARD_NAME
 from resplock.server.clients.traffic import Traffic
 from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.disk import ballast
@@ -28,11 +29,10 @@ from resplock.server.disk.space import disk_space
 from resplock.server.handlers.connection import REDIS_VERSION, redis_mode
 from resplock.server.handlers.context import ServerContext
 from resplock.server.handlers.memory import clients_bytes, peak_bytes, resident_bytes
-from resplock.server.memory_limit import effective_limit_bytes, memory_state, system_bytes
+from resplock.server.process.memory_limit import effective_limit_bytes, memory_state, system_bytes
 from resplock.server.reporting import logs
 from resplock.server.reporting.histogram import DurationHistogram
 from resplock.server.reporting.observer import Observer
-from resplock.server.topology import SHARD_NAME
 from resplock.state.table import LockTable
 
 Fields: TypeAlias = dict[str, object]

@@ -24,11 +24,11 @@ from resplock.raft.status import PeerStatus
 from resplock.resp.binder import LocalCall
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import REPLIES_LATER
+from resplock.server.clients.topology import NodeView
 from resplock.server.clocks import now_ms
 from resplock.server.handlers.context import Handler, ServerContext
-from resplock.server.memory_limit import effective_limit_bytes, memory_state
 from resplock.server.peers import Unreachable
-from resplock.server.topology import NodeView
+from resplock.server.process.memory_limit import effective_limit_bytes, memory_state
 from resplock.types import NodeId, key_of
 
 

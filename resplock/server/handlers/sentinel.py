@@ -12,8 +12,8 @@ from resplock.errors import CommandError
 from resplock.resp.binder import LocalCall
 from resplock.resp.values import SimpleString
 from resplock.server.clients.connection import Connection
+from resplock.server.clients.topology import ClusterView, NodeView
 from resplock.server.handlers.context import Handler, NodeReport, ServerContext
-from resplock.server.topology import ClusterView, NodeView
 
 
 def sentinel_get_master_addr_by_name(

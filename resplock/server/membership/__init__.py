@@ -7,6 +7,7 @@ Changes to the members of a running cluster go through the log; see `resplock.no
     auto_join            the rules by which listed nodes join without an operator (pure)
     rivals               the check by which a starting member waits for another cluster (pure)
     join_rounds          runs the probes for `auto_join`
+    departures           runs the probes for `auto_remove` and `stop_guard`
     auto_remove          the rule by which the leader removes members that are no longer listed (pure)
     stop_guard           the rules by which a node delays its shutdown while the quorum needs it (pure)
     cluster_list         reads --cluster-file

@@ -22,7 +22,7 @@ import msgspec
 
 from resplock.addresses import ClusterNode
 from resplock.raft.entries import Member
-from resplock.server.peers.handshake import Hello
+from resplock.server.peers.handshake import Hello, is_peer_down
 from resplock.types import NodeId
 
 FORMAT = 1
@@ -31,13 +31,6 @@ _CLOCK_SUFFIX = "-clock"
 """Ends the ID of a cluster that was formed with `--initial-token clock`. Every member knows the ID before it
 can lead, whatever its own settings are.
 """
-
-_PEER_DOWN_ERRORS = (
-    *("not connected yet", "connect call failed", "connection refused", "no route to host"),
-    *("the peer closed the connection", "connection reset", "unreachable"),
-    *("timed out", "broken pipe", "host is down", "connection abort", "the peer restarted"),
-    *("no reply", "name or service not known", "name resolution", "no address associated"),
-)
 
 Replies: TypeAlias = Mapping[str, Hello | str]
 """The results of one round of probes, by node ID: each node's `Hello`, or the text of the error."""
@@ -214,14 +207,6 @@ def probe_problem(node: ClusterNode, reply: Hello | str, start_advice: str) -> O
             "correct the address in the --cluster list, or the --node-id of the node at that address",
         )
     return None
-
-
-def is_peer_down(error: str) -> bool:
-    """Return whether a connection error means only that the peer is down or unreachable.
-
-    Otherwise the peer may be running, and reject this node.
-    """
-    return any(each in error.lower() for each in _PEER_DOWN_ERRORS)
 
 
 def _mismatch(

@@ -32,7 +32,7 @@ from resplock.server.disk.files import exists, replace_file, storage_errors
 from resplock.server.membership.provenance import Origin
 from resplock.server.membership.rivals import RivalCheck
 from resplock.server.peers import Hello, Peers, Unreachable
-from resplock.server.tasks import raise_task_error
+from resplock.server.process.tasks import raise_task_error
 from resplock.server.tls.certificates import Certificate
 
 logger = structlog.get_logger()

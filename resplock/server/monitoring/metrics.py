@@ -28,8 +28,8 @@ from resplock import __version__, build, compiled, levels, limits
 from resplock.server.disk.space import disk_space
 from resplock.server.handlers import ServerContext
 from resplock.server.handlers.memory import clients_bytes, resident_bytes
-from resplock.server.memory_limit import effective_limit_bytes
 from resplock.server.monitoring.lock_age import LockAgeMonitor
+from resplock.server.process.memory_limit import effective_limit_bytes
 from resplock.server.reporting import logs
 from resplock.server.reporting.histogram import DurationHistogram
 from resplock.state.journal.sampling import Histogram

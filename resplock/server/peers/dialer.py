@@ -29,7 +29,7 @@ from resplock.server.peers.handshake import (
 )
 from resplock.server.peers.links import Link, Session
 from resplock.server.peers.stream import Destination, Stream
-from resplock.server.tasks import raise_task_error
+from resplock.server.process.tasks import raise_task_error
 
 if TYPE_CHECKING:
     from resplock.server.peers.peers import Peers

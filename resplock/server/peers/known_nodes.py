@@ -35,7 +35,7 @@ from resplock.server.peers.handshake import (
     from_wire_member,
 )
 from resplock.server.peers.stream import Stream
-from resplock.server.tasks import raise_task_error
+from resplock.server.process.tasks import raise_task_error
 from resplock.server.tls import TlsReloader
 from resplock.server.tls.certificates import (
     Certificate,

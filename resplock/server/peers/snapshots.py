@@ -48,7 +48,6 @@ from resplock.server.disk.files import (
     sync_directory,
     write_all,
 )
-from resplock.server.heap import load_state
 from resplock.server.peers import handshake
 from resplock.server.peers.dialer import backoff_ms, dial_member
 from resplock.server.peers.handshake import (
@@ -60,7 +59,8 @@ from resplock.server.peers.handshake import (
 )
 from resplock.server.peers.peers import Peers
 from resplock.server.peers.stream import Payload, Stream
-from resplock.server.tasks import in_thread, raise_task_error
+from resplock.server.process.heap import load_state
+from resplock.server.process.tasks import in_thread, raise_task_error
 from resplock.state.table import LockTable
 from resplock.types import NodeId
 

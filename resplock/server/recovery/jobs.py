@@ -12,7 +12,7 @@ from resplock.node import Node
 from resplock.raft.entries import SnapshotMeta
 from resplock.server.disk.log import Log
 from resplock.server.disk.snapshot_job import SnapshotJob
-from resplock.server.heap import drop_tracebacks, poll_states
+from resplock.server.process.heap import drop_tracebacks, poll_states
 from resplock.server.recovery.consistency_log import ConsistencyLog
 from resplock.server.recovery.hashing import HashingJob
 from resplock.server.recovery.rebuild import RebuildJob

@@ -23,8 +23,8 @@ from resplock.raft.entries import SnapshotMeta
 from resplock.server.disk import snapshot_files
 from resplock.server.disk.files import replace_file, storage_errors
 from resplock.server.disk.log import Log
-from resplock.server.heap import load_state
-from resplock.server.tasks import in_thread, raise_task_error
+from resplock.server.process.heap import load_state
+from resplock.server.process.tasks import in_thread, raise_task_error
 from resplock.state.table import LockTable
 
 logger = structlog.get_logger()

@@ -22,8 +22,8 @@ from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.disk import snapshot_files
 from resplock.server.disk.log import Log
 from resplock.server.disk.snapshot_job import SnapshotJob
+from resplock.server.process.tasks import in_thread, raise_task_error
 from resplock.server.recovery import differences
-from resplock.server.tasks import in_thread, raise_task_error
 from resplock.state.table import LockTable
 from resplock.types import Index
 

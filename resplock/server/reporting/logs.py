@@ -167,7 +167,7 @@ def _capture_python_output() -> None:
 
 
 def _handle_thread_error(args: threading.ExceptHookArgs) -> None:
-    if isinstance(args.exc_value, AssertionError):  # see `server.assertions`
+    if isinstance(args.exc_value, AssertionError):  # see `server.process.assertions`
         exit_with_error(args.exc_value)
     _log_uncaught(args.exc_type, args.exc_value, args.exc_traceback)
 

@@ -16,7 +16,7 @@ import structlog
 from resplock.config import Settings
 from resplock.errors import ConfigError
 from resplock.server.clocks import unix_ms
-from resplock.server.tasks import raise_task_error
+from resplock.server.process.tasks import raise_task_error
 from resplock.server.tls.contexts import TlsContexts, build_contexts
 from resplock.server.tls.pem_files import FileStats, stat_files
 

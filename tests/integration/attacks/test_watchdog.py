@@ -14,13 +14,13 @@ from typing import Any
 
 import pytest
 
-from resplock.server.watchdog import EXIT_STALLED
+from resplock.server.process.watchdog import EXIT_STALLED
 from tests.framework.waiting import DEADLINE_S, eventually
 from tests.integration.attacks.server import Server
 
 BEATING = """
 import asyncio, sys, threading
-from resplock.server import watchdog as module
+from resplock.server.process import watchdog as module
 module._CHECK_EVERY_S, module.STALL_FATAL_MS = 0.05, 500
 
 async def main():
@@ -34,7 +34,7 @@ async def main():
 
 asyncio.run(main())
 """
-SHORT = {"limits.STALL_FATAL_MS": 500, "server.watchdog._CHECK_EVERY_S": 0.05}
+SHORT = {"limits.STALL_FATAL_MS": 500, "server.process.watchdog._CHECK_EVERY_S": 0.05}
 
 
 @contextmanager

@@ -63,7 +63,7 @@ ELSEWHERE = {
     r"^scrape_configs:": "test_deploy.py runs Prometheus with it",
     r"^max by \(job, pattern\)": "test_deploy.py evaluates it with promtool",
     r"^LOCK.* 7c9e6679|^deadline = ": "what programs do: `make recipes` runs those of examples/",
-    r"^revision 1\n": "a users file, which tests/unit/server/test_users_file.py loads",
+    r"^revision 1\n": "a users file, which tests/unit/server/clients/test_users_file.py loads",
     r"^defaults\n": "test_load_balancer.py runs HAProxy with it",
     r"RAFT\.(COMPARE TRUST|SKIP) ": "test_compare.py and test_stuck.py do this",
     r"-n 0 --(scan|memkeys)": "test_memory_limit.py runs these commands against a full server",

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from resplock.server.clients.messaging.pubsub import PubSub
-from resplock.server.topology import ClusterView, NodeView
+from resplock.server.clients.topology import ClusterView, NodeView
 
 
 class LeaderEvents:

@@ -18,7 +18,7 @@ from resplock.raft.log_reports import LogReport
 from resplock.raft.messages import Message
 from resplock.server.peers import Identity, Peers
 from resplock.server.peers.handshake import ConnectionKind
-from resplock.server.tasks import raise_task_error
+from resplock.server.process.tasks import raise_task_error
 from resplock.types import NodeId
 from tests.simulation.sim.client.loop import VirtualLoop
 from tests.simulation.sim.environment.host import Process

@@ -10,7 +10,7 @@ from resplock import limits
 from resplock.errors import ConfigError, StorageError
 from resplock.raft.entries import Configuration, HardState, Member, SnapshotMeta
 from resplock.raft.log import entry_bytes
-from resplock.server import users_file
+from resplock.server.clients import users_file
 from resplock.server.disk import snapshot_files, snapshot_job
 from resplock.server.disk.vote_and_mark import encode_vote
 from resplock.server.membership import bootstrap, cluster_list

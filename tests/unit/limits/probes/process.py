@@ -7,8 +7,8 @@ from unittest.mock import Mock, patch
 
 from structlog.testing import capture_logs
 
-from resplock.server import heap
 from resplock.server.engine import Engine
+from resplock.server.process import heap
 from resplock.server.reporting.error_counts import OTHERS, ErrorCounts
 from resplock.server.reporting.throttled_warnings import ThrottledWarnings
 from resplock.streams import StandardStream
@@ -70,7 +70,7 @@ probe("server.engine._POSTPONEMENTS_MAX")(lambda n: postpones_turn(range(2, n + 
 probe("server.engine._POSTPONE_CLIENTS_MAX")(lambda n: postpones_turn(range(n, n + 1)))
 
 
-@probe("server.heap.SLICE_OBJECTS")
+@probe("server.process.heap.SLICE_OBJECTS")
 def frees_in_one_slice(n: int) -> bool:
     stack = [object() for _ in range(n)]
     slices = len(list(heap.free_in_slices(stack)))
@@ -78,7 +78,7 @@ def frees_in_one_slice(n: int) -> bool:
     return slices == 1
 
 
-@probe("server.heap._BATCH")
+@probe("server.process.heap._BATCH")
 def takes_list_apart_in_one_step(n: int) -> bool:
     stack: list[Any] = []
     heap._push_parts(list(range(n)), stack)

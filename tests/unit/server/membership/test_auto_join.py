@@ -14,6 +14,7 @@ from resplock.errors import ConfigError, StorageError
 from resplock.raft import configurations
 from resplock.raft.configurations import ChangeRejection, blocked_ids, validate_change
 from resplock.raft.entries import Configuration, Entry, EntryKind, HardState, Member
+from resplock.server.clients.topology import Topology
 from resplock.server.disk import datadir
 from resplock.server.disk.datadir import DataDirectory
 from resplock.server.membership.auto_join import AutoJoin
@@ -22,7 +23,6 @@ from resplock.server.membership.formation import ClusterFile, Formation, listed_
 from resplock.server.membership.rivals import RivalCheck, Rivalry
 from resplock.server.peers import Hello, Identity, handshake
 from resplock.server.peers.handshake import ConnectionKind, JoinReport
-from resplock.server.topology import Topology
 from resplock.types import NodeId
 from tests.unit.node.servers import Caller, Server, acquire, member_of
 from tests.unit.server.disk.tools import opened

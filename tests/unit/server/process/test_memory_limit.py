@@ -15,9 +15,9 @@ from resplock import levels
 from resplock.cli.serve import serve
 from resplock.node.messages import MemoryLimit
 from resplock.operations import NodeMemoryLimit
-from resplock.server import memory_limit
 from resplock.server.disk.budget import DiskBudget
-from resplock.server.memory_limit import MemoryLog, available_bytes, default_limit_bytes
+from resplock.server.process import memory_limit
+from resplock.server.process.memory_limit import MemoryLog, available_bytes, default_limit_bytes
 from resplock.types import NodeId
 from tests.unit.server.fakes import FakeServer, ask_local
 from tests.unit.server.monitoring.readings import info_fields, samples

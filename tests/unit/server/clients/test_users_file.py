@@ -16,7 +16,7 @@ from resplock.errors import ConfigError
 from resplock.operations import LoadUsersFile
 from resplock.raft.entries import Configuration
 from resplock.server.clients.access_control.users_file_state import UsersFileState
-from resplock.server.users_file import load_users_file
+from resplock.server.clients.users_file import load_users_file
 from resplock.state.table import LockTable
 from tests.framework import pages
 

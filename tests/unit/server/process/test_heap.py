@@ -15,7 +15,7 @@ from structlog.testing import capture_logs
 from resplock import levels
 from resplock import operations as ops
 from resplock.errors import CorruptSnapshot
-from resplock.server import heap
+from resplock.server.process import heap
 from resplock.state.snapshots import TableSnapshot
 from resplock.state.table import LockTable
 from resplock.types import NodeId, lock_name

@@ -1,6 +1,6 @@
 """Run the probes of --stop-wait and --auto-remove, and report what they wait for.
 
-I/O layer. `membership.stop_guard` and `membership.auto_remove` make the decisions.
+I/O layer. `stop_guard` and `auto_remove` make the decisions.
 """
 
 from __future__ import annotations
@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from resplock.config import Settings
 from resplock.raft.configurations import member_ids
-from resplock.server import systemd
 from resplock.server.clocks import now_ms
 from resplock.server.engine import Engine
 from resplock.server.health import Health
@@ -22,6 +21,7 @@ from resplock.server.membership.auto_remove import removal
 from resplock.server.membership.join_rounds import ROUND_INTERVAL_S, probe_all
 from resplock.server.membership.stop_guard import StopGuard, member_reports
 from resplock.server.peers.handshake import Hello, JoinReport, Rejection, StopPhase
+from resplock.server.process import systemd
 from resplock.types import NodeId
 
 logger = structlog.get_logger()

@@ -10,7 +10,7 @@ from resplock.config import Settings
 from resplock.raft.entries import Member
 from resplock.server.clients.messaging.leader_events import LeaderEvents
 from resplock.server.clients.messaging.pubsub import PubSub
-from resplock.server.topology import ClusterView, Topology, with_guessed_owner
+from resplock.server.clients.topology import ClusterView, Topology, with_guessed_owner
 from resplock.types import NodeId
 from tests.unit.server.fake_cluster import THREE, fake_core, member
 

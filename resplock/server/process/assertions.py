@@ -4,7 +4,7 @@ I/O layer. A failed assertion means that this node's memory is no longer what it
 must not continue. It restarts from its disk, and the other nodes take over.
 
 The event loop's callbacks and protocols are covered here, and threads in `reporting.logs`. Other code has to
-let the error get this far, which `tests/unit/server/test_assertions.py` checks:
+let the error get this far, which `tests/unit/server/process/test_assertions.py` checks:
 
 - A handler that survives any exception re-raises `AssertionError` first.
 - A task that is not awaited has `raise_task_error` as a done callback.

@@ -1,4 +1,4 @@
-"""No handler or task in the server loses a failed assertion. See `resplock.server.assertions`.
+"""No handler or task in the server loses a failed assertion. See `resplock.server.process.assertions`.
 
 `tests/integration/server/test_assertions.py` shows that a real process then exits.
 """
@@ -20,8 +20,8 @@ import uvloop
 from structlog.testing import CapturingLogger
 
 import resplock
-from resplock.server import assertions
-from resplock.server.tasks import in_thread
+from resplock.server.process import assertions
+from resplock.server.process.tasks import in_thread
 
 pytestmark = pytest.mark.standard
 
@@ -47,7 +47,7 @@ AWAITED_TASKS = {
     "server/app.py:_unless_stopped",
     "server/membership/join_rounds.py:probe_all",
     "server/peers/dialer.py:_connect",
-    "server/tasks.py:in_thread",
+    "server/process/tasks.py:in_thread",
 }
 
 
