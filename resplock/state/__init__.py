@@ -11,7 +11,7 @@ Pure and deterministic. All writes go through `table.LockTable.apply`, and all r
     queries.py   evaluation of all queries
     redis/       Redis commands: strings, keys, collections, scripts, transactions
     views/       LOCK.GET and LOCK.LIST
-    locks/       the rules for acquiring, waiting for and releasing a lock
+    locks/       the rules for acquiring, waiting for, renewing and releasing a lock
     legacy/      the rules of earlier releases, which the flags in legacy_rules.py select
     store.py     the stored state, and the mutations that keep its indexes consistent
     undo.py      the undo log for scripts and transactions that exceed a limit

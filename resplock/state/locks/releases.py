@@ -22,13 +22,25 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from resplock import limits
-from resplock.operations import Answer, Break, Broken, NotHeld, Release, Released, Stale
+from resplock.operations import (
+    Answer,
+    Break,
+    Broken,
+    NotHeld,
+    NotOwner,
+    Release,
+    Released,
+    Renew,
+    Stale,
+    WrongType,
+)
 from resplock.state.components import hold_index
 from resplock.state.components.records import (
     NO_EXTRA,
     CooldownHold,
     Hold,
     Lock,
+    Mode,
     confirmed,
     with_cooldowns,
     with_delay,
@@ -240,6 +252,36 @@ def _cooldown_for(
 
 
 # --- release, disconnect and break ----------------------------------------------------------------
+
+
+def find_target_hold(
+    store: Store, operation: Release | Renew, index: int
+) -> tuple[Lock, Hold] | NotHeld | NotOwner | Stale | WrongType:
+    """Return the lock and hold that a release or renewal targets, or the error reply if there is none."""
+    name = operation.name
+    expire_overdue(store, name, index)
+    lock = store.locks.get(name)
+    if lock is None or not lock.holds:
+        return NotHeld(name)
+    if lock.mode >= Mode.HASH:
+        return WrongType()
+    hold = lock.hold_of(operation.owner)
+    if hold is None:
+        holder = lock.holds[0]
+        return NotOwner(name, holder.owner_for_errors, holder.version)
+    if operation.version and operation.version != hold.version:
+        return Stale(name, operation.version, hold.version)
+    return lock, hold
+
+
+def current_hold(
+    store: Store, name: LockName, owner: bytes, version: int, index: int
+) -> Hold | None:
+    """Return the owner's hold with this fencing token, or None if it has ended."""
+    expire_overdue(store, name, index)
+    lock = store.locks.get(name)
+    hold = lock.hold_of(owner) if lock else None
+    return hold if hold is not None and hold.version == version else None
 
 
 def release(store: Store, name: LockName, lock: Lock, hold: Hold, index: int) -> Released:

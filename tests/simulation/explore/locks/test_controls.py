@@ -9,8 +9,7 @@ import pytest
 
 from resplock import levels, limits
 from resplock import operations as ops
-from resplock.state.locks import acquire, cancellation
-from resplock.state.table import LockTable
+from resplock.state.locks import acquire, cancellation, requests
 from tests.simulation.explore.locks import alphabets
 from tests.simulation.explore.locks.alphabets import ALPHABETS
 from tests.simulation.explore.locks.space import LockSpace
@@ -37,7 +36,7 @@ def owner_keeps_one_request(patch: Patch) -> None:
 
 def lost_reply_releases_remaining_locks(patch: Patch) -> None:
     """The tempting way to leave no lock of a LOCK.MACQUIRE behind. A late copy gets `lost` too."""
-    real = LockTable.replay_cached_reply
+    real = requests.replay_cached_reply
 
     def replay(table, cached, operation, index):
         outcome = real(table, cached, operation, index)
@@ -45,7 +44,7 @@ def lost_reply_releases_remaining_locks(patch: Patch) -> None:
             table.release(ops.Release(name, cached.owner, outcome.version), index)
         return outcome
 
-    patch.setattr(LockTable, "replay_cached_reply", replay)
+    patch.setattr(requests, "replay_cached_reply", replay)
 
 
 class Control(NamedTuple):

@@ -23,7 +23,7 @@ from resplock.client.runtime.connections import Connections
 from resplock.client.runtime.session import Session
 from resplock.client.runtime.sync_driver import SyncTransport
 from resplock.client.runtime.threads import TimerThread
-from resplock.state.table import LockTable
+from resplock.state.locks import renewals
 from tests.framework.mutation import Registry
 from tests.simulation.sim.knobs import Knobs
 from tests.simulation.sim.mutants.mutation import Mutation, Patch, edit_source
@@ -110,7 +110,7 @@ def unanswered_confirmation_is_forgotten(patch: Patch) -> None:
 @mutant("lock", "copy-late:LOCK.RENEW:2")
 def renewal_without_sequence_shortens_extended_hold(patch: Patch) -> None:
     """The server orders only the renewals that have a SEQUENCE."""
-    edit_source(patch, LockTable.set_ttl, "renew_deadline and", "renew_deadline and sequence and")
+    edit_source(patch, renewals.set_ttl, "renew_deadline and", "renew_deadline and sequence and")
 
 
 @mutant("two-objects", "pause:after LOCK.RENEW:4")

@@ -12,6 +12,7 @@ from resplock.operations import Eval, HasElements, KeepAlive, Number, Publish
 from resplock.script import Program
 from resplock.state.components.collections import Collection, Collections
 from resplock.state.components.records import Element, Mode
+from resplock.state.locks import renewals
 from resplock.state.redis import data_types, elements, native_hashes, pubsub, scripts
 from resplock.state.redis.keys import key_values
 from resplock.state.redis.native import NATIVE_BY_SHAPE
@@ -196,17 +197,17 @@ def hexists_ignores_field(patch: Patch) -> None:
 @mutant_with(**LIBRARIES)
 def keepalive_renews_hash_locks(patch: Patch) -> None:
     """I8: LOCK.KEEPALIVE renews hash locks, whose holder may be a dead client with the same name."""
-    real = LockTable.keep_alive
+    real = renewals.keep_alive
 
-    def keep_alive(self: LockTable, operation: KeepAlive, index: int) -> Any:
+    def keep_alive(self: Store, operation: KeepAlive, index: int) -> Any:
         kept = real(self, operation, index)
         for name in sorted(self.collections.names()):
             lock = self.locks.get(name)
             if lock is not None and lock.holds[0].owner == operation.owner:
-                self.set_ttl(name, lock, lock.holds[0], operation.ttl_ms)
+                renewals.set_ttl(self, name, lock, lock.holds[0], operation.ttl_ms)
         return kept
 
-    patch.setattr(LockTable, "keep_alive", keep_alive)
+    patch.setattr(renewals, "keep_alive", keep_alive)
 
 
 @mutant_with(**LIBRARIES)

@@ -42,7 +42,7 @@ from resplock.state.components.records import Hold, Lock
 from resplock.state.components.reply_cache import ReplyCache
 from resplock.state.containers.multimap import MultiMap
 from resplock.state.containers.timers import Timers
-from resplock.state.locks import releases
+from resplock.state.locks import releases, renewals, requests
 from resplock.state.store import Store
 from resplock.state.table import LockTable
 from resplock.types import Index, LockName
@@ -734,7 +734,7 @@ def fencing_token_does_not_exceed_earlier_tokens(patch: Patch) -> None:
 @mutant
 def renewal_changes_fencing_token(patch: Patch) -> None:
     """A renewal changes the hold's fencing token."""
-    real = LockTable.set_ttl
+    real = renewals.set_ttl
 
     def _set_ttl(self: LockTable, name: Any, lock: Any, hold: Hold, ttl_ms: int) -> int:
         self.last_version += 1
@@ -742,11 +742,11 @@ def renewal_changes_fencing_token(patch: Patch) -> None:
         self.put_hold(name, lock, hold, newer)
         return real(self, name, self.locks.writable(name)[name], newer, ttl_ms)
 
-    patch.setattr(LockTable, "set_ttl", _set_ttl)
+    patch.setattr(renewals, "set_ttl", _set_ttl)
     patch.setattr(
-        LockTable,
+        renewals,
         "renew_plain",
-        lambda self, slot, name, lock, ttl_ms: self.set_ttl(name, lock, lock.holds[0], ttl_ms),
+        lambda self, slot, name, lock, ttl_ms: _set_ttl(self, name, lock, lock.holds[0], ttl_ms),
     )
 
 
@@ -809,7 +809,7 @@ def repeated_acquire_shortens_ttl(patch: Patch) -> None:
     def extend(
         self: LockTable, name: LockName, lock: Lock, hold: Hold, operation: Acquire, index: int
     ) -> Granted:
-        self.set_ttl(name, lock, hold, operation.ttl_ms)
+        renewals.set_ttl(self, name, lock, hold, operation.ttl_ms)
         return Granted(hold.version, operation.ttl_ms)
 
     patch.setattr(table, "extend", extend)
@@ -819,7 +819,7 @@ def repeated_acquire_shortens_ttl(patch: Patch) -> None:
 def acquire_ignores_request_id(patch: Patch) -> None:
     """I9: a repeated REQUEST has a second effect."""
     patch.setattr(
-        LockTable,
+        requests,
         "acquire_idempotently",
         lambda self, op, index: self.acquire(replace(op, request=b""), index),
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from resplock.state.components.reply_cache import ReplyCache
-from resplock.state.locks import acquire, grants, releases, ties
+from resplock.state.locks import acquire, grants, releases, renewals, requests, ties
 from resplock.state.store import Store
 from resplock.state.table import LockTable
 from tests.simulation.sim.environment.world import S
@@ -28,7 +28,7 @@ FULL_CACHE = QUEUES | {"requests": 0.9, "requests_max": 40, "requests_per_light_
 @mutant_with(**LATE_COPIES)
 def replayed_grant_hides_ended_hold(patch: Patch) -> None:
     """etcd issue 11456: a repeated REQUEST reports a grant whose hold has ended."""
-    edit_source(patch, LockTable.replay_cached_reply, "ops.Lost(outcome.version)", "outcome")
+    edit_source(patch, requests.replay_cached_reply, "ops.Lost(outcome.version)", "outcome")
 
 
 @mutant_with(**LATE_COPIES)
@@ -77,15 +77,15 @@ def renewal_hides_other_connection(patch: Patch) -> None:
 @mutant_with(**TRANSACTIONS)
 def keepalive_ignores_sequence(patch: Patch) -> None:
     """I68: a late LOCK.KEEPALIVE undoes an extension."""
-    call = "self.set_ttl(name, left, hold, operation.ttl_ms"
+    call = "set_ttl(store, name, left, hold, operation.ttl_ms"
     latest = "hold.terms and hold.terms.renewal_sequence and hold.terms.renewal_sequence + 1"
-    edit_source(patch, LockTable._keep_alive_one, call, f"{call}, ({latest}) or 0")
+    edit_source(patch, renewals._keep_alive_one, call, f"{call}, ({latest}) or 0")
 
 
 @mutant_with(**TRANSACTIONS)
 def superseded_renewal_lowers_stored_ttl(patch: Patch) -> None:
     """I68: after a late renewal, the renewals without TTL are too short."""
-    edit_source(patch, LockTable.set_ttl, "longer_time(ttl_ms, hold.ttl_ms)", "left_ms")
+    edit_source(patch, renewals.set_ttl, "longer_time(ttl_ms, hold.ttl_ms)", "left_ms")
 
 
 @mutant_with(**TRANSACTIONS)

@@ -13,10 +13,18 @@ from msgspec.structs import replace
 
 from resplock import limits
 from resplock.operations import Blocked, Granted
-from resplock.state import table
 from resplock.state.components import queues
 from resplock.state.components.records import Hold
-from resplock.state.locks import acquire, deadlocks, disconnects, grants, handoffs, releases, ties
+from resplock.state.locks import (
+    acquire,
+    deadlocks,
+    disconnects,
+    grants,
+    handoffs,
+    releases,
+    requests,
+    ties,
+)
 from resplock.state.snapshots import codec
 from resplock.state.store import Store
 from tests.simulation.sim.environment.world import MS
@@ -243,7 +251,7 @@ def granted_waiter_is_not_notified(patch: Patch) -> None:
 @mutant_with(**INTERRUPTED_WAITS)
 def blocked_result_is_cached_as_final(patch: Patch) -> None:
     """I9: a repeated REQUEST is reported as blocked after its wait has ended."""
-    patch.setattr(table, "NOT_FINAL", tuple(set(table.NOT_FINAL) - {Blocked}))
+    patch.setattr(requests, "NOT_FINAL", tuple(set(requests.NOT_FINAL) - {Blocked}))
 
 
 @mutant_with(**INTERRUPTED_WAITS)
