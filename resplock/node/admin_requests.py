@@ -57,18 +57,14 @@ class RaiseLevel(msgspec.Struct, frozen=True, array_like=True, tag=4):
 class CheckConsistency(msgspec.Struct, frozen=True, array_like=True, tag=5):
     """RAFT.COMPARE: run a consistency check now. The result is a `Bulk` with a report for the operator.
 
-    If `trusted` is given, members that differ from that node resync from it. Releases up to 0.3.0 do not
-    support this request.
+    If `trusted` is given, members that differ from that node resync from it.
     """
 
     trusted: NodeId | None = None
 
 
 class SkipCommand(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """RAFT.SKIP: skip the command at log index `index`, which no node can apply.
-
-    Releases up to 0.3.0 do not support this request.
-    """
+    """RAFT.SKIP: skip the command at log index `index`, which no node can apply."""
 
     index: int
 

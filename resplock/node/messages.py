@@ -98,7 +98,7 @@ class Results(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4):
     serial: Natural
     packed: Annotated[list[_Packed], Meta(min_length=1, max_length=BATCH_COMMANDS_MAX)]
     applied_index: Natural = 0
-    """The sender's applied index, which covers the results; 0 before 0.8.0, and for queries before 0.9.0."""
+    """The sender's applied index, which covers the results."""
 
 
 class NotProposed(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=5):
@@ -218,9 +218,7 @@ class CheckVerdict(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1
     has_diverged: bool
     barrier_ms: Natural = 0
     is_provisional: bool = False
-    """Whether the verdict stands only if the member takes over as the leader, for RAFT.COMPARE TRUST.
-    Releases before 0.5.0 ignore this field.
-    """
+    """Whether the verdict stands only if the member takes over as the leader, for RAFT.COMPARE TRUST."""
 
 
 class ApplyFailure(msgspec.Struct, frozen=True, gc=False, array_like=True):

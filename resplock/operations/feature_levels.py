@@ -3,16 +3,17 @@
 Pure. A node of an older release crashes on an unknown type, and silently ignores an unknown field, so its
 state would diverge. Each addition therefore declares its level where it is defined:
 
-    @Since(levels.RELEASE_0_4, "LOCK.ACQUIRE with SLOT or ATLEAST")
-    class AcquireExtended(Acquire, ...):
+    @Since(levels.RELEASE_0_12, "LOCK.EXAMPLE")
+    class Example(msgspec.Struct, ...):
 
     class Cancel(msgspec.Struct, ...):
-        request: Annotated[bytes, Since(levels.RELEASE_0_6, "LOCK.CANCEL with REQUEST")] = b""
+        option: Annotated[bytes, Since(levels.RELEASE_0_12, "LOCK.CANCEL with OPTION")] = b""
 
 A request needs the highest level of its type, of its fields that differ from their defaults, and of the
 structs nested in it. `resplock.node.cluster.admission` keeps it out of the log until the cluster has that
 level. The declarations do not affect the encoding. tests/release/formats/test_log_format.py fails if one
-is missing.
+is missing. No leader serves below `levels.FLOOR`, so a declaration up to that level remains only if the
+replay of a script depends on it.
 """
 
 from __future__ import annotations

@@ -415,8 +415,8 @@ def count_vote(replica: Replica, from_id: NodeId, granted: bool) -> None:
 def keep_backoff(replica: Replica) -> None:
     """Give the loser of an election as long a timeout as it had in that election.
 
-    This separates the rivals of a split vote if `voter_grace` is too short: a 0.7.0 voter announces no
-    latency, and the grace for a disk that has only just slowed down is limited.
+    This separates the rivals of a split vote if `voter_grace` is too short: the grace for a disk that
+    has only just slowed down is limited.
     """
     replica.election_timeout <<= max(replica.election_backoffs - 1, 0)
 

@@ -33,10 +33,7 @@ class EntryKind(enum.IntEnum):
     effect in the state machine when the entry is applied.
     """
     SKIP = 4
-    """Marks earlier commands as skipped because no node could apply them; see `skips`.
-
-    Requires feature level `levels.RELEASE_0_4`.
-    """
+    """Marks earlier commands as skipped because no node could apply them; see `skips`."""
 
 
 class Entry(msgspec.Struct, frozen=True, gc=False, array_like=True):

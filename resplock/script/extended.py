@@ -34,8 +34,8 @@ GLOBALS: Final[dict[str, Value]] = {
     "cjson": cjson.LIBRARY,
 }
 
-ADDED_FIELDS: Final = stdlib.UNSUPPORTED_FIELDS.intersection(
+_ADDED_FIELDS: Final = stdlib.UNSUPPORTED_FIELDS.intersection(
     f"{library}.{name}" for library, fields in _ADDITIONS.items() for name in fields
 )
 """The functions and constants that older dialects reject, as "library.name"."""
-UNSUPPORTED_FIELDS: Final = stdlib.UNSUPPORTED_FIELDS - ADDED_FIELDS
+UNSUPPORTED_FIELDS: Final = stdlib.UNSUPPORTED_FIELDS - _ADDED_FIELDS

@@ -229,8 +229,8 @@ class Engine(TurnIO):
 
     # --- PeerEvents ------------------------------------------------------------------------------
 
-    def link_up(self, peer_id: NodeId, incarnation: int, level: int, release: str) -> None:
-        self.node.link_up(peer_id, incarnation, level, release)
+    def link_up(self, peer_id: NodeId, incarnation: int, level: int) -> None:
+        self.node.link_up(peer_id, incarnation, level)
         self.schedule()
 
     def link_down(self, peer_id: NodeId) -> None:
@@ -451,7 +451,7 @@ class Engine(TurnIO):
         while core.applied_index < core.last_index and not core.is_suspended:
             self._turn()
             await asyncio.sleep(0)
-        self._turn()  # a new cluster can raise its feature level only now
+        self._turn()  # the feature level can rise to the floor only now
 
     async def transfer_leadership(self) -> None:
         """Transfer leadership before stopping, if this node is the leader and there is another voter.
@@ -629,7 +629,7 @@ class Engine(TurnIO):
         self.peers.set_members(
             configuration.voters + configuration.learners,
             self._applied_configuration.removed,
-            self._applied_configuration.level,
+            self.node.required_peer_level,
         )
 
     def _should_postpone(self) -> bool:

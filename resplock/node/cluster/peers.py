@@ -40,7 +40,6 @@ class PeerLink:
         "lanes",
         "level",
         "peer",
-        "release",
         "round",
     )
 
@@ -49,17 +48,13 @@ class PeerLink:
         peer: NodeId,
         incarnation: int,
         outbox: list[tuple[NodeId, NodeMessage]],
-        level: int = levels.FIRST,
-        release: str = "",
+        level: int = levels.NEWEST,
         core: RaftCore | None = None,
     ) -> None:
-        """level: the newest feature level that the peer supports.
-        release: the peer's version; empty for 0.3.0 and older.
-        """
+        """level: the newest feature level that the peer supports."""
         self.peer = peer
         self.incarnation = incarnation
         self.level = level
-        self.release = release
         self.is_up = True
         self.round = 0
         """The lowest round of forwarded commands that this node accepts. The peer starts a new round
@@ -130,9 +125,9 @@ class PeerLinks:
         """The UUID that each peer presented in its most recent handshake."""
         self._outbox: list[tuple[NodeId, NodeMessage]] = []
 
-    def connect(self, id: NodeId, incarnation: int, level: int, release: str) -> int:
+    def connect(self, id: NodeId, incarnation: int, level: int) -> int:
         """Add a new link. Return the peer's previous incarnation, or `incarnation` if there was none."""
-        link = self.links[id] = PeerLink(id, incarnation, self._outbox, level, release, self._core)
+        link = self.links[id] = PeerLink(id, incarnation, self._outbox, level, self._core)
         previous = self._incarnations.get(id, incarnation)
         self._incarnations[id] = incarnation
         # A restarted peer counts its rounds from 0 again.

@@ -3,7 +3,7 @@
 Pure. The leader replies to the messages of a *lane* in order. Most queries share lane 0, so that one message
 carries those of many connections. But a query that names no key, such as DBSIZE, waits until all overdue keys
 have expired, which can take seconds (see `reads`). Its connection therefore gets a lane of its own, until all
-of its queries have their results. A leader before 0.10.0 treats all lanes as one.
+of its queries have their results.
 
 Invariant: the outstanding queries of a connection are in one lane, so they are evaluated in order.
 """

@@ -143,7 +143,6 @@ class UsersFileWatcher(UsersFileState):
         if (status, revision) != self._reported:
             self._reported = (status, revision)
             if status.problem:
-                log = logger.warning if status.needs_operator else logger.info
-                log("the users file is not in effect", reason=status.problem)
+                logger.warning("the users file is not in effect", reason=status.problem)
             elif status.state == "current":
                 logger.warning("the users file is in effect", file=self.name, revision=revision)

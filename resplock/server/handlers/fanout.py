@@ -33,9 +33,7 @@ LocalStep: TypeAlias = Callable[[ServerContext, LocalCall], Any]
 """Runs a command on this node's clients on behalf of another node. The result must be msgpack-encodable."""
 _Responses: TypeAlias = dict[NodeId, msgspec.Raw]
 _AS_USER: Final = b"AS-USER"
-"""Precedes a user's name and a command in a request for `FanoutCommand.run_as`. Releases before 0.7.0 treat
-it as an unknown command, and so do nothing.
-"""
+"""Precedes a user's name and a command in a request for `FanoutCommand.run_as`."""
 
 
 class FanoutCommand(NamedTuple):

@@ -213,7 +213,7 @@ async def _probe(context: ServerContext, id: NodeId, address: Address) -> str:
             f"{id} is not in its own --cluster list: add it to the list of all nodes"
         )
     node = context.engine.node
-    level = node.applier.applied_configuration.level
+    level = node.required_peer_level
     if peer_hello.level < level:
         raise CommandError(
             f"{id} at {address} supports feature levels up to {peer_hello.level}, but this cluster is at "

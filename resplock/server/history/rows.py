@@ -148,8 +148,7 @@ class Query(msgspec.Struct, frozen=True):
 
     before: only positions below this; a position is a hold's fencing token, or the start of a wait.
     readable: the caller's key patterns; None if it may read all keys.
-    client, is_late: 0.5.0 ignores these, so `merge` applies them again.
-    hides_addresses: the caller may not see hosts. 0.5.0 does not send this, and cannot hide them itself.
+    hides_addresses: the caller may not see hosts.
     """
 
     kind: Literal["holds", "lost", "waits", "ranking"]

@@ -9,17 +9,20 @@ Invariants:
 - A cluster forms only if all listed nodes were empty at one instant, with the same list and the same
   --initial-token. One node that has data, or does not reply, therefore prevents a second cluster, however
   many listed nodes are empty.
-- All initial members compute the same cluster ID and initial configuration.
+- All initial members, the *founders*, compute the same cluster ID and initial configuration.
+- The ID names the feature level that all founders supported, so no leader serves below it.
 """
 
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple, TypeAlias
 
 import msgspec
 
+from resplock import levels
 from resplock.addresses import ClusterNode
 from resplock.raft.entries import Member
 from resplock.server.peers.handshake import Hello, is_peer_down
@@ -30,6 +33,10 @@ FORMAT = 1
 _CLOCK_SUFFIX = "-clock"
 """Ends the ID of a cluster that was formed with `--initial-token clock`. Every member knows the ID before it
 can lead, whatever its own settings are.
+"""
+_LEVEL_PART = re.compile(r"-level([0-9]+)")
+"""Follows the digest in the ID of a cluster whose founders all supported a level above 20. A founder with
+level 20 computes no such part, so the others must omit it too.
 """
 
 Replies: TypeAlias = Mapping[str, Hello | str]
@@ -81,13 +88,28 @@ class ClusterFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def new_cluster(
-    members: tuple[Member, ...], me: Member, *, clock_tokens: bool = False
+    members: tuple[Member, ...],
+    me: Member,
+    *,
+    clock_tokens: bool = False,
+    level: int = levels.NEWEST,
 ) -> ClusterFile:
-    """Return the cluster file for a new cluster. Every member computes the same ID and member list."""
+    """Return the cluster file for a new cluster. Every member computes the same ID and member list.
+
+    level: the highest feature level that all `members` support.
+    """
     initial = tuple(sorted(members, key=lambda member: member.id))
     names = "\n".join(f"{member.id}/{member.uuid}" for member in initial)
-    digest = hashlib.sha256(names.encode()).hexdigest()[:32]
-    return ClusterFile(digest + (_CLOCK_SUFFIX if clock_tokens else ""), initial, me)
+    id = hashlib.sha256(names.encode()).hexdigest()[:32]
+    if level > levels.RELEASE_0_10:
+        id += f"-level{level}"
+    return ClusterFile(id + (_CLOCK_SUFFIX if clock_tokens else ""), initial, me)
+
+
+def level_floor(cluster_id: str) -> int:
+    """Return the lowest feature level at which a cluster may serve."""
+    found = _LEVEL_PART.search(cluster_id)
+    return max(int(found[1]) if found else 0, levels.FLOOR)
 
 
 def has_clock_tokens(cluster_id: str) -> bool:
@@ -158,7 +180,9 @@ def decide(
         return _existing_cluster(me, in_cluster, problems)
     if problems or len(members) < len(configured):
         return combine(problems)
-    return new_cluster(tuple(members), me, clock_tokens=clock_tokens)
+    supported = [reply.level for reply in replies.values() if isinstance(reply, Hello)]
+    level = min([levels.NEWEST, *supported])
+    return new_cluster(tuple(members), me, clock_tokens=clock_tokens, level=level)
 
 
 def _existing_cluster(
@@ -213,6 +237,11 @@ def _mismatch(
     node: ClusterNode, configured: tuple[ClusterNode, ...], reply: Hello, clock_tokens: bool
 ) -> Obstacle | None:
     """Return why a server without a cluster cannot be the listed member, or None if it can."""
+    if reply.level < levels.FLOOR:
+        return Obstacle(
+            f"{node.id} supports feature levels up to {reply.level}, but this node requires {levels.FLOOR}",
+            f"upgrade {node.id}",
+        )
     if not reply.empty:
         return Obstacle(
             f"{node.id} has data, but does not belong to a cluster", data_advice(node.id)

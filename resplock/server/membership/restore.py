@@ -142,7 +142,7 @@ def restore_into(
         table.mark_restored(
             _fencing_token_floor(table.last_version, now_ms * 1000, is_clock_behind=is_clock_behind)
         )
-        # The new cluster has no older nodes, and a users file must not wait for a feature level.
+        # The new cluster has no upgrade to roll back.
         table.raise_level(levels.NEWEST)
         table.skipped.clear()  # their SKIP entries belong to the old log
         if reset_users:

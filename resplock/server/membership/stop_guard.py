@@ -38,7 +38,7 @@ def member_reports(
 ) -> dict[str, JoinReport]:
     """Return the reports of the members that replied as themselves, and not with another data directory."""
     return {
-        member.id: reply.join or JoinReport()  # 0.5.0 and earlier send no report
+        member.id: reply.join or JoinReport()  # a node that is still starting has none
         for member in members
         if isinstance(reply := replies.get(member.id), Hello)
         and (reply.cluster_id, reply.server.id) == (cluster_id, member.id)

@@ -61,11 +61,10 @@ _PARTIAL_FRAME_SWEEPS = round(limits.PEER_PARTIAL_MS_MAX / 1000 / _SWEEP_INTERVA
 class PeerEvents(Protocol):
     """The node's callbacks for peer events. A callback may send messages and change the members."""
 
-    def link_up(self, peer_id: NodeId, incarnation: int, level: int, release: str) -> None:
+    def link_up(self, peer_id: NodeId, incarnation: int, level: int) -> None:
         """Handle a link that has come up. A new `incarnation` means that the peer has restarted.
 
         level: the highest feature level that the peer supports.
-        release: the peer's version; empty for 0.3.0 and earlier.
         """
 
     def link_down(self, peer_id: NodeId) -> None:
@@ -169,7 +168,7 @@ class Peers:
         self._removal_timers: dict[NodeId, asyncio.TimerHandle] = {}
         self._removed: frozenset[str] = frozenset()
         """The tombstones (`id/uuid`) of removed servers, which are rejected."""
-        self._level = levels.FIRST
+        self._level: int = levels.FLOOR
         self._sessions = 0
         """The last number that `next_session` returned."""
         self._raft: dict[NodeId, Stream] = {}
@@ -207,12 +206,12 @@ class Peers:
         self,
         members: Iterable[Member],
         removed: Iterable[str] = (),
-        level: int = levels.FIRST,
+        level: int = levels.FLOOR,
     ) -> None:
         """Set the members to dial, the removed servers to reject, and the feature level to require.
 
         members: from the latest configuration; may include this node.
-        removed, level: the tombstones and level from the committed configuration. A server must not be
+        removed, level: the committed tombstones, and `Node.required_peer_level`. A server must not be
         rejected because of a removal or a level that could still be rolled back.
 
         Links to former members are closed after `PEER_REMOVAL_GRACE_MS`.

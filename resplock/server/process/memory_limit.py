@@ -13,7 +13,6 @@ from pathlib import Path
 
 import structlog
 
-from resplock import levels
 from resplock.node import Node
 from resplock.node.messages import MemoryLimit
 from resplock.server.disk.budget import DiskBudget
@@ -173,10 +172,6 @@ class MemoryLog:
             log.info("the data is below the memory limit again")
         elif state == "full":
             log.warning("memory limit reached: rejecting commands that add data")
-        elif node.table.feature_level < levels.RELEASE_0_5:
-            log.warning(
-                "the data exceeds maxmemory, which is not enforced until the upgrade completes"
-            )
         elif node.memory_limits.own.is_default:
             log.warning(
                 "the data exceeds the default maxmemory, which is not enforced: set --maxmemory"

@@ -11,7 +11,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from resplock import __version__, levels
+from resplock import levels
 from resplock.node import Node, NodeSettings
 from resplock.node.batches import Replies
 from resplock.node.messages import NodeMessage, decode, encode
@@ -96,7 +96,6 @@ class Server(TurnIO):
         self.is_late = False
         """Whether each turn applies as little as possible."""
         self.incarnation = config.pop("incarnation", 1)
-        self.release = config.pop("release", __version__)
         self.level = config.pop("level", self.settings.newest_level if voters else levels.FIRST)
         """The cluster's initial feature level. A node without a configuration learns it from the log."""
         self.config = RaftConfig(id=self.id, **config)
@@ -310,7 +309,7 @@ class Trio:
             if other is not server:
                 for one, its_peer in ((server, other), (other, server)):
                     newest = its_peer.settings.newest_level
-                    one.node.link_up(its_peer.id, its_peer.incarnation, newest, its_peer.release)
+                    one.node.link_up(its_peer.id, its_peer.incarnation, newest)
 
     def wipe(self, name: str) -> Member:
         """Restart a server with an empty disk, a new UUID and no configuration."""

@@ -20,7 +20,7 @@ from typing import Any
 
 import uvloop
 
-from resplock import __version__, levels
+from resplock import levels
 from resplock.addresses import split_host
 from resplock.config import TlsCluster
 from resplock.raft.entries import Member
@@ -135,9 +135,9 @@ class Node:
 
     # --- PeerEvents ------------------------------------------------------------------------------
 
-    def link_up(self, peer_id: NodeId, incarnation: int, level: int, release: str) -> None:
+    def link_up(self, peer_id: NodeId, incarnation: int, level: int) -> None:
         assert self.peers.status(peer_id).connected
-        assert (level, release) == (levels.NEWEST, __version__)
+        assert level == levels.NEWEST
         self.events.append(("up", peer_id, incarnation))
 
     def link_down(self, peer_id: NodeId) -> None:
