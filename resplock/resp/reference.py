@@ -41,7 +41,6 @@ MAIN_PAGE = "reference.md"
 LOCK_PAGE = "lock-commands.md"
 DEFAULT_PATH = Path("docs", MAIN_PAGE)
 
-_FIRST_RELEASE = "0.1.0"
 _SHARED_FIELDS_MIN = 3
 """The minimum number of identical fields for which a reply links to an earlier one instead of repeating
 them."""
@@ -126,9 +125,8 @@ and {limits.COMMAND_BYTES_MAX} bytes in total.
 **Replies.** The reference lists RESP3 types. Every connection starts in RESP2, where doubles and verbatim
 strings are sent as bulk strings, sets and pushes as arrays, and maps as flat arrays of fields and values.
 
-**Footer.** The last line of each section gives the command's execution path, time complexity and ACL
-categories, the release that introduced it (if later than {_FIRST_RELEASE}), and its specific
-[errors](#errors). Any command can also return ERR, NOAUTH if authentication is required, and
+**Footer.** The last line of each section gives the command's execution path, time complexity, ACL categories
+and specific [errors](#errors). Any command can also return ERR, NOAUTH if authentication is required, and
 NOPERM if the user's ACL rules deny it. A command that adds data can return OOM at the
 [memory limit](sizing.md#at-the-limit).
 The execution paths are:
@@ -257,12 +255,11 @@ def _command(command: Command, linked_fields: dict[tuple[Field, ...], str]) -> I
 
 
 def _footer(command: Command) -> str:
-    """Return a section's last line: the route, complexity, ACL categories, release and errors."""
+    """Return a section's last line: the route, complexity, ACL categories and errors."""
     implied = ("ERR", "NOAUTH", *ERRORS_BY_ROUTE[command.route])
     errors = ", ".join(code for code in command.all_errors if code not in implied)
     categories = " ".join(f"@{category}" for category in command.acl_categories)
     facts = [f"*{_ROUTES[command.route]}*", command.complexity, categories]
-    facts += [f"since {command.since}"] if command.since != _FIRST_RELEASE else []
     facts += [f"errors: {errors}"] if errors else []
     return " · ".join(facts)
 

@@ -95,7 +95,7 @@ COMMANDS = (
         * AUTH as username-password: Authenticate the connection, as AUTH does.
         * SETNAME: Name the connection, as CLIENT SETNAME does.
         * ASYNCWAIT: Let [many lock waits share this connection](waiting.md#many-waits-on-one-connection).
-          Needs RESP3 and feature level 16. This option is specific to resplock.
+          Needs RESP3. This option is specific to resplock.
         -> map: Information about the node and the connection.
         - server (bulk string): Always `redis`, because clients check for it.
         - version (bulk string): The Redis version that the node is compatible with.

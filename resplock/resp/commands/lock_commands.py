@@ -262,8 +262,7 @@ COMMANDS = (
 
         In a transaction, the next waiter gets the lock after the last command, and `promoted` names it.
         * REQUEST: An idempotency key that the owner has not used yet. A release that is repeated with it
-          takes effect once. Without it, each copy lowers the count of a reentrant lock. Needs feature level
-          17.
+          takes effect once. Without it, each copy lowers the count of a reentrant lock.
         O(sqrt(N)) where N is the number of holders, for the release and for each waiter that is granted the
             lock
     """),
@@ -277,8 +276,7 @@ COMMANDS = (
         * TTL (default the lock's current TTL)
         * SEQUENCE: Orders the renewals of a client that changes the TTL. After a renewal with SEQUENCE, only
           one with a higher number can shorten the lock, so a late copy of an earlier renewal is harmless.
-          From feature level 19, a renewal with TTL 0 and an outdated number reuses the lock's TTL. SEQUENCE
-          needs feature level 17.
+          A renewal with TTL 0 and an outdated number reuses the lock's TTL.
         O(sqrt(N)) where N is the number of holders
     """),
     _command(
@@ -396,7 +394,7 @@ COMMANDS = (
         arrived yet needs memory, and gets OOM once half of the reserve is used.
         * REQUEST (default any wait): Cancel [the attempt](waiting.md#canceling-an-attempt) with this ID:
           remove it from the queue, undo its grant, and reject it with UNBLOCKED if it arrives later. The
-          owner's other waits and holds are not affected. Needs feature level 16.
+          owner's other waits and holds are not affected.
         O(log(N) + M) where N is the number of waiters and M the number that are granted the lock as a result
     """),
     _command(ops.GetBackoff, READ_FAST, shapes=(reply_schemas.BACKOFF_ADVICE,))("""
