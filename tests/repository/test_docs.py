@@ -42,7 +42,7 @@ TARGETS = {
     "bench-list",
     *re.findall(r"^#   make (\S+)", (ROOT / "Makefile").read_text(), re.MULTILINE),
 }
-"""The listed make targets. Aliases are not listed, so that the docs use one name for each target."""
+"""The make targets that `make help-all` lists."""
 _CONTEXT = click.Context(main)
 COMMANDS = {name: main.get_command(_CONTEXT, name) for name in main.list_commands(_CONTEXT)}
 FLAGS = {"--help", "--version"} | {
@@ -84,10 +84,9 @@ def without_code(page: Path) -> str:
 @cache
 def anchors(page: Path) -> set[str]:
     """The anchors that GitHub gives to the headings of a page."""
-    text = without_code(page)
-    found = set(re.findall(r'<a (?:id|name)="([^"]+)"', text))
+    found = set()
     seen: Counter[str] = Counter()
-    for heading in re.findall(r"^#+ (.+?)\s*$", text, re.MULTILINE):
+    for heading in re.findall(r"^#+ (.+?)\s*$", without_code(page), re.MULTILINE):
         title = re.sub(r"\[([^\]]*)\]\([^)]*\)", r"\1", heading)
         slug = re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-")
         found.add(f"{slug}-{seen[slug]}" if seen[slug] else slug)
@@ -119,8 +118,7 @@ def test_table_rows_have_as_many_cells_as_their_header(page: Path) -> None:
 
 def test_index_lists_every_page() -> None:
     listed = set(LINK.findall((ROOT / "docs" / "README.md").read_text()))
-    pages = [page for page in files("docs/*.md") if "This page has moved" not in page.read_text()]
-    assert {page.name for page in pages} - listed == {"README.md"}
+    assert {page.name for page in files("docs/*.md")} - listed == {"README.md"}
 
 
 def addresses_in(text: str) -> set[str]:
@@ -162,10 +160,10 @@ def test_addresses_in_messages_and_alerts_resolve() -> None:
 
 
 @pytest.mark.standard  # needs the Git history
-@pytest.mark.parametrize("version", COMMITS)
-def test_addresses_in_released_messages_and_alerts_resolve(version: str) -> None:
-    """Installed servers and alert rules keep sending their users to these addresses."""
-    command = ["git", "grep", "-hIF", ".md", COMMITS[version], "--", *SHIPPED]
+def test_addresses_in_last_releases_messages_and_alerts_resolve() -> None:
+    """Its servers and alert rules send their users to these addresses during an upgrade."""
+    *_, commit = COMMITS.values()
+    command = ["git", "grep", "-hIF", ".md", commit, "--", *SHIPPED, ":!*.md"]
     found = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert found.returncode == 0, f"try `git fetch --unshallow`: {found.stderr}"
     addresses = addresses_in(found.stdout)

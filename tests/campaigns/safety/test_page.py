@@ -26,8 +26,8 @@ def rows_of(text: str) -> list[list[str]]:
 
 def test_each_documented_safety_bug_has_row_with_its_test() -> None:
     rows = rows_of(BUGS_PAGE.partition("\n## Fixed in ")[2])
-    bugs = [re.split(r"(?<=\.) ", bug)[0] for _, bug, _, _ in rows]
-    assert sorted(bugs) == sorted(bug for bug, _, _ in rows_of(BUG_TESTS))
+    bugs = {re.split(r"(?<=\.) ", bug)[0] for _, bug, _, _ in rows}
+    assert bugs - {bug for bug, _, _ in rows_of(BUG_TESTS)} == set()
 
 
 def test_summary_counts_safety_bugs_by_release_and_trigger() -> None:

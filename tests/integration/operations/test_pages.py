@@ -39,14 +39,13 @@ COMMENTS = re.findall(
 
 ELSEWHERE = {
     r"^git clone|^make (test|compile|safety)\b": "`.ci/run` does this in a new clone",
-    r"^apt |^systemctl |^pipx? |^uv |new/bin": "`make installs` does this, with a package index",
+    r"^apt |^systemctl |^pipx? |^uv ": "`make installs` does this, with a package index",
     r"^podman |^docker |^kubectl ": "scripts/test-packages follows the Containerfile instead",
     r"^helm ": "`make kubernetes` does this",
     r"^resplock certs certs": "test_deploy.py starts a server with these certificates",
     r"^redis-benchmark ": "test_redis_benchmark.py runs it for a shorter time",
     r"^resplock serve --check": "test_self_check.py does this with nodes of its own",
     r"^resplock status$|RAFT.UPGRADE": "test_upgrade.py does this during an update",
-    r"^(resplock|redis-cli) .*-h(ost)? n1( |$)|right = ": "`make upgrades` does this with nodes of 0.3.0",
     r"from (fastapi|flask|django\.http|celery) import": "test_frameworks.py covers this",
     r"from opentelemetry import": "tests/clients/deployments/test_tracing.py runs it",
     r"\n# (conftest|test_app)\.py\n": "tests/clients/python/applications/test_frameworks.py runs these",

@@ -3,7 +3,7 @@
 The client attaches a random remaining quota to its commands, in place of a node's own count. It does so at
 every feature level, so the leader must keep them out of the log during a rolling upgrade.
 
-The oracle follows spec/access-rules.md and docs/older-upgrades.md.
+The oracle follows spec/access-rules.md.
 It tracks only which keys exist; none expires.
 """
 
