@@ -46,4 +46,6 @@ def _check_without_diagnosis(
             files = f"--cert {certificate} and its key (an encrypted key needs --key-pass-file)"
             context.load_cert_chain(certificate, key, passphrase)
     except OSError as error:
-        raise ConfigError(f"cannot load {files}: {error.strerror}") from error
+        raise ConfigError(
+            f"cannot load {files}: {error.strerror}. TLS files must be UTF-8 text, in PEM format"
+        ) from error

@@ -327,10 +327,11 @@ class TestSecretFiles:
             ("", "is empty"),
             ("\n", "is empty"),
             ("a\nb\n", "has several lines"),
+            ("a\0b\0", "must be UTF-8"),  # UTF-16 without a byte order mark
             (None, "No such file"),
         ],
     )
-    def test_empty_multiline_or_missing_password_file_is_rejected(
+    def test_invalid_or_missing_password_file_is_rejected(
         self, tmp_path: Path, content: str | None, reason: str
     ) -> None:
         if content is not None:
@@ -497,7 +498,5 @@ class TestBadSettings:
 
     def test_binary_file_or_directory_as_config_is_usage_error(self, tmp_path: Path) -> None:
         (tmp_path / "settings.toml").write_bytes(b"\xff\xfe\x00")
-        assert_usage_error(
-            run(*SERVE, "--config", "settings.toml", cwd=tmp_path), "not valid UTF-16"
-        )
+        assert_usage_error(run(*SERVE, "--config", "settings.toml", cwd=tmp_path), "must be UTF-8")
         assert_usage_error(run(*SERVE, "--config", ".", cwd=tmp_path), "Is a directory")

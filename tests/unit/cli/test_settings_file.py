@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 from pathlib import Path
 from typing import Any
 
@@ -30,24 +29,11 @@ def read(path: Path, text: str | bytes) -> SettingsFile:
 
 
 class TestRead:
-    @pytest.mark.parametrize(
-        ("mark", "encoding"),
-        [
-            (b"", "utf-8"),
-            (codecs.BOM_UTF8, "utf-8"),
-            (codecs.BOM_UTF16_LE, "utf-16-le"),
-            (codecs.BOM_UTF16_BE, "utf-16-be"),
-            (codecs.BOM_UTF32_LE, "utf-32-le"),
-            (b"", "utf-16-le"),
-            (b"", "utf-16-be"),
-        ],
-    )
+    @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
     @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
-    def test_any_unicode_encoding_and_line_ending_is_read(
-        self, path: Path, mark: bytes, encoding: str, end: str
-    ) -> None:
+    def test_utf8_is_read_with_any_line_ending(self, path: Path, encoding: str, end: str) -> None:
         text = end.join(("# Café", "port = 7380", 'log-level = "info"', ""))
-        file = read(path, mark + text.encode(encoding))
+        file = read(path, text.encode(encoding))
         assert file.values == {"port": "7380", "log_level": "info"}
         assert file.location("log_level") == f"{path}, line 3"
 
@@ -106,11 +92,17 @@ class TestErrors:
             read(path, line)
         assert "secret" not in str(caught.value)
 
-    def test_invalid_encoding_is_rejected_with_line(self, path: Path) -> None:
-        with pytest.raises(ConfigError, match=r"line 2: not valid UTF-8: .* Save the file as"):
-            read(path, "port = 1\n# Café".encode("latin-1"))
-        with pytest.raises(ConfigError, match=r"line 1: not valid UTF-16: truncated data"):
-            read(path, b"\xff\xfe\x00")
+    @pytest.mark.parametrize("mark", [b"", b"\xef\xbb\xbf"])
+    def test_invalid_utf8_is_rejected_with_line(self, path: Path, mark: bytes) -> None:
+        with pytest.raises(ConfigError, match=r"s\.toml, line 2: the file must be UTF-8"):
+            read(path, mark + "port = 1\n#é".encode("latin-1"))
+
+    @pytest.mark.parametrize(
+        "encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le"]
+    )
+    def test_other_unicode_encodings_are_rejected(self, path: Path, encoding: str) -> None:
+        with pytest.raises(ConfigError, match=r"s\.toml, line 1: the file must be UTF-8"):
+            read(path, "port = 1".encode(encoding))
 
 
 class TestUnquotedText:

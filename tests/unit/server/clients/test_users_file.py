@@ -65,7 +65,6 @@ def test_rules_are_parsed_like_setuser(tmp_path: Path) -> None:
     "contents",
     [
         PLAIN.encode("utf-8-sig"),
-        PLAIN.encode("utf-16"),
         PLAIN.replace("\n", "\r\n"),
         PLAIN.replace("\n", "\r"),
         PLAIN.rstrip(),
@@ -156,7 +155,8 @@ def test_invalid_revision_is_rejected(tmp_path: Path, revision: str) -> None:
         ("", "no revision"),
         ("user default off", "no revision"),
         ("revision 1\nuser app on", "default user is not defined"),
-        (HEAD.encode() + b"user \xff", "line 3: not valid UTF-8"),
+        (HEAD.encode() + b"user \xff", "line 3: the file must be UTF-8"),
+        (HEAD.encode("utf-16-le"), "line 1: the file must be UTF-8"),
         (
             HEAD + "".join(f"user u{n}\n" for n in range(limits.USERS_MAX)),
             "line 1002: .* 1000 users",
@@ -167,7 +167,7 @@ def test_invalid_revision_is_rejected(tmp_path: Path, revision: str) -> None:
             "expand to more",
         ),
     ],
-    ids=range(7),
+    ids=range(8),
 )
 def test_incomplete_or_oversized_file_is_rejected(
     tmp_path: Path, contents: str | bytes, message: str

@@ -118,7 +118,10 @@ def test_unusable_file_error_names_flag_and_path(files: Certificates, name: str,
     path = files.directory / name
     data = path.read_bytes()
     path.write_text(data.decode(), "utf-16")
-    assert config_error(settings(files)).startswith(f"{flag} {path}: is encoded in UTF-16")
+    assert (
+        config_error(settings(files))
+        == f"{flag} {path}, line 1: the file must be UTF-8 text, in PEM format"
+    )
     path.write_text(textwrap.indent(data.decode(), "  "))
     assert config_error(settings(files)) == (
         f"{flag} {path}: line 1 is indented, which OpenSSL does not accept"
