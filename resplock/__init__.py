@@ -22,8 +22,7 @@ once_markers.py tells the success markers of `resplock run --once` from locks.
 streams.py writes to stdout and stderr without blocking or raising. cluster_status.py aggregates the nodes'
 status replies. resolver.py looks up host names for the server and the console.
 compiled.py selects the compiled (mypyc) or the pure-Python build, and build.py identifies the running build.
-installation.py suggests install commands, and text_files.py decodes hand-written files. Each
-package's `__init__.py` lists its modules.
+text_files.py decodes hand-written files. Each package's `__init__.py` lists its modules.
 
 The path of a LOCK.ACQUIRE on the leader:
 

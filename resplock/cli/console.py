@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from resplock import installation
 from resplock.addresses import connectable_host, join_host
 from resplock.cli.common import parameters
 from resplock.cli.common.connection import console_connection_options
@@ -53,7 +52,7 @@ def console(targets: Sequence[Target], host: str, port: int, require_login: bool
     except ModuleNotFoundError as error:
         if error.name in sys.stdlib_module_names:
             raise  # no package provides it
-        advice = installation.current().how_to_get_console()
+        advice = "to install the [console] extra, see docs/installing.md#from-source"
         click.echo(f"resplock: the console needs {error.name}; {advice}", err=True)
         sys.exit(1)
     nodes = _nodes(targets)

@@ -260,3 +260,22 @@ def test_named_test_paths_and_modules_exist() -> None:
         for name in sorted(missing_tests((ROOT / source).read_text(errors="replace"), tree))
         if not fnmatchcase(name, OTHER_TREES.get(str(source), ""))
     ] == []
+
+
+def test_no_doc_or_message_installs_resplock_by_name() -> None:
+    """The name is not ours on PyPI, so such a command could install a stranger's package."""
+    by_name = re.compile(
+        r"(?:(?:pipx?|tool) (?:install|run)|uv add|uvx) +(?:-\S+ +)*['\"]?resplock(?![\w/.-]|(?:\[\w+\])? @)"
+    )
+    assert by_name.search("pip install 'resplock[console]'")
+    patterns = (
+        "*.md",
+        "compiled/*.md",
+        "docs/*.md",
+        "resplock/**/*.py",
+        "examples/*.*",
+        "deploy/*.*",
+    )
+    assert all(any(ROOT.glob(pattern)) for pattern in patterns)
+    files = [file for pattern in patterns for file in ROOT.glob(pattern)]
+    assert [file.name for file in files if by_name.search(file.read_text())] == []

@@ -1,12 +1,10 @@
-"""pip, pipx and uv install the build that was asked for, and the commands that resplock suggests work.
+"""pip, pipx and uv install the build that was asked for.
 
 The compiled build is cut down to one small module.
 """
 
 from __future__ import annotations
 
-import json
-import re
 import socket
 import subprocess
 import sys
@@ -15,7 +13,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.framework.process import ServerProcess
 from tests.release.installs.machine import Machine, commit, copy_sources
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(1200)]
@@ -81,27 +78,9 @@ def compilations(tmp_path: Path) -> Callable[[], int]:
     return lambda: len((tmp_path / "compilations").read_text())
 
 
-def startup_hints(machine: Machine) -> list[str]:
-    """Start and stop the installed server. Return the commands that it suggested."""
-    server = ServerProcess(machine.home / "server", "--log-format=json", through=machine.through)
-    server.log_file.unlink(missing_ok=True)
-    try:
-        server.start()
-        assert server.terminate() == 0
-    finally:
-        server.discard()
-    events = [json.loads(line) for line in server.log().splitlines()]
-    return [suggested(each["hint"]) for each in events if "pure-Python" in each["event"]]
-
-
 def git_url(clone: Path, installer: str) -> str:
     """pip 23 needs a host in the URL. uv removes it, and then builds both spellings."""
     return f"git+file://{'' if 'uv' in installer else 'localhost'}{clone}"
-
-
-def suggested(message: str) -> str:
-    (command,) = re.findall(r"run: (.*)", message)
-    return command
 
 
 @pytest.mark.parametrize(("installer", "source"), CASES)
@@ -123,13 +102,11 @@ def test_installer_switches_between_pure_and_compiled_builds(
     assert machine.build().endswith("pure Python")
 
     before = compilations()
-    (hint,) = startup_hints(machine)
-    machine.run(hint)
+    machine.run(compiled)
     assert machine.build() == f"commit {revision[:7]}, compiled"
     # pipx builds a URL one more time, to find out the package's name.
     builds_max = 2 if "pipx" in installer and source != "clone" else 1
     assert 1 <= compilations() - before <= builds_max
-    assert startup_hints(machine) == []
 
     machine.run(plain)
     assert machine.build().endswith("pure Python")
@@ -140,20 +117,16 @@ def test_installer_switches_between_pure_and_compiled_builds(
 
 
 @pytest.mark.parametrize("installer", INSTALLERS)
-def test_suggested_commands_upgrade_client_package_to_console(
+def test_installer_replaces_client_package_with_console(
     installer: str, machine: Machine, clone: Path
 ) -> None:
     commit(clone)
     url = git_url(clone, installer)
     machine.run(f"{INSTALLERS[installer]} 'resplock @ {url}#subdirectory=client'")
-    machine.run(suggested(machine.attempt(f"{machine.program} serve").stdout))
+    assert "needs the full resplock package" in machine.attempt(f"{machine.program} serve").stdout
+    machine.run(f"{INSTALLERS[installer]} 'resplock[console] @ {url}'")
     with socket.create_server(("127.0.0.1", 0)) as taken:  # the console exits after its imports
         console = f"{machine.program} console --port {taken.getsockname()[1]}"
-        machine.run(suggested(machine.attempt(console).stdout))
-        assert "cannot listen" in machine.attempt(console).stdout
-
-        machine.run(*startup_hints(machine))
-        assert machine.build().endswith("compiled")
         assert "cannot listen" in machine.attempt(console).stdout
 
 
@@ -171,7 +144,8 @@ def test_sdist_contains_both_builds(machine: Machine, clone: Path) -> None:
     revision = commit(clone)
     machine.run(f"uv build --sdist --out-dir dist {clone} && pip install dist/*.tar.gz")
     assert machine.build() == f"commit {revision[:7]}, pure Python"
-    machine.run(*startup_hints(machine))
+    (sdist,) = machine.home.glob("dist/*.tar.gz")
+    machine.run(f"pip install 'resplock @ file://{sdist}#subdirectory=compiled'")
     assert machine.build() == f"commit {revision[:7]}, compiled"
 
 

@@ -103,7 +103,7 @@ def test_metadata_and_messages_have_same_python_range() -> None:
     assert project["requires-python"] == f">={oldest},<3.{int(newest[2:]) + 1}"
     for name in (
         "docs/installing.md",
-        "resplock/installation.py",
+        "resplock/cli/__init__.py",
         "resplock/testing/server_package.py",
     ):
         assert f"Python {oldest} to {newest}" in (ROOT / name).read_text(), name
