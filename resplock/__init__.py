@@ -20,7 +20,7 @@ gets its reply, and carries an increasing fencing token. The packages, from the 
 All packages share types.py, errors.py, levels.py, limits/, glob.py, key_patterns.py and addresses.py.
 once_markers.py tells the success markers of `resplock run --once` from locks.
 streams.py writes to stdout and stderr without blocking or raising. cluster_status.py aggregates the nodes'
-status replies. resolver.py looks up host names for the server and the console.
+status replies. resolver.py looks up host names for the server.
 compiled.py selects the compiled (mypyc) or the pure-Python build, and build.py identifies the running build.
 text_files.py decodes hand-written files. Each package's `__init__.py` lists its modules.
 

@@ -79,8 +79,8 @@ def console(targets: Sequence[Target], host: str, port: int, require_login: bool
 
 def _nodes(targets: Sequence[Target]) -> dict[Node, dict[str, Any]]:
     """Map each node to its redis-py connection arguments."""
-    import redis.asyncio
+    import redis
 
     from resplock.console.nodes import Node
 
-    return {Node(each.host, each.port): each.pool_arguments(redis.asyncio) for each in targets}
+    return {Node(each.host, each.port): each.pool_arguments(redis) for each in targets}

@@ -11,8 +11,6 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
-import redis.asyncio
-from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
 from redis.exceptions import (
     AuthenticationError,
@@ -21,16 +19,15 @@ from redis.exceptions import (
     NoPermissionError,
     RedisError,
 )
+from redis.retry import Retry
 
 from resplock import limits
 from resplock.client.protocol.retries import ErrorKind, classify
-from resplock.console.connections import REPLACEMENTS
+from resplock.console.connections import Connections
 from resplock.console.nodes import Node, Nodes
 
 Argument: TypeAlias = str | bytes | int
 
-CONNECTIONS_MAX = 8
-"""The maximum number of connections per user, node and reply timeout. Further commands wait."""
 _REPLY_TIMEOUT_S = 2.0
 _HISTORY_COMMANDS = ("LOCK.HISTORY", "LOCK.WAITS")
 _HISTORY_TIMEOUT_S = limits.HISTORY_ANSWER_MS / 1000 + _REPLY_TIMEOUT_S
@@ -92,7 +89,7 @@ class ClusterClient:
         """credentials: None for a cluster without a password."""
         self._nodes = nodes
         self._credentials = credentials
-        self._clients: dict[tuple[Node, float], Any] = {}
+        self._clients: dict[tuple[Node, float], Connections] = {}
 
     async def verify(self) -> None:
         """Authenticate on a new connection. Raises AuthFailed or Unreachable."""
@@ -113,7 +110,7 @@ class ClusterClient:
             async with aclosing(self._candidate_nodes()) as nodes:
                 async for node in nodes:
                     try:
-                        reply = await self._redis_for(node, args[0]).execute_command(*args)
+                        reply = await self._connections_for(node, args[0]).execute(*args)
                     except (RedisError, OSError) as error:
                         was_retried |= self._is_in_doubt(error, was_retried)
                         reason = f"{node.host}:{node.port}: {_describe_error(error)}"
@@ -161,7 +158,7 @@ class ClusterClient:
     async def execute_on(self, node: Node, *args: Argument) -> Any:
         """Return the reply of one node. Raises Unreachable, AuthFailed or Rejected."""
         try:
-            return await self._redis_for(node, args[0]).execute_command(*args)
+            return await self._connections_for(node, args[0]).execute(*args)
         except (RedisError, OSError) as error:
             _classify_or_raise(error)
             raise Unreachable(_describe_error(error)) from error
@@ -170,9 +167,9 @@ class ClusterClient:
         """Close all connections."""
         clients, self._clients = self._clients, {}
         for client in clients.values():
-            await client.aclose()
+            client.close()
 
-    def _redis_for(self, node: Node, command: Argument) -> Any:
+    def _connections_for(self, node: Node, command: Argument) -> Connections:
         timeout_s = _HISTORY_TIMEOUT_S if command in _HISTORY_COMMANDS else _REPLY_TIMEOUT_S
         client = self._clients.get((node, timeout_s))
         if client is None:
@@ -186,13 +183,8 @@ class ClusterClient:
                 "socket_connect_timeout": _REPLY_TIMEOUT_S,
                 # `execute` retries instead, because it must know if an attempt may have taken effect.
                 "retry": Retry(NoBackoff(), 0),
-                "max_connections": CONNECTIONS_MAX,
-                "timeout": _REPLY_TIMEOUT_S,
             }
-            stock_class = arguments.get("connection_class", redis.asyncio.Connection)
-            arguments["connection_class"] = REPLACEMENTS[stock_class]
-            pool = redis.asyncio.BlockingConnectionPool(**arguments)
-            client = self._clients[node, timeout_s] = redis.asyncio.Redis.from_pool(pool)
+            client = self._clients[node, timeout_s] = Connections(arguments)
         return client
 
 

@@ -1,86 +1,49 @@
-"""redis.asyncio connections whose timeouts tolerate slow DNS and slow links.
+"""One user's connections to one node: redis-py's synchronous client, with a thread for each connection.
 
-redis.asyncio allows one timeout for the lookup and all of its addresses together, and one for a whole reply.
-These connections behave like redis-py's synchronous ones instead: the connect timeout applies to each
-address, and a reply times out only if it stops arriving.
+redis.asyncio allows one timeout for the lookup and all of its addresses together, and one for a whole reply,
+so it would fail every attempt over slow DNS or a slow link. In the synchronous client, the connect timeout
+applies to each address, and a reply times out only if it stops arriving.
 """
 
 from __future__ import annotations
 
 import asyncio
-import inspect
-from contextlib import suppress
+import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-import redis.asyncio
+import redis
 
-from resplock.resolver import Resolver
-
-_RESOLVER = Resolver()
-_ACCEPTS_PASSPHRASE = "ssl_password" in inspect.signature(redis.asyncio.SSLConnection).parameters
-"""False for old versions of redis-py, which also ignore a certificate file that contains its key."""
+_CONNECTIONS_MAX = 8
+_QUEUE_TIMEOUT_S = 2.0
 
 
-class Connection(redis.asyncio.Connection):
-    """A plaintext connection."""
+class Connections:
+    """A connection pool for coroutines. A command that has started continues if its caller is canceled."""
 
-    def __init__(self, *, socket_timeout: float, **arguments: Any) -> None:
-        super().__init__(socket_timeout=None, **arguments)
-        self._silence_max_s = socket_timeout
-        self._reply_timeout: asyncio.Timeout | None = None
-        self._ip = self.host
+    def __init__(self, arguments: dict[str, Any]) -> None:
+        """arguments: those of `redis.ConnectionPool`."""
+        self._pool = redis.ConnectionPool(**arguments)
+        self._client: Any = redis.Redis(connection_pool=self._pool)
+        self._threads = ThreadPoolExecutor(_CONNECTIONS_MAX)
+        self._is_closed = False
 
-    async def _connect(self) -> None:
-        *others, last = await _RESOLVER.resolve(self.host)
-        for ip in others:
-            with suppress(OSError):
-                await self._connect_to(ip)
-                return
-        await self._connect_to(last)
+    async def execute(self, *args: object) -> Any:
+        """Return a command's reply. Raises RedisError or OSError."""
+        deadline = time.monotonic() + _QUEUE_TIMEOUT_S
+        return await asyncio.wrap_future(self._threads.submit(self._execute, args, deadline))
 
-    async def _connect_to(self, ip: str) -> None:
-        self._ip = ip
-        await super()._connect()  # type: ignore[no-untyped-call]
-        reader: Any = self._reader
-        feed_data = reader.feed_data
-
-        def on_data(data: bytes) -> None:
-            timeout = self._reply_timeout
-            if timeout is not None and not timeout.expired():
-                timeout.reschedule(asyncio.get_running_loop().time() + self._silence_max_s)
-            feed_data(data)
-
-        reader.feed_data = on_data
-
-    def _connection_arguments(self) -> dict[str, Any]:
-        return {**super()._connection_arguments(), "host": self._ip}
-
-    async def read_response(self, *args: Any, **options: Any) -> Any:
+    def _execute(self, args: tuple[object, ...], deadline: float) -> Any:
+        if time.monotonic() > deadline:
+            raise redis.ConnectionError("all connections are busy")
         try:
-            # redis-py closes the connection when the read is canceled.
-            async with asyncio.timeout(self._silence_max_s) as self._reply_timeout:
-                return await super().read_response(*args, **options)
-        except TimeoutError:
-            raise redis.TimeoutError(f"Timeout reading from {self.host}:{self.port}") from None
+            return self._client.execute_command(*args)
         finally:
-            self._reply_timeout = None
+            if self._is_closed:
+                self._pool.disconnect(inuse_connections=False)
 
-
-class SSLConnection(Connection, redis.asyncio.SSLConnection):
-    """A TLS connection, which verifies the host name and not the address."""
-
-    def __init__(self, **arguments: Any) -> None:
-        names = () if _ACCEPTS_PASSPHRASE else ("certfile", "keyfile", "password")
-        self._certificate = {name: arguments.pop(f"ssl_{name}", None) for name in names}
-        """The client certificate, if this class loads it instead of redis-py."""
-        super().__init__(**arguments)
-
-    def _connection_arguments(self) -> dict[str, Any]:
-        arguments = super()._connection_arguments()
-        if self._certificate.get("certfile"):
-            arguments["ssl"].load_cert_chain(**self._certificate)
-        return {**arguments, "server_hostname": self.host}
-
-
-REPLACEMENTS = {redis.asyncio.Connection: Connection, redis.asyncio.SSLConnection: SSLConnection}
-"""The class to use instead of each of redis-py's."""
+    def close(self) -> None:
+        """Close the idle connections now, and each other one when its command ends."""
+        self._is_closed = True
+        self._threads.shutdown(wait=False)
+        self._pool.disconnect(inuse_connections=False)

@@ -7,14 +7,16 @@ import contextlib
 import socket
 
 import pytest
-import redis.asyncio
+import redis
 
 from resplock.console.client import ClusterClient
+from resplock.console.connections import Connections
 from resplock.console.nodes import Node, Nodes
 from tests.framework import certificates
 from tests.framework.process import ServerProcess
 from tests.framework.proxy import Proxy
 from tests.framework.slow_dns import resolve_slowly
+from tests.framework.waiting import eventually
 
 HOST = "127.0.0.1"
 
@@ -38,7 +40,7 @@ async def test_client_connects_with_tls_after_slow_lookup(
     resolve_slowly(monkeypatch, 2.2, "127.0.0.3", "127.0.0.2")
     shared = certificates.shared()
     arguments = {name: value for name, value in shared.redis_py.items() if name != "ssl"}
-    arguments |= {"connection_class": redis.asyncio.SSLConnection, "ssl_check_hostname": True}
+    arguments |= {"connection_class": redis.SSLConnection, "ssl_check_hostname": True}
     with Proxy([server.port], shared.server_context(), address=("127.0.0.2", 0)) as proxy:
         client = ClusterClient(Nodes({Node("localhost", proxy.port): arguments}), None)
         try:
@@ -68,3 +70,24 @@ async def test_reply_does_not_time_out_while_it_arrives(server: ServerProcess) -
         finally:
             await client.close()
         await relayed.wait()
+
+
+async def test_close_ends_connection_of_canceled_command(server: ServerProcess) -> None:
+    connections = Connections({"host": HOST, "port": server.port, "client_name": "canceled"})
+    pop = asyncio.create_task(connections.execute("BLPOP", "canceled", 30))
+    await asyncio.to_thread(eventually, lambda: b"name=canceled" in server.call("CLIENT", "LIST"))
+    pop.cancel()
+    connections.close()
+    server.call("RPUSH", "canceled", "item")
+    eventually(lambda: b"name=canceled" not in server.call("CLIENT", "LIST"))
+
+
+async def test_command_that_waited_too_long_for_connection_fails() -> None:
+    with socket.create_server((HOST, 0)) as silent:
+        port = silent.getsockname()[1]
+        connections = Connections({"host": HOST, "port": port, "socket_timeout": 2.5})
+        pings = [connections.execute("PING") for _ in range(9)]
+        *sent, queued = await asyncio.gather(*pings, return_exceptions=True)
+        connections.close()
+    assert {type(error) for error in sent} == {redis.TimeoutError}
+    assert "busy" in str(queued)
