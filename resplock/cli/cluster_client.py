@@ -1,6 +1,6 @@
 """Send commands to all nodes of a cluster concurrently, and pause client writes.
 
-`resplock compare` and `resplock restart` need snapshots with the same content from all nodes. Writes must be
+`resplock compare` needs snapshots with the same content from all nodes. Writes must be
 paused on every node, or a write could land in one node's snapshot but not in another's.
 
 Invariant: writes never pause for longer than requested, because each node times out its own pause. Normally
@@ -51,11 +51,6 @@ class NodeClient:
             name = f"{self.id} at {self.target}" if self.id else self.target
             raise Unavailable(f"{name}: {self.target.explain(error)}") from error
 
-    @property
-    def run_id(self) -> str:
-        """The node's `run_id`, which changes on every restart. Raises Unavailable."""
-        return str(self.execute("INFO", "server")["run_id"])
-
     def snapshot(self, info: dict[str, Any]) -> Iterator[bytes]:
         """Yield the snapshot file in parts. `info` is the reply to RAFT.SNAPSHOT. Raises Unavailable."""
         offset = 0
@@ -104,11 +99,7 @@ class ClusterClient:
 
     def execute(self, *args: object) -> list[Any]:
         """Send a command to every node and return the replies. Raises Unavailable."""
-        return self.map(lambda node: node.execute(*args))
-
-    def map(self, call: Callable[[NodeClient], Any]) -> list[Any]:
-        """Run `call` for every node concurrently and return the results. Raises Unavailable."""
-        return [future.result() for future in self._submit(call)]
+        return [future.result() for future in self._submit(lambda node: node.execute(*args))]
 
     def _submit(self, call: Callable[[NodeClient], Any]) -> list[Future[Any]]:
         return [self._threads.submit(call, node) for node in self.nodes]
@@ -132,11 +123,6 @@ class ClusterClient:
             self._resuming = self._submit(lambda node: node.execute("CLIENT", "UNPAUSE"))
             wait(self._resuming, timeout=_CONNECT_TIMEOUT_S)
             self.paused_s = min(time.monotonic() - self._paused_at, self.pause_s)
-
-    @property
-    def is_pause_expired(self) -> bool:
-        """Whether the pause has timed out, so that writes may have resumed."""
-        return time.monotonic() - self._paused_at >= self.pause_s
 
     def take_snapshots(self) -> list[dict[str, Any]]:
         """Take a snapshot on every node while writes are paused, and return the RAFT.SNAPSHOT replies.
@@ -181,7 +167,7 @@ class ClusterClient:
             time.sleep(_POLL_INTERVAL_S)
 
     def _check_deadline(self, what: str) -> None:
-        if self.is_pause_expired:
+        if time.monotonic() - self._paused_at >= self.pause_s:
             raise Unavailable(
                 f"the nodes did not {what} within {self.pause_s:g} s. Check `resplock status`, "
                 "or increase --pause"

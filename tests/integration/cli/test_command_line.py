@@ -56,7 +56,6 @@ class TestHelp:
             "history Show who held a lock, and why each hold ended.",
             "migrate Copy locks from Redis to resplock, or back.",
             "remove Remove nodes from a cluster, before you stop them.",
-            "restart Restart a node while client writes are paused.",
             "restore Create a new cluster from a backup or one node's data.",
             "run Run a command while holding a lock.",
             "serve Run a lock server.",

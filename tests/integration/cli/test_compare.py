@@ -1,47 +1,25 @@
-"""`resplock compare` and `resplock restart`, which both pause client writes on all nodes."""
+"""`resplock compare`, which pauses client writes on all nodes."""
 
 from __future__ import annotations
 
 import signal
 import subprocess
-from collections.abc import Iterator
-from contextlib import contextmanager
+import sys
 from pathlib import Path
-from threading import Thread
-from typing import IO
 
 import msgspec
 import pytest
 
-from tests.framework.cluster import Cluster, ClusterNode
+from tests.framework.cluster import Cluster
 from tests.framework.corruption import change_lists
 from tests.framework.fixtures import MakeCluster, MakeServer
 from tests.framework.process import COMMAND, ProcessResult, ServerProcess, run, spawn
-from tests.framework.waiting import DEADLINE_S, eventually, now_ms
+from tests.framework.waiting import DEADLINE_S, eventually
 from tests.framework.wire import by_field
 
 
 def compare(node: ServerProcess, *options: str) -> ProcessResult:
     return run(*COMMAND, "compare", f"--port={node.port}", *options)
-
-
-@contextmanager
-def restarting(
-    node: ServerProcess, directory: Path, *options: str
-) -> Iterator[tuple[subprocess.Popen[str], IO[str]]]:
-    """Run `resplock restart` until it prompts for a restart. Yield the process and its stderr."""
-    words = (*COMMAND, "restart", f"--port={node.port}", *options)
-    with (directory / "errors").open("w+") as errors:
-        process = spawn(words, cwd=directory, settings=None, stdout=None, stderr=errors)
-        assert process.stdout is not None
-        with process.stdout:
-            try:
-                assert process.stdout.readline().startswith("restart n1")
-                yield process, errors
-            finally:
-                if process.poll() is None:
-                    process.send_signal(signal.SIGKILL)
-                    process.wait(DEADLINE_S)
 
 
 def test_compare_names_diverged_node_and_key(cluster: Cluster) -> None:
@@ -134,85 +112,31 @@ def test_compare_fails_on_down_node_missing_password_or_single_node(
     )
 
 
-def start_write(node: ServerProcess) -> Thread:
-    """Send a SET in a thread, which ends when the reply arrives."""
-    client = Thread(target=node.call, args=("SET", "k", "v"))
-    client.start()
-    return client
+PAUSE = """
+import signal, sys
+from resplock.cli.cluster_client import ClusterClient, exit_on_signals
+from resplock.cli.common.target import Target
 
-
-def test_restart_pauses_writes_until_node_is_back(cluster: Cluster, tmp_path: Path) -> None:
-    for node in (cluster.leader(), cluster.followers()[0]):
-        with restarting(cluster["n1"], tmp_path) as (process, errors):
-            others: list[ClusterNode] = [each for each in cluster if each is not node]
-            clients = [start_write(each) for each in others]
-            node.terminate()
-            assert all(client.is_alive() for client in clients)
-            node.start()
-            assert process.stdout is not None
-            assert process.stdout.readline().startswith(f"{node.id} runs 0.")
-            assert process.wait(DEADLINE_S) == 0
-            for client in clients:
-                client.join(DEADLINE_S)
-                assert not client.is_alive()
-            errors.seek(0)
-            assert errors.read() == ""
-
-
-def test_writes_resume_when_restart_is_interrupted(cluster: Cluster, tmp_path: Path) -> None:
-    node = cluster["n1"]
-    for number, status in ((signal.SIGINT, 130), (signal.SIGTERM, 143)):
-        with restarting(node, tmp_path, "--pause=3600") as (process, _):
-            client = start_write(node)
-            process.send_signal(number)
-            assert process.wait(DEADLINE_S) == status
-            client.join(DEADLINE_S)
-            assert not client.is_alive()
-
-
-def test_pause_times_out_if_restart_command_is_killed(cluster: Cluster, tmp_path: Path) -> None:
-    began = now_ms()
-    with restarting(cluster["n1"], tmp_path, "--pause=1") as (process, _):
-        process.send_signal(signal.SIGKILL)
-    write = start_write(cluster["n1"])
-    write.join(DEADLINE_S)
-    assert not write.is_alive()
-    assert now_ms() - began >= 1000
+target, pause_s = Target("127.0.0.1", int(sys.argv[1])), int(sys.argv[2])
+with exit_on_signals(), ClusterClient(target, pause_s) as cluster, cluster.writes_paused():
+    print("paused", flush=True)
+    signal.pause()
+"""
+"""A comparison that stays in its write pause, which a real one leaves too soon for a test to interrupt it."""
 
 
 @pytest.mark.parametrize(
-    ("command", "reason"),
-    [
-        (["true"], "no node was restarted, but writes resumed after 1 s; when all nodes are up, "),
-        (["false"], "false exited with status 1"),
-        (["/nowhere"], "/nowhere: no such file or directory"),
-    ],
+    ("number", "pause_s", "status"),
+    [(signal.SIGINT, 3600, 130), (signal.SIGTERM, 3600, 143), (signal.SIGKILL, 1, -9)],
 )
-def test_restart_fails_if_command_restarts_no_node(
-    cluster: Cluster, command: list[str], reason: str
+def test_writes_resume_after_signal(
+    own_server: ServerProcess, tmp_path: Path, number: int, pause_s: int, status: int
 ) -> None:
-    node = cluster["n1"]
-    ended = run(*COMMAND, "restart", f"--port={node.port}", "--pause=1", "--", *command)
-    assert (ended.status, ended.output) == (1, "")
-    assert ended.errors.startswith(f"resplock: {reason}")
-
-
-def test_restart_fails_if_node_stays_down_past_pause(cluster: Cluster, tmp_path: Path) -> None:
-    node = cluster["n2"]
-    with restarting(cluster["n1"], tmp_path, "--pause=1") as (process, errors):
-        node.terminate()
-        assert process.wait(DEADLINE_S) == 1
-        errors.seek(0)
-        assert (
-            f"n2 at {node.host}:{node.port}: connection refused, but writes resumed"
-            in errors.read()
-        )
-
-
-def test_restart_works_on_single_node(own_server: ServerProcess, tmp_path: Path) -> None:
-    own_server.call("RPUSH", "jobs", "a")
-    with restarting(own_server, tmp_path) as (process, _):
-        own_server.restart()
-        assert process.wait(DEADLINE_S) == 0
-    assert own_server.call("LRANGE", "jobs", 0, -1) == [b"a"]
-    eventually(lambda: own_server.call("SET", "k", "v") == "OK", "a write")
+    words = (sys.executable, "-c", PAUSE, str(own_server.port), str(pause_s))
+    with spawn(
+        words, cwd=tmp_path, settings=None, stdout=None, stderr=subprocess.DEVNULL
+    ) as process:
+        assert process.stdout.readline() == "paused\n"
+        process.send_signal(number)
+        assert process.wait(DEADLINE_S) == status
+    assert own_server.call("SET", "k", "v") == "OK"

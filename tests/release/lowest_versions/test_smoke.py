@@ -166,7 +166,7 @@ def test_tools(bin: Path, site: Site, tmp_path: Path) -> None:
     tool("backup", tmp_path / "backup")
     output(bin / "resplock", "restore", tmp_path / "backup", f"--data-dir={tmp_path / 'restored'}")
     assert any((tmp_path / "restored").iterdir())
-    for name in ("cluster", "migrate", "remove", "restart"):
+    for name in ("cluster", "migrate", "remove"):
         assert f"Usage: resplock {name}" in output(bin / "resplock", name, "--help")
 
 
