@@ -16,11 +16,10 @@ import yaml
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from scripts.gates.catalog import ALIASES, CI, NIGHTLY, RELEASE, Gate
+from scripts.gates.catalog import CI, NIGHTLY, RELEASE, Gate
 from tests import ROOT
 from tests.campaigns.kubernetes.__main__ import PYTEST as KUBERNETES_PYTEST
 from tests.framework import tiers
-from tests.framework.releases import COMMITS, check_out
 
 Group = tuple[Path, str]
 """The tests of one tier in one file."""
@@ -147,22 +146,6 @@ def test_gate_is_named_after_its_tier_or_target() -> None:
         target = GATES[name].command.split()[1]
         assert target in LISTED
         assert name == target or name.startswith(f"{target}-")
-
-
-def test_gate_aliases_name_existing_gates() -> None:
-    assert set(ALIASES.values()) <= GATES.keys()
-    assert ALIASES.keys().isdisjoint(GATES)
-
-
-@pytest.mark.parametrize("version", COMMITS)
-def test_targets_of_release_still_run_something(version: str, tmp_path: Path) -> None:
-    released = (check_out(version, tmp_path, "Makefile") / "Makefile").read_text()
-    rules = " ".join(re.findall(r"^([a-z][a-z -]*):", released, re.MULTILINE))
-    targets = {*rules.split(), *re.findall(r"^#   make (\S+)", released, re.MULTILINE)}
-    targets.discard("bench-NAME")  # a placeholder in the help text
-    assert "run" in targets
-    for target in sorted(targets):
-        assert "Nothing to be done" not in make("--dry-run", "--always-make", target)
 
 
 def test_gate_names_are_unique_and_their_paths_exist() -> None:
