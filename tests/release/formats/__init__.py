@@ -1,4 +1,4 @@
-"""The recorded logs, log format, data directories and backups of each release, checked against the current code.
+"""The logs, log format, data directories and backups of each release, checked against the current code.
 
     kept/<version>.msgpack.xz   a log that a release applied, with the result of every command
     record.py                   writes that file by running the release
@@ -7,7 +7,7 @@
     recordings.py               writes and replays those two files, with log_builder.py and driver.py
     kept/log_format.txt         the types and fields of the log, with the release that introduced each
     log_format.py               writes that file from the source of every release
-    kept/samples/               data directories and backups that each release's server wrote, with their contents
+    kept/samples/               data directories and backups that each release's server wrote
     samples.py                  writes those archives by running the servers
     commands.py                 generates random commands from the types that a release declares
 

@@ -96,7 +96,7 @@ _READS = {"hash": "HGETALL", "set": "SMEMBERS", "zset": "ZRANGE", "list": "LRANG
 
 
 def contents(server: ServerProcess) -> dict[str, str]:
-    """Return what a server stores, in terms that every release reports alike and that time does not change."""
+    """Return what a server stores, in a form that depends neither on the release nor on the time."""
     found: dict[str, Any] = {}
     with server.wire() as wire:
         found["script"] = wire.call("EVALSHA", hashlib.sha1(_SCRIPT.encode()).hexdigest(), 0)

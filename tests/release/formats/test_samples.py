@@ -1,4 +1,4 @@
-"""Today's server opens the data directories and backups of every release, with the contents that it reported."""
+"""Today's server opens each release's data directory and backup, with the contents that it reported."""
 
 from __future__ import annotations
 
