@@ -37,7 +37,6 @@ _PAGE_OPEN_S = 10.0
 """How long a page counts as open after its last request."""
 _OVERLAP_NOTICE_MS = 86_400_000
 _RECONNECT_S = 0.5
-_CANCEL_AGAIN_S = 1.0
 ERROR_RETRY_S = 5.0
 """The delay before a task runs again after an internal error."""
 
@@ -101,7 +100,9 @@ class Observer:
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            await _cancel_all(tasks)
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
 
     async def _repeat(self, step: Callable[[], Awaitable[None]]) -> None:
         """Run `step` in a loop, and return only when the cluster rejects the credentials."""
@@ -237,15 +238,6 @@ class Observer:
             await asyncio.sleep(_SAMPLE_EVERY_S * _VERIFY_EVERY)
         elapsed_s = time.monotonic() - started
         await asyncio.sleep(max(_CONTENDED_EVERY_S, elapsed_s * PAUSE_FACTOR))
-
-
-async def _cancel_all(tasks: list[asyncio.Task[None]]) -> None:
-    """Cancel the tasks repeatedly, until they have ended.
-
-    redis-py sends commands with `asyncio.wait_for`, which can lose a cancellation before Python 3.12.
-    """
-    while pending := [task for task in tasks if task.cancel()]:
-        await asyncio.wait(pending, timeout=_CANCEL_AGAIN_S)
 
 
 def _now_ms() -> int:

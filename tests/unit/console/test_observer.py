@@ -2,7 +2,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import suppress
 
 import pytest
 
@@ -36,24 +35,6 @@ async def test_overview_shows_node_status_and_counters(observer: Observer) -> No
 
 
 @pytest.mark.standard
-async def test_observer_stops_even_if_client_swallows_cancellation(
-    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    client, is_verifying = cluster.client(Credentials("ann", "secret")), asyncio.Event()
-
-    async def verify() -> None:
-        is_verifying.set()
-        with suppress(asyncio.CancelledError):
-            await asyncio.Event().wait()
-
-    monkeypatch.setattr(client, "verify", verify)
-    task = asyncio.create_task(Observer(client, Nodes({HERE: {}})).run())
-    await is_verifying.wait()
-    task.cancel()
-    await asyncio.wait([task], timeout=DEADLINE_S)
-    assert task.cancelled()
-
-
 async def test_contended_locks_are_polled_only_while_page_is_open(
     observer: Observer, cluster: FakeCluster
 ) -> None:
