@@ -11,7 +11,6 @@ from typing import Any, TypeAlias
 import msgspec
 
 from resplock.addresses import PEER_PORT_OFFSET, split_host
-from resplock.limits import LEADER_PRIORITY_DEFAULT
 
 NodeStatus: TypeAlias = dict[str, Any]
 """The reply to RAFT.STATUS, by field."""
@@ -29,8 +28,6 @@ class StatusUnavailable(Exception):
 NodeStatuses: TypeAlias = dict[str, NodeStatus | StatusUnavailable]
 """Each member's status, or the reason why it is unavailable, by node ID."""
 
-_FIRST_RELEASE = "0.1.0"
-"""The version assumed for a node that reports none: only this release omits it."""
 _KEYS_SHOWN_MAX = 10
 _DIVERGENCE_ADVICE = (
     "`resplock compare` shows each node's data; for recovery steps, see docs/runbooks.md: "
@@ -103,7 +100,7 @@ class ClusterStatus:
         if peer is not None and not peer["connected"]:
             return False
         if isinstance(status, StatusUnavailable):
-            return bool(peer.get("is_active")) if peer else status.is_denied or id == self.leader_id
+            return bool(peer["is_active"]) if peer else status.is_denied or id == self.leader_id
         return status["role"] in ("leader", "follower") and not status["removed"]
 
     def _leader_peers(self) -> dict[str, NodeStatus]:
@@ -148,25 +145,19 @@ class ClusterStatus:
     def handover(self) -> str:
         """Why a node with a higher priority than the leader does not lead yet; empty if there is none."""
         leader = self._statuses.get(self.leader_id or "")
-        if not isinstance(leader, dict):
-            return ""
-        if "handover" in leader:
-            return leader["handover"] or ""
-        if any((row.priority or 0) > LEADER_PRIORITY_DEFAULT for row in self.rows()):
-            return f"{self.leader_id} runs a release that ignores leader priorities"
-        return ""
+        return (leader["handover"] or "") if isinstance(leader, dict) else ""
 
     @property
     def upgrade(self) -> str:
         """The leader's message about an unfinished rolling upgrade; empty if there is none."""
         leader = self._statuses.get(self.leader_id or "")
-        return (leader.get("upgrade") or "") if isinstance(leader, dict) else ""
+        return (leader["upgrade"] or "") if isinstance(leader, dict) else ""
 
     @property
     def memory(self) -> str:
         """The size of the data and its limit, as the leader reports them; empty if unknown."""
         leader = self._statuses.get(self.leader_id or "")
-        if not isinstance(leader, dict) or "memory_used" not in leader:
+        if not isinstance(leader, dict):
             return ""
         used, limit = leader["memory_used"], leader["memory_limit"]
         share = f" of {limit / 2**20:.1f} MiB ({used / limit:.0%})" if limit else ", no limit"
@@ -178,14 +169,14 @@ class ClusterStatus:
     def memory_warning(self) -> str:
         """`memory` if the data has reached the limit; otherwise empty."""
         leader = self._statuses.get(self.leader_id or "")
-        is_over = isinstance(leader, dict) and leader.get("memory_state") in _MEMORY_STATES
+        is_over = isinstance(leader, dict) and leader["memory_state"] in _MEMORY_STATES
         return self.memory if is_over else ""
 
     @property
     def divergence(self) -> str:
         """A description of the diverged nodes that the leader has found; empty if there are none."""
         leader = self._statuses.get(self.leader_id or "")
-        result = leader.get("tables") if isinstance(leader, dict) else None
+        result = leader["tables"] if isinstance(leader, dict) else None
         if not result or not result["differing"]:
             return ""
         diverged, majority = " and ".join(result["differing"]), " and ".join(result["groups"][0])
@@ -201,8 +192,8 @@ class ClusterStatus:
 
     def builds(self) -> Iterator[str]:
         """Yield one line if all nodes run the same build, and otherwise one line per node."""
-        builds = {status["id"]: status["build"] for status in self._up if "build" in status}
-        if len(set(builds.values())) == 1 and len(builds) == len(self._up):
+        builds = {status["id"]: status["build"] for status in self._up}
+        if len(set(builds.values())) == 1:
             yield f"build: {next(iter(builds.values()))}"
         else:
             yield from (f"build of {id}: {build}" for id, build in builds.items())
@@ -210,7 +201,7 @@ class ClusterStatus:
     def advice(self) -> Iterator[str]:
         """Yield, for each unhealthy node, the problem, its duration and the suggested action."""
         for status in self._up:
-            if status.get("advice"):
+            if status["advice"]:
                 duration = f"for {round(status['state_ms'] / 1000)} s"
                 yield f"{status['id']} ({duration}): {status['message']}\n    {status['advice']}"
 
@@ -227,12 +218,7 @@ class ClusterStatus:
 
     def _links(self) -> list[tuple[str, NodeStatus]]:
         """Return each reported link, with the ID of the node that reports it."""
-        # Up to 0.7, only the leader reports its links.
-        return [
-            (status["id"], link)
-            for status in self._up
-            for link in status.get("links") or status["peers"]
-        ]
+        return [(status["id"], link) for status in self._up for link in status["links"]]
 
     def _is_down(self, id: str) -> bool:
         """Return whether the other nodes confirm that a node is down, which this client cannot tell."""
@@ -266,8 +252,8 @@ def separate_clusters(replies: Mapping[str, NodeStatus | StatusUnavailable]) -> 
     """
     groups: dict[str, list[str]] = {}
     for address, reply in replies.items():
-        # The ID is missing up to 0.8, and None on a node that has not joined a cluster.
-        if isinstance(reply, dict) and reply.get("cluster_id"):
+        # The ID is None on a node that has not joined a cluster.
+        if isinstance(reply, dict) and reply["cluster_id"]:
             groups.setdefault(reply["cluster_id"], []).append(address)
     return list(groups.values()) if len(groups) > 1 else []
 
@@ -283,10 +269,8 @@ def _format_address(member: NodeStatus) -> str:
     """Format a node's address for `--join`, including the peer port if it is not the default."""
     address: str = member["address"]
     _, port = split_host(address)
-    peer_port = member.get("peer_port")  # missing in releases up to 0.3
-    return (
-        f"{address}@{peer_port}" if peer_port not in (None, 0, port + PEER_PORT_OFFSET) else address
-    )
+    peer_port = member["peer_port"]
+    return address if peer_port in (0, port + PEER_PORT_OFFSET) else f"{address}@{peer_port}"
 
 
 def _link_error(link: NodeStatus) -> str:
@@ -304,7 +288,7 @@ def _build_row(
     if peer is not None:
         row.lag = peer["replication_lag"]
         row.link = "up" if peer["connected"] else f"down: {_link_error(peer)}"
-        if peer["connected"] and peer.get("tls"):
+        if peer["connected"] and peer["tls"]:
             row.link += ", TLS"
         if peer["snapshot_in_progress"]:
             row.link += ", receiving a snapshot"
@@ -315,6 +299,5 @@ def _build_row(
     row.role = "removed" if status["removed"] else status["role"]
     row.term, row.commit = status["term"], status["commit_index"]
     row.applied = status["last_applied"]
-    row.priority = status.get("leader_priority", LEADER_PRIORITY_DEFAULT)  # missing up to 0.4
-    row.version = status.get("version", _FIRST_RELEASE)
+    row.priority, row.version = status["leader_priority"], status["version"]
     return row

@@ -62,7 +62,7 @@ def remove(ids: Sequence[str], target: Target, wait_s: float, awaits_unlisting: 
             staying = [each for each in leader["members"] if each["id"] not in ids]
             leaving = [id for id in ids if any(each["id"] == id for each in leader["members"])]
             if not leaving:
-                blocked = [id for id in ids if id in leader.get("blocked_ids", ())]
+                blocked = [id for id in ids if id in leader["blocked_ids"]]
                 if awaits_unlisting and blocked:
                     raise Unavailable(
                         f"a member still lists {' or '.join(blocked)}, or is unreachable. Check the "

@@ -206,7 +206,7 @@ class Observer:
                 sample.commands[row.id] = info["instantaneous_ops_per_sec"]
             if (overlap_at := info.get("last_overlap_at", 0)) > sample.at_ms - _OVERLAP_NOTICE_MS:
                 view.last_overlap_at = max(view.last_overlap_at, overlap_at)
-            if row.id == cluster.leader_id and "token_keys" in info:
+            if row.id == cluster.leader_id and info:
                 view.locks_held = info["active_locks"] - info["token_keys"]
             if row.lag is not None:
                 sample.lags[row.id] = row.lag

@@ -15,18 +15,25 @@ from resplock.cluster_status import (
 )
 
 MEMBERS = [
-    {"id": f"n{number}", "address": f"10.0.0.{number}:7379", "is_voter": 1} for number in (1, 2, 3)
+    {"id": f"n{number}", "address": f"10.0.0.{number}:7379", "is_voter": 1, "peer_port": 17379}
+    for number in (1, 2, 3)
 ]
 
 
 def status_of(id: str, role: str = "follower", term: int = 4, **changes: Any) -> dict[str, Any]:
     log = {"commit_index": 100, "last_applied": 99, "last_log_index": 100, "last_log_term": 4}
-    leader = {"leader_id": id if role == "leader" else None, "peers": []}
-    return {"id": id, "role": role, "term": term, "removed": 0, **log, **leader, **changes}
+    leader = {
+        "leader_id": id if role == "leader" else None,
+        "peers": [],
+        "links": changes.get("peers", []),
+    }
+    node = {"version": "0.12.0", "build": "commit 1, compiled", "leader_priority": 1, "removed": 0}
+    reports = dict.fromkeys(("upgrade", "handover", "tables", "cluster_id"))
+    return {"id": id, "role": role, "term": term, **node, **log, **leader, **reports, **changes}
 
 
 def peer(id: str, lag: int = 0, **changes: Any) -> dict[str, Any]:
-    link = {"connected": 1, "last_error": "", "snapshot_in_progress": 0}
+    link = {"connected": 1, "last_error": "", "snapshot_in_progress": 0, "is_active": 1, "tls": 0}
     return {"id": id, "replication_lag": lag, **link, **changes}
 
 
@@ -45,13 +52,12 @@ def lines(cluster: ClusterStatus) -> list[str]:
 class TestHealthy:
     cluster = cluster_of(
         {
-            "n1": status_of("n1", version="0.2.0"),
+            "n1": status_of("n1", version="0.11.0"),
             "n2": status_of(
                 "n2",
                 "leader",
                 peers=[peer("n1"), peer("n3", 12_345)],
-                version="0.2.0",
-                upgrade="feature level 2 waits for n3",
+                upgrade="feature level 21 waits for n3",
             ),
             "n3": status_of("n3", commit_index=7, last_applied=7),
         }
@@ -61,24 +67,24 @@ class TestHealthy:
         assert self.cluster.headline == "3 nodes, 3 up; n2 leads term 4"
         assert lines(self.cluster) == [
             "NODE  ROLE      ADDRESS        TERM  COMMIT  APPLIED    LAG  VERSION  LINK",
-            "n1    follower  10.0.0.1:7379     4     100       99      0  0.2.0    up",
-            "n2    leader    10.0.0.2:7379     4     100       99      -  0.2.0",
-            "n3    follower  10.0.0.3:7379     4       7        7  12345  0.1.0    up",
+            "n1    follower  10.0.0.1:7379     4     100       99      0  0.11.0   up",
+            "n2    leader    10.0.0.2:7379     4     100       99      -  0.12.0",
+            "n3    follower  10.0.0.3:7379     4       7        7  12345  0.12.0   up",
         ]
 
     def test_priorities_are_shown_if_any_is_not_the_default(self) -> None:
         answers = {
-            "n1": status_of("n1", leader_priority=20, version="0.5.0"),
-            "n2": status_of("n2", "leader", peers=[], version="0.4.0"),
-            "n3": status_of("n3", leader_priority=0, version="0.5.0"),
+            "n1": status_of("n1", leader_priority=20),
+            "n2": status_of("n2", "leader", peers=[]),
+            "n3": status_of("n3", leader_priority=0),
         }
         assert lines(cluster_of(answers)) == [
             "NODE  ROLE      ADDRESS        TERM  COMMIT  APPLIED  LAG  PRIORITY  VERSION  LINK",
-            "n1    follower  10.0.0.1:7379     4     100       99    -        20  0.5.0",
-            "n2    leader    10.0.0.2:7379     4     100       99    -         1  0.4.0",
-            "n3    follower  10.0.0.3:7379     4     100       99    -         0  0.5.0",
+            "n1    follower  10.0.0.1:7379     4     100       99    -        20  0.12.0",
+            "n2    leader    10.0.0.2:7379     4     100       99    -         1  0.12.0",
+            "n3    follower  10.0.0.3:7379     4     100       99    -         0  0.12.0",
         ]
-        assert cluster_of(answers).handover == "n2 runs a release that ignores leader priorities"
+        assert cluster_of(answers).handover == ""
         answers["n2"]["handover"] = "the leader's reason"
         assert cluster_of(answers).handover == "the leader's reason"
 
@@ -92,18 +98,17 @@ class TestHealthy:
         assert [row.address for row in rows] == shown
 
     def test_build_is_shown_once_or_per_node_if_different(self) -> None:
-        assert list(self.cluster.builds()) == []
         answers = {id: status_of(id, build="commit 1, sources") for id in ("n1", "n2", "n3")}
         assert list(cluster_of(answers).builds()) == ["build: commit 1, sources"]
         answers["n2"]["build"] = "commit 2, sources"
-        del answers["n3"]["build"]
         assert list(cluster_of(answers).builds()) == [
             "build of n1: commit 1, sources",
             "build of n2: commit 2, sources",
+            "build of n3: commit 1, sources",
         ]
 
     def test_pending_upgrade_shows_reason(self) -> None:
-        assert self.cluster.upgrade == "feature level 2 waits for n3"
+        assert self.cluster.upgrade == "feature level 21 waits for n3"
 
     def test_leader_row_is_green(self) -> None:
         assert [color for _, color in table(self.cluster.rows())] == [None, None, "green", None]
@@ -149,7 +154,6 @@ class TestDivergence:
     def test_consistent_or_unchecked_cluster_shows_no_divergence(self) -> None:
         assert self.differences(groups=[["n1", "n2", "n3"]], differing=[]) == ""
         assert cluster_of({"n1": status_of("n1", "leader", tables=None)}).divergence == ""
-        assert cluster_of({"n1": status_of("n1", "leader")}).divergence == ""
 
 
 class TestMemory:
@@ -167,8 +171,8 @@ class TestMemory:
         assert "(150%); commands that add data are rejected" in full.memory_warning
         assert "(150%); the limit is not enforced" in unenforced.memory_warning
 
-    def test_memory_is_omitted_if_leader_does_not_report_it(self) -> None:
-        cluster = cluster_of({"n1": status_of("n1", "leader")}, MEMBERS[:1])
+    def test_memory_is_omitted_without_leader(self) -> None:
+        cluster = cluster_of({"n1": status_of("n1", "candidate")}, MEMBERS[:1])
         assert cluster.memory == cluster.memory_warning == ""
 
 
@@ -306,7 +310,7 @@ class TestUnhealthy:
         assert [line.split()[6] for line in lines(cluster)[1:]] == ["2", "-", "0"]
 
     def test_learners_do_not_count_for_a_majority(self) -> None:
-        learner = {"id": "n4", "address": "10.0.0.4:7379", "is_voter": 0}
+        learner = {"id": "n4", "address": "10.0.0.4:7379", "is_voter": 0, "peer_port": 17379}
         cluster = cluster_of(
             {
                 "n1": status_of("n1", "leader", peers=[peer("n4", snapshot_in_progress=1)]),
@@ -363,7 +367,6 @@ def test_only_different_cluster_ids_mean_separate_clusters() -> None:
         "a": status_of("n1", cluster_id="x"),
         "b": status_of("n2", cluster_id="x"),
         "joining": status_of("n3", cluster_id=None),
-        "0.8.0": status_of("n4"),
         "down": StatusUnavailable("timed out"),
     }
     assert separate_clusters(replies) == []

@@ -22,12 +22,20 @@ STATUS = {
     b"last_log_term": 4,
     b"last_log_index": 9,
     b"removed": 0,
-    b"members": [{b"id": b"n1", b"address": b"127.0.0.1:7379", b"is_voter": 1}],
+    b"members": [
+        {b"id": b"n1", b"address": b"127.0.0.1:7379", b"is_voter": 1, b"peer_port": 17379}
+    ],
     b"peers": [],
-    b"version": b"0.3.0",
+    b"links": [],
+    b"version": b"0.12.0",
+    b"leader_priority": 1,
+    b"handover": None,
+    b"tables": None,
+    b"memory_state": b"ok",
     b"upgrade": None,
     b"advice": b"",
 }
+INFO = {"connected_clients": 3, "instantaneous_ops_per_sec": 12, "active_locks": 1, "token_keys": 0}
 TOTALS = ("acquisitions", "refusals", "releases", "expired", "broken")
 
 
@@ -101,7 +109,7 @@ class FakeCluster:
         """The user and the words of each command received."""
         self.replies: dict[str, Any] = {
             "RAFT.STATUS": STATUS,
-            "INFO": {"connected_clients": 3, "instantaneous_ops_per_sec": 12},
+            "INFO": INFO,
             "LOCK.STATS": stats(),
             "LOCK.LIST": (b"0", [lock(b"orders/42")]),
             "LOCK.GET": lock(b"orders/42"),

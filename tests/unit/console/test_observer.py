@@ -29,7 +29,7 @@ async def observer(cluster: FakeCluster) -> AsyncIterator[Observer]:
 async def test_overview_shows_node_status_and_counters(observer: Observer) -> None:
     await eventually(lambda: not observer.overview.problem)
     (node,) = observer.overview.nodes
-    assert (node.status.role, node.status.version, node.clients) == ("leader", "0.3.0", 3)
+    assert (node.status.role, node.status.version, node.clients) == ("leader", "0.12.0", 3)
     assert observer.overview.headline == "1 node, 1 up; n1 leads term 4"
     assert observer.samples.after(0)[0].commands == {"n1": 12}
 
