@@ -1,6 +1,6 @@
 # Enables TLS for client and peer connections of the nodes in kubernetes.yaml. Apply this file before kubernetes.yaml.
 # The secret resplock-tls must contain the certificate, private key and CA certificate, under cert-manager's key names.
-# The certificate must cover the service's names and each node's host name in RESPLOCK_CLUSTER, because clients can be
+# The certificate must cover the service's names and each node's host name in the member list, because clients can be
 # redirected from one node to another.
 # To create the secret with test certificates, replace `default` with your namespace and run:
 # resplock certs certs --host resplock --host resplock.default --host resplock.default.svc \

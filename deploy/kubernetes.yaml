@@ -104,7 +104,7 @@ metadata:
     app.kubernetes.io/component: server
 spec:
   serviceName: resplock-nodes
-  replicas: 3 # must match both member lists and the disruption budget; see docs/kubernetes.md#scaling
+  replicas: 3 # must match the member list and the disruption budget; see docs/kubernetes.md#scaling
   podManagementPolicy: Parallel # a new cluster bootstraps only when all nodes are reachable
   updateStrategy: { type: RollingUpdate, rollingUpdate: {"partition":0} }
   selector: { matchLabels: { app: "resplock" } }
@@ -161,10 +161,6 @@ spec:
             # 0.4.0 or earlier, set this value to resplock-nodes.
             - name: NODES_DOMAIN
               value: resplock-nodes.$(POD_NAMESPACE).svc
-            # The file takes precedence. The variable is for the 0.5.0 image, which ignores the file.
-            - name: RESPLOCK_CLUSTER
-              value: >-
-                resplock-0=resplock-0.$(NODES_DOMAIN):7379,resplock-1=resplock-1.$(NODES_DOMAIN):7379,resplock-2=resplock-2.$(NODES_DOMAIN):7379
             - { name: RESPLOCK_CLUSTER_FILE, value: /etc/resplock/cluster/members }
             - { name: RESPLOCK_AUTO_JOIN, value: "true" }
             - { name: RESPLOCK_AUTO_REMOVE, value: "true" }

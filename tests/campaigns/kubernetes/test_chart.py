@@ -19,7 +19,7 @@ from tests import ROOT
 from tests.campaigns.kubernetes import chart
 from tests.campaigns.kubernetes.chart import CHART, Rejected, helm
 from tests.framework.monitoring import assert_pattern_alerts
-from tests.framework.releases import COMMITS
+from tests.framework.releases import COMMITS, PREVIOUS
 
 Objects = dict[str, Any]
 """Kubernetes objects by KIND/NAME."""
@@ -62,7 +62,7 @@ VALID = {
     "everything": EVERYTHING,
     "manifest": chart.MANIFEST_VALUES.read_text(),
     "production": chart.PRODUCTION_VALUES.read_text(),
-    "values of 0.6.0, as with --reuse-values": "{safeguards: null, serviceAccount: null, affinity: null, "
+    "missing values, as with --reuse-values": "{safeguards: null, serviceAccount: null, affinity: null, "
     "updateStrategy: null, commonLabels: null, clusterDomain: null, extraEnv: null, service: {type: null}}",
     "one node": "{replicas: 1, auth: {password: 'a: \"b\"'}, console: {enabled: true}}",
     "nine nodes": "{replicas: 9, spread: {zones: none, hosts: none}}",
@@ -236,9 +236,8 @@ def test_variables_are_settings_of_server() -> None:
     assert (found["RESPLOCK_MAXMEMORY"], found["RESPLOCK_DISK_SIZE"]) == ("300mb", "4864mb")
 
 
-@pytest.mark.parametrize("version", ["0.5.0", "0.6.0"])
-def test_manifest_can_replace_that_of_release(version: str) -> None:
-    shown = ["git", "show", f"{COMMITS[version]}:deploy/kubernetes.yaml"]
+def test_manifest_can_replace_that_of_previous_release() -> None:
+    shown = ["git", "show", f"{COMMITS[PREVIOUS]}:deploy/kubernetes.yaml"]
     old = parse(subprocess.check_output(shown, cwd=ROOT, text=True))
     new = parse(chart.MANIFEST.read_text())
     assert set(old) <= set(new)
@@ -260,7 +259,7 @@ def test_manifest_can_replace_that_of_release(version: str) -> None:
             for it in (each, new[name])
         ]
         assert ports[0] <= ports[1]
-    assert variables(old).items() <= variables(new).items()
+    assert variables(old)["NODES_DOMAIN"] == variables(new)["NODES_DOMAIN"]
     (old_spec,), (new_spec,) = ([pod["spec"] for pod in pods(each)] for each in (old, new))
     assert old_spec["containers"][0]["envFrom"] == new_spec["containers"][0]["envFrom"]
     assert all(each in new_spec["volumes"] for each in old_spec["volumes"])
@@ -283,10 +282,9 @@ def test_two_releases_share_no_name_or_selector() -> None:
 
 
 @pytest.mark.parametrize("replicas", range(1, 10))
-def test_replicas_determine_lists_budget_and_removals(replicas: int) -> None:
-    objects = render(f"{{replicas: {replicas}, image: {{tag: 0.7.0}}}}", "--is-upgrade")
+def test_replicas_determine_list_budget_and_removals(replicas: int) -> None:
+    objects = render(f"replicas: {replicas}", "--is-upgrade")
     listed = [f"resplock-{n}=resplock-{n}.resplock-nodes.locks.svc:7379" for n in range(replicas)]
-    assert objects["ConfigMap/resplock-members"]["data"]["variable"].split(",") == listed
     file = objects["ConfigMap/resplock-members"]["data"]["members"]
     assert file.replace("${NODES_DOMAIN}", "resplock-nodes.locks.svc").split() == listed
     available = objects["PodDisruptionBudget/resplock"]["spec"]["minAvailable"]
@@ -303,14 +301,6 @@ def test_replicas_determine_lists_budget_and_removals(replicas: int) -> None:
 def test_scaling_restarts_no_pod() -> None:
     three, five = (render(f"replicas: {n}")["StatefulSet/resplock"]["spec"] for n in (3, 5))
     assert three["template"] == five["template"]
-
-
-@pytest.mark.parametrize(
-    ("tag", "hooks"), [("0.5.0", []), ("0.6.0", ["pre-rollback"]), ("0.7.0", [])]
-)
-def test_only_0_6_images_have_rollback_hook(tag: str, hooks: list[str]) -> None:
-    jobs = [each for each in render(f"image: {{tag: {tag}}}").values() if each["kind"] == "Job"]
-    assert [job["metadata"]["annotations"]["helm.sh/hook"] for job in jobs] == hooks
 
 
 def test_values_reach_every_object_and_pod() -> None:

@@ -274,15 +274,16 @@ def test_kubernetes_tls_settings_serve_every_host_name(
 
 
 def node_hosts(namespace: str) -> list[str]:
-    """Return the hosts in RESPLOCK_CLUSTER. Like Kubernetes, expand only variables defined earlier."""
+    """Return the hosts in the member list. Like Kubernetes, expand only variables defined earlier."""
     text = KUBERNETES.read_text()
     variables: dict[str, str] = {}
-    for name, value in re.findall(r"- name: ([A-Z_]+)\n +value(?:From)?: (?:>-\s+)?(.+)", text):
+    for name, value in re.findall(r"- name: ([A-Z_]+)\n +value(?:From)?: (.+)", text):
         if "fieldPath: metadata.namespace" in value:
             variables[name] = namespace
         else:
             variables[name] = re.sub(r"\$\((\w+)\)", lambda match: variables[match[1]], value)
-    return re.findall(r"=([^:]+):", variables["RESPLOCK_CLUSTER"])
+    hosts = re.findall(r"^ +resplock-\d=(\S+):7379$", text, re.MULTILINE)
+    return [host.replace("${NODES_DOMAIN}", variables["NODES_DOMAIN"]) for host in hosts]
 
 
 def test_node_names_resolve_in_other_namespaces() -> None:

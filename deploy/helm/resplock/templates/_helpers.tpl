@@ -88,14 +88,6 @@ annotations: {{- toYaml . | nindent 2 }}
 {{- if or (not .Values.tls.enabled) .Values.tls.allowPlaintext }}true{{ end -}}
 {{- end }}
 
-{{/* The member list. Takes the root context and the text that stands for the nodes' domain. */}}
-{{- define "resplock.members" -}}
-{{- $root := index . 0 }}{{ $domain := index . 1 }}{{ $name := include "resplock.name" $root -}}
-{{- range $n := until (int $root.Values.replicas) -}}
-{{ if $n }},{{ end }}{{ $name }}-{{ $n }}={{ $name }}-{{ $n }}.{{ $domain }}:7379
-{{- end -}}
-{{- end }}
-
 {{/* Converts a quantity to whole MiB. Takes the value's name and the quantity. */}}
 {{- define "resplock.mebibytes" -}}
 {{- $name := index . 0 }}{{ $value := index . 1 -}}

@@ -7,9 +7,8 @@ metadata:
   {{- include "resplock.namespace" $ }}
   labels: {{- include "resplock.labels" (list . "server") | nindent 4 }}
 data:
-  {{- if ne (include "resplock.tag" .) "latest" }}
-  {{- $domain := .Values.nodesDomain | default (printf "%s-nodes.%s.svc" (include "resplock.name" .) .Release.Namespace) }}
-  variable: {{ include "resplock.members" (list . $domain) }}
-  {{- end }}
   members: |
-    {{- include "resplock.members" (list . "${NODES_DOMAIN}") | replace "," "\n" | nindent 4 }}
+    {{- $name := include "resplock.name" . }}
+    {{- range until (int .Values.replicas) }}
+    {{ $name }}-{{ . }}={{ $name }}-{{ . }}.${NODES_DOMAIN}:7379
+    {{- end }}

@@ -3,24 +3,18 @@ Removes the nodes beyond `replicas` from the cluster before Kubernetes deletes t
 fails, and Helm changes nothing. A second job then waits until all remaining nodes have the shorter list. Without it,
 scaling up again too soon would find the removed IDs still blocked.
 
-An upgrade runs the jobs only if it lowers `replicas`, so that other upgrades also work while the cluster is down.
+An upgrade runs the jobs only if it lowers `replicas`, so that other upgrades also work while the cluster is down. Where
+`lookup` finds nothing, the first job reads the current list, and contacts the cluster only if that list is longer.
 
 A rollback runs the hooks of its target revision, which knows neither the size that it will replace, nor the current
-password and TLS mode. It therefore leaves the removal to the nodes (--auto-remove). Only 0.6 images need a hook. For them,
-the first job reads the current list, and contacts the cluster only if that list is longer.
+password and TLS mode. It therefore leaves the removal to the nodes (--auto-remove).
 */ -}}
 {{- $name := include "resplock.name" . }}
 {{- $replicas := int .Values.replicas }}
-{{- $events := list }}
 {{- $listed := lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members") | dig "data" "members" "" }}
 {{- $shrinks := or (contains (printf "%s-%d=" $name $replicas) $listed) (and .Release.IsUpgrade (not $listed)) }}
-{{- if and $shrinks (include "resplock.checksUpgrades" .) }}
-{{- $events = append $events "upgrade" }}
-{{- end }}
-{{- $rollsBack := regexMatch "^v?0\\.6\\." (include "resplock.tag" .) }}
+{{- if and $shrinks (include "resplock.checksUpgrades" .) (lt $replicas 9) }}
 {{- range $phase, $suffix := dict "pre" "scale-down" "post" "scaled-down" }}
-{{- $events := and $rollsBack (eq $phase "pre") | ternary (append $events "rollback") $events }}
-{{- if and $events (lt $replicas 9) }}
 {{- with $ }}
 ---
 apiVersion: batch/v1
@@ -30,7 +24,7 @@ metadata:
   {{- include "resplock.namespace" $ }}
   labels: {{- include "resplock.labels" (list . "scale-down") | nindent 4 }}
   annotations:
-    helm.sh/hook: {{ $phase }}-{{ join (printf ",%s-" $phase) $events }}
+    helm.sh/hook: {{ $phase }}-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
 spec:

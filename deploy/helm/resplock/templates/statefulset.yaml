@@ -10,7 +10,7 @@ metadata:
   labels: {{- include "resplock.labels" (list . "server") | nindent 4 }}
 spec:
   serviceName: {{ $name }}-nodes
-  replicas: {{ int .Values.replicas }} # must match both member lists and the disruption budget; see docs/kubernetes.md#scaling
+  replicas: {{ int .Values.replicas }} # must match the member list and the disruption budget; see docs/kubernetes.md#scaling
   podManagementPolicy: Parallel # a new cluster bootstraps only when all nodes are reachable
   {{- $strategy := .Values.updateStrategy | default dict }}
   {{- if eq ($strategy.type | default "") "OnDelete" }}
@@ -69,16 +69,6 @@ spec:
             # 0.4.0 or earlier, set this value to resplock-nodes.
             - name: NODES_DOMAIN
               value: {{ .Values.nodesDomain | default (print $name "-nodes.$(POD_NAMESPACE).svc") }}
-            # The file takes precedence. The variable is for the 0.5.0 image, which ignores the file.
-            - name: RESPLOCK_CLUSTER
-              {{- if eq (include "resplock.tag" .) "latest" }}
-              {{- /* deploy/kubernetes.yaml has no namespace, and Kubernetes expands no variables in a ConfigMap. */}}
-              value: >-
-                {{ include "resplock.members" (list . "$(NODES_DOMAIN)") }}
-              {{- else }}
-              {{- /* Not inline, so that scaling restarts no node. A rollback to an older chart deletes the key. */}}
-              valueFrom: { configMapKeyRef: { name: {{ $name }}-members, key: variable, optional: true } }
-              {{- end }}
             - { name: RESPLOCK_CLUSTER_FILE, value: /etc/resplock/cluster/members }
             - { name: RESPLOCK_AUTO_JOIN, value: "true" }
             - { name: RESPLOCK_AUTO_REMOVE, value: "true" }

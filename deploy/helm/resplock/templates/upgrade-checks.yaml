@@ -10,8 +10,6 @@ upgrade can always repair pods that are not.
 {{- $override := "To upgrade anyway, pass --set safeguards.checkUpgrades=false" }}
 {{- $peerTls := include "resplock.peerTls" . }}
 {{- $domain := .Values.nodesDomain | default (print $name "-nodes.$(POD_NAMESPACE).svc") }}
-{{- $ready := list }}
-{{- $unguarded := list }}
 
 {{- range $pod := (lookup "v1" "Pod" .Release.Namespace "").items }}
 {{- $labels := $pod.metadata.labels | default dict }}
@@ -24,12 +22,8 @@ upgrade can always repair pods that are not.
 {{- range $pod.status.conditions }}{{ if and (eq .type "Ready") (eq .status "True") }}{{ $isReady = true }}{{ end }}{{ end }}
 {{- range $container := $pod.spec.containers }}
 {{- if and $isReady (eq $container.name "resplock") }}
-{{- $ready = append $ready $pod.metadata.name }}
 {{- $env := dict }}
 {{- range $container.env }}{{ $_ := set $env .name (.value | default "") }}{{ end }}
-{{- if or (not $env.RESPLOCK_STOP_WAIT) (regexMatch ":v?0\\.[0-6]\\.[^/]*$" $container.image) }}
-{{- $unguarded = append $unguarded $pod.metadata.name }}
-{{- end }}
 
 {{- $expand := list $env.NODES_DOMAIN $domain | join " " | replace "$(POD_NAMESPACE)" $.Release.Namespace | splitList " " }}
 {{- if ne (first $expand) (last $expand) }}
@@ -44,20 +38,6 @@ upgrade can always repair pods that are not.
 {{- fail (printf "%s requires TLS, so it could not connect to a node without TLS. Upgrade twice: first with tls.enabled=true, tls.allowPlaintext=true and tls.peers=optional; then, once no client uses TLS, with tls.enabled=false. See docs/kubernetes.md#tls. %s" $pod.metadata.name $override) }}
 {{- end }}
 {{- end }}
-{{- end }}
-{{- end }}
-{{- end }}
-
-{{- /*
-A rollout restarts the pods from the highest ordinal down, and ignores unready pods that it has not reached. Pods of 0.6.0
-do not wait for the quorum, so one of those must not be restarted while the quorum has no node to spare.
-*/}}
-{{- $size := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 | int }}
-{{- $isRolling := ne (dig "type" "" (.Values.updateStrategy | default dict)) "OnDelete" }}
-{{- if and $isRolling (eq (len $ready) (add1 (div $size 2) | int)) (has (printf "%s-%d" $name (sub $size 1)) $unguarded) }}
-{{- range until $size }}
-{{- if not (has (printf "%s-%d" $name .) $ready) }}
-{{- fail (printf "%s-%d is not ready, so restarting another node would cost the quorum. Repair it first. If this upgrade is the repair, pass --set updateStrategy.type=OnDelete (with Helm 4, also --server-side=false), delete that pod, and then upgrade again without these flags. %s" $name . $override) }}
 {{- end }}
 {{- end }}
 {{- end }}
