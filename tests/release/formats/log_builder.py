@@ -3,19 +3,31 @@
 from __future__ import annotations
 
 import shlex
+from functools import cache
 from typing import NamedTuple
 
-from msgspec.structs import replace
+from msgspec import Struct
+from msgspec.structs import fields, replace
 
 from resplock import levels
 from resplock import operations as ops
 from resplock.operations.connection_bound import is_connection_bound
 from resplock.resp.commands import find
+from tests.framework.releases import LEVELS
+from tests.release.formats import log_format
 from tests.release.formats.driver import Entry, Log
 from tests.simulation.explore.locks.world import client_id, sender
 
 Command = str | ops.Operation
 """An operation, or a command with a shell's quoting."""
+_FIRST_LEVELS = {
+    item.name: LEVELS[version]
+    for version, item in sorted(log_format.load().values(), key=lambda row: -LEVELS[row[0]])
+}
+"""The level that introduced each type and field. Of several paths to one field, the earliest counts."""
+_UNGATED = {"Eval.db", "FCall.db", "GetLock.hides_addresses", "ListLocks.hides_addresses"}
+"""Leaders have logged these fields at every level, although earlier releases ignore them."""
+_fields = cache(fields)
 
 
 def bind(command: Command, connection: int = 1) -> ops.Operation:
@@ -31,11 +43,19 @@ def bind(command: Command, connection: int = 1) -> ops.Operation:
     return bound
 
 
-def _can_be_logged(operation: ops.Operation, level: int) -> bool:
-    # A `user` field declares no level, because the first level has no restricted users to send one.
-    if level == levels.FIRST and getattr(operation, "user", b""):
-        return False
-    return ops.required_level(operation).level <= level
+def can_be_logged(value: object, level: int) -> bool:
+    """Return whether a leader at this level admits an operation, or a value in it."""
+    if isinstance(value, tuple):
+        return all(can_be_logged(each, level) for each in value)
+    if not isinstance(value, Struct):
+        return True
+    kind = type(value).__name__
+    return _FIRST_LEVELS.get(kind, levels.FIRST) <= level and all(
+        _FIRST_LEVELS.get(f"{kind}.{field.name}", levels.NEWEST) <= level
+        and can_be_logged(getattr(value, field.name), level)
+        for field in _fields(type(value))
+        if getattr(value, field.name) != field.default and f"{kind}.{field.name}" not in _UNGATED
+    )
 
 
 class _Batch(NamedTuple):
@@ -87,7 +107,7 @@ class LogBuilder:
         entries = []
         for first, stamp_ms, operations, packed in self._batches:
             level = former_level if first < self._upgrade_index else newest_level
-            admitted = [each for each in operations if _can_be_logged(each, level)]
+            admitted = [each for each in operations if can_be_logged(each, level)]
             has_senders = admitted and level >= levels.RELEASE_0_4
             senders = ops.Senders((packed,) * len(admitted)) if has_senders else None
             entries.append(Entry(level, first, stamp_ms, ops.encode_batch(admitted, senders)))

@@ -21,17 +21,6 @@ RELEASED = log_format.load()
 LATEST_LEVEL = max(LEVELS.values())
 NEXT_LEVEL = LATEST_LEVEL + 1
 """The level of a new field. It exists only once a change needs it."""
-UNDECLARED = {
-    *("KeepAlive.user", "Eval.user", "Eval.db", "FCall.user", "FCall.db"),
-    *(
-        "ListLocks.user",
-        "Keys.user",
-        "Scan.user",
-        "GetLock.hides_addresses",
-        "ListLocks.hides_addresses",
-    ),
-}
-"""Fields that were released without a level. Declaring one now would reject commands that work today."""
 KEY = lock_name(0, b"k")
 
 
@@ -79,7 +68,8 @@ def problems_of_released(item: Item, level: int) -> list[str]:
             f"renamed it, edit {log_format.KEPT.name}"
         )
         return [problem]
-    if level != LEVELS[version] and not (item.name in UNDECLARED and level < LEVELS[version]):
+    needs_no_level = LEVELS[version] <= levels.FLOOR and level == levels.FIRST
+    if level != LEVELS[version] and not needs_no_level:
         return [f"{item.name} has level {level}, but {version} introduced it at {LEVELS[version]}"]
     return []
 
@@ -149,15 +139,19 @@ def test_field_with_next_level_is_accepted(monkeypatch: pytest.MonkeyPatch) -> N
     assert not problems_with(monkeypatch, changed)
 
 
+FairDel = with_field(ops.Del, "fair", Annotated[bool, Since(NEXT_LEVEL)], False)
+
+
 @pytest.mark.parametrize(
     ("request_", "level"),
     [
-        (ops.Cancel(KEY, b"me"), levels.FIRST),
-        (ops.Cancel(KEY, b"me", b"id"), levels.RELEASE_0_6),
-        (ops.Exec((ops.Del(KEY), ops.Cancel(KEY, b"me", b"id"))), levels.RELEASE_0_6),
-        (ops.Exec((ops.LoggedQuery(ops.HGet(KEY, (b"f",))),)), levels.RELEASE_0_3),
+        (FairDel(KEY), levels.FIRST),
+        (FairDel(KEY, fair=True), NEXT_LEVEL),
+        (ops.Exec((ops.Del(KEY), FairDel(KEY, fair=True))), NEXT_LEVEL),
         (ops.Acquire(KEY, b"me", options=ops.AcquireOptions(wait_ms=5)), levels.FIRST),
-        (ops.AcquireExtended(KEY, b"me"), levels.RELEASE_0_4),
+        # A script that was logged at the first level must still fail on these two.
+        (ops.SetIf(KEY, b"me", b"you"), levels.RELEASE_0_3),
+        (ops.RestoreCollection(KEY, "set", (b"m",)), levels.RELEASE_0_3),
     ],
 )
 def test_required_level_is_highest_of_type_fields_and_nested_structs(

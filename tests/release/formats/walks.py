@@ -8,7 +8,7 @@ from unittest import mock
 from resplock import operations as ops
 from tests import ROOT
 from tests.release.formats.commands import Commands, scripts_in
-from tests.release.formats.log_builder import LogBuilder
+from tests.release.formats.log_builder import LogBuilder, can_be_logged
 from tests.simulation.explore.locks.alphabets import ALPHABETS
 from tests.simulation.explore.locks.space import LockSpace
 from tests.simulation.explore.locks.steps import Action, Alphabet
@@ -58,7 +58,7 @@ def at_memory_limit(level: int) -> LogBuilder:
             log.limit_memory(int(table.memory.used_bytes * rng.uniform(0.3, 1.1)) + 1)
         log.now_ms += rng.choice((0, 5, 700))
         batch = [commands.draw() for _ in range(6)]
-        batch = [each for each in batch if ops.required_level(each).level <= level]
+        batch = [each for each in batch if can_be_logged(each, level)]
         table.apply(log.index, log.now_ms, batch)
         log.send(*batch, connection=rng.randint(1, 3))
     return log
