@@ -5,6 +5,7 @@ Changes to the members of a running cluster go through the log; see `resplock.no
     bootstrap            determines which cluster a node belongs to
     formation            the rules by which empty nodes form a cluster, or find theirs (pure)
     auto_join            the rules by which listed nodes join without an operator (pure)
+    verification         the check by which a restored node rules out another cluster (pure)
     rivals               the check by which a starting member waits for another cluster (pure)
     join_rounds          runs the probes for `auto_join`
     departures           runs the probes for `auto_remove` and `stop_guard`

@@ -53,7 +53,7 @@ class Provenance(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     uuid: str
     origin: Origin
     is_verified: bool = True
-    """False from when `auto_join` starts to rule out another cluster until it has succeeded."""
+    """False from when `verification` starts to rule out another cluster until it has succeeded."""
     awaits_claims: bool = False
     """Whether a new single-node cluster has yet to wait for claims; see `membership_conflict`."""
     rivalry: Rivalry = Rivalry()

@@ -207,7 +207,7 @@ class Replay:
         return stored._replace(
             voters=sum(1 << bit for bit, each in enumerate(self.pods) if each.id in voters),
             is_waiting=pod.auto_join.rivals.is_waiting,
-            is_unverified=not pod.auto_join._is_verified,
+            is_unverified=not pod.auto_join.verification.is_verified,
             is_serving=_is_serving(pod),
         )
 

@@ -10,9 +10,9 @@ import pytest
 
 from resplock.raft.entries import Member
 from resplock.server.membership import membership_conflict
-from resplock.server.membership.auto_join import AutoJoin
 from resplock.server.membership.formation import Formation
 from resplock.server.membership.rivals import RivalCheck
+from resplock.server.membership.verification import Verification
 from resplock.server.peers import Hello
 from tests.simulation.sim.joining.mutants import MUTANTS
 from tests.simulation.sim.mutants.mutation import Mutation, Patch, edit_source
@@ -85,8 +85,10 @@ RULES = {
         RivalCheck.finish_round, 'not in ("", self.ignored_id)', "is None"
     ),
     "one_round_forms_cluster": edit(Formation.on_round, "found == previous", "True"),
-    "one_round_verifies": edit(AutoJoin._verify, "servers == self._previous_servers", "True"),
-    "waiting_node_stops_single_node": edit(AutoJoin._waits_for_me, "report.is_verifying", "False"),
+    "one_round_verifies": edit(Verification._verify, "servers == self._previous_servers", "True"),
+    "waiting_node_stops_single_node": edit(
+        Verification._waits_for_me, "report.is_verifying", "False"
+    ),
     "only_serving_cluster_is_rival": edit(RivalCheck.finish_round, "_has_quorum(hellos)", "False"),
     "yielded_node_is_rival": edit(
         RivalCheck._other_clusters, "_service_of(reply).has_yielded", "False"

@@ -21,6 +21,7 @@ from resplock.raft.entries import Configuration
 from resplock.server.membership import formation, restore
 from resplock.server.membership.auto_join import AutoJoin
 from resplock.server.membership.rivals import RivalCheck
+from resplock.server.membership.verification import Verification
 from resplock.server.peers import Hello
 from resplock.state.locks import acquire
 from tests.framework.mutation import Registry
@@ -62,19 +63,19 @@ def empty_majority_forms_cluster_while_old_nodes_are_down(patch: Patch) -> None:
 @mutant("J1", seed=2)
 def restored_node_serves_immediately(patch: Patch) -> None:
     """A restored node serves although old pods survive."""
-    edit_source(patch, AutoJoin.start, "self._is_verified = False", "return")
+    edit_source(patch, Verification.start, "self.is_verified = False", "return")
 
 
 @mutant("J1", seed=2)
 def restored_node_ignores_unreachable_nodes(patch: Patch) -> None:
     """An unreachable node may be in the old cluster, or restored too."""
-    edit_source(patch, AutoJoin._problem, "return problem", "return None")
+    edit_source(patch, Verification._problem, "return problem", "return None")
 
 
 @mutant("J1", seed=4)
 def restored_node_ignores_other_clusters(patch: Patch) -> None:
     """Any reply satisfies a restored node."""
-    patch.setattr(AutoJoin, "_foreign", lambda *_: {})
+    patch.setattr(Verification, "_foreign", lambda *_: {})
 
 
 @mutant("J1", seed=4)
@@ -86,7 +87,7 @@ def unverified_node_accepts_new_member(patch: Patch) -> None:
 @mutant("J1", seed=26)
 def restart_verifies_node_that_is_not_alone(patch: Patch) -> None:
     """A restart infers from the members whether the node is verified."""
-    edit_source(patch, AutoJoin.start, " or not was_verified", "")
+    edit_source(patch, Verification.start, " or not was_verified", "")
 
 
 @mutant("J2", seed=1)
