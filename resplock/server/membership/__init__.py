@@ -2,6 +2,8 @@
 
 Changes to the members of a running cluster go through the log; see `resplock.node.cluster.membership`.
 
+    lifecycle            connects the modules below to a running node
+    identity             the node's addresses and cluster, as it presents them to peers and stores them
     bootstrap            determines which cluster a node belongs to
     formation            the rules by which empty nodes form a cluster, or find theirs (pure)
     auto_join            the rules by which listed nodes join without an operator (pure)
