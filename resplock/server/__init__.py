@@ -11,7 +11,7 @@ from `clients` to `engine`, which persists it with `disk`. The reply returns thr
     disk/        the Raft log, snapshots and the data directory
     peers/       connections to the other nodes
     membership/  forming, joining, leaving and restoring a cluster
-    recovery/    hashes, resyncs and rebuilds the state machine
+    recovery/    hashes, resyncs and rebuilds the state machine, and detects stale disks
     tls/         TLS for client and peer connections
     history/     the lock history: ended holds and waits, in SQLite
     monitoring/  metrics and health checks over HTTP
@@ -21,8 +21,6 @@ from `clients` to `engine`, which persists it with `disk`. The reply returns thr
     client_service   connects the parts that serve clients
     health           whether the node can serve, and advice for the operator
     preflight        preflight checks for `serve --check`
-    ack_watermarks   persists what peers have acknowledged, to detect stale disks
-    lease_promise    persists the duration of the node's leader lease promise
     datadir_watcher  takes a node out of service after its data directory was deleted
     reload           reloads settings on SIGHUP
     users_marker     the file with what a starting node must know about its ACL users

@@ -7,12 +7,12 @@ I/O layer.
       identity             format, node ID, UUID and (since format 2) feature level; written last, so the
                            directory is complete if this file exists
       cluster  users       (resplock.server.membership.bootstrap)
-      marks  stale         (resplock.server.ack_watermarks)
+      marks  stale         (resplock.server.recovery.ack_watermarks)
       log/  snapshots/     (resplock.server.disk.log)
       differences/         (resplock.server.recovery.differences)
       history/             (resplock.server.history)
       unapplied            (resplock.server.recovery.rebuild)
-      promise              (resplock.server.lease_promise)
+      promise              (resplock.server.disk.lease_promise)
       claimed              (resplock.server.membership.membership_conflict)
       provenance           (resplock.server.membership.provenance)
       discard              present while the data of a removed server is being deleted

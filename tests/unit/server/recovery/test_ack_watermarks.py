@@ -12,9 +12,9 @@ from structlog.testing import capture_logs
 from resplock.errors import StorageError
 from resplock.raft.entries import Configuration
 from resplock.raft.log_reports import AckWatermark, LogReport
-from resplock.server import ack_watermarks as module
-from resplock.server.ack_watermarks import STALE_FILE, WATERMARKS_FILE, AckWatermarkStore
 from resplock.server.disk.datadir import DataDirectory
+from resplock.server.recovery import ack_watermarks as module
+from resplock.server.recovery.ack_watermarks import STALE_FILE, WATERMARKS_FILE, AckWatermarkStore
 from resplock.types import NodeId
 from tests.unit.raft.cluster import Cluster
 from tests.unit.server.peers.nodes import Node, eventually, nodes, on_uvloop

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from resplock.errors import StorageError
-from resplock.server.lease_promise import LeasePromise
+from resplock.server.disk.lease_promise import LeasePromise
 
 pytestmark = pytest.mark.standard
 
