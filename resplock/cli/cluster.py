@@ -109,9 +109,9 @@ def _check_cluster_size(data_dir: Path, members: list[ClusterNode]) -> None:
     Counting directories is not enough: a removed node may still have one, and a wiped node has none. A node
     that is waiting to be added does not know the cluster's size. Raises ConfigError or StorageError.
     """
-    from resplock.server.membership.bootstrap import read_cluster  # slow import; skip for --help
+    from resplock.server.disk.small_files import CLUSTER  # slow import; skip for --help
 
-    files = {number: read_cluster(data_dir / f"n{number}") for number in range(1, _NODES_MAX + 1)}
+    files = {number: CLUSTER.read(data_dir / f"n{number}") for number in range(1, _NODES_MAX + 1)}
     sizes = {number: file.size for number, file in files.items() if file and file.size}
     if not sizes:
         return

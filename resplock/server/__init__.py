@@ -23,6 +23,5 @@ from `clients` to `engine`, which persists it with `disk`. The reply returns thr
     preflight        preflight checks for `serve --check`
     datadir_watcher  takes a node out of service after its data directory was deleted
     reload           reloads settings on SIGHUP
-    users_marker     the file with what a starting node must know about its ACL users
     clocks           monotonic and wall-clock time
 """

@@ -12,12 +12,13 @@ from pathlib import Path
 
 from resplock.server.clients import acl_changes
 from resplock.server.clients.access_control.enforcement import Enforcement
+from resplock.server.clients.access_control.users_marker import UsersMarker
 from resplock.server.clients.messaging.leader_events import LeaderEvents
 from resplock.server.clients.ports import ClientPorts
 from resplock.server.clients.users_file import UsersFileWatcher
 from resplock.server.clocks import now_ms
+from resplock.server.disk.small_files import USERS
 from resplock.server.handlers import LocalHandlers, ServerContext
-from resplock.server.users_marker import open_users_marker
 
 _HEALTH_POLL_INTERVAL_MS = 250
 """The precision of a health state's reported duration. The state itself is assessed for each request."""
@@ -32,7 +33,7 @@ class ClientService:
         self._context = context
         self._next_health_poll_ms = 0
         clients, engine, settings = context.clients, context.engine, context.settings
-        marker = open_users_marker(directory)
+        marker = UsersMarker(USERS.read(directory), partial(USERS.write, directory))
         if settings.users_file is not None:
             watcher = UsersFileWatcher(settings.users_file, engine, clients.auth, marker)
             context.users_file = clients.startup_gate.users_file = watcher

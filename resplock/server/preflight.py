@@ -26,16 +26,12 @@ from resplock.server.clients.access_control.auth import requirepass_warning
 from resplock.server.clients.ports import bind_ports
 from resplock.server.clients.users_file import load_users_file
 from resplock.server.disk import datadir
-from resplock.server.disk.budget import (
-    DiskBudget,
-    format_size,
-    reserve_bytes,
-    size_warnings,
-)
+from resplock.server.disk.budget import DiskBudget, format_size, reserve_bytes, size_warnings
+from resplock.server.disk.file_contents import ClusterFile
 from resplock.server.disk.files import NOT_PERMITTED, exists, storage_errors, sync_directory
+from resplock.server.disk.small_files import CLUSTER, IDENTITY
 from resplock.server.disk.space import INODES_MIN, disk_space
-from resplock.server.membership import bootstrap, peer_port
-from resplock.server.membership.formation import ClusterFile
+from resplock.server.membership import peer_port
 from resplock.server.peers import Hello, Identity, Peers, Unreachable
 from resplock.server.peers.handshake import ConnectionKind, clock_skew_ms, hello
 from resplock.server.process.memory_limit import configured_limit
@@ -112,7 +108,7 @@ def _check_data_directory(settings: Settings) -> tuple[PreflightResult, bool]:
     """Check the data directory. Also return whether a running node is using it."""
     subject, path = "data directory", settings.data_dir.absolute()
     try:
-        if not exists(path / "identity"):
+        if not exists(path / IDENTITY.name):
             existing = next(each for each in (path, *path.parents) if exists(each))
             if not os.access(existing, os.W_OK | os.X_OK):
                 return PreflightResult(
@@ -122,7 +118,7 @@ def _check_data_directory(settings: Settings) -> tuple[PreflightResult, bool]:
             return PreflightResult(subject, f"{path}: new"), False
         datadir.inspect(path, NodeId(settings.node_id))
         _check_usable(path, path)
-        cluster = bootstrap.read_cluster(path)
+        cluster = CLUSTER.read(path)
     except DirectoryInUse:
         return PreflightResult(subject, f"{path}: used by a running node"), True
     except (ResplockError, OSError) as error:
@@ -202,7 +198,7 @@ async def _check_peers(settings: Settings, tls: TlsReloader) -> list[PreflightRe
 def _read_cluster(settings: Settings) -> ClusterFile:
     """Return the cluster file, or an empty one if it is missing or unreadable."""
     try:
-        return bootstrap.read_cluster(settings.data_dir) or ClusterFile("")
+        return CLUSTER.read(settings.data_dir) or ClusterFile("")
     except ResplockError:  # already reported by `_check_data_directory`
         return ClusterFile("")
 

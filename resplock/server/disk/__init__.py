@@ -12,6 +12,8 @@ I/O layer.
     snapshot_job      takes a snapshot in the background
     snapshot_download serves a snapshot file to `resplock backup`
     datadir           the data directory: its lock, identity and format
+    small_files       the table of the directory's small files: names, codecs and reactions to corruption
+    file_contents     the structs that those files store
     lease_promise     persists the duration of the node's leader lease promise
     space             reads the free space and the free inodes of a file system
     budget            divides the disk's space between the data, the log and the lock history

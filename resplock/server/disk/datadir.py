@@ -6,16 +6,10 @@ I/O layer.
       lock                 locked by the running process; contains its PID
       identity             format, node ID, UUID and (since format 2) feature level; written last, so the
                            directory is complete if this file exists
-      cluster  users       (resplock.server.membership.bootstrap)
-      marks  stale         (resplock.server.recovery.ack_watermarks)
+      cluster, marks, ...  (resplock.server.disk.small_files)
       log/  snapshots/     (resplock.server.disk.log)
       differences/         (resplock.server.recovery.differences)
       history/             (resplock.server.history)
-      unapplied            (resplock.server.recovery.rebuild)
-      promise              (resplock.server.disk.lease_promise)
-      claimed              (resplock.server.membership.membership_conflict)
-      provenance           (resplock.server.membership.provenance)
-      discard              present while the data of a removed server is being deleted
       ballast              (resplock.server.disk.ballast)
       damaged-N/           quarantined data (resplock.server.membership.bootstrap)
 
@@ -31,92 +25,37 @@ import os
 import shutil
 import time
 import uuid
-import zlib
 from collections.abc import Iterator
 from pathlib import Path
-
-import msgspec
 
 from resplock import levels
 from resplock.errors import DirectoryInUse, StorageError, UnsupportedFormat
 from resplock.raft.entries import HardState
 from resplock.server.disk import records, snapshot_files
+from resplock.server.disk.file_contents import Identity
 from resplock.server.disk.files import (
     exists,
     find_files,
     make_directory,
-    replace_file,
     storage_errors,
     sync_directory,
 )
 from resplock.server.disk.log import snapshots_directory
 from resplock.server.disk.log_verification import REJOIN_ADVICE
 from resplock.server.disk.rocks import Rocks, log_options, new_batch
+from resplock.server.disk.small_files import CLUSTER, DISCARD, FILES, IDENTITY
 from resplock.server.disk.vote_and_mark import CorruptCell, LogEndMark, MarkFile, VoteFile
 from resplock.types import NodeId
-
-FORMAT = 2
-"""The format version of the whole directory. Release 0.1 reads only format 1. Format 2 adds the feature level
-that a release must support to open the directory. A directory at the first level stays in format 1.
-"""
 
 _LOCK_RETRIES = 10
 _LOCK_RETRY_INTERVAL_S = 0.02
 
 _KNOWN_NAMES = frozenset(
-    [
-        "lock",
-        "identity",
-        "identity.new",
-        "cluster",
-        "cluster.new",
-        "users",
-        "users.new",
-        "marks",
-        "marks.new",
-        "stale",
-        "stale.new",
-        "log",
-        "log.new",
-        "snapshots",
-        "differences",
-        "history",
-        "unapplied",
-        "unapplied.new",
-        "promise",
-        "promise.new",
-        "claimed",
-        "claimed.new",
-        "provenance",
-        "provenance.new",
-        "ballast",
-        "discard",
-        "discard.new",
-    ]
+    ["lock", "log", "log.new", "snapshots", "differences", "history", "ballast"]
+    + [file.name + suffix for file in FILES if "/" not in file.name for suffix in ("", ".new")]
 )
 IGNORED_NAMES = frozenset({"lost+found"})
 """Names that a newly created file system can contain."""
-
-
-class Identity(msgspec.Struct, frozen=True):
-    """The contents of the `identity` file: one line of human-readable JSON."""
-
-    format: int
-    node: str
-    uuid: str
-    crc32: int = 0
-    level: int | msgspec.UnsetType = msgspec.UNSET
-    """The highest feature level that data in the directory may require. Absent in format 1."""
-
-    @property
-    def newest_level(self) -> int:
-        return levels.FIRST if self.level is msgspec.UNSET else self.level
-
-
-class _Format(msgspec.Struct, frozen=True):
-    """The format version: the only field that every release can read in any release's identity file."""
-
-    format: int
 
 
 class DataDirectory:
@@ -149,20 +88,20 @@ class DataDirectory:
             make_directory(path)
             names = set(os.listdir(path))
         foreign = names - _KNOWN_NAMES - IGNORED_NAMES - _quarantine_names(path)
-        if "identity" not in names and foreign:
+        if IDENTITY.name not in names and foreign:
             raise StorageError(
                 f"{path}: contains {_format_names(foreign)}, which "
                 "resplock did not create. Give resplock a directory of its own."
             )
         lock_fd = _acquire_lock(path)
         try:
-            created = not _has(path, "identity")
+            created = not _has(path, IDENTITY.name)
             if created:
                 _initialize(path, node_id)
-            identity = _read_identity(path / "identity")
+            identity = _read_identity(path)
             _check_owner(path, identity, node_id)
             directory = cls(path, lock_fd, identity, created)
-            if _has(path, "discard"):
+            if DISCARD.read(path) is not None:
                 directory._discard_data()
         except BaseException:
             os.close(lock_fd)
@@ -171,13 +110,12 @@ class DataDirectory:
 
     def discard_at_next_open(self) -> None:
         """Make the next `open` delete the data, and start a new server. Raises StorageError."""
-        with storage_errors(self.path, "mark the data for deletion"):
-            replace_file(self.path / "discard", b"")
+        DISCARD.write(self.path, b"")
 
     def _discard_data(self) -> None:
         """Delete the data and change the UUID. `discard` goes last, so a crash repeats the deletion."""
         with storage_errors(self.path, "delete the data of a removed server"):
-            for name in sorted(_KNOWN_NAMES - {"lock", "identity", "discard"}):
+            for name in sorted(_KNOWN_NAMES - {"lock", IDENTITY.name, DISCARD.name}):
                 part = self.path / name
                 if os.path.isdir(part):
                     shutil.rmtree(part)
@@ -186,9 +124,7 @@ class DataDirectory:
             sync_directory(self.path)
         create_log(self.path)
         self.replace_uuid()
-        with storage_errors(self.path, "delete the data of a removed server"):
-            (self.path / "discard").unlink()
-            sync_directory(self.path)
+        DISCARD.remove(self.path, durably=True)
 
     def replace_uuid(self) -> None:
         """Persist a new UUID for the server, keeping its node ID. Raises StorageError."""
@@ -210,10 +146,7 @@ class DataDirectory:
             self._write_identity(self.uuid, level)
 
     def _write_identity(self, uuid_hex: str, level: int) -> None:
-        with storage_errors(self.path, "write the identity file"):
-            replace_file(
-                self.path / "identity", encode_identity(self.node_id, uuid_hex, level=level)
-            )
+        IDENTITY.write(self.path, _new_identity(self.node_id, uuid_hex, level))
         self.uuid, self.level = uuid_hex, level
 
     def close(self) -> None:
@@ -239,7 +172,7 @@ def inspect(path: Path, node_id: NodeId) -> None:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
         except BlockingIOError:
             raise DirectoryInUse(f"{path}: is in use by another process.") from None
-    _check_owner(path, _read_identity(path / "identity"), node_id)
+    _check_owner(path, _read_identity(path), node_id)
 
 
 def find_inaccessible(path: Path) -> Path | None:
@@ -280,24 +213,11 @@ def locked(path: Path) -> Iterator[None]:
         )
     lock_fd = _acquire_lock(path)
     try:
-        if _has(path, "identity"):
-            _read_identity(path / "identity")  # raises UnsupportedFormat for a later release's file
+        if _has(path, IDENTITY.name):
+            _read_identity(path)  # raises UnsupportedFormat for a later release's file
         yield
     finally:
         os.close(lock_fd)
-
-
-def encode_identity(node_id: str, uuid_hex: str, level: int = levels.FIRST) -> bytes:
-    """Encode the identity file in the format of the oldest release that may open the directory."""
-    if level == levels.FIRST:
-        identity = Identity(1, node_id, uuid_hex)
-    else:
-        identity = Identity(FORMAT, node_id, uuid_hex, level=level)
-    return msgspec.json.encode(msgspec.structs.replace(identity, crc32=_crc(identity))) + b"\n"
-
-
-def _crc(identity: Identity) -> int:
-    return zlib.crc32(msgspec.json.encode(msgspec.structs.replace(identity, crc32=0)))
 
 
 def _quarantine_names(path: Path) -> set[str]:
@@ -313,7 +233,7 @@ def _has(path: Path, name: str) -> bool:
 
 def _initialize(path: Path, node_id: NodeId) -> None:
     """Create a new node's files, with the identity file last. Safe to repeat after a crash."""
-    if _has(path, "cluster"):
+    if _has(path, CLUSTER.name):
         raise StorageError(
             f"{path}: belongs to a cluster but has no identity file. Restore the file `identity` from a "
             f"backup. {REJOIN_ADVICE}"
@@ -336,8 +256,7 @@ def _initialize(path: Path, node_id: NodeId) -> None:
         )
     else:
         create_log(path)
-    with storage_errors(path, "write the identity file"):
-        replace_file(path / "identity", encode_identity(node_id, uuid.uuid4().hex))
+    IDENTITY.write(path, _new_identity(node_id, uuid.uuid4().hex))
 
 
 def create_log(directory: Path) -> None:
@@ -376,31 +295,20 @@ def _is_pristine(directory: Path) -> bool:
     return untouched and not snapshot_files.list_snapshots(snapshots_directory(directory))
 
 
+def _new_identity(node_id: str, uuid_hex: str, level: int = levels.FIRST) -> Identity:
+    """Return an identity in the format of the oldest release that may open the directory."""
+    if level == levels.FIRST:
+        return Identity(1, node_id, uuid_hex)
+    return Identity(2, node_id, uuid_hex, level=level)
+
+
 def _read_identity(path: Path) -> Identity:
-    with storage_errors(path, "read the identity file"):
-        data = path.read_bytes()
-    try:
-        version = msgspec.json.decode(data, type=_Format).format
-        if version <= FORMAT:
-            identity = msgspec.json.decode(data, type=Identity)
-            if identity.crc32 == _crc(identity):
-                return _check_level(identity, path)
-    except msgspec.MsgspecError:
-        version = 0  # undecodable, so report it as corrupt
-    if version > FORMAT:
-        raise UnsupportedFormat(
-            f"{path}: the data directory has format {version}, but this release supports only formats up "
-            f"to {FORMAT}. Start the release that wrote it, or a later one."
-        )
-    raise StorageError(
-        f"{path}: is corrupt: it does not match its checksum. Restore it from a backup. {REJOIN_ADVICE}"
-    )
-
-
-def _check_level(identity: Identity, path: Path) -> Identity:
-    """Return the identity. Raises UnsupportedFormat if this release does not support its feature level."""
+    """Raises UnsupportedFormat if this release does not support the directory's format or feature level."""
+    identity = IDENTITY.read(path)
+    if identity is None:
+        raise StorageError(f"{path}: has no identity file. Check the path.")
     if reason := levels.unsupported_reason(identity.newest_level):
-        raise UnsupportedFormat(f"{path}: the data directory has {reason}.")
+        raise UnsupportedFormat(f"{path / IDENTITY.name}: the data directory has {reason}.")
     return identity
 
 

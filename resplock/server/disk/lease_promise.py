@@ -11,10 +11,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from resplock.errors import StorageError
-from resplock.server.disk.files import exists, replace_file, storage_errors
-
-_FILE = "promise"
+from resplock.server.disk.small_files import PROMISE
 
 
 class LeasePromise:
@@ -22,30 +19,16 @@ class LeasePromise:
 
     def __init__(self, directory: Path, promise_ms: int) -> None:
         """promise_ms: the promise duration from now on, or 0 without leases. Raises StorageError."""
-        self._path = directory / _FILE
+        self._directory = directory
         self._promise_ms = promise_ms
-        self.previous_ms = self._read()
+        self.previous_ms = PROMISE.read(directory) or 0
         """The promise duration of the previous run, which the node must still honor."""
         if promise_ms > self.previous_ms:
-            self._write()
+            PROMISE.write(self._directory, self._promise_ms)
 
     def expire_previous(self) -> None:
         """Discard the previous run's promise, which has expired. Raises StorageError."""
         # Otherwise, the file already has the current duration.
         if self._promise_ms < self.previous_ms:
             self.previous_ms = self._promise_ms
-            self._write()
-
-    def _read(self) -> int:
-        with storage_errors(self._path, "read it"):
-            text = self._path.read_text() if exists(self._path) else "0"
-        try:
-            return int(text)
-        except ValueError:
-            raise StorageError(
-                f"{self._path}: is corrupt: it is not a number of milliseconds"
-            ) from None
-
-    def _write(self) -> None:
-        with storage_errors(self._path, "write it"):
-            replace_file(self._path, b"%d\n" % self._promise_ms)
+            PROMISE.write(self._directory, self._promise_ms)

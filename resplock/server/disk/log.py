@@ -53,7 +53,7 @@ from resplock.raft.entries import Entry, HardState, SnapshotMeta
 from resplock.raft.log import entry_bytes
 from resplock.server.disk import records, snapshot_files
 from resplock.server.disk.budget import reserve_bytes
-from resplock.server.disk.files import create_file, exists, is_missing, storage_errors
+from resplock.server.disk.files import exists, is_missing, storage_errors
 from resplock.server.disk.log_verification import (
     CORRUPTION_ADVICE,
     VerifiedLog,
@@ -76,6 +76,7 @@ from resplock.server.disk.rocks import (
     log_options,
     new_batch,
 )
+from resplock.server.disk.small_files import DAMAGE
 from resplock.server.disk.space import disk_space
 from resplock.server.disk.vote_and_mark import MarkFile, VoteFile
 from resplock.server.reporting import logs
@@ -86,7 +87,6 @@ TAIL_BYTES_MAX = 8 << 20
 _UNWRITTEN_BYTES_MAX = TAIL_BYTES_MAX // 4
 """The limit on bytes waiting for a sync. Unwritten entries are read from the tail, so they must fit."""
 
-_CORRUPTION_FILE = "damage"
 
 _log = structlog.get_logger(__name__)
 
@@ -107,20 +107,6 @@ def log_replaced_file(path: Path) -> None:
 def snapshots_directory(directory: Path) -> Path:
     """Return the snapshot directory of a data directory."""
     return directory / "snapshots"
-
-
-def read_corruption(directory: Path) -> str:
-    """Return the corruption error that made the log unwritable in an earlier run, or an empty string."""
-    path = directory / "log" / _CORRUPTION_FILE
-    with storage_errors(path, "read it"):
-        return path.read_text("utf-8", "replace") if exists(path) else ""
-
-
-def clear_corruption(directory: Path) -> None:
-    """Delete the error that `read_corruption` returns, because the log is writable again."""
-    path = directory / "log" / _CORRUPTION_FILE
-    with storage_errors(path, "remove it"):
-        path.unlink(missing_ok=True)
 
 
 @final
@@ -528,8 +514,8 @@ class Log:
             self._failure = complete
             if isinstance(complete, CorruptLog):
                 # Best effort: the disk is failing, and the original error matters more.
-                with contextlib.suppress(OSError):
-                    create_file(path / _CORRUPTION_FILE, str(complete).encode())
+                with contextlib.suppress(StorageError):
+                    DAMAGE.write(path.parent, str(complete))
             raise
 
     def _find_missing(self) -> Path | None:

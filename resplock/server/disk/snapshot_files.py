@@ -31,8 +31,6 @@ import structlog
 from resplock.errors import CorruptSnapshot, StorageError, UnsupportedFormat
 from resplock.raft.entries import SnapshotMeta
 from resplock.server.disk.files import (
-    create_file,
-    exists,
     find_files,
     make_directory,
     storage_errors,
@@ -54,7 +52,6 @@ SYNC_EVERY_BYTES = 4 << 20
 _SUFFIX = ".snapshot"
 _CORRUPT_SUFFIX = ".damaged"
 _UNFINISHED_SUFFIX = ".tmp"
-_COPY_MARKER = "copied"
 _MAGIC = b"RLSN"
 _META_BYTES_MAX = 1 << 20
 _HEADER = struct.Struct(">4sBI")
@@ -252,26 +249,6 @@ def remove_before(directory: Path, meta: SnapshotMeta) -> None:
 def remove_unfinished(directory: Path) -> None:
     """Delete the temporary files left by a crash. Call only at startup, when no writer is active."""
     _remove(_find_for_cleanup(directory, _UNFINISHED_SUFFIX))
-
-
-def create_copy_marker(directory: Path) -> None:
-    """Create the `copied` marker file durably, before a snapshot from another node is used."""
-    path = directory / _COPY_MARKER
-    with storage_errors(path, "write it"):
-        make_directory(directory)
-        create_file(path, b"")
-        sync_directory(directory)
-
-
-def has_copy_marker(directory: Path) -> bool:
-    """Return whether the state was copied from another node, and has not passed a consistency check."""
-    with storage_errors(directory / _COPY_MARKER, "read it"):
-        return exists(directory / _COPY_MARKER)
-
-
-def remove_copy_marker(directory: Path) -> None:
-    """Delete the `copied` marker file, because the state has passed a consistency check."""
-    _remove([directory / _COPY_MARKER])
 
 
 def quarantine(path: Path) -> None:

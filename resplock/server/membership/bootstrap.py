@@ -24,7 +24,6 @@ import asyncio
 import os
 import shlex
 import time
-import zlib
 from collections.abc import Callable
 from pathlib import Path
 
@@ -34,31 +33,23 @@ import structlog
 from resplock import limits
 from resplock.addresses import Address, ClusterNode, is_loopback, parse_address, split_host
 from resplock.config import Settings
-from resplock.errors import (
-    ConfigError,
-    CorruptLog,
-    CorruptSnapshot,
-    LostEntries,
-    StorageError,
-    UnsupportedFormat,
-)
+from resplock.errors import ConfigError, CorruptLog, CorruptSnapshot, LostEntries, StorageError
 from resplock.raft.entries import Configuration, Member
 from resplock.server.disk.datadir import DataDirectory, create_log
+from resplock.server.disk.file_contents import ClusterFile
 from resplock.server.disk.files import (
     exists,
     find_files,
     is_missing,
     make_directory,
-    replace_file,
     storage_errors,
     sync_directory,
 )
-from resplock.server.disk.log import Log, clear_corruption, read_corruption
+from resplock.server.disk.log import Log
 from resplock.server.disk.log_verification import REJOIN_ADVICE
 from resplock.server.disk.rocks import WRITE_BUFFER_BYTES
+from resplock.server.disk.small_files import CLUSTER, DAMAGE
 from resplock.server.membership.formation import (
-    FORMAT,
-    ClusterFile,
     Formation,
     Obstacle,
     add_command,
@@ -73,15 +64,8 @@ from resplock.server.peers import Peers, Unreachable
 
 logger = structlog.get_logger()
 
-CLUSTER_FILE = "cluster"
 _QUARANTINE_DIRECTORIES_MAX = 3
 _PROBE_EVERY_S = 0.1
-
-
-class _Format(msgspec.Struct, frozen=True):
-    """The format version: the only field that every release can read in any release's file."""
-
-    format: int
 
 
 def _ignore(_: Obstacle) -> None:
@@ -91,41 +75,10 @@ def _ignore(_: Obstacle) -> None:
 # --- the cluster file ----------------------------------------------------------------------------
 
 
-def read_cluster(directory: Path) -> ClusterFile | None:
-    """Return the cluster file of a data directory, or None if it does not exist.
-
-    Raises StorageError or UnsupportedFormat.
-    """
-    path = directory / CLUSTER_FILE
-    with storage_errors(path, "read the cluster file"):
-        try:
-            data = path.read_bytes()
-        except FileNotFoundError:
-            return None
-    try:
-        version = msgspec.json.decode(data, type=_Format).format
-        if version <= FORMAT:
-            found = msgspec.json.decode(data, type=ClusterFile)
-            if found.crc32 == _crc(found):
-                return found
-    except msgspec.MsgspecError:
-        version = 0  # undecodable, so report it as corrupt
-    if version > FORMAT:
-        raise UnsupportedFormat(
-            f"{path}: has format {version}, but this release supports only formats up to {FORMAT}. Start "
-            "the release that wrote it, or a later one."
-        )
-    raise StorageError(
-        f"{path}: is corrupt: it does not match its checksum. Restore it from a backup. If other nodes "
-        "have the data, move this directory away and start this node with an empty one: it then resyncs "
-        "from the leader."
-    )
-
-
 def stored_address(directory: Path) -> Address | None:
     """Return the address at which a node's peers know it, or None if the directory has no usable one."""
     try:
-        found = read_cluster(directory)
+        found = CLUSTER.read(directory)
         return None if found is None or found.me is None else parse_address(address_of(found.me))
     except (ConfigError, StorageError):  # a corrupt file is reported when the node starts
         return None
@@ -134,14 +87,7 @@ def stored_address(directory: Path) -> Address | None:
 def write_cluster(directory: Path, cluster: ClusterFile) -> None:
     """Store the cluster file durably. Raises StorageError."""
     assert cluster.cluster_id, "a node without a cluster has no file"
-    path = directory / CLUSTER_FILE
-    data = msgspec.json.encode(msgspec.structs.replace(cluster, crc32=_crc(cluster))) + b"\n"
-    with storage_errors(path, "write the cluster file"):
-        replace_file(path, data)
-
-
-def _crc(cluster: ClusterFile) -> int:
-    return zlib.crc32(msgspec.json.encode(msgspec.structs.replace(cluster, crc32=0)))
+    CLUSTER.write(directory, cluster)
 
 
 # --- startup -------------------------------------------------------------------------------------
@@ -150,7 +96,7 @@ def _crc(cluster: ClusterFile) -> int:
 def needs_formation(directory: Path, settings: Settings) -> bool:
     """Return whether `find_cluster` must wait for other nodes. Raises StorageError or UnsupportedFormat."""
     has_peers = any(node.id != settings.node_id for node in settings.cluster)
-    return has_peers and read_cluster(directory) is None
+    return has_peers and CLUSTER.read(directory) is None
 
 
 async def find_cluster(
@@ -170,7 +116,7 @@ async def find_cluster(
     The result is durable unless its ID is empty. In that case, the node learns the ID from the member that
     adds it. Raises StorageError, or ConfigError if the settings contradict the directory.
     """
-    found = read_cluster(directory)
+    found = CLUSTER.read(directory)
     if found is not None:
         check_address_unchanged(found, me)
         # No peer knows a standalone node's address, so it may change.
@@ -364,7 +310,7 @@ def open_log(
     try:
         # The last run found corruption that the startup checks cannot see. Without another copy of the data,
         # try the log anyway.
-        if has_copies and (corruption := read_corruption(directory.path)):
+        if has_copies and (corruption := DAMAGE.read(directory.path)):
             raise CorruptLog(corruption)
         return _open_log(directory, write_buffer_bytes), cluster
     except (CorruptLog, CorruptSnapshot, LostEntries) as error:
@@ -378,7 +324,7 @@ def _open_log(directory: DataDirectory, write_buffer_bytes: int) -> Log:
     log = Log.open(directory.path, write_buffer_bytes=write_buffer_bytes)
     try:
         log.prepare_files()
-        clear_corruption(directory.path)
+        DAMAGE.remove(directory.path)
     except BaseException:
         log.close()
         raise

@@ -25,11 +25,10 @@ import msgspec
 from resplock import levels
 from resplock.addresses import ClusterNode
 from resplock.raft.entries import Member
+from resplock.server.disk.file_contents import ClusterFile
 from resplock.server.peers.handshake import Hello, is_peer_down
 from resplock.types import NodeId
 
-FORMAT = 1
-"""The format version of the `cluster` file."""
 _CLOCK_SUFFIX = "-clock"
 """Ends the ID of a cluster that was formed with `--initial-token clock`. Every member knows the ID before it
 can lead, whatever its own settings are.
@@ -60,31 +59,6 @@ def combine(obstacles: Sequence[Obstacle]) -> Obstacle:
     """Return all reasons, and each piece of advice once."""
     advice = dict.fromkeys(each.advice for each in obstacles if each.advice)
     return Obstacle("; ".join(each.reason for each in obstacles), "; ".join(advice))
-
-
-class ClusterFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The contents of the `cluster` file."""
-
-    cluster_id: str
-    """The cluster's ID. Empty if the node has no cluster yet, in which case the file is not written."""
-    initial: tuple[Member, ...] = ()
-    """The cluster's initial members, sorted by ID. Empty on a server that was added later."""
-    me: Member | None = None
-    """This server, as its peers know it."""
-    voters: int = 0
-    """The number of voters after the last membership change, or 0 if there was none."""
-    format: int = FORMAT
-    crc32: int = 0
-
-    @property
-    def size(self) -> int:
-        """The last recorded number of voters, or 0 if unknown."""
-        return self.voters or len(self.initial)
-
-    @property
-    def is_standalone(self) -> bool:
-        """Whether this is a single-node cluster, so that no other node has the data."""
-        return self.size == 1
 
 
 def new_cluster(

@@ -16,8 +16,9 @@ from resplock.config import Settings
 from resplock.errors import ConfigError, StorageError
 from resplock.raft.entries import Member
 from resplock.server.disk.datadir import DataDirectory
+from resplock.server.disk.file_contents import ClusterFile
 from resplock.server.membership import bootstrap, peer_port
-from resplock.server.membership.formation import ClusterFile, Obstacle
+from resplock.server.membership.formation import Obstacle
 from resplock.server.peers import Identity, Peers
 from resplock.types import NodeId
 

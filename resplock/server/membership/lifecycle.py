@@ -19,11 +19,12 @@ from resplock.node import NotReadyReason, NotReadySource
 from resplock.raft.entries import Configuration, HardState
 from resplock.server.clocks import unix_ms
 from resplock.server.disk.datadir import DataDirectory
+from resplock.server.disk.file_contents import ClusterFile
 from resplock.server.engine import Engine
 from resplock.server.membership import bootstrap
 from resplock.server.membership.auto_join import AutoJoin
 from resplock.server.membership.departures import Departures
-from resplock.server.membership.formation import START_ADVICE, ClusterFile, Obstacle, level_floor
+from resplock.server.membership.formation import START_ADVICE, Obstacle, level_floor
 from resplock.server.membership.identity import LOOPBACK_HOSTS, OwnIdentity
 from resplock.server.membership.join_rounds import ListSource, run_rounds
 from resplock.server.membership.membership_conflict import MembershipConflictDetector

@@ -21,15 +21,14 @@ import asyncio
 from collections.abc import Callable
 from pathlib import Path
 
-import msgspec
 import structlog
 
 from resplock.addresses import split_host
 from resplock.errors import StorageError
 from resplock.node import Node, NotReadyReason, NotReadySource
 from resplock.raft.entries import Member
-from resplock.server.disk.files import exists, replace_file, storage_errors
-from resplock.server.membership.provenance import Origin
+from resplock.server.disk.file_contents import MembershipClaim, Origin
+from resplock.server.disk.small_files import CLAIMED
 from resplock.server.membership.rivals import RivalCheck
 from resplock.server.peers import Hello, Peers, Unreachable
 from resplock.server.process.tasks import raise_task_error
@@ -37,18 +36,9 @@ from resplock.server.tls.certificates import Certificate
 
 logger = structlog.get_logger()
 
-_FILE = _STATE = "claimed"
+_STATE = "claimed"
 _CHECKS_MAX = 8
 _CHECK_INTERVAL_S = 1.0
-
-
-class MembershipClaim(msgspec.Struct, frozen=True):
-    """The cluster and peer that list this node as a member, as stored in the data directory."""
-
-    cluster_id: str
-    node: str
-    client_address: str
-    peer_address: str
 
 
 def confirms_claim(reply: Hello, me: Member) -> bool:
@@ -72,7 +62,7 @@ class MembershipConflictDetector:
         rivals: RivalCheck,
         fatal: Callable[[Exception], None],
     ) -> None:
-        self._path = directory / _FILE
+        self._directory = directory
         self._node = node
         self._peers = peers
         self._rivals = rivals
@@ -94,17 +84,9 @@ class MembershipConflictDetector:
 
     def load(self) -> None:
         """Load the claim from the previous run. It stays valid until its cluster removes this node."""
-        with storage_errors(self._path, "read the membership claim"):
-            if not exists(self._path):
-                return
-            data = self._path.read_bytes()
-        try:
-            claim = msgspec.json.decode(data, type=MembershipClaim)
-        except msgspec.MsgspecError as error:
-            raise StorageError(
-                f"{self._path}: is corrupt: {error}. Another cluster lists this node as a member. If "
-                "this node has the correct data, start it with --alone"
-            ) from error
+        claim = CLAIMED.read(self._directory)
+        if claim is None:
+            return
         if claim.cluster_id == self._rivals.ignored_id:
             self.clear()
             return
@@ -113,7 +95,7 @@ class MembershipConflictDetector:
 
     def clear(self) -> None:
         """Delete the persisted claim, because an operator has overridden it or it no longer applies."""
-        self._path.unlink(missing_ok=True)
+        CLAIMED.remove(self._directory)
 
     def on_handshake(self, handshake: Hello, certificate: Certificate | None = None) -> None:
         """Check a handshake that another cluster has addressed to this node.
@@ -186,7 +168,6 @@ class MembershipConflictDetector:
             address=claim.client_address,
         )
         try:
-            with storage_errors(self._path, "write the membership claim"):
-                replace_file(self._path, msgspec.json.encode(claim) + b"\n")
+            CLAIMED.write(self._directory, claim)
         except StorageError as error:
             self._fatal(error)

@@ -11,7 +11,7 @@ import socket
 from resplock.addresses import PEER_PORT_OFFSET, WILDCARD_HOSTS, is_loopback, split_host
 from resplock.config import Settings
 from resplock.errors import ConfigError
-from resplock.server.membership.formation import ClusterFile
+from resplock.server.disk.file_contents import ClusterFile
 from resplock.server.peers import Peers
 
 

@@ -25,6 +25,7 @@ import shutil
 import tempfile
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -50,10 +51,11 @@ from resplock.raft.entries import (
     SnapshotMeta,
 )
 from resplock.raft.skips import SkipTracker
-from resplock.server import users_marker
+from resplock.server.clients.access_control.users_marker import UsersMarker
 from resplock.server.clocks import unix_ms
 from resplock.server.disk import snapshot_files
 from resplock.server.disk.datadir import IGNORED_NAMES, DataDirectory, locked
+from resplock.server.disk.file_contents import Origin, Provenance
 from resplock.server.disk.files import (
     exists,
     find_files,
@@ -63,16 +65,11 @@ from resplock.server.disk.files import (
     sync_directory,
 )
 from resplock.server.disk.log import Log, snapshots_directory
+from resplock.server.disk.small_files import CLUSTER, IDENTITY, PROVENANCE, USERS
 from resplock.server.disk.snapshot_files import SnapshotWriter
 from resplock.server.disk.vote_and_mark import MarkFile, VoteFile
 from resplock.server.membership.bootstrap import write_cluster
 from resplock.server.membership.formation import new_cluster
-from resplock.server.membership.provenance import (
-    PROVENANCE_FILE,
-    Origin,
-    Provenance,
-    write_provenance,
-)
 from resplock.server.membership.rivals import RESTORED
 from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.table import LockTable
@@ -84,7 +81,7 @@ logger = structlog.get_logger()
 
 _READ_BYTES = 1 << 20
 """How many bytes of the log are read into memory at a time."""
-_PARTS = ("snapshots", "log", "cluster", PROVENANCE_FILE, users_marker.NAME, "identity")
+_PARTS = ("snapshots", "log", CLUSTER.name, PROVENANCE.name, USERS.name, IDENTITY.name)
 """The parts of a data directory, in the order in which they are moved into the target. The target cannot be
 built under another name and renamed, because it may be a mount point.
 """
@@ -402,9 +399,9 @@ def _write(path: Path, node_id: NodeId, table: LockTable, meta: SnapshotMeta) ->
         directory.allow_level(table.feature_level)
         me = Member(node_id, directory.uuid)
         write_cluster(path, new_cluster((me,), me))
-        write_provenance(path, Provenance(directory.uuid, Origin.RESTORED, rivalry=RESTORED))
+        PROVENANCE.write(path, Provenance(directory.uuid, Origin.RESTORED, rivalry=RESTORED))
         if len(table.users):
-            users_marker.open_users_marker(path).record(
+            UsersMarker(None, partial(USERS.write, path)).record(
                 has_default=table.users.get(b"default") is not None, is_restored=True
             )
         writer = SnapshotWriter(

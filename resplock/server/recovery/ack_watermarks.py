@@ -17,34 +17,23 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import zlib
 from collections.abc import Callable
 from pathlib import Path
 
-import msgspec
 import structlog
 
 from resplock import limits
-from resplock.errors import StorageError
+from resplock.errors import StorageError, UnsupportedFormat
 from resplock.raft.core import RaftCore
 from resplock.raft.log_reports import AckWatermark
 from resplock.server.clocks import now_ms
-from resplock.server.disk.files import exists, replace_file, storage_errors, sync_directory
+from resplock.server.disk.file_contents import Watermarks
+from resplock.server.disk.small_files import MARKS, STALE, CorruptFile
 from resplock.server.peers import Peers, Unreachable
 from resplock.server.peers.dialer import probe_member
 from resplock.server.process.tasks import in_thread, raise_task_error
 
 logger = structlog.get_logger()
-
-FORMAT = 1
-WATERMARKS_FILE = "marks"
-STALE_FILE = "stale"
-
-
-class _WatermarkFile(msgspec.Struct, frozen=True):
-    format: int = FORMAT
-    marks: tuple[AckWatermark, ...] = ()
-    crc32: int = 0
 
 
 class AckWatermarkStore:
@@ -53,8 +42,7 @@ class AckWatermarkStore:
     def __init__(
         self, directory: Path, core: RaftCore, peers: Peers, fatal: Callable[[Exception], None]
     ) -> None:
-        self._path = directory / WATERMARKS_FILE
-        self._stale_path = directory / STALE_FILE
+        self._directory = directory
         self._has_stale_file = False
         self._core = core
         self._peers = peers
@@ -66,22 +54,17 @@ class AckWatermarkStore:
 
     def load(self) -> None:
         """Load both files from the previous run. Call this before connecting to peers."""
-        with storage_errors(self._stale_path, "read it"):
-            uuid = self._stale_path.read_bytes() if exists(self._stale_path) else None
-        if uuid == self._core.config.uuid.encode():
+        if STALE.read(self._directory) == self._core.config.uuid.encode():
             self._has_stale_file = True
             self._core.mark_stale()
-        with storage_errors(self._path, "read the ack watermarks"):
-            data = self._path.read_bytes() if exists(self._path) else encode(())
         try:
-            stored = msgspec.json.decode(data, type=_WatermarkFile)
-        except msgspec.MsgspecError:
-            stored = None
-        if stored is None or stored.crc32 != _crc(stored):
-            logger.warning("ignoring a corrupt ack watermark file", path=str(self._path))
-        elif stored.format == FORMAT:
-            self._stored = stored.marks
-            self._core.merge_watermarks(stored.marks)
+            self._stored = (MARKS.read(self._directory) or Watermarks()).marks
+        except CorruptFile:
+            path = self._directory / MARKS.name
+            logger.warning("ignoring a corrupt ack watermark file", path=str(path))
+        except UnsupportedFormat:
+            return
+        self._core.merge_watermarks(self._stored)
 
     def poll(self) -> None:
         """Update the file `stale`. Without a leader, also ask peers that may be stale for a new report."""
@@ -103,17 +86,14 @@ class AckWatermarkStore:
 
     def store_staleness(self) -> None:
         """Create or delete the file `stale`, durably. Call this before a stale node accepts entries."""
-        core, path = self._core, self._stale_path
+        core = self._core
         try:
             if core.has_stale_log and not self._has_stale_file:
                 self._has_stale_file = True
-                with storage_errors(path, "create it"):
-                    replace_file(path, core.config.uuid.encode())
+                STALE.write(self._directory, core.config.uuid.encode())
             elif self._has_stale_file and core.is_durably_caught_up:
                 self._has_stale_file = False
-                with storage_errors(path, "delete it"):
-                    path.unlink(missing_ok=True)
-                    sync_directory(path.parent)
+                STALE.remove(self._directory, durably=True)
         except StorageError as error:
             self._fatal(error)
 
@@ -153,21 +133,7 @@ class AckWatermarkStore:
         # There is one watermark per voter, including this node. A sole voter has no peer to remember.
         if len(watermarks) > 1 and watermarks != self._stored:
             try:
-                await in_thread(self._write, watermarks)
+                await in_thread(MARKS.write, self._directory, Watermarks(marks=watermarks))
             except StorageError as error:
                 self._fatal(error)
             self._stored = watermarks
-
-    def _write(self, watermarks: tuple[AckWatermark, ...]) -> None:
-        with storage_errors(self._path, "write the ack watermarks"):
-            replace_file(self._path, encode(watermarks))
-
-
-def encode(watermarks: tuple[AckWatermark, ...]) -> bytes:
-    """Return the contents of the `marks` file."""
-    stored = _WatermarkFile(marks=watermarks)
-    return msgspec.json.encode(msgspec.structs.replace(stored, crc32=_crc(stored))) + b"\n"
-
-
-def _crc(stored: _WatermarkFile) -> int:
-    return zlib.crc32(msgspec.json.encode(msgspec.structs.replace(stored, crc32=0)))

@@ -9,7 +9,6 @@ later entries in slices. The node does not restart, and continues to vote.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -21,15 +20,14 @@ from resplock.errors import StorageError
 from resplock.node import Node
 from resplock.raft.entries import SnapshotMeta
 from resplock.server.disk import snapshot_files
-from resplock.server.disk.files import replace_file, storage_errors
 from resplock.server.disk.log import Log
+from resplock.server.disk.small_files import UNAPPLIED
 from resplock.server.process.heap import load_state
 from resplock.server.process.tasks import in_thread, raise_task_error
 from resplock.state.table import LockTable
 
 logger = structlog.get_logger()
 
-_FILE = "unapplied"
 _PAUSE_S = 0.001
 _RETRY_DELAY_S = 10
 
@@ -52,26 +50,23 @@ class RebuildJob:
         self._log = log
         self._schedule = schedule
         self._task: asyncio.Task[None] | None = None
-        self._path: Path | None = None
+        self._directory: Path | None = None
         self._persisted = 0
         """The index in the `unapplied` file; 0 for none."""
 
     def load(self, data_directory: Path) -> None:
         """Load `StateHealth.unapplied_from` from the previous run. Raises StorageError."""
-        self._path = data_directory / _FILE
-        with storage_errors(self._path, "read it"), contextlib.suppress(FileNotFoundError):
-            text = self._path.read_text()
-            self._persisted = int(text) if text.strip().isdecimal() else 0
+        self._directory = data_directory
+        self._persisted = UNAPPLIED.read(data_directory) or 0
         self._node.recovery.health.load_unapplied_from(self._persisted)
 
     def persist(self) -> None:
         """Persist `StateHealth.unapplied_from`. Call this in each turn, before any reply is sent."""
         unapplied_from = self._node.recovery.health.unapplied_from
-        if unapplied_from != self._persisted and self._path is not None:
+        if unapplied_from != self._persisted and self._directory is not None:
             self._persisted = unapplied_from
             try:
-                with storage_errors(self._path, "write it"):
-                    replace_file(self._path, b"%d\n" % unapplied_from)
+                UNAPPLIED.write(self._directory, unapplied_from)
             except StorageError as error:
                 self._fatal(error)
 

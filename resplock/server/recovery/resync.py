@@ -21,6 +21,7 @@ from resplock.raft.entries import SnapshotMeta
 from resplock.server.clocks import now_ms, unix_ms
 from resplock.server.disk import snapshot_files
 from resplock.server.disk.log import Log
+from resplock.server.disk.small_files import COPIED
 from resplock.server.disk.snapshot_job import SnapshotJob
 from resplock.server.process.tasks import in_thread, raise_task_error
 from resplock.server.recovery import differences
@@ -47,7 +48,7 @@ class ResyncJob:
 
     def load(self, data_directory: Path) -> None:
         """Load the time of the last resync, and whether the state is a copy. Raises StorageError."""
-        self._has_copy_marker = snapshot_files.has_copy_marker(self._log.snapshot_directory)
+        self._has_copy_marker = COPIED.read(data_directory) is not None
         self._node.recovery.health.is_unverified_copy = self._has_copy_marker
         last_unix_ms = differences.last_unix_ms(data_directory)
         if last_unix_ms:
@@ -101,7 +102,7 @@ class ResyncJob:
         """Persist that the state is about to be copied from a peer's snapshot. Raises StorageError."""
         self._node.recovery.health.mark_copied()
         if not self._has_copy_marker:
-            snapshot_files.create_copy_marker(self._log.snapshot_directory)
+            COPIED.write(self._log.snapshot_directory.parent, b"")
             self._has_copy_marker = True
 
     def poll(self) -> None:
@@ -110,4 +111,4 @@ class ResyncJob:
             self._has_copy_marker = False
             # A leftover marker is harmless: the first consistency check after a restart clears it.
             with contextlib.suppress(StorageError):
-                snapshot_files.remove_copy_marker(self._log.snapshot_directory)
+                COPIED.remove(self._log.snapshot_directory.parent)

@@ -7,7 +7,7 @@ import socket
 
 import pytest
 
-from resplock.server.membership.bootstrap import read_cluster
+from resplock.server.disk.small_files import CLUSTER
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.corruption import write_ahead_log
 from tests.framework.fixtures import MakeCluster
@@ -122,7 +122,7 @@ def votes(node: ClusterNode) -> bool:
 
 
 def is_marked_standalone(node: ClusterNode) -> bool:
-    found = read_cluster(node.data_dir)
+    found = CLUSTER.read(node.data_dir)
     return found is None or found.is_standalone
 
 

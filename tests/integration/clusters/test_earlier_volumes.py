@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from resplock.server.membership.bootstrap import read_cluster
+from resplock.server.disk.small_files import CLUSTER
 from tests.framework import certificates
 from tests.framework.cluster import ClusterNode
 from tests.framework.fixtures import MakeCluster
@@ -27,7 +27,7 @@ def make_site(make_cluster: MakeCluster, *, is_secured: bool) -> Site:
 
 
 def cluster_of(node: ClusterNode) -> str:
-    cluster = read_cluster(node.data_dir)
+    cluster = CLUSTER.read(node.data_dir)
     assert cluster is not None
     return cluster.cluster_id
 

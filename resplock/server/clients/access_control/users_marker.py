@@ -1,6 +1,6 @@
 """What a starting node must know about the ACL users that it had before.
 
-Does no I/O: `resplock.server.users_marker` keeps these facts in a file, and the simulator on its own disk.
+Does no I/O: the server keeps these facts in the `users` file, and the simulator on its own disk.
 They exist once the node has applied a user change, outlive a corrupt log, and include no rules or passwords.
 """
 

@@ -17,17 +17,12 @@ from resplock import levels
 from resplock.addresses import Address, ClusterNode
 from resplock.node import NotReadyReason, NotReadySource
 from resplock.raft.entries import Configuration, HardState, Member, SnapshotMeta
+from resplock.server.disk.file_contents import ClusterFile, Rivalry
 from resplock.server.membership import membership_conflict
 from resplock.server.membership import restore as restore_module
 from resplock.server.membership.auto_join import AutoJoin
-from resplock.server.membership.formation import (
-    ClusterFile,
-    Formation,
-    Replies,
-    listed_member,
-    new_cluster,
-)
-from resplock.server.membership.rivals import RESTORED, RivalCheck, Rivalry
+from resplock.server.membership.formation import Formation, Replies, listed_member, new_cluster
+from resplock.server.membership.rivals import RESTORED, RivalCheck
 from resplock.server.peers.handshake import (
     ConnectionKind,
     Hello,

@@ -26,8 +26,8 @@ from resplock.node.admin_requests import AddServer, AdminRequest, RemoveServer
 from resplock.operations import Done, Granted, Result
 from resplock.raft.configurations import blocked_ids, member_ids, with_learner
 from resplock.raft.entries import Configuration, SnapshotMeta
+from resplock.server.disk.file_contents import Rivalry
 from resplock.server.membership.formation import Replies
-from resplock.server.membership.rivals import Rivalry
 from resplock.types import LockName
 from tests.simulation.sim.environment.world import MS, S, Violation, World, exponential_delay
 from tests.simulation.sim.joining.checks import JoiningChecker

@@ -11,7 +11,7 @@ import pytest
 from resplock import levels
 from resplock.errors import DirectoryInUse, StorageError, UnsupportedFormat
 from resplock.raft.entries import HardState
-from resplock.server.disk.datadir import DataDirectory, encode_identity
+from resplock.server.disk.datadir import DataDirectory
 from resplock.server.disk.log import Log
 from resplock.types import NodeId
 from tests.unit.server.disk.tools import (
@@ -254,7 +254,3 @@ def test_creation_survives_any_crash(tmp_path: Path, monkeypatch: pytest.MonkeyP
     again = DataDirectory.open(path, NODE)
     assert (label, again.uuid) == ("made", made.uuid)
     again.close()
-
-
-def test_identity_encoding_depends_on_node_id() -> None:
-    assert encode_identity("n1", "0" * 32) != encode_identity("n2", "0" * 32)

@@ -21,6 +21,7 @@ from resplock.server.disk import rocks
 from resplock.server.disk.datadir import DataDirectory
 from resplock.server.disk.files import DISK_FULL
 from resplock.server.disk.log import Log
+from resplock.server.disk.small_files import DAMAGE
 from tests.framework.platforms import DATA_SYNC
 from tests.unit.server.disk.tools import (
     EVERYTHING,
@@ -400,7 +401,7 @@ class TestFailures:
                 for first in range(1, 10):
                     log.save(None, [run(first, payload=bytes(1 << 19))])
             saved = log.last_index
-        assert "corrupt" not in str(caught.value) + log_module.read_corruption(path)
+        assert "corrupt" not in str(caught.value) + (DAMAGE.read(path) or "")
         with opened(path) as log:
             assert log.last_index == saved > 0
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from resplock.raft.entries import Entry, EntryKind, HardState
 from resplock.server.disk import records, snapshot_files
-from resplock.server.disk.datadir import DataDirectory, encode_identity
+from resplock.server.disk.datadir import DataDirectory
 from resplock.server.disk.records import Record
 from resplock.server.disk.vote_and_mark import (
     LogEndMark,
@@ -95,21 +95,13 @@ def test_snapshot_format_1(tmp_path: Path) -> None:
 def test_identity_format_1(tmp_path: Path) -> None:
     uuid = "00112233445566778899aabbccddeeff"
     line = b'{"format":1,"node":"n1","uuid":"%s","crc32":1838843187}\n' % uuid.encode()
-    assert encode_identity("n1", uuid) == line
     DataDirectory.open(tmp_path / "data", NODE).close()
     (tmp_path / "data" / "identity").write_bytes(line)
     directory = DataDirectory.open(tmp_path / "data", NODE)
     assert (directory.uuid, directory.node_id) == (uuid, "n1")
+    directory.rewrite_identity()
+    assert (tmp_path / "data" / "identity").read_bytes() == line
     directory.close()
-
-
-def test_identity_format_2(tmp_path: Path) -> None:
-    """It names the feature level, which releases compare with those that they know."""
-    uuid = "00112233445566778899aabbccddeeff"
-    line = encode_identity("n1", uuid, level=2)
-    assert line == (
-        b'{"format":2,"node":"n1","uuid":"%s","crc32":3936351875,"level":2}\n' % uuid.encode()
-    )
 
 
 def test_data_directory_layout_is_unchanged(tmp_path: Path) -> None:

@@ -17,10 +17,11 @@ from resplock.raft.entries import Configuration, Entry, EntryKind, HardState, Me
 from resplock.server.clients.topology import Topology
 from resplock.server.disk import datadir
 from resplock.server.disk.datadir import DataDirectory
+from resplock.server.disk.file_contents import ClusterFile, Rivalry
 from resplock.server.membership.auto_join import AutoJoin
 from resplock.server.membership.cluster_list import read_list
-from resplock.server.membership.formation import ClusterFile, Formation, listed_member
-from resplock.server.membership.rivals import RivalCheck, Rivalry
+from resplock.server.membership.formation import Formation, listed_member
+from resplock.server.membership.rivals import RivalCheck
 from resplock.server.peers import Hello, Identity, handshake
 from resplock.server.peers.handshake import ConnectionKind, JoinReport
 from resplock.types import NodeId
@@ -246,7 +247,7 @@ class TestAddition:
 
 
 class TestDiscardingData:
-    @pytest.mark.parametrize("step", ["create_log", "replace_file", "sync_directory"])
+    @pytest.mark.parametrize("step", ["create_log", "_new_identity", "sync_directory"])
     def test_crash_never_leaves_empty_log_with_old_uuid(
         self, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: str
     ) -> None:

@@ -19,11 +19,13 @@ from resplock.addresses import parse_address, parse_cluster
 from resplock.config import Settings
 from resplock.errors import ConfigError, CorruptLog, StorageError, UnsupportedFormat
 from resplock.raft.entries import Configuration, Entry, EntryKind, HardState, Member
+from resplock.server.disk import small_files
 from resplock.server.disk.datadir import DataDirectory
+from resplock.server.disk.file_contents import ClusterFile
 from resplock.server.disk.log import Log
 from resplock.server.disk.vote_and_mark import MarkFile
 from resplock.server.membership import bootstrap
-from resplock.server.membership.formation import ClusterFile, Obstacle, decide, new_cluster
+from resplock.server.membership.formation import Obstacle, decide, new_cluster
 from resplock.server.peers import Hello, Identity, Peers, Unreachable, handshake
 from resplock.server.peers.handshake import ConnectionKind
 from resplock.types import NodeId
@@ -177,28 +179,6 @@ def test_cluster_list_with_only_self_forms_single_node_cluster() -> None:
 # --- the cluster file -----------------------------------------------------------------------------
 
 
-def test_cluster_file_round_trips(tmp_path: Path) -> None:
-    assert bootstrap.read_cluster(tmp_path) is None
-    for written in (new_cluster(MEMBERS, ME), ClusterFile("x", (), ME), ClusterFile("x")):
-        bootstrap.write_cluster(tmp_path, written)
-        found = bootstrap.read_cluster(tmp_path)
-        assert found is not None
-        assert replace(found, crc32=0) == written
-    assert (tmp_path / "cluster").stat().st_mode & 0o777 == 0o600
-
-
-def test_cluster_file_format_1_is_read(tmp_path: Path) -> None:
-    (tmp_path / "cluster").write_bytes(
-        b'{"cluster_id":"c","initial":[["n1","u","a:1","a:11"]],"me":["n1","u","a:1","a:11"],'
-        b'"voters":3,"format":1,"crc32":3168568769}\n'
-    )
-    found = bootstrap.read_cluster(tmp_path)
-    member = Member(NodeId("n1"), "u", "a:1", "a:11")
-    assert found is not None
-    assert (found.cluster_id, found.initial, found.me) == ("c", (member,), member)
-    assert found.voters == 3
-
-
 def test_corrupt_cluster_file_is_rejected(tmp_path: Path) -> None:
     bootstrap.write_cluster(tmp_path, new_cluster(MEMBERS[:1], ME))
     path = tmp_path / "cluster"
@@ -206,16 +186,16 @@ def test_corrupt_cluster_file_is_rejected(tmp_path: Path) -> None:
     for place in range(len(data) - 1):
         path.write_bytes(data[:place] + bytes([data[place] ^ 1]) + data[place + 1 :])
         with pytest.raises(StorageError):
-            bootstrap.read_cluster(tmp_path)
+            small_files.CLUSTER.read(tmp_path)
     path.write_bytes(b"")
     with pytest.raises(StorageError, match="corrupt"):
-        bootstrap.read_cluster(tmp_path)
+        small_files.CLUSTER.read(tmp_path)
 
 
 def test_cluster_file_in_newer_format_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "cluster").write_bytes(b'{"format":2,"whatever":1}\n')
     with pytest.raises(UnsupportedFormat, match="format 2"):
-        bootstrap.read_cluster(tmp_path)
+        small_files.CLUSTER.read(tmp_path)
 
 
 def test_cluster_file_without_identity_is_rejected(tmp_path: Path) -> None:
@@ -364,7 +344,7 @@ async def test_three_empty_nodes_form_a_cluster(tmp_path: Path) -> None:
         assert len({cluster.initial for cluster in clusters}) == 1
         assert clusters[0].initial == tuple(node.member for node in found)
         for node, cluster in zip(found, clusters, strict=True):
-            stored = bootstrap.read_cluster(tmp_path / node.id)
+            stored = small_files.CLUSTER.read(tmp_path / node.id)
             assert stored is not None
             assert stored.initial == cluster.initial
             assert stored.me == node.member
@@ -410,7 +390,7 @@ async def test_data_without_cluster_file_is_rejected(tmp_path: Path) -> None:
         for settings in (Settings(node_id="n1"), settings_of(one, two)):
             with pytest.raises(StorageError, match="has data, but no `cluster` file"):
                 await find(one, tmp_path, settings, empty=False)
-            assert bootstrap.read_cluster(tmp_path / "n1") is None
+            assert small_files.CLUSTER.read(tmp_path / "n1") is None
 
 
 @on_uvloop
@@ -422,7 +402,7 @@ async def test_single_node_stores_its_new_address(
         one.member = replace(one.member, client_address="z:1", peer_address="z:11")
         found = await find(one, tmp_path, Settings(node_id="n1"))
         assert (found.cluster_id, found.me) == (began.cluster_id, one.member)
-        stored = bootstrap.read_cluster(tmp_path / "n1")
+        stored = small_files.CLUSTER.read(tmp_path / "n1")
         assert stored is not None
         assert stored.me == one.member
 
@@ -439,11 +419,11 @@ async def test_joining_node_stores_cluster_id_once_seed_has_one(
         assert (found.cluster_id, found.initial) == ("", ())
         command = f"RAFT.ADD n4 {joiner.member.client_address}@{joiner.port}"
         assert logs[0]["command"] == command
-        assert bootstrap.read_cluster(tmp_path / "n4") is None
+        assert small_files.CLUSTER.read(tmp_path / "n4") is None
         one.peers.identity = replace(one.peers.identity, cluster_id="c7", initial=(one.member,))
         found = await find(joiner, tmp_path, settings)
         assert (found.cluster_id, found.initial) == ("c7", ())
-        stored = bootstrap.read_cluster(tmp_path / "n4")
+        stored = small_files.CLUSTER.read(tmp_path / "n4")
         assert stored is not None
         assert stored.me == joiner.member
 
@@ -546,7 +526,7 @@ def test_member_with_corrupt_log_rejoins_as_new_server(
     directory.close()
     again = DataDirectory.open(tmp_path, NodeId("n1"))
     assert again.uuid == directory.uuid
-    stored = bootstrap.read_cluster(tmp_path)
+    stored = small_files.CLUSTER.read(tmp_path)
     assert stored is not None
     assert stored.me is not None
     assert (stored.initial, stored.me.uuid) == ((), again.uuid)
@@ -691,7 +671,7 @@ def test_crash_during_reset_never_leaves_empty_log_with_old_uuid(
             bootstrap.open_log(directory, cluster)[0].close()
     directory.close()
     again = DataDirectory.open(tmp_path, NodeId("n1"))
-    log, found = bootstrap.open_log(again, bootstrap.read_cluster(tmp_path))
+    log, found = bootstrap.open_log(again, small_files.CLUSTER.read(tmp_path))
     assert log.last_index == 0
     assert again.uuid != old
     assert found is not None

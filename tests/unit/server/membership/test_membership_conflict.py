@@ -14,8 +14,8 @@ from msgspec.structs import replace
 from resplock.errors import StorageError
 from resplock.node.cluster.readiness import Readiness
 from resplock.raft.entries import Member
+from resplock.server.disk.file_contents import Origin
 from resplock.server.membership.membership_conflict import MembershipConflictDetector
-from resplock.server.membership.provenance import Origin
 from resplock.server.membership.rivals import RivalCheck
 from resplock.server.peers import Hello, Identity, Unreachable
 from resplock.server.peers.handshake import (
@@ -165,9 +165,9 @@ async def test_only_claiming_cluster_can_end_its_claim(tmp_path: Path) -> None:
 
 async def test_unreadable_claim_file_fails_startup(tmp_path: Path) -> None:
     (tmp_path / "claimed").write_bytes(b'{"cluster_id": ')
-    with pytest.raises(StorageError, match=r"claimed: is corrupt: .*--alone"):
+    with pytest.raises(StorageError, match=r"claimed: is corrupt.*--alone"):
         Standalone(tmp_path, None).claims.load()
     (tmp_path / "claimed").unlink()
     (tmp_path / "claimed").mkdir()
-    with pytest.raises(StorageError, match="cannot read the membership claim"):
+    with pytest.raises(StorageError, match="claimed: cannot read it"):
         Standalone(tmp_path, None).claims.load()

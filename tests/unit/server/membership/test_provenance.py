@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from resplock.server.disk.datadir import DataDirectory
+from resplock.server.disk.file_contents import ClusterFile, Origin, Rivalry
 from resplock.server.membership import restore
-from resplock.server.membership.formation import ClusterFile, new_cluster
-from resplock.server.membership.provenance import Origin, ProvenanceStore
-from resplock.server.membership.rivals import Rivalry
+from resplock.server.membership.formation import new_cluster
+from resplock.server.membership.provenance import ProvenanceStore
 from tests.unit.node.servers import member_of
 
 pytestmark = pytest.mark.standard

@@ -13,8 +13,7 @@ from resplock.errors import StorageError
 from resplock.raft.entries import Configuration
 from resplock.raft.log_reports import AckWatermark, LogReport
 from resplock.server.disk.datadir import DataDirectory
-from resplock.server.recovery import ack_watermarks as module
-from resplock.server.recovery.ack_watermarks import STALE_FILE, WATERMARKS_FILE, AckWatermarkStore
+from resplock.server.recovery.ack_watermarks import AckWatermarkStore
 from resplock.types import NodeId
 from tests.unit.raft.cluster import Cluster
 from tests.unit.server.peers.nodes import Node, eventually, nodes, on_uvloop
@@ -23,6 +22,7 @@ pytestmark = pytest.mark.standard
 
 
 MARKS = (AckWatermark("u-n1", 2, 9), AckWatermark("u-n2", 2, 7), AckWatermark("u-n3"))
+MARKS_FILE = b'{"format":1,"marks":[["u-n1",2,9],["u-n2",2,7],["u-n3",0,0]],"crc32":3015221045}\n'
 
 
 def fail(error: Exception) -> None:
@@ -41,10 +41,10 @@ async def test_watermarks_survive_restart(tmp_path: Path) -> None:
     cluster.core("n2").merge_watermarks(MARKS)
     before = store_for(tmp_path, cluster)
     await before.store()
-    (tmp_path / WATERMARKS_FILE).rename(tmp_path / "kept")
+    (tmp_path / "marks").rename(tmp_path / "kept")
     await before.store()
-    assert not (tmp_path / WATERMARKS_FILE).exists(), "nothing is new"
-    (tmp_path / "kept").rename(tmp_path / WATERMARKS_FILE)
+    assert not (tmp_path / "marks").exists(), "nothing is new"
+    (tmp_path / "kept").rename(tmp_path / "marks")
     cluster.crash("n2")
     cluster.restart("n2")
     store_for(tmp_path, cluster).load()
@@ -61,9 +61,9 @@ async def test_single_node_stores_no_watermarks(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("at", [0, 30, -8])
 def test_corrupt_watermark_file_is_ignored_with_warning(tmp_path: Path, at: int) -> None:
-    data = bytearray(module.encode(MARKS))
+    data = bytearray(MARKS_FILE)
     data[at] ^= 1
-    (tmp_path / WATERMARKS_FILE).write_bytes(data)
+    (tmp_path / "marks").write_bytes(data)
     cluster = Cluster(3)
     with capture_logs() as logs:
         store_for(tmp_path, cluster).load()
@@ -81,7 +81,7 @@ def test_stale_flag_survives_restart_until_caught_up(tmp_path: Path) -> None:
     recollection.load()
     recollection.store_staleness()
     assert cluster.core("n2").has_stale_log
-    assert (tmp_path / STALE_FILE).read_bytes() == b"u-n2"
+    assert (tmp_path / "stale").read_bytes() == b"u-n2"
     cluster.elect("n1")
     cluster.tick(count=2)
     recollection.store_staleness()
@@ -89,19 +89,14 @@ def test_stale_flag_survives_restart_until_caught_up(tmp_path: Path) -> None:
 
 
 def test_stale_file_of_earlier_uuid_is_ignored(tmp_path: Path) -> None:
-    (tmp_path / STALE_FILE).write_bytes(b"an earlier uuid")
+    (tmp_path / "stale").write_bytes(b"an earlier uuid")
     cluster = Cluster(3)
     store_for(tmp_path, cluster).load()
     assert not cluster.core("n2").has_stale_log
 
 
-def test_watermark_format_1_is_unchanged() -> None:
-    kept = b'{"format":1,"marks":[["u-n1",2,9],["u-n2",2,7],["u-n3",0,0]],"crc32":3015221045}\n'
-    assert module.encode(MARKS) == kept
-
-
 def test_watermark_file_without_identity_does_not_block_start(tmp_path: Path) -> None:
-    (tmp_path / WATERMARKS_FILE).write_bytes(module.encode(MARKS))
+    (tmp_path / "marks").write_bytes(MARKS_FILE)
     DataDirectory.open(tmp_path, NodeId("n1")).close()
 
 
