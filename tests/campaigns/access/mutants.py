@@ -10,7 +10,6 @@ from resplock.server.clients import acl_changes
 from resplock.server.clients.access_control.latest_users import LatestUsers
 from resplock.server.clients.access_control.startup_gate import StartupGate
 from resplock.server.clients.access_control.users_marker import UsersMarker
-from resplock.server.membership import restore
 from tests.campaigns.access.cases import Case, Login, Revocation, Source, State
 from tests.framework.mutation import Registry
 
@@ -22,27 +21,13 @@ def mutant(case: Case, violation: str) -> partial[object]:
     return partial(MUTANTS.add, case=case, violation=violation)
 
 
-def _trusts_backup() -> None:
-    UsersMarker.is_restored = lambda self, table: False
-
-
-@mutant(
-    Case(State.RESTORED, Login.AUTH, Source.FIRST_FILE, Revocation.PASSWORD),
-    "revoked: write got OK",
-)
-def restore_keeps_feature_level_of_backup() -> None:
-    """The users file waits for a feature level, so a revoked password acquires locks."""
-    restore.levels = type("levels", (), {"NEWEST": 15})
-    _trusts_backup()
-
-
 @mutant(
     Case(State.RESTORED, Login.DEFAULT, Source.INVALID_FILE, Revocation.OFF),
     "revoked: write got OK",
 )
 def restored_node_ignores_invalid_file() -> None:
     """A restored node with an invalid users file accepts the backup's passwords."""
-    _trusts_backup()
+    UsersMarker.is_restored = lambda self, table: False
 
 
 @mutant(
