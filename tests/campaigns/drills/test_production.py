@@ -17,7 +17,7 @@ from tests.campaigns.drills.production import PAGE, ProductionSite, Prometheus, 
 from tests.campaigns.drills.site import DOMAIN, PORT, POSTINST, USERS, block, step
 from tests.framework import pages
 from tests.framework.pages import Example
-from tests.framework.releases import COMMITS, check_out
+from tests.framework.releases import PREVIOUS, check_out
 from tests.framework.waiting import eventually
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(900)]
@@ -25,14 +25,12 @@ needs_prometheus = pytest.mark.skipif(
     not shutil.which("prometheus"), reason="the package prometheus is missing"
 )
 
-PREVIOUS = list(COMMITS)[-1]
 RESTARTED = r"(any one node|with Sentinel): ConnectionError"
 """The documented errors of redis-py's own lock class during a rolling restart."""
 
 NOT_RUN = {
     r"kubectl|helm ": "tests/campaigns/kubernetes runs these",
     r"\.venv/|^(make|python|apt|podman|go|npm|pip|resplock serve) ": "not for a running cluster",
-    r"-h(ost)? n1( |$)|new/bin": "for a cluster of 0.3.0 or earlier",
     r"-p 7390|\.lua$|trial\.log": "for a trial server of its own",
     r"^resplock run --lock NAME|^resplock (backup|remove|history)$|^RAFT.(ADD|REMOVE|SKIP)$": "only a name",
     r"^WAIT$|^LOCK.BREAK$|^CONFIG SET maxmemory$|^d[fu] [^/]*$": "only a name",

@@ -14,11 +14,10 @@ from pathlib import Path
 
 from scripts.follow_containerfile import CODENAMES, base_image
 from tests import ROOT
-from tests.framework.releases import COMMITS
+from tests.framework.releases import COMMITS, PREVIOUS
 
 REPOSITORY = "localhost/resplock"
 CURRENT_TAG = "current"
-PREVIOUS_TAG = "0.11.0"
 
 _CACHE = ROOT / ".tools" / "kubernetes-images"
 _CONTAINERFILE = "deploy/Containerfile"
@@ -67,7 +66,7 @@ class Builder:
 
     def previous(self) -> Path:
         """Return the image of the previous release, built from its own Containerfile, but not compiled."""
-        commit = COMMITS[PREVIOUS_TAG]
+        commit = COMMITS[PREVIOUS]
 
         def build(name: str) -> None:
             context = self._directory / "previous"
@@ -75,7 +74,7 @@ class Builder:
             _run("git", "-C", context, "checkout", "--quiet", commit)
             self._build_containerfile(name, context, (), compiled=False)
 
-        return self._cached("previous", commit, f"{REPOSITORY}:{PREVIOUS_TAG}", build)
+        return self._cached("previous", commit, f"{REPOSITORY}:{PREVIOUS}", build)
 
     def current(self, build_args: Sequence[str], *, compiled: bool) -> Path:
         """Return the image of the working tree. build_args: NAME=VALUE for the Containerfile's ARGs."""

@@ -10,7 +10,7 @@ import pytest
 from resplock import levels
 from tests import ROOT
 from tests.campaigns.kubernetes.chart import MANIFEST
-from tests.campaigns.kubernetes.images import PREVIOUS_TAG, REPOSITORY
+from tests.campaigns.kubernetes.images import REPOSITORY
 from tests.campaigns.kubernetes.site import (
     IMAGE,
     Release,
@@ -20,11 +20,11 @@ from tests.campaigns.kubernetes.site import (
     pod_spec,
     until,
 )
-from tests.framework.releases import COMMITS, LEVELS
+from tests.framework.releases import COMMITS, LEVELS, PREVIOUS
 
 pytestmark = pytest.mark.nightly
 
-PREVIOUS_IMAGE = f"{REPOSITORY}:{PREVIOUS_TAG}"
+PREVIOUS_IMAGE = f"{REPOSITORY}:{PREVIOUS}"
 
 
 def apply(release: Release, manifest: str, image: str) -> None:
@@ -42,7 +42,7 @@ def images(release: Release) -> set[str]:
 
 @pytest.fixture(scope="module")
 def previous_manifest(site: Site) -> str:
-    return site.run(f"git -C {ROOT} show {COMMITS[PREVIOUS_TAG]}:deploy/kubernetes.yaml")
+    return site.run(f"git -C {ROOT} show {COMMITS[PREVIOUS]}:deploy/kubernetes.yaml")
 
 
 @pytest.fixture(scope="module")
@@ -64,11 +64,11 @@ def test_upgrade_and_rollback_keep_locks(
     release: Release, workload: Workload, previous_manifest: str
 ) -> None:
     site = release.site
-    with workload.step(f"upgrade from {PREVIOUS_TAG}"):
+    with workload.step(f"upgrade from {PREVIOUS}"):
         apply(release, MANIFEST.read_text(), IMAGE)
     assert images(release) == {IMAGE}
     is_level_pending = f"feature level {levels.NEWEST}" in (release.status()["upgrade"] or "")
-    assert is_level_pending == (LEVELS[PREVIOUS_TAG] < levels.NEWEST)
+    assert is_level_pending == (LEVELS[PREVIOUS] < levels.NEWEST)
     with workload.step("rollback of the image"):
         site.run(f"kubectl set image statefulset/resplock resplock={PREVIOUS_IMAGE}")
         site.run("kubectl rollout status statefulset/resplock")

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from resplock import __version__
-from tests.campaigns.kubernetes.images import CURRENT_TAG, PREVIOUS_TAG
+from tests.campaigns.kubernetes.images import CURRENT_TAG
 from tests.campaigns.kubernetes.site import Release, Site, Workload, documented
-from tests.framework.releases import LEVELS, check_out
+from tests.framework.releases import LEVELS, PREVIOUS, check_out
 
 pytestmark = pytest.mark.nightly
 
@@ -15,10 +15,10 @@ pytestmark = pytest.mark.nightly
 @pytest.fixture(scope="module")
 def release(site: Site) -> Release:
     release = Release(site)
-    release.values["image"]["tag"] = PREVIOUS_TAG
+    release.values["image"]["tag"] = PREVIOUS
     release.values["tls"] = {"enabled": True}
     (site.directory / "previous").mkdir()
-    check_out(PREVIOUS_TAG, site.directory / "previous", "deploy/helm")
+    check_out(PREVIOUS, site.directory / "previous", "deploy/helm")
     release.follow("resplock certs")
     site.run(release.adapt(documented("helm test").replace("deploy/", "previous/deploy/")))
     return release
@@ -32,7 +32,7 @@ def workload(release: Release) -> Workload:
 def test_upgrade_with_node_down_waits_for_it(release: Release, workload: Workload) -> None:
     release.values["image"]["tag"] = CURRENT_TAG
     claims = release.site.run("kubectl get pvc --output=jsonpath={..uid}")
-    with workload.step(f"upgrade from {PREVIOUS_TAG} with a node down"):
+    with workload.step(f"upgrade from {PREVIOUS} with a node down"):
         release.break_node(0)
         release.start_upgrade()
         release.wait_for_report(1, "the quorum needs it without resplock-0")
@@ -40,22 +40,22 @@ def test_upgrade_with_node_down_waits_for_it(release: Release, workload: Workloa
         release.wait_until_healthy()
     assert release.site.run("kubectl get pvc --output=jsonpath={..uid}") == claims
     assert {each["version"] for each in release.status()["nodes"]} <= {__version__, None}
-    assert release.metric(0, "resplock_feature_level") == LEVELS[PREVIOUS_TAG]
+    assert release.metric(0, "resplock_feature_level") == LEVELS[PREVIOUS]
 
 
 def test_rollback_to_previous_chart(release: Release, workload: Workload) -> None:
-    with workload.step(f"rollback to {PREVIOUS_TAG}"):
+    with workload.step(f"rollback to {PREVIOUS}"):
         release.follow("helm rollback resplock --wait")
         release.wait_until_healthy()
-    assert {each["version"] for each in release.status()["nodes"]} <= {PREVIOUS_TAG, None}
+    assert {each["version"] for each in release.status()["nodes"]} <= {PREVIOUS, None}
     assert release.revision()
 
 
 def test_current_chart_rolls_back_previous_image(release: Release, workload: Workload) -> None:
     """`--reuse-values` gives the chart only the values that the previous one had."""
     site = release.site
-    release.values["image"]["tag"] = PREVIOUS_TAG
-    with workload.step(f"the current chart with the {PREVIOUS_TAG} image"):
+    release.values["image"]["tag"] = PREVIOUS
+    with workload.step(f"the current chart with the {PREVIOUS} image"):
         site.run("helm upgrade resplock deploy/helm/resplock --reuse-values --wait --timeout 10m")
         release.wait_until_healthy()
         release.upgrade(replicas=5)
