@@ -8,13 +8,13 @@ benchmark.
 from __future__ import annotations
 
 import argparse
+import socket
 import statistics
 import sys
 import time
 from pathlib import Path
 
 from bench.clients.client import Client
-from bench.far import NamespacedNode
 from bench.systems.cluster import CONVERGENCE_DEADLINE_S, Cluster, Node
 from bench.systems.servers import BenchError, benchmark, data_parent, report_header
 from bench.systems.slow_links import SlowLinks
@@ -26,6 +26,23 @@ LAYOUTS = {
 }
 """The round-trip time between each pair of nodes, in milliseconds."""
 WARM_UP_CYCLES = 5
+
+
+class NamespacedNode(Node):
+    """A node that runs in its own network namespace."""
+
+    def __init__(self, parent: Path, node_id: str, links: SlowLinks) -> None:
+        super().__init__(parent, node_id)
+        self._links = links
+        self._number = int(node_id.removeprefix("n"))
+        self.host = links.address(self._number)
+
+    def command(self) -> list[str]:
+        return [*self._links.inside(self._number), *super().command()]
+
+    def connect(self, timeout_s: float = 60) -> socket.socket:
+        with self._links.entered(self._number):
+            return super().connect(timeout_s)
 
 
 def move_leadership(cluster: Cluster, leader: Node) -> None:

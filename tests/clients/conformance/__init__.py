@@ -9,10 +9,8 @@ clients.py              finds and builds the clients
 conftest.py             builds the selected clients once per test module
 drivers/                one directory per client, with its side of the driver protocol
 mutants.py              deliberately broken clients, each of which must fail a scenario
-benchmark.py            10,000 waiters in each driver: `make bench-tasks`
 test_all_clients.py     every scenario against every client: `make conformance`
 test_fault_matrix.py    the fault matrix for every client, and its controls: `make conformance`
 test_faults.py          a short slice of the fault matrix: `make test-all`
-test_benchmark.py       the benchmark, with a few waiters
 test_python_clients.py  a short slice that needs only Python: `make test-all`
 """

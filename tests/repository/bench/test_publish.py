@@ -1,4 +1,4 @@
-"""The generated tables and chart, and the paired comparison with a release."""
+"""The generated tables and chart."""
 
 from __future__ import annotations
 
@@ -8,13 +8,12 @@ from xml.etree import ElementTree
 
 import pytest
 
-from bench import compare, figures, publish, release, scaling
+from bench import compare, figures, publish, scaling
 from bench.clients.lockbench import REDIS_PY, REDISSON
 from bench.output import chart, tables
 from bench.output.dataset import COMPILED_CLUSTER, ETCD, REDIS, REDISRAFT, Dataset, Failover
 from bench.output.report import Point, Run, confidence_interval
 from bench.systems.servers import PURE_PYTHON, BenchError
-from tests.framework.releases import COMMITS
 from tests.repository.bench.timelines import timeline_of
 
 SVG = "{http://www.w3.org/2000/svg}"
@@ -154,27 +153,6 @@ def test_confidence_interval_of_median_uses_sign_test_ranks(
     count: int, expected: tuple[int, int]
 ) -> None:
     assert confidence_interval(list(range(count, 0, -1))) == expected
-
-
-def test_default_baseline_is_last_release() -> None:
-    assert list(COMMITS)[-1] == release.LAST_RELEASE
-
-
-def test_release_ratio_uses_the_cpu_time_of_all_nodes() -> None:
-    old = Run("resplock", "64", 1000, 1, 2, [30, 10])
-    pairs = [(old, Run("resplock", "64", 900, 1, 2, [30, cpu_ms])) for cpu_ms in (10, 14, 18)]
-    assert release.format_table({release.Case("lock", Point(64)): pairs}).splitlines()[-1] == (
-        "| lock | 64 | 40.0 | 44.0 | **1.10** (1.00 to 1.20) | **0.90** (0.90 to 0.90) |"
-    )
-
-
-@pytest.mark.parametrize(("cpu_ms", "failures"), [((104, 120, 130), 0), ((106, 107, 108), 1)])
-def test_release_check_fails_only_if_whole_interval_exceeds_bound(
-    cpu_ms: tuple[int, ...], failures: int
-) -> None:
-    old = Run("resplock", "64", 1000, 1, 2, [100])
-    pairs = [(old, old._replace(cpu_ms_per_1000=[each])) for each in cpu_ms]
-    assert len(release.regressions({release.Case("script", Point(64)): pairs})) == failures
 
 
 def test_script_workload_gets_own_tables_and_panel(results: Dataset) -> None:

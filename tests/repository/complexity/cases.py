@@ -692,7 +692,7 @@ FIXED_SIZE = {
     "starts a background job, or reads a fixed part of its result; `make bench-scale` measures snapshots": """
         SAVE, BGSAVE, BGREWRITEAOF, RAFT.SNAPSHOT, RAFT.READ, RAFT.COMPARE
     """,
-    "runs in a thread, under a time limit; `python -m bench.history` measures a full store": """
+    "runs in a thread, under a time limit; test_queries.py bounds its work on a full store": """
         LOCK.HISTORY, LOCK.WAITS
     """,
     "stops the node on purpose": "SHUTDOWN, DEBUG SLEEP",

@@ -12,7 +12,6 @@ from typing import Any
 
 import pytest
 
-from bench.history import fill
 from resplock import glob, limits
 from resplock.server.clocks import unix_ms
 from resplock.server.history import ranking
@@ -22,6 +21,7 @@ from resplock.server.history.rows import FOREVER, Answer, Query, gap_row, to_tex
 from resplock.server.history.store import DAY_MS, HOUR_MS, Store
 from resplock.server.history.worker import answer_query
 from resplock.state.journal.records import LOST, MINUTE_MS, RELEASED, Gap
+from tests.unit.server.history.full_store import fill
 from tests.unit.server.history.replica import EPOCH, MakeReplica, Replica, ask, cycles, pick
 
 
