@@ -190,6 +190,7 @@ def test_commands_and_flags_in_the_text_exist() -> None:
         f"{page.name}: {each}"
         for page in PAGES
         if page.name not in ("reference.md", "lock-commands.md")  # generated
+        if page.name != "CHANGELOG.md"  # also names what has been removed
         for each in re.findall(r"`([^`]+)`", without_code(page))
         if not exists(each) and not (each.startswith("--") and page.name in PAGES_WITH_OTHER_FLAGS)
     ]
