@@ -38,7 +38,10 @@ REPLACEMENTS = {"membership", "wipe", "damage", "old-copy"}
 """The fault kinds that replace a server or its data."""
 
 UPGRADE_INTERVAL = 3 * S
-"""The mean interval between upgrades or rollbacks, in runs that start with an old release."""
+"""The mean interval between upgrades or rollbacks, in runs that start with the previous release."""
+
+PREVIOUS_LEVEL = levels.KNOWN[-2]
+"""The newest feature level that the previous release supports."""
 
 STALE_DISK_INTERVAL = 2 * S
 """The mean interval between restores of one machine's stale disk image. See `draw_stale_disk`."""
@@ -229,33 +232,20 @@ class Knobs:
     has_library_rivals: bool = False
     """Whether those clients compete for one lock from both sides of a leader isolation. Never drawn."""
 
-    is_old: bool = False
-    """Whether all servers start with a release that supports only the first feature level."""
-
-    is_former: bool = False
-    """Whether all servers start with release 0.3.0. `is_old` takes precedence."""
-
-    starts_at_0_4: bool = False
-    """Whether all servers start with release 0.4.0. They can roll back to it until the level rises."""
-    starts_at_0_5: bool = False
-    """The same for release 0.5.0."""
-    starts_at_0_6: bool = False
-    """The same for release 0.6.0."""
-    starts_at_0_7: bool = False
-    """The same for release 0.7.0."""
-    starts_at_0_8: bool = False
-    """The same for release 0.8.0."""
-    starts_at_0_9: bool = False
-    """The same for release 0.9.0."""
-    is_mixed: bool = False
-    """Whether only one server starts with that release, in a new cluster (see `mixed_clusters`)."""
+    is_upgrade: bool = False
+    """Whether the servers start with the previous release. They can roll back to it until the level rises."""
+    is_new: bool = False
+    """Whether the cluster has just been formed, and so starts at the first feature level. With `is_upgrade`,
+    only its last founder runs the previous release."""
+    stored_level: int = 0
+    """If nonzero, the servers start from logs of this level, which is below the floor (see `stored_logs`)."""
 
     cancels: float = 0.0
     """The share of acquires with a REQUEST that their client cancels on another connection."""
     late_copies: float = 0.0
     """The share of acquires with a REQUEST that also arrive later, on a connection that then closes."""
     release_copies: float = 0.0
-    """The share of releases that have a REQUEST, and also arrive later. Needs RELEASE_0_7 from the start."""
+    """The share of releases that have a REQUEST, and also arrive later."""
     has_lock_steps: bool = False
     """Whether transactions of string commands contain LOCK commands."""
     lock_transactions: float = 0.0
@@ -264,7 +254,7 @@ class Knobs:
     """The share of acquires with a REQUEST whose ID the client also uses for another command."""
 
     pioneers: int = 0
-    """The number of clients that use new commands during a rolling upgrade (see `pioneers`)."""
+    """The number of clients that use new commands during a rolling upgrade (see `upgrade_clients`)."""
 
     has_script_floods: bool = False
     """Whether a client floods the script cache and the step budget (see `script_floods`)."""
@@ -311,18 +301,13 @@ class Knobs:
 
     @property
     def oldest_level(self) -> int:
-        """The newest feature level supported by the release that all servers start with."""
-        starts = {
-            levels.FIRST: self.is_old,
-            levels.RELEASE_0_3: self.is_former,
-            levels.RELEASE_0_4: self.starts_at_0_4,
-            levels.RELEASE_0_5: self.starts_at_0_5,
-            levels.RELEASE_0_6: self.starts_at_0_6,
-            levels.RELEASE_0_7: self.starts_at_0_7,
-            levels.RELEASE_0_8: self.starts_at_0_8,
-            levels.RELEASE_0_9: self.starts_at_0_9,
-        }
-        return next((level for level, is_start in starts.items() if is_start), levels.NEWEST)
+        """The newest feature level that all servers support at the start."""
+        return PREVIOUS_LEVEL if self.is_upgrade else levels.NEWEST
+
+    @property
+    def floor(self) -> int:
+        """The lowest feature level at which the cluster may serve."""
+        return self.oldest_level if self.is_new else levels.FLOOR
 
 
 def draw(rng: random.Random) -> Knobs:
@@ -375,7 +360,7 @@ def draw_all(world: World) -> Knobs:
     knobs = replace(
         knobs, applied_per_turn=rng.choice((1, 10, 500)), behind_max=rng.choice((0, 10, 10_000))
     )
-    knobs = draw_upgrades(world.rng("updates"), draw_leader_isolation(world.rng("tries"), knobs))
+    knobs = draw_first_level(world.rng("updates"), draw_leader_isolation(world.rng("tries"), knobs))
     knobs = draw_stale_disk(world.rng("copies"), knobs)
     knobs = draw_cooldowns(world.rng("spent"), knobs)
     if knobs.lease:
@@ -387,7 +372,7 @@ def draw_all(world: World) -> Knobs:
     if has_bad_states:
         knobs = draw_poison_commands(world.rng("failures"), knobs)
     if combines or not knobs.has_failures:
-        knobs = draw_recent_upgrade(world.rng("upgrade from 0.4"), knobs, may_mix=combines)
+        knobs = draw_upgrade(world.rng("upgrade from 0.4"), knobs)
     knobs = replace(knobs, late_copies=world.rng("late copies").choice((0.0, 0.0, 0.3)))
     knobs = replace(knobs, has_lock_steps=world.rng("lock steps").random() < 0.5)
     knobs = replace(knobs, cancels=world.rng("cancels").choice((0.0, 0.1, 0.5)))
@@ -466,11 +451,11 @@ def draw_commands_at_limits(rng: random.Random, knobs: Knobs) -> Knobs:
 
 
 def draw_lock_transactions(rng: random.Random, knobs: Knobs) -> Knobs:
-    """Sometimes add transactions of LOCK commands, and reused IDs, if all servers run the newest release.
+    """Sometimes add transactions of LOCK commands, and reused IDs.
 
     The reference model does not know whether a release's reply fits under a memory limit.
     """
-    if rng.random() < 0.6 or knobs.oldest_level < levels.NEWEST or knobs.memory_limits:
+    if rng.random() < 0.6 or knobs.memory_limits:
         return knobs
     return replace(
         knobs, lock_transactions=rng.choice((0.1, 0.3)), reused_ids=rng.choice((0.0, 0.2))
@@ -480,7 +465,7 @@ def draw_lock_transactions(rng: random.Random, knobs: Knobs) -> Knobs:
 def draw_script_floods(rng: random.Random, knobs: Knobs) -> Knobs:
     """Sometimes add script floods, if no other workload has scripts that they could evict."""
     scripts = (knobs.strings, knobs.workers, knobs.has_long_list, knobs.memory_limits)
-    if any(scripts) or knobs.oldest_level < levels.RELEASE_0_6 or rng.random() < 0.6:
+    if any(scripts) or rng.random() < 0.6:
         return knobs
     size = 256 << 10  # a snapshot with a full script cache would take 14 s in 64-byte chunks
     return replace(
@@ -491,7 +476,7 @@ def draw_script_floods(rng: random.Random, knobs: Knobs) -> Knobs:
 def draw_collection_workloads(world: World, knobs: Knobs) -> Knobs:
     """Sometimes add a long list, or else producers, consumers, ACL users and lock libraries."""
     rng = world.rng("workers")
-    if knobs.is_old or rng.random() < 0.7:
+    if rng.random() < 0.7:
         return draw_long_list(world.rng("long list"), knobs)
     members = world.rng("members").choice((0, 8))
     knobs = replace(knobs, has_users_files=world.rng("has users files").random() < 0.5)
@@ -502,52 +487,30 @@ def draw_collection_workloads(world: World, knobs: Knobs) -> Knobs:
     return replace(knobs, workers=rng.choice((3, 9)), members=members, libraries=libraries)
 
 
-def draw_upgrades(rng: random.Random, knobs: Knobs) -> Knobs:
-    """Sometimes add a rolling upgrade from 0.3.0 or an earlier release, with occasional rollbacks."""
+def draw_first_level(rng: random.Random, knobs: Knobs) -> Knobs:
+    """Sometimes start below the floor: as a new cluster, or from the logs of an old release."""
     if rng.random() < 0.8:
         return knobs
-    faults = knobs.faults | {"update": int(UPGRADE_INTERVAL * rng.choice((0.3, 1.0)))}
-    knobs = replace(knobs, is_old=True, faults=faults)
-    if rng.random() < 0.6:
-        return knobs
-    faults.pop("membership", None)  # a lone 0.3.0 node would reject no commands
-    return replace(
-        knobs,
-        servers=max(knobs.servers, 3),
-        pioneers=3,
-        is_old=rng.random() < 0.5,
-        is_former=True,
-    )
+    if rng.random() < 0.4:
+        return replace(knobs, is_new=True)
+    old_levels = [level for level in levels.KNOWN if level < levels.FLOOR]
+    return replace(knobs, stored_level=rng.choice(old_levels))
 
 
-def draw_recent_upgrade(rng: random.Random, knobs: Knobs, *, may_mix: bool) -> Knobs:
-    """Sometimes add a rolling upgrade from 0.4.0 or a later release, with rollbacks."""
-    if rng.random() < 0.75 or knobs.oldest_level < levels.NEWEST:
+def draw_upgrade(rng: random.Random, knobs: Knobs) -> Knobs:
+    """Sometimes add a rolling upgrade from the previous release, with rollbacks."""
+    if rng.random() < 0.75:
         return knobs
-    faults = knobs.faults | {"update": int(UPGRADE_INTERVAL * rng.choice((1, 3)))}
-    share = rng.random()
-    if knobs.has_failures:
-        share = max(share, 0.3)  # at level 14, a tainted snapshot can go unnoticed
-    return replace(
-        knobs,
-        is_mixed=may_mix and knobs.servers > 1 and rng.random() < 0.5,
-        starts_at_0_4=share < 0.3,
-        starts_at_0_5=0.3 <= share < 0.6,
-        starts_at_0_6=0.6 <= share < 0.7,
-        starts_at_0_7=0.7 <= share < 0.78,
-        starts_at_0_8=0.78 <= share < 0.86,
-        starts_at_0_9=share >= 0.86,
-        faults=faults,
-    )
+    faults = knobs.faults | {"update": int(UPGRADE_INTERVAL * rng.choice((0.3, 1, 3)))}
+    return replace(knobs, is_upgrade=True, pioneers=rng.choice((0, 2)), faults=faults)
 
 
 def draw_long_list(rng: random.Random, knobs: Knobs) -> Knobs:
-    """Sometimes add a long list, most often during an upgrade from 0.4.0.
+    """Sometimes add a long list.
 
     The scaled-down limits apply to all collections, so the run must have no other workload that uses one.
     """
-    share = 0.7 if knobs.starts_at_0_4 else 0.1
-    if rng.random() >= share or knobs.oldest_level < levels.RELEASE_0_4:
+    if rng.random() >= 0.1:
         return knobs
     return replace(knobs, has_long_list=True, snapshot_entries=min(knobs.snapshot_entries, 200))
 
@@ -568,7 +531,7 @@ def draw_memory_limits(rng: random.Random, knobs: Knobs, share: float = 0.2) -> 
     The flood needs collections of full size. The checker needs one memory estimate per log index, but
     replicas differ between a failing command and its SKIP entry.
     """
-    if rng.random() >= share or knobs.oldest_level < levels.RELEASE_0_4:
+    if rng.random() >= share:
         return knobs
     if knobs.has_failures or knobs.has_long_list:
         return knobs
@@ -592,7 +555,7 @@ def draw_memory_limits(rng: random.Random, knobs: Knobs, share: float = 0.2) -> 
 
 def draw_stale_disk(rng: random.Random, knobs: Knobs) -> Knobs:
     """Sometimes add the fault that restores one machine's stale disk image."""
-    if rng.random() < 0.85 or knobs.servers < 3 or knobs.is_old or knobs.is_former:
+    if rng.random() < 0.85 or knobs.servers < 3:
         return knobs
     return replace(knobs, faults=knobs.faults | {"old-copy": STALE_DISK_INTERVAL})
 
@@ -613,7 +576,7 @@ def draw_restores(world: World, knobs: Knobs) -> Knobs:
 
 def draw_disk_images(rng: random.Random, knobs: Knobs) -> Knobs:
     """Sometimes add the fault that restarts several machines from disk images (see `disk_images`)."""
-    if rng.random() < 0.8 or knobs.servers < 2 or knobs.oldest_level < levels.RELEASE_0_4:
+    if rng.random() < 0.8 or knobs.servers < 2:
         return knobs
     if "corrupt" in knobs.faults:
         return knobs  # see `draw_consistency_checks`
@@ -624,8 +587,6 @@ def draw_lost_votes(rng: random.Random, knobs: Knobs) -> Knobs:
     """Sometimes add the fault that makes a server forget its latest vote (see `lost_votes`)."""
     if rng.random() < 0.5 or knobs.servers < 3 or not knobs.faults:
         return knobs
-    if knobs.oldest_level < levels.RELEASE_0_4:
-        return knobs  # those releases send no reports
     return replace(knobs, faults=knobs.faults | {"lost-vote": 3 * S})
 
 
@@ -661,10 +622,10 @@ def draw_consistency_checks(rng: random.Random, knobs: Knobs, *, may_corrupt: bo
 def draw_poison_commands(rng: random.Random, knobs: Knobs) -> Knobs:
     """Sometimes add commands that raise an internal error.
 
-    Releases before 0.4.0 exit on such an error. A stuck server resyncs from the leader without a consistency
-    check, so with the `corrupt` fault it could lose a correct state, which `Process.turn` reports.
+    A stuck server resyncs from the leader without a consistency check, so with the `corrupt` fault it could
+    lose a correct state, which `Process.turn` reports.
     """
-    if rng.random() < 0.8 or "corrupt" in knobs.faults or knobs.is_old or knobs.is_former:
+    if rng.random() < 0.8 or "corrupt" in knobs.faults:
         return knobs
     return replace(
         knobs, has_failures=True, log_interval_bytes_max=rng.choice((300, 3_000, 1 << 40))
@@ -694,8 +655,8 @@ def draw_queues(rng: random.Random, knobs: Knobs) -> Knobs:
 
 
 def draw_cooldowns(rng: random.Random, knobs: Knobs) -> Knobs:
-    """Sometimes add semaphore slots and minimum hold times, if all servers run the newest release."""
-    if not knobs.has_queues or knobs.oldest_level < levels.NEWEST or rng.random() < 0.4:
+    """Sometimes add semaphore slots and minimum hold times."""
+    if not knobs.has_queues or rng.random() < 0.4:
         return knobs
     return replace(
         knobs,

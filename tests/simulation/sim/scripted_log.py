@@ -12,9 +12,9 @@ from tests.simulation.sim.checkers.entry import AppliedEntry
 class ScriptedLog:
     """Applies one command per entry, and passes each entry to a checker."""
 
-    def __init__(self, check, level=levels.NEWEST):
+    def __init__(self, check):
         self.table = LockTable()
-        self.table.raise_level(level)
+        self.table.raise_level(levels.NEWEST)
         self.table.collects_events = True
         self._check, self._index = check, 0
 

@@ -29,13 +29,12 @@ from tests.simulation.sim.checkers.history import Call, History
 from tests.simulation.sim.checkers.linearizable import NEVER
 from tests.simulation.sim.checkers.logins import LoginChecker
 from tests.simulation.sim.checkers.safety import SafetyChecker
-from tests.simulation.sim.environment import canary
+from tests.simulation.sim.environment import canary, stored_logs
 from tests.simulation.sim.environment.access_control import REQUIREPASS
 from tests.simulation.sim.environment.faults import FaultInjector, Operator
 from tests.simulation.sim.environment.frontend import simulated_server
 from tests.simulation.sim.environment.host import Host, Process
 from tests.simulation.sim.environment.leader_priorities import LIMITS, LeaderPriorities
-from tests.simulation.sim.environment.mixed_clusters import MixedCluster
 from tests.simulation.sim.environment.network import Network
 from tests.simulation.sim.environment.slow_disks import SlowDisks
 from tests.simulation.sim.environment.slow_links import SlowLinks
@@ -62,6 +61,7 @@ from tests.simulation.sim.workloads.long_lists import (
     LongListClient,
 )
 from tests.simulation.sim.workloads.script_floods import ScriptFloodClient
+from tests.simulation.sim.workloads.stored_commands import STORED_KEYS
 from tests.simulation.sim.workloads.users_files import UsersFileScenario
 
 _SETTLE = 5 * S
@@ -130,13 +130,17 @@ class Simulation:
         self._incarnations = 0
         self.rate_max = (1000 + self.knobs.drift_permille) / 1000
         ids = [NodeId(f"n{number + 1}") for number in range(self.knobs.servers)]
-        self._initial_configuration = Configuration(level=self.knobs.oldest_level)
+        is_below_floor = self.knobs.is_new or self.knobs.stored_level
+        level = levels.FIRST if is_below_floor else self.knobs.oldest_level
+        self._initial_configuration = Configuration(level=level)
         """The configuration of a server that has not joined yet. It already has the run's initial level."""
         members = tuple(Member(id, f"u-{id}", f"{id}:7379", f"{id}:17379") for id in ids)
         bootstrap = replace(self._initial_configuration, voters=members)
         for id in ids:
             self._make_host(id, f"u-{id}", bootstrap)
-        self._mixed_clusters = [MixedCluster(self)] if self.knobs.is_mixed else []
+        if self.knobs.is_new:
+            for host in self.hosts()[:-1]:
+                host.release = levels.NEWEST
         self.operator = Operator(self, self.hosts())
         self.faults = FaultInjector(self)
         self.clients = [Client(self, number) for number in range(self.knobs.clients)]
@@ -203,7 +207,11 @@ class Simulation:
     def run(self, until_us: int = NEVER) -> Report:
         """Run all phases, or only the fault phase up to `until_us`. The report includes any violation."""
         violation = ""
-        with _override_limits(self.knobs, self.world), simulated_server(self.world):
+        with (
+            _override_limits(self.knobs, self.world),
+            upgrade_clients.declaring_new_command(),
+            simulated_server(self.world),
+        ):
             try:
                 self._start()
                 self.world.run(min(until_us, self.knobs.faulty))
@@ -215,6 +223,8 @@ class Simulation:
         return self._report(violation)
 
     def _start(self) -> None:
+        if self.knobs.stored_level:
+            stored_logs.install(self)
         self.slow_disks.start()
         for host in self.hosts():
             host.start()
@@ -238,7 +248,6 @@ class Simulation:
             *self.flood_clients,
             *self.script_clients,
             *self.quota_clients,
-            *self._mixed_clusters,
         )
         yield from self.poison_clients
 
@@ -448,7 +457,7 @@ class Simulation:
         for checker in (self.rules, *self.users_files):
             checker.check_final_state()
         self.libraries.check_final_state()
-        others = {*queue_workers.KEYS, *users.SETS, *upgrade_clients.UPGRADE_KEYS, canary.NAME}
+        others = {*queue_workers.KEYS, *users.SETS, *STORED_KEYS, canary.NAME}
         final = {
             name: tuple(chain.from_iterable((hold.owner, hold.version) for hold in lock.holds))
             for name, lock in table.locks

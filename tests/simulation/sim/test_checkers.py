@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.operations import (
     Acquire,
     Copy,
@@ -40,7 +40,7 @@ pytestmark = pytest.mark.fast
 
 
 def log_in_which_c2_copies():
-    log = ScriptedLog(AttributionChecker(lambda _: b"c2", is_always_known=True).check)
+    log = ScriptedLog(AttributionChecker(lambda _: b"c2").check)
     log.apply(b"c1", Acquire(A, b"c1", 1_000))
     return log
 
@@ -61,17 +61,16 @@ class TestAttributionOfCopiedHold:
             log.apply(b"c1", Exec((LoggedQuery(GetString(A)), step)))
 
 
-@pytest.mark.parametrize("level", [levels.RELEASE_0_5, levels.RELEASE_0_6])
 @pytest.mark.parametrize("is_loaded", [False, True])
-def test_unknown_script_expires_its_overdue_keys_only_from_level_16(monkeypatch, is_loaded, level):
+def test_unknown_script_expires_its_overdue_keys_too(monkeypatch, is_loaded):
     monkeypatch.setattr(limits, "EXPIRATIONS_PER_ENTRY", 1)
-    log = ScriptedLog(ModelChecker([A, B], has_others=False).check_entry, level)
+    log = ScriptedLog(ModelChecker([A, B], has_others=False).check_entry)
     if is_loaded:
         log.apply(b"c1", Eval(RELEASE, (A,), (b"v1",)))
     log.apply(b"c1", SetString(A, b"v1", 10))
     log.apply(b"c1", SetString(B, b"v2", 20))
     log.apply(b"c1", Eval(script_sha1(RELEASE), (B,), (b"v2",), by_sha=True), stamp_ms=100)
-    assert (log.table.locks.get(B) is None) == (is_loaded or level == levels.RELEASE_0_6)
+    assert log.table.locks.get(B) is None
 
 
 def test_model_applies_expire_overdue_with_unknown_keys(monkeypatch):

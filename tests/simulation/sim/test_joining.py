@@ -34,10 +34,6 @@ def test_recorded_seeds_pass_without_mutants() -> None:
     assert events <= coverage.keys()
 
 
-def test_cluster_revived_below_level_18_keeps_tokens_of_its_holds() -> None:
-    assert Deployment(113430423).run() == ""
-
-
 def test_operator_replaces_stray_node_that_blocks_quorum() -> None:
     assert Deployment(771300000268).run() == ""
 

@@ -11,6 +11,7 @@ from dataclasses import replace
 
 import pytest
 
+from resplock import levels
 from resplock.node.requests.backlog import RULES_CHANGED
 from resplock.operations import Eval, ScriptReply
 from resplock.types import LockName
@@ -19,6 +20,7 @@ from tests.simulation.sim import campaign
 from tests.simulation.sim.checkers.elements import script_reply
 from tests.simulation.sim.environment.world import MS, S, World
 from tests.simulation.sim.knobs import FAULTS, Knobs, draw, draw_all
+from tests.simulation.sim.mutants.feature_levels import STORED
 from tests.simulation.sim.mutants.late_requests import MIXED_OPTIONS
 from tests.simulation.sim.mutants.leader_priority import CRASH_LOOP
 from tests.simulation.sim.mutants.long_lists import LONG_LISTS
@@ -49,18 +51,6 @@ def test_seed_violates_no_invariant(seed: int) -> None:
     assert report.violation == ""
     assert report.answered > 100, "clients were served"
     assert report.undecided == 0
-
-
-@pytest.mark.slow
-def test_script_may_get_busy_after_backlog_of_scripts_that_fail_to_compile() -> None:
-    """Below level 16, 61 scripts that need the newer dialect spend the step budget of one entry."""
-    assert Simulation(466342179862).run().violation == ""
-
-
-@pytest.mark.slow
-def test_level_raise_can_end_early_expiry_of_cached_replies() -> None:
-    """From level 18 on, cached replies within their budget do not count toward the memory limit."""
-    assert simulate(240844871).violation == ""
 
 
 @pytest.mark.slow
@@ -112,11 +102,6 @@ def test_status_login_waits_until_users_include_refilled_log() -> None:
     assert Simulation(206699791992).run().violation == ""
 
 
-@pytest.mark.parametrize("seed", [841804166351, 316247054260])
-def test_upgrade_before_first_election_needs_no_delay(seed: int) -> None:
-    assert Simulation(seed).run(2 * S).violation == ""
-
-
 def test_lost_vote_fault_waits_for_report_of_lost_term() -> None:
     """The voter was restored from an image before, and starts with the candidate's report from that time."""
     assert Simulation(751098462701).run(25 * S).violation == ""
@@ -151,11 +136,6 @@ def test_evicted_request_id_may_be_granted_again() -> None:
 def test_wait_may_be_in_doubt_if_snapshot_skips_its_end() -> None:
     """The leader retains only 750 bytes of log, so followers need snapshots even in the healed cluster."""
     assert simulate(144951461).violation == ""
-
-
-@pytest.mark.slow
-def test_snapshot_at_level_change_has_memory_estimate_of_new_level() -> None:
-    assert simulate(87607644).violation == ""
 
 
 @pytest.mark.slow
@@ -273,13 +253,22 @@ def test_lock_transactions_cover_every_step_and_rollback() -> None:
     assert any("discarded" in str(call.result) for call in steps)
 
 
-def test_long_list_survives_an_upgrade_and_restarts() -> None:
+@pytest.mark.parametrize("level", [levels.FIRST, levels.RELEASE_0_5, levels.RELEASE_0_9])
+@pytest.mark.parametrize("servers", [1, 3, 5])
+def test_stored_logs_rise_to_floor_under_faults(servers: int, level: int) -> None:
+    world = STORED | {"servers": servers, "stored_level": level, "faulty": 4 * S, "healed": 7 * S}
+    report = Simulation(level, knobs=Knobs(**world)).run()
+    assert report.violation == ""
+    assert report.coverage["raises to the floor"] > 0
+
+
+def test_long_list_survives_restarts() -> None:
     knobs = replace(
         draw(World(6).rng("knobs")), **LONG_LISTS, healed=10 * S, compare_every_ms=1_500
     )
     report = Simulation(6, knobs=knobs).run()
     assert report.violation == ""
-    wanted = {"list full at 8 items", "list full at 40 items", "long list restored"}
+    wanted = {"list full", "long list restored"}
     assert wanted - set(report.coverage) == set()
 
 
@@ -382,7 +371,7 @@ def test_restart_from_stale_disk_images_is_safe(servers: int, seed: int, outcome
 def test_restore_of_one_image_is_safe_if_one_peer_remembers(servers: int) -> None:
     faults = {"old-copy": 100 * MS, "election": 700 * MS, "kill": 2 * S}
     world = IMAGES | {"servers": servers, "healed": 8 * S, "faults": faults}
-    knobs = replace(draw(World(1).rng("knobs")), is_old=False, is_former=False, **world)
+    knobs = replace(draw(World(1).rng("knobs")), **world)
     report = Simulation(1, knobs=knobs).run()
     assert report.violation == ""
     assert report.coverage["stale images"] > 0
@@ -397,7 +386,7 @@ def test_restore_of_one_image_is_safe_if_one_peer_remembers(servers: int) -> Non
 def test_restore_combines_with_fault(fault: str, outcome: str, other: str) -> None:
     faults = {fault: 1 * S, other: 1 * S}
     world = IMAGES | {"servers": 5, "faults": faults, "faulty": 15 * S, "healed": 8 * S}
-    knobs = Knobs(**world, operations_per_s=4, starts_at_0_6=other == "update")
+    knobs = Knobs(**world, operations_per_s=4, is_upgrade=other == "update")
     report = Simulation(1, knobs=knobs).run()
     assert report.violation == ""
     assert report.coverage[outcome] > 0

@@ -89,11 +89,7 @@ def test_failing_commands_combine_with_fault(fault: str) -> None:
     short = {"clients": 2, "operations_per_s": 4, "faulty": 10 * S, "healed": 12 * S}
     is_upgrade = fault == "update"
     faults = {fault: 2 * S} if is_upgrade else {fault: 2 * S, "kill": 4 * S}
-    world = (
-        skips.WORLD
-        | short
-        | {"faults": faults, "starts_at_0_6": is_upgrade, "is_mixed": is_upgrade}
-    )
+    world = skips.WORLD | short | {"faults": faults, "is_upgrade": is_upgrade, "is_new": is_upgrade}
     report = Simulation(1, knobs=replace(draw(World(1).rng("knobs")), **world)).run()
     assert report.violation == ""
     assert report.coverage["ResyncRequest"]

@@ -11,11 +11,11 @@ from tests.simulation.sim.simulation import Simulation
 
 
 def test_link_is_sized_for_traffic_after_upgrade() -> None:
-    """The leader rejects the quota workload until it raises the feature level, and then logs far more.
+    """The leader rejects the new command until it raises the feature level, and then logs far more.
 
     Without faults, the upgrade starts just before the phase, and the follower's outage would postpone it.
     """
-    upgrade = {"is_old": True, "has_key_quotas": True, "clients": 1, "operations_per_s": 5}
+    upgrade = {"is_upgrade": True, "pioneers": 3, "clients": 1, "operations_per_s": 5}
     short = {"faulty": 1 * S, "healed": 7 * S}
     report = Simulation(1, knobs=replace(Knobs(), **SLOW_LINK | upgrade | short)).run()
     assert report.violation == ""

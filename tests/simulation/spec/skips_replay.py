@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import pytest
 from msgspec.structs import replace
 
-from resplock import __version__, levels
+from resplock import levels
 from resplock.node.messages import ResyncRequest
 from resplock.operations import SetString, encode_batch
 from resplock.raft.entries import Entry, EntryKind, HardState, SkippedRange, SnapshotMeta, skip
@@ -187,7 +187,7 @@ class Replay:
         for member, report in self._reports.items():
             if member != node:  # a member without a report is disconnected
                 id = NodeId(NAMES[member])
-                leader.link_up(id, 1, levels.NEWEST, __version__)
+                leader.link_up(id, 1, levels.NEWEST)
                 leader.receive(id, replace(report, term=leader.core.term))
         skipper = leader.recovery.skipper
         reason = skipper.blocked_reason()

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from resplock import levels
 from resplock.operations import Exec, KeepAlive, Operation, pack_sender, unpack_sender
 from resplock.operations.transactions import keys_read_by
 from resplock.state.components.records import Hold
@@ -31,21 +30,14 @@ def sender_of(owner: bytes, connection: object) -> bytes:
 class AttributionChecker:
     """Checks the client that is recorded in each hold."""
 
-    def __init__(self, caller_of: Callable[[Operation], bytes], *, is_always_known: bool) -> None:
-        """Create the checker.
-
-        caller_of: returns the name of the client that sent a transaction.
-        is_always_known: whether entries have recorded their senders since the start of the run.
-        """
+    def __init__(self, caller_of: Callable[[Operation], bytes]) -> None:
+        """caller_of: returns the name of the client that sent a transaction."""
         self._caller_of = caller_of
-        self._is_always_known = is_always_known
         self._copied_by: dict[tuple[LockName, int], bytes] = {}
         """The client that created a hold from another key, by lock and fencing token."""
 
     def check(self, entry: AppliedEntry, table: LockTable) -> None:
         """Raise Violation if a lock that this entry touched names the wrong client."""
-        if table.feature_level < levels.RELEASE_0_4:
-            return
         for operation, outcome in zip(entry.operations, entry.outcomes, strict=True):
             for name, value in strings.moved_values(operation, outcome):
                 lock = table.locks.get(name)
@@ -64,7 +56,7 @@ class AttributionChecker:
 
     def _expect(self, name: LockName, hold: Hold, client: bytes) -> None:
         named = _client_of(hold)
-        if named != client and (named is not None or self._is_always_known):
+        if named != client:
             raise Violation(f"I22: {hold} of {name!r} names {named!r} instead of {client!r}")
 
 

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from resplock import levels
 from resplock.acl.rules import password_hash
 from resplock.operations import User
 from tests.simulation.sim.checkers.linearizable import NEVER
@@ -90,9 +89,6 @@ class LoginChecker:
         if not self._simulation.knobs.has_logins:
             return
         applied = process.host.disk.applied_users_index
-        if process.node.table.feature_level < levels.RELEASE_0_6 and not process.gate.is_starting:
-            # Below this level, a node serves without its file, which later counts as a new one.
-            self.revision_at_start.pop(process, None)
         revision = self.revision_at_start.get(process, 0)
         for name in self._valid:
             password = self.password_at(process, name)

@@ -77,7 +77,7 @@ class ModelChecker:
         self._releases.check_entry(commands, table)
         self._cancellations.check_entry(commands)
         self._ties.check_entry(commands, table)
-        check_transaction_isolation(entry, table)
+        check_transaction_isolation(entry)
         model, operations = self.model, entry.operations
         model.level = table.feature_level
         model.numbers = numbers_of(entry.first, entry.outcomes)

@@ -1,9 +1,7 @@
 """Checks that compare replies with what happens to the holds: I23, I24, I29 and I50.
 
 They use only commands, replies and events. They depend on neither the state machine's records nor the
-reference model, so they also catch a bug that the two share. I23 and I24 hold from feature level
-RELEASE_0_5 on, and I50 from RELEASE_0_6 on. RELEASE_0_7 extends I23 to disconnects, and I50 to
-LOCK commands.
+reference model, so they also catch a bug that the two share.
 """
 
 from __future__ import annotations
@@ -13,7 +11,6 @@ from collections import defaultdict
 from collections.abc import Sequence
 from itertools import pairwise
 
-from resplock import levels
 from resplock.operations import (
     Acquire,
     AcquireAll,
@@ -60,8 +57,6 @@ class ExpiryReplyChecker:
 
     def check_entry(self, entry: AppliedEntry, table: LockTable) -> None:
         """Check the holds that this entry ended, and record what is reported about the others."""
-        if table.feature_level < levels.RELEASE_0_5:
-            return
         events = [each for each in entry.events if each.name in self._names]
         changed = {(each.name, each.version) for each in events if each.kind == "renewed"}
         for operation in entry.operations:
@@ -130,8 +125,6 @@ class TieChecker:
         """The tickets and connections of the commands that are blocked with ONCLOSE RELEASE."""
 
     def check_entry(self, entry: AppliedEntry, table: LockTable) -> None:
-        if table.feature_level < levels.RELEASE_0_7:
-            return
         renewed = {(each.name, each.version) for each in entry.events if each.kind == "renewed"}
         self._untied |= renewed - self._granted.keys()
         for operation, outcome in zip(entry.operations, entry.outcomes, strict=True):
@@ -197,7 +190,7 @@ class ReleaseReplyChecker:
             if operation.name in self._names and not is_true:
                 raise Violation(f"I24: entry {entry.first}: {operation} succeeds without a hold")
         for event in entry.events:
-            if event.kind == "acquired" and table.feature_level >= levels.RELEASE_0_5:
+            if event.kind == "acquired":
                 self._released.pop((event.name, event.owner), None)
             elif event.kind == "released" and not event.reason:
                 self._released[event.name, event.owner].add(event.version)
@@ -242,16 +235,13 @@ class CancellationChecker:
         self._acquires = {hold: ids for hold, ids in self._acquires.items() if hold[0] != name}
 
 
-def check_transaction_isolation(entry: AppliedEntry, table: LockTable) -> None:
+def check_transaction_isolation(entry: AppliedEntry) -> None:
     """I50: no waiter is granted a key between a transaction's release of that key and its next read."""
-    if table.feature_level < levels.RELEASE_0_6:
-        return
     for operation, outcome in zip(entry.operations, entry.outcomes, strict=True):
         if not isinstance(operation, Exec) or not isinstance(outcome, ExecResult):
             continue
         steps = zip(operation.steps, outcome.results or (), strict=False)  # none if it was aborted
-        if table.feature_level >= levels.RELEASE_0_7:
-            steps = (each for each in steps if not isinstance(each[0], Renew))
+        steps = (each for each in steps if not isinstance(each[0], Renew))
         for (write, deleted), (read, value) in pairwise(steps):
             is_release = isinstance(write, DelEx) and deleted == Number(1)
             if is_release and read == LoggedQuery(GetString(write.name)) and value != Bulk(None):

@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from resplock import levels
 from resplock.node.recovery import TaintedStateError
 from resplock.operations import (
     Answer,
@@ -51,6 +50,7 @@ from resplock.types import Index, LockName, NodeId, Term
 from tests.simulation.sim.checkers import attribution
 from tests.simulation.sim.checkers.elements import elements_of
 from tests.simulation.sim.checkers.entry import AppliedEntry as Applied
+from tests.simulation.sim.checkers.feature_levels import LevelChecker
 from tests.simulation.sim.checkers.history import HoldEvent, kind_of, tag_of
 from tests.simulation.sim.checkers.linearizable import NEVER, Step
 from tests.simulation.sim.checkers.model_check import ModelChecker
@@ -64,8 +64,8 @@ from tests.simulation.sim.workloads.lock_transactions import without_transaction
 from tests.simulation.sim.workloads.long_lists import LONG_LIST, LongListChecker
 from tests.simulation.sim.workloads.poison_commands import InjectedError, is_poison_key
 from tests.simulation.sim.workloads.queue_workers import KEYS, items_of
+from tests.simulation.sim.workloads.stored_commands import STORED_KEYS
 from tests.simulation.sim.workloads.strings import steps_of
-from tests.simulation.sim.workloads.upgrade_clients import UPGRADE_KEYS, check_supported
 from tests.unit.state.model import ModelHold
 
 if TYPE_CHECKING:
@@ -111,16 +111,14 @@ class SafetyChecker:
         self._last_time: tuple[int, int, set[int]] | None = None
         """The clock, TIME offset and live fencing tokens after the last entry, if a script has called
         TIME."""
-        self._level = 0
+        self.levels = LevelChecker(simulation)
         # The state machine, as seen on the first replica to apply each entry.
         knobs = simulation.knobs
         others = (knobs.pioneers, knobs.has_failures, knobs.workers, knobs.members, knobs.libraries)
         floods = (knobs.has_long_list, knobs.memory_limits, knobs.has_script_floods)
-        has_others = any((*others, *floods, knobs.has_key_quotas))
+        has_others = any((*others, *floods, knobs.has_key_quotas, knobs.stored_level))
         self.locks = ModelChecker(simulation.history.keys, has_others=has_others)
-        self._attribution = attribution.AttributionChecker(
-            self._caller_of, is_always_known=knobs.oldest_level >= levels.RELEASE_0_4
-        )
+        self._attribution = attribution.AttributionChecker(self._caller_of)
         self._former_since: dict[tuple[object, ...], int] = {}
         """When each hold was first seen tied only to these former connections."""
         self._granted_at: dict[int, int] = {}
@@ -160,7 +158,9 @@ class SafetyChecker:
             assert entry is not None
             self._appended[entry.term, entry.first] = self._world.now
             last = entry.last
-            if entry.kind is EntryKind.CONFIG:
+            if entry.kind is EntryKind.BATCH:
+                self.levels.check_proposal(process, entry)
+            elif entry.kind is EntryKind.CONFIG:
                 self._check_change(process)
 
     def _check_change(self, process: Process) -> None:
@@ -172,7 +172,7 @@ class SafetyChecker:
             raise Violation(f"{core.id} appended a configuration that did not take effect")
         (before_index, before), (_, after) = steps[-2:]
         if after.level > before.level:
-            self._check_level(process, after)
+            self.levels.check_raise(process, after)
         if max(before_index, core.term_start) > core.commit_index:
             raise Violation(f"{core.id} changes the membership too early, at {core.commit_index}")
         self._check_removal(process, before, after)
@@ -208,22 +208,11 @@ class SafetyChecker:
         if lag_ms >= process.node.settings.election_timeout_ms:
             raise Violation(f"pitfall 16: {id} is promoted to voter {lag_ms} ms behind the leader")
 
-    def _check_level(self, process: Process, raised: Configuration) -> None:
-        """Check that the leader raises the feature level only if every member is connected and supports
-        it."""
-        for member in raised.voters + raised.learners:
-            session = process.sessions.get(member.id)
-            peer = process if member.id == process.id else session and session.peer_of(process)
-            if peer is None or peer.release < raised.level:
-                raise Violation(
-                    f"{process.id} raises the level to {raised.level} without {member.id}"
-                )
-
     def advanced(self, process: Process, ready: Ready) -> None:
         """Check a process that has handled a `Ready`, or as much of it as fits in one turn."""
         applied = [each for each in ready.committed if each.last <= process.core.applied_index]
         if applied:
-            self._check_applied(process, applied)
+            self.check_applied(process, applied)
         self.committed(process)
 
     def check_verification(self, process: Process, copied_index: int) -> None:
@@ -292,7 +281,7 @@ class SafetyChecker:
         if vote != before and core.vote not in ("", core.id):
             raise Violation(f"pitfall 26: {core.id} is stale, but votes for {core.vote}")
 
-    def _check_applied(self, process: Process, committed: Sequence[Entry]) -> None:
+    def check_applied(self, process: Process, committed: Sequence[Entry]) -> None:
         """Check state machine safety: all replicas apply the same entries in the same order."""
         history = self.history
         for entry in committed:
@@ -302,11 +291,8 @@ class SafetyChecker:
                 ):
                     raise Violation(f"term {entry.term} starts with {entry} instead of a no-op")
                 if entry.kind is EntryKind.CONFIG:
-                    configuration = configuration_of(entry)
-                    self._configurations.append((entry.first, configuration))
-                    self._level = max(self._level, configuration.level)
-                    if configuration.level < self._level:
-                        raise Violation(f"the feature level decreases at {entry.first}")
+                    self._configurations.append((entry.first, configuration_of(entry)))
+                    self.levels.check_committed(entry)
                 history.append(entry)
                 self._lasts.append(entry.last)
             elif history[process.position] != entry:
@@ -314,7 +300,6 @@ class SafetyChecker:
                     f"{process.id} applied {entry}, but another replica applied {history[process.position]}"
                 )
             process.position += 1
-            check_supported(process, entry)
             if process.node.table.feature_level > process.release:
                 raise Violation(
                     f"{process.id} applies at a feature level that its release does not support"
@@ -499,6 +484,7 @@ class SafetyChecker:
 
     def applied(self, process: Process, table: LockTable, entry: Applied) -> None:
         """Check an entry that a replica has just applied."""
+        self.levels.check_applied(process, table, entry)
         first, results = entry.first, self._comparable(entry)
         last = first + max(len(entry.operations), 1) - 1
         for caller in self._simulation.poison_clients:
@@ -582,9 +568,9 @@ class SafetyChecker:
         simulation = self._simulation
         for client in simulation.quota_clients:
             entry = client.check_entry(entry, table)
-        if simulation.upgrade_clients:
+        if simulation.knobs.stored_level:
             events = [
-                each for each in entry.events if getattr(each, "name", b"") not in UPGRADE_KEYS
+                each for each in entry.events if getattr(each, "name", b"") not in STORED_KEYS
             ]
             entry = dataclasses.replace(entry, events=events)
         if simulation.list_clients:

@@ -152,7 +152,7 @@ class Cluster(Simulation):
         return all(task.done() for each in others for task in each.programs)
 
     def _stop_faults(self) -> None:
-        """Like `Simulation._heal`, but without an upgrade: a run stays at its feature level."""
+        """Like `Simulation._heal`, for the faults that these runs have."""
         self.world.note("sim", "all faults are healed")
         self.faults.is_stopped = self.operator.restarts_immediately = True
         self.network.heal()

@@ -1,7 +1,7 @@
 """The controls: bugs of released versions, and others like them, with the faults that expose each.
 
-A control patches a bug into the client, or runs the nodes at an old feature level. Its faults are one run of
-the sweep. If a change outdates them, list others with `--mutant NAME --sweep SCRIPT`.
+A control patches a bug into the client or the server. Its faults are one run of the sweep. If a change
+outdates them, list others with `--mutant NAME --sweep SCRIPT`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,6 @@ from functools import partial
 
 import pytest
 
-from resplock import levels
 from resplock.client.lock_base import LockBase
 from resplock.client.protocol.acquisition import Acquisition
 from resplock.client.protocol.named_owners import NamedOwners
@@ -25,8 +24,8 @@ from resplock.client.runtime.sync_driver import SyncTransport
 from resplock.client.runtime.threads import TimerThread
 from resplock.state.locks import renewals
 from tests.framework.mutation import Registry
-from tests.simulation.sim.knobs import Knobs
-from tests.simulation.sim.mutants.mutation import Mutation, Patch, edit_source
+from tests.simulation.sim.mutants.cancellation import cancel_ignores_request_that_has_not_arrived
+from tests.simulation.sim.mutants.mutation import Mutation, Patch, edit_source, force_legacy_rule
 
 MUTANTS = Registry()
 _HOLD_EXISTS = "hold exists"
@@ -46,35 +45,37 @@ def mutant_applied(name: str | None) -> Iterator[None]:
         yield
 
 
-def _run_0_6_0(patch: Patch) -> None:
-    patch.setattr(Knobs, "oldest_level", levels.RELEASE_0_6)
+def _ignore_renewal_order(patch: Patch) -> None:
+    """Disable the server's own protection from late renewals, which would mask a bug in the client's."""
+    patch.setattr(renewals, "is_superseded", lambda hold, sequence: False)
 
 
-# --- old feature levels ---------------------------------------------------------------------------
+# --- bugs of old servers --------------------------------------------------------------------------
 
 
 @mutant("onclose", "late:LOCK.ACQUIRE:1")
-def level_16_ties_hold_to_closed_connection(patch: Patch) -> None:
+def late_request_ties_hold_to_closed_connection(patch: Patch) -> None:
     """A late request ties an ONCLOSE hold to its closed connection, whose disconnect releases it."""
-    _run_0_6_0(patch)
+    force_legacy_rule(patch, "ties_one_connection", is_set=True)
+    force_legacy_rule(patch, "latest_acquire_replaces_terms", is_set=True)
 
 
 @mutant("transaction")
-def level_16_overwrites_grant_in_transaction(patch: Patch) -> None:
+def transaction_overwrites_its_handoff(patch: Patch) -> None:
     """A transaction with a LOCK command overwrites the grant that it has made to a waiter."""
-    _run_0_6_0(patch)
+    force_legacy_rule(patch, "lock_steps_hand_off_immediately", is_set=True)
 
 
 @mutant("lock", "copy-late:LOCK.RENEW:2")
-def level_16_lets_copy_of_renewal_undo_extension(patch: Patch) -> None:
+def copy_of_renewal_undoes_extension(patch: Patch) -> None:
     """A duplicate of a renewal that was answered shortens an extended hold."""
-    _run_0_6_0(patch)
+    _ignore_renewal_order(patch)
 
 
 @mutant("no-ttl", "cut-late:LOCK.ACQUIRE:3", "cancel:before Sleep:1", finds="no orphan")
-def level_15_grants_canceled_acquire(patch: Patch) -> None:
+def canceled_acquire_is_granted(patch: Patch) -> None:
     """An abandoned acquire arrives after its cleanup, and no client releases its grant."""
-    patch.setattr(Knobs, "oldest_level", levels.RELEASE_0_5)
+    cancel_ignores_request_that_has_not_arrived(patch)
 
 
 # --- late commands --------------------------------------------------------------------------------
@@ -96,14 +97,14 @@ def token_with_unanswered_release_is_used(patch: Patch) -> None:
 @mutant("lock", "cut-late:LOCK.RENEW:2")
 def unanswered_renewal_is_forgotten(patch: Patch) -> None:
     """A late renewal shortens an extended hold."""
-    _run_0_6_0(patch)
+    _ignore_renewal_order(patch)
     edit_source(patch, HoldRules._try_to_set_ttl, "kind is not ErrorKind.IN_DOUBT and ", "")
 
 
 @mutant("lock", "cut-late:LOCK.RENEW:1")
 def unanswered_confirmation_is_forgotten(patch: Patch) -> None:
     """A late renewal that was to confirm a grant shortens the extended hold."""
-    _run_0_6_0(patch)
+    _ignore_renewal_order(patch)
     edit_source(patch, LockBase._register_hold, "if grant.is_renewal_in_doubt:", "if False:")
 
 

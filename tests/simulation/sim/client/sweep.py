@@ -32,8 +32,6 @@ class Script(NamedTuple):
     subject: Program
     rival: Program
     knobs: Mapping[str, object] = {}
-    known_bugs: Collection[tuple[Fault, str]] = ()
-    """The faults and labels to skip, because they expose a documented bug of an old feature level."""
     has_threads: bool = False
     """Whether the subject uses the sync classes."""
 
@@ -122,11 +120,6 @@ SCRIPTS = {
     "slot": _against(LockSpec("slot")),
     "multi": _against(LockSpec("multi"), "other lock"),
     "named-multi": _against(replace(_NAMED, kind="multi"), "other lock"),
-    # Without shared waits and cancellations, an abandoned acquire may stay until its TTL ends.
-    "level-15": _against(LockSpec(), starts_at_0_5=True)._replace(
-        # See the control `level_16_lets_copy_of_renewal_undo_extension`.
-        known_bugs=[(Fault.COPY_LATE, "LOCK.RENEW")]
-    ),
     "onclose": Script(
         partial(recipes.hold_until_disconnect, request="r", work_s=0.5),
         partial(_compete, LockSpec(), 0),
@@ -136,7 +129,7 @@ SCRIPTS = {
 }
 SCRIPTS |= {
     f"{name}-threads": SCRIPTS[name]._replace(has_threads=True)
-    for name in ("lock", "no-ttl", "timeout", "named", "two-objects", "closed", "multi", "level-15")
+    for name in ("lock", "no-ttl", "timeout", "named", "two-objects", "closed", "multi")
 }
 
 
@@ -173,6 +166,5 @@ def sweep(
     last = max((number for number, each in enumerate(points) if each[0] in faults), default=-1)
     for point, choices in points[last + 1 :]:
         for fault in choices:
-            is_known_bug = (fault, point.label) in script.known_bugs
-            if fault in kinds and labels(point.label) and not is_known_bug:
+            if fault in kinds and labels(point.label):
                 yield from sweep(script, depth - 1, kinds, labels, {**faults, point: fault})

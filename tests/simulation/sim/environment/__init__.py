@@ -12,7 +12,7 @@ faults           fault injection, and the operator who repairs the cluster
 disk_images      a fault: several machines restart from stale disk images
 lost_votes       a fault: a server restarts from an image that lacks only its latest vote
 late_replies     a fault: a new leader gets its predecessor's replies just before its first commit
-mixed_clusters   a new cluster with different releases, and the check of its upgrade delay (I55)
+stored_logs      the logs and snapshots that an old release left on the disks
 phase            the base of the next two
 slow_disks       a phase that demands liveness with slow disks (I80 to I86, I95)
 slow_links       a phase that demands liveness with slow and long links (I96, I97)

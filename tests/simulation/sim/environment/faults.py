@@ -17,6 +17,7 @@ from resplock.node.admin_requests import (
     AddServer,
     AdminRequest,
     CheckConsistency,
+    RaiseLevel,
     RemoveServer,
     TransferLeadership,
 )
@@ -32,11 +33,11 @@ from tests.simulation.sim.environment.disk_images import (
     arrange_detection,
     has_newer_watermark,
 )
-from tests.simulation.sim.environment.host import VERSIONS, Host, Process
+from tests.simulation.sim.environment.host import Host, Process
 from tests.simulation.sim.environment.late_replies import LateReplyFault
 from tests.simulation.sim.environment.lost_votes import LostVoteFault
 from tests.simulation.sim.environment.world import MS, exponential_delay
-from tests.simulation.sim.knobs import REPLACEMENTS
+from tests.simulation.sim.knobs import PREVIOUS_LEVEL, REPLACEMENTS
 
 if TYPE_CHECKING:
     from tests.simulation.sim.simulation import Simulation
@@ -397,15 +398,16 @@ class FaultInjector:
             operator.add()
 
     def upgrade(self) -> None:
-        """Upgrade one server to the newest release, or sometimes roll one back."""
-        hosts = self._simulation.hosts()
-        older = [host for host in hosts if host.release < levels.NEWEST or not host.version]
+        """Upgrade one server, or sometimes roll one back. Sometimes also send RAFT.UPGRADE."""
+        hosts, operator = self._simulation.hosts(), self._simulation.operator
+        older = [host for host in hosts if host.release < levels.NEWEST]
         if older and self.rng.random() < 0.75:
-            self._simulation.operator.install_release(self.rng.choice(older), levels.NEWEST)
-        elif self._simulation.knobs.is_old:
-            self._simulation.operator.install_release(self.rng.choice(hosts), levels.FIRST)
-        elif levels.RELEASE_0_4 <= (oldest := self._simulation.knobs.oldest_level) < levels.NEWEST:
-            self._simulation.operator.install_release(self.rng.choice(hosts), oldest)
+            operator.install_release(self.rng.choice(older), levels.NEWEST)
+        else:
+            operator.install_release(self.rng.choice(hosts), PREVIOUS_LEVEL)
+        if self.rng.random() < 0.15:
+            self._simulation.safety.levels.is_raise_requested = True
+            self._world.after(self.rng.randrange(1000 * MS), operator.request, RaiseLevel())
 
     def transfer(self) -> None:
         """Request a leadership transfer."""
@@ -487,13 +489,12 @@ class Operator:
             self._desired[host.id] = uuid
         self._world.note(host.id, "gets an empty data directory")
         empty = self._simulation.add_host(host.id, uuid)
-        empty.release, empty.version = host.release, host.version
+        empty.release = host.release
 
     def install_release(self, host: Host, release: int) -> None:
         """Install the release whose newest feature level is `release`, and restart the server."""
-        version = VERSIONS.get(release, "")
-        if (host.release, host.version) != (release, version):
-            host.release, host.version = release, version
+        if host.release != release:
+            host.release = release
             self._world.note(host.id, f"gets a release that supports feature level {release}")
             host.kill()
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from resplock import __version__, levels, limits
+from resplock import levels, limits
 from resplock.limits import HEARTBEATS_PER_ELECTION_TIMEOUT
 from resplock.node import Client, Node, NodeSettings
 from resplock.node.admin_requests import AdminRequest
@@ -32,6 +32,7 @@ from resplock.state import snapshots
 from resplock.state.table import LockTable
 from resplock.types import Index, NodeId
 from tests.simulation.sim.checkers import sizes
+from tests.simulation.sim.checkers.feature_levels import UPGRADE_AFTER_MS
 from tests.simulation.sim.checkers.linearizable import NEVER
 from tests.simulation.sim.checkers.observer import Observer
 from tests.simulation.sim.checkers.pending_replies import PendingReplies
@@ -52,16 +53,6 @@ if TYPE_CHECKING:
     from tests.simulation.sim.workloads.clients import Connection
 
 UNIX_MS = 1_800_000_000_000
-VERSIONS = {
-    levels.RELEASE_0_4: "0.4.0",
-    levels.RELEASE_0_5: "0.5.0",
-    levels.RELEASE_0_6: "0.6.0",
-    levels.RELEASE_0_7: "0.7.0",
-    levels.RELEASE_0_8: "0.8.0",
-    levels.RELEASE_0_9: "0.9.0",
-    levels.NEWEST: __version__,
-}
-"""The version that a release reports to its peers, by its newest feature level."""
 _MARK_SYNC = 1 * S
 _WATERMARK_INTERVAL = 300 * MS
 _COMMAND_US = 20
@@ -69,7 +60,6 @@ _COMMAND_US = 20
 _ROUNDS_MAX = 20_000
 _ROUNDS_PER_MS = 10
 """Virtual time stands still during a turn, so its time limit is measured in `Ready`s."""
-UPGRADE_AFTER_MS = 500
 
 
 class Crashed(Exception):
@@ -115,8 +105,6 @@ class Host:
         """Whether the machine stays off, although the operator tries to start it."""
         self.release = simulation.knobs.oldest_level
         """The newest feature level that the installed release supports."""
-        self.version = VERSIONS.get(self.release, "")
-        """The version that the release reports to peers. Empty for 0.3.0 and earlier, which report none."""
         self.is_retired = False
         """Whether the server was removed or lost its data, and so never starts again."""
         self.promise_ms = 0
@@ -136,7 +124,7 @@ class Host:
             self.world.note(
                 self.id, f"refuses to start: its data has feature level {self.disk.level}"
             )
-            self.release, self.version = levels.NEWEST, __version__
+            self.release = levels.NEWEST
             return False
         try:
             ack_watermark = self.disk.recover()
@@ -229,7 +217,7 @@ class Process(TurnIO):
             table.raise_level(meta.configuration.level)
             if self._has_canary:
                 canary.set_key(table)
-        self.release, self.version = host.release, host.version
+        self.release = host.release
         self.observer = Observer(self)
         simulation.safety.watch(self, table, meta)
         simulation.safety.installed(self, meta)
@@ -241,8 +229,8 @@ class Process(TurnIO):
             knobs.snapshot_entries,
             election_timeout_ms,
             knobs.redirects,
-            leader_priority=simulation.priorities.priority_of(host.id, host.release),
-            memory_limit=simulation.memory.limit_of(host.id, host.release),
+            leader_priority=simulation.priorities.priority_of(host.id),
+            memory_limit=simulation.memory.limit_of(host.id),
             newest_level=host.release,
             upgrade_after_ms=UPGRADE_AFTER_MS,
             consistency_check_interval_ms=knobs.compare_every_ms,
@@ -270,12 +258,12 @@ class Process(TurnIO):
         self.core = core = RaftCore(
             config, disk, rng, Index(meta.index), ack_watermark=ack_watermark
         )
-        if self.version:
-            core.merge_watermarks(disk.ack_watermarks)
+        core.merge_watermarks(disk.ack_watermarks)
         if disk.is_stale:
             core.mark_stale()
         self._receive_first_report()
         self.node = Node(core, table, settings, meta, self.incarnation)
+        self.node.upgrade.floor = knobs.floor
         self.node.recovery.health.is_unverified_copy = disk.has_unverified_state
         self.node.recovery.health.load_unapplied_from(disk.unapplied_from)
         self._copied_index = 0
@@ -292,6 +280,7 @@ class Process(TurnIO):
 
     def start(self) -> None:
         """Start the periodic timers."""
+        self.simulation.safety.levels.started(self)
         self.world.after(self.host.rng.randrange(10 * MS) + 1, self.call, self._tick)
         self.world.after(_MARK_SYNC, self._sync_mark)
         if self.simulation.knobs.faults.keys() & {"old-copy", "images"}:
@@ -325,16 +314,12 @@ class Process(TurnIO):
             return
         self.sessions[peer.id] = session
         self.node.member_seen(peer.host.member)
-        if self.version and peer.version:
-            self.core.on_log_report(peer.host.uuid, peer.core.log_report())
-            self._store_staleness()
-            if self.core.was_rolled_back:
-                raise Violation(f"{self.id} wrongly concludes that its own state is stale")
-        # A real 0.3.0 leader rejects nothing and would crash immediately. The simulated one treats all peers
-        # as 0.3.0 nodes, so it rejects the commands that crash that release.
-        version = peer.version if self.version else ""
+        self.core.on_log_report(peer.host.uuid, peer.core.log_report())
+        self._store_staleness()
+        if self.core.was_rolled_back:
+            raise Violation(f"{self.id} wrongly concludes that its own state is stale")
         self.resends.allow_resend(peer.id)
-        self.node.link_up(peer.id, peer.incarnation, peer.release, version)
+        self.node.link_up(peer.id, peer.incarnation, peer.release)
 
     def link_down(self, session: Session) -> None:
         """Handle a broken peer session."""
@@ -509,10 +494,9 @@ class Process(TurnIO):
 
     def _continue_turn(self) -> None:
         self.host.disk.sync()
-        if self._sync_ms is not None and self.release >= levels.RELEASE_0_8:
+        if self._sync_ms is not None:
             self.node.disks.record_sync(self.mono_ms(), self._sync_ms)
-            if self.release >= levels.RELEASE_0_10:
-                self.node.disks.update_mean(self._sync_ms * MS)
+            self.node.disks.update_mean(self._sync_ms * MS)
         self._crash_point()
         self._rounds = 0
         if self._driver.on_synced():

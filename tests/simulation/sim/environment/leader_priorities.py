@@ -9,17 +9,8 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.node.admin_requests import TransferLeadership
-from resplock.node.messages import (
-    LeaderPriority,
-    NodeMessage,
-    PeerReached,
-    PinLeadership,
-    RenewLease,
-    SurveyRequest,
-    SyncLatency,
-)
 from resplock.operations import Done, Result
 from resplock.raft.replication import is_reachable
 from resplock.types import NodeId
@@ -36,14 +27,6 @@ LIMITS = {
     "LEADER_PIN_MS": 4_000,
 }
 """The policy's delays, shortened to fit a run."""
-_MESSAGE_LEVELS = {
-    LeaderPriority: levels.RELEASE_0_5,
-    PinLeadership: levels.RELEASE_0_5,
-    SurveyRequest: levels.RELEASE_0_6,
-    PeerReached: levels.RELEASE_0_6,
-    SyncLatency: levels.RELEASE_0_8,
-    RenewLease: levels.RELEASE_0_10,
-}
 _SETTLE = 30 * S
 """Enough for a pin, the longest probation twice, and the elections in between."""
 _CLOCK_MARGIN = 0.8
@@ -63,11 +46,9 @@ class LeaderPriorities:
         self.pins: dict[tuple[NodeId, int], int] = {}
         """When an operator requested each completed transfer, by the new leader and its term."""
 
-    def priority_of(self, id: NodeId, release: int = levels.NEWEST) -> int:
-        """Return the priority of a node that runs the release with this newest feature level."""
+    def priority_of(self, id: NodeId) -> int:
+        """Return the configured priority of a node."""
         priorities = self._knobs.leader_priorities
-        if release < levels.RELEASE_0_5:
-            return limits.LEADER_PRIORITY_DEFAULT
         return priorities[(int(id[1:]) - 1) % len(priorities)]
 
     def _leader(self) -> Process | None:
@@ -93,11 +74,6 @@ class LeaderPriorities:
 
     # --- checks -----------------------------------------------------------------------------------
 
-    def check_message(self, receiver: Process, message: NodeMessage) -> None:
-        """Check that the receiver's release can decode a message about priorities or disks."""
-        if receiver.release < _MESSAGE_LEVELS.get(type(message), levels.FIRST):
-            raise Violation(f"{receiver.id} runs an old release, and cannot decode {message}")
-
     def check_handovers(self, leader: Process) -> None:
         """Check the leadership transfers that a process has just started."""
         unlogged = leader.node.priorities.unlogged
@@ -106,7 +82,7 @@ class LeaderPriorities:
             self._world.note(leader.id, f"hands over to {id}")
             self._simulation.safety.coverage["handovers"] += 1
             target = leader.sessions[id].peer_of(leader)
-            own, priority = self.priority_of(leader.id), self.priority_of(id, target.release)
+            own, priority = self.priority_of(leader.id), self.priority_of(id)
             if sync_ms:
                 self._check_disks(leader, target)
             elif priority <= own:
@@ -152,9 +128,7 @@ class LeaderPriorities:
                 f"I31: after {earlier} earlier handovers, {leader.id} hands over to {target.id}, "
                 f"which has been up for only {uptime // MS} ms"
             )
-        # A rollback changes a node's priority, which resets its probation.
-        is_preferred = self.priority_of(target.id) == max(self._knobs.leader_priorities)
-        if is_preferred and self._knobs.oldest_level >= levels.RELEASE_0_5:
+        if self.priority_of(target.id) == max(self._knobs.leader_priorities):
             self._handovers[leader.incarnation, target.id] += 1
 
     def _check_pin(self, leader: Process) -> None:

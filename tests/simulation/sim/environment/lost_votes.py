@@ -46,8 +46,6 @@ class LostVoteFault:
         leader = next((each for each in simulation.processes() if each.core.is_leader), None)
         if leader is None or not simulation.faults.is_settled(voters_min=3):
             return
-        if not all(host.version for host in hosts):
-            return
         if now + self._duration + _POLL >= simulation.knobs.faulty:
             return  # it would last into the phase without faults
         self._ends_at = now + self._duration

@@ -1,4 +1,4 @@
-"""The invariants of the joining simulator, J1 to J6 and J8 to J10 in spec/rules.md. See `scenario`."""
+"""The invariants of the joining simulator: J1 to J6, J8 to J10 and I100 in spec/rules.md. See `scenario`."""
 
 from __future__ import annotations
 
@@ -114,6 +114,10 @@ class JoiningChecker:
         earlier_token: `last_token` when the lock was requested. A paused leader can reply after its
         successor.
         """
+        if (level := pod.server.node.table.feature_level) < levels.NEWEST:
+            raise Violation(
+                f"I100: {pod.id} grants a lock at level {level}, below that of its founders"
+            )
         cluster_id = pod.cluster.cluster_id
         if cluster_id != self.cluster_id:
             if cluster_id in self._retired or self._successor_grants is None:
@@ -124,9 +128,7 @@ class JoiningChecker:
             self._retired.add(self.cluster_id)
             self.cluster_id, self.grants = cluster_id, self._successor_grants
             self._successor_grants = None
-            # Below level 18, --ignore-cluster leaves the holds their old tokens.
-            is_old = pod.server.node.table.feature_level < levels.RELEASE_0_8
-            self._restored = [] if is_old else list(self.grants)
+            self._restored = list(self.grants)
             self._removed.clear()
         self.check_grants(pod, up_to=earlier_token)
         if token <= earlier_token:

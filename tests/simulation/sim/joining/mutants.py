@@ -187,6 +187,12 @@ def replacement_waits_for_operator_requests(patch: Patch) -> None:
     )
 
 
+@mutant("I100", seed=1)
+def cluster_id_omits_level_of_founders(patch: Patch) -> None:
+    """A new cluster serves at the floor until the upgrade delay has passed."""
+    edit_source(patch, formation.new_cluster, "if level > levels.RELEASE_0_10:", "if False:")
+
+
 @mutant("J9", seed=1)
 def earlier_volume_ignores_serving_cluster(patch: Patch) -> None:
     """As in 0.6.0, volumes that were kept after a reinstall revive their cluster beside its successor."""

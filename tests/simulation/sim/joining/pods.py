@@ -21,7 +21,13 @@ from resplock.server.disk.file_contents import ClusterFile, Rivalry
 from resplock.server.membership import membership_conflict
 from resplock.server.membership import restore as restore_module
 from resplock.server.membership.auto_join import AutoJoin
-from resplock.server.membership.formation import Formation, Replies, listed_member, new_cluster
+from resplock.server.membership.formation import (
+    Formation,
+    Replies,
+    level_floor,
+    listed_member,
+    new_cluster,
+)
 from resplock.server.membership.rivals import RESTORED, RivalCheck
 from resplock.server.peers.handshake import (
     ConnectionKind,
@@ -170,6 +176,7 @@ class Pod:
 
     def _enter_cluster(self, *, is_restart: bool = False) -> None:
         self._advertised = self.cluster.initial
+        self.server.node.upgrade.floor = level_floor(self.cluster.cluster_id)
         self.auto_join.rivals.load(self.cluster.cluster_id, self.rivalry)
         self.auto_join.start(
             self.cluster.cluster_id,
@@ -362,7 +369,7 @@ class PodNetwork:
             self._links.add((pod.id, peer.id))
             pod.server.node.member_seen(peer.me)
             level = peer.server.settings.newest_level
-            pod.server.node.link_up(peer.id, peer.incarnation, level, peer.server.release)
+            pod.server.node.link_up(peer.id, peer.incarnation, level)
 
     def _unlink(self, one: Pod, other: Pod) -> None:
         if (one.id, other.id) in self._links:

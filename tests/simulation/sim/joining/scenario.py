@@ -578,7 +578,7 @@ class Deployment:
         self._note("early add", other.id)
         if self._haste_rng.random() < 0.5:
             node.submit_admin(Caller(), AddServer(other.me))
-        else:  # during a rollback to 0.6.0, which accepts the request
+        else:  # as in a log that 0.6.0 wrote, which accepted the request
             self.checker.on_addition_by_old_release(restored)
             node.core.propose_configuration(with_learner(node.core.configuration, other.me))
         self.world.after(4 * STEP, self._restart, restored, STEP)

@@ -180,7 +180,7 @@ def later_commands_overtake_returned_commands(patch: Patch) -> None:
     patch.setattr(Pipeline, "return_from", return_from)
 
 
-@mutant_with(**ACL_USERS | {"is_old": False, "is_former": False, "faults": {}, "faulty": 3 * S})
+@mutant_with(**ACL_USERS | {"faults": {}, "faulty": 3 * S})
 def script_ignores_select(patch: Patch) -> None:
     """I25: the script continues in its client's database."""
     patch.setattr(ScriptContext, "_select", lambda self, index: StatusReply(b"OK"))
@@ -226,7 +226,7 @@ def only_leader_submits_users_file(patch: Patch) -> None:
     edit_source(patch, UsersFileProposer.poll, "not node.is_caught_up", "not node.core.is_leader")
 
 
-@mutant_with(**ACL_USERS | {"is_old": False, "has_native_calls": True})
+@mutant_with(**ACL_USERS | {"has_native_calls": True})
 def script_publishes_event_of_forbidden_key(patch: Patch) -> None:
     """I15: a script imitates the server on the channel of a key that its user may not write."""
     force_legacy_rule(patch, "scripts_publish_as_server", is_set=True)

@@ -6,8 +6,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from resplock.node.cluster import admission
-from resplock.operations import Cancelled, type_level
+from resplock.operations import Cancelled
 from resplock.state.components.reply_cache import ReplyCache
 from resplock.state.legacy import old_locks
 from resplock.state.locks import cancellation, grants, releases
@@ -74,9 +73,3 @@ def snapshot_makes_grants_irrevocable(patch: Patch) -> None:
             table.reply_cache.update(replace(cached, is_revocable=False))
 
     mutate_restored(patch, forget)
-
-
-@mutant_with(**CANCELS | {"starts_at_0_5": True, "faults": {"update": 2 * S}})
-def admission_ignores_levels_of_fields(patch: Patch) -> None:
-    """A 0.5.0 node ignores the unknown field, and diverges."""
-    patch.setattr(admission, "required_level", lambda operation: type_level(type(operation)))

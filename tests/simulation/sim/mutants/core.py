@@ -147,8 +147,6 @@ def server_with_lost_log_tail_votes(patch: Patch) -> None:
 @mutant_with(
     servers=3,
     faults={"old-copy": 700 * MS, "kill": 1000 * MS, "partition": 700 * MS},
-    is_old=False,
-    is_former=False,
 )
 def server_with_stale_disk_votes(patch: Patch) -> None:
     """Pitfall 26: the ack watermarks that peers keep for this server are ignored."""

@@ -1,4 +1,4 @@
-"""Mutants of feature levels, which are detectable during rolling upgrades."""
+"""Mutants of feature levels, which are detectable during rolling upgrades, or below the floor."""
 
 from __future__ import annotations
 
@@ -9,9 +9,14 @@ from msgspec.structs import replace
 
 from resplock import levels
 from resplock.node.applier import Applier
+from resplock.node.cluster import admission
 from resplock.node.cluster.admission import Admission
+from resplock.node.cluster.membership import MembershipManager
 from resplock.node.cluster.upgrade import Upgrade
+from resplock.node.leader import Leader
 from resplock.node.node import Node
+from resplock.node.recovery.state_hasher import StateHasher
+from resplock.operations import type_level
 from resplock.raft import configurations
 from resplock.raft.entries import Configuration
 from resplock.script import Program, dialects
@@ -19,14 +24,20 @@ from resplock.state.redis import scripts
 from resplock.state.table import LockTable
 from resplock.types import NodeId
 from tests.simulation.sim.environment.world import MS, S
-from tests.simulation.sim.mutants.mutation import Patch, mutant_with, mutate_restored
+from tests.simulation.sim.knobs import PREVIOUS_LEVEL
+from tests.simulation.sim.mutants.mutation import Patch, edit_source, mutant_with, mutate_restored
 
-UPGRADES = {"servers": 3, "is_old": True, "faults": {"update": 2 * S}}
+_LIGHT = {"servers": 3, "clients": 4, "operations_per_s": 20, "faulty": 10 * S}
+UPGRADES = _LIGHT | {"is_upgrade": True, "faults": {"update": 1 * S}}
+STORED = _LIGHT | {"stored_level": levels.RELEASE_0_5, "faults": {"kill": 300 * MS}}
+NEW = _LIGHT | {"is_new": True, "faults": {"kill": 300 * MS}}
+_SLOW_RAISE = {"sync": 50 * MS, "faults": {}}
+"""Clients' commands reach the leader while the raise to the floor is not committed."""
 
 
 @mutant_with(**UPGRADES)
 def feature_level_rises_with_only_majority_support(patch: Patch) -> None:
-    """A member with an older release cannot decode the later log entries."""
+    """I101: a member with an older release cannot decode the later log entries."""
 
     def agreed(self: Upgrade) -> int:
         known = sorted([self.newest, *(self.peer_levels.get(id, 0) for id in self.peers())])
@@ -41,9 +52,9 @@ def disconnected_member_keeps_reported_feature_level(patch: Patch) -> None:
     patch.setattr(Upgrade, "on_link_down", lambda self, peer: None)
 
 
-@mutant_with(**UPGRADES)
+@mutant_with(**STORED)
 def feature_level_takes_effect_when_appended(patch: Patch) -> None:
-    """Replicas apply earlier entries under different rules, and the change may still be truncated."""
+    """I102: replicas apply earlier entries under different rules, and the change may still be truncated."""
     real = Node.start_turn
 
     def gather(self: Node, now_ms: int, unix_ms: int) -> None:
@@ -56,45 +67,33 @@ def feature_level_takes_effect_when_appended(patch: Patch) -> None:
 
 @mutant_with(**UPGRADES, pioneers=2)
 def new_commands_are_proposed_below_their_level(patch: Patch) -> None:
-    """Old servers cannot decode the new commands, and exit."""
+    """I104: old servers cannot decode the new commands, and exit."""
     patch.setattr(Admission, "check_proposal", lambda self, operations: {})
 
 
-@mutant_with(servers=3, is_former=True, pioneers=2, faults={"update": 2 * S})
-def redisson_tokens_are_incremented_with_0_3_0_members(patch: Patch) -> None:
-    """The compiled build of 0.3.0 crashes on some Redisson token keys."""
-    patch.setattr(Upgrade, "legacy_members", lambda self: ())
+@mutant_with(**UPGRADES, pioneers=2)
+def admission_ignores_commands_in_transactions(patch: Patch) -> None:
+    """I104: only the type of the outermost command counts."""
+    patch.setattr(admission, "required_level", lambda operation: type_level(type(operation)))
 
 
-@mutant_with(servers=3, is_former=True, pioneers=2, faults={"update": 2 * S})
-def unreported_members_are_assumed_upgraded(patch: Patch) -> None:
-    """Servers that have not reported their release yet are ignored."""
-
-    def former_releases(self: Upgrade) -> tuple[NodeId, ...]:
-        return tuple([id for id, release in self.releases.items() if not release])
-
-    patch.setattr(Upgrade, "legacy_members", former_releases)
+@mutant_with(**UPGRADES)
+def feature_level_rises_without_delay(patch: Patch) -> None:
+    """I55: the operator has no time to roll back."""
+    edit_source(patch, Upgrade.poll, "self._after_ms <= now_ms - since_ms", "self._after_ms")
 
 
-UPGRADES_FROM_0_5 = {"servers": 3, "is_old": False, "starts_at_0_5": True, "pioneers": 3}
+@mutant_with(**UPGRADES)
+def raft_upgrade_ignores_other_members(patch: Patch) -> None:
+    """I101: RAFT.UPGRADE overrides not only the delay, but also a member with the previous release."""
+    real = MembershipManager._raise_on_request
 
+    def raise_on_request(self: MembershipManager, pending: Any) -> Any:
+        if self._core.configuration.level < self._upgrade.newest:
+            self._raise_level(self._upgrade.newest)
+        return real(self, pending)
 
-@mutant_with(**UPGRADES_FROM_0_5, faults={"update": 2 * S})
-def extended_lua_is_enabled_below_its_level(patch: Patch) -> None:
-    """A script writes on upgraded servers, while release 0.5.0 rejects it."""
-    patch.setattr(scripts, "_dialect", lambda store: dialects.NEWEST)
-
-
-@mutant_with(**UPGRADES_FROM_0_5, faults={"update": 2 * S, "kill": 1 * S}, snapshot_entries=20)
-def restored_script_runs_in_newest_dialect(patch: Patch) -> None:
-    """After a restart, a cached script sees functions that it does not see on the other servers."""
-    patch.setattr(Program, "_recompile", lambda self, dialect: None)
-
-
-@mutant_with(servers=3, starts_at_0_6=True, is_mixed=True, clients=2, faults={"update": 1 * S})
-def upgrade_of_new_mixed_cluster_has_no_delay(patch: Patch) -> None:
-    """I55: a node that formed the cluster with an older release leaves no time to roll back its upgrade."""
-    patch.setattr(Upgrade, "_is_new_cluster", property(lambda self: self._is_founder))
+    patch.setattr(MembershipManager, "_raise_on_request", raise_on_request)
 
 
 @mutant_with(**UPGRADES, snapshot_entries=20)
@@ -102,18 +101,18 @@ def snapshot_loses_feature_level(patch: Patch) -> None:
     """A node reverts to the old feature level after a restart."""
 
     def forget(table: LockTable) -> None:
-        table._set_level(levels.FIRST)
+        table._set_level(PREVIOUS_LEVEL)
 
     mutate_restored(patch, forget)
 
 
-@mutant_with(servers=4, is_old=True, faults={"update": 2 * S, "membership": 1500 * MS})
+@mutant_with(servers=4, is_upgrade=True, faults={"update": 2 * S, "membership": 1500 * MS})
 def member_removal_resets_feature_level(patch: Patch) -> None:
-    """Removing a member drops the feature level from the configuration."""
+    """Removing a member resets the feature level to the floor."""
     real = configurations.without_member
 
     def without(configuration: Configuration, id: NodeId) -> Configuration:
-        return replace(real(configuration, id), level=levels.FIRST)
+        return replace(real(configuration, id), level=levels.FLOOR)
 
     patch.setattr(configurations, "without_member", without)
 
@@ -131,3 +130,74 @@ def feature_level_rises_without_log_entry(patch: Patch) -> None:
         return is_whole
 
     patch.setattr(Applier, "apply", apply)
+
+
+# --- the floor ------------------------------------------------------------------------------------
+
+
+def _serve_below_floor(patch: Patch) -> None:
+    """Let a leader serve at any level, and remove the assertion that would report it."""
+    patch.setattr(Node, "_is_starting", property(lambda self: self.is_loading))
+    edit_source(patch, Leader.propose, ">= self.upgrade.floor", ">= 0")
+
+
+@mutant_with(**STORED | _SLOW_RAISE)
+def commands_are_proposed_below_floor(patch: Patch) -> None:
+    """I100: a new leader serves with the rules of its stored log."""
+    _serve_below_floor(patch)
+
+
+@mutant_with(**STORED | _SLOW_RAISE)
+def reads_are_served_below_floor(patch: Patch) -> None:
+    """I100: only commands wait for the floor."""
+    real = Leader.propose_backlog
+
+    def propose_backlog(self: Leader, *stamps: Any) -> None:
+        if self.table.feature_level >= self.upgrade.floor:
+            real(self, *stamps)
+        elif self._reads.queued:
+            self._reads.start(self.core, self.table)
+
+    _serve_below_floor(patch)
+    patch.setattr(Leader, "propose_backlog", propose_backlog)
+
+
+@mutant_with(**NEW)
+def new_cluster_ignores_level_of_founders(patch: Patch) -> None:
+    """I100: a new cluster serves with the previous release's bugs until the upgrade delay has passed."""
+    patch.setattr(Upgrade, "floor", property(lambda self: levels.FLOOR, lambda self, level: None))
+
+
+def _raise_immediately_to(patch: Patch, level: str) -> None:
+    old = "self._raise_level(self._upgrade.floor)"
+    edit_source(patch, MembershipManager.work, old, f"self._raise_level({level})")
+
+
+@mutant_with(**STORED)
+def immediate_raise_goes_beyond_floor(patch: Patch) -> None:
+    """I55: an upgrade from an old level skips the rollback period of the newest one."""
+    _raise_immediately_to(patch, "max(self._upgrade.common_level, self._upgrade.floor)")
+
+
+@mutant_with(**NEW | {"is_upgrade": True, "faults": {}})
+def new_cluster_starts_at_level_of_its_leader(patch: Patch) -> None:
+    """I101: a founder with the previous release is locked out."""
+    _raise_immediately_to(patch, "self._upgrade.newest")
+
+
+@mutant_with(**STORED)
+def state_is_hashed_below_floor(patch: Patch) -> None:
+    """I103: a 0.11.0 leader computes another digest, and reports a healthy node as diverged."""
+    edit_source(patch, StateHasher._start, ">= levels.FLOOR", ">= 0")
+
+
+@mutant_with(**STORED)
+def extended_lua_is_enabled_below_its_level(patch: Patch) -> None:
+    """I102: a stored script writes when it is replayed, although it failed on release 0.5.0."""
+    patch.setattr(scripts, "_dialect", lambda store: dialects.NEWEST)
+
+
+@mutant_with(**STORED)
+def restored_script_runs_in_newest_dialect(patch: Patch) -> None:
+    """I102: a script from a snapshot sees functions that it does not see on the other servers."""
+    patch.setattr(Program, "_recompile", lambda self, dialect: None)

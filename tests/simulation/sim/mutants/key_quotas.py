@@ -7,7 +7,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from resplock.operations import feature_levels
 from resplock.state import quota, removals, undo
 from resplock.state.components.records import Mode
 from resplock.state.redis import scripts, transactions
@@ -15,7 +14,6 @@ from tests.simulation.sim.environment.world import S
 from tests.simulation.sim.mutants.mutation import Patch, mutant_with
 
 QUOTAS = {"has_key_quotas": True, "servers": 1, "clients": 2, "faults": {}, "faulty": 8 * S}
-_UPGRADE = QUOTAS | {"servers": 3, "starts_at_0_8": True, "faults": {"update": 1 * S}}
 _NO_QUOTA = SimpleNamespace(is_exceeded=lambda *_: False)
 _NO_ROLLBACK = SimpleNamespace(**vars(undo) | {"roll_back": lambda *_: None})
 
@@ -61,18 +59,6 @@ def emptied_list_counts_as_unlock_at_max_locks(patch: Patch) -> None:
     )
 
 
-@mutant_with(**_UPGRADE)
-def key_quota_is_logged_below_its_level(patch: Patch) -> None:
-    """I58: a 0.8.0 node would ignore the quota, and keep the keys that the others roll back."""
-    _omit_level(patch, "new_keys_max")
-
-
-@mutant_with(**_UPGRADE)
-def script_with_empty_key_is_logged_below_its_level(patch: Patch) -> None:
-    """I59: a 0.8.0 node would run a lock script natively, and create a key that the others reject."""
-    _omit_level(patch, "has_empty_key")
-
-
 @mutant_with(**QUOTAS)
 def native_script_creates_empty_key(patch: Patch) -> None:
     """I59: a lock script creates a key that no command can name."""
@@ -82,13 +68,3 @@ def native_script_creates_empty_key(patch: Patch) -> None:
         return real(store, replace(operation, has_empty_key=False), index, **options)
 
     patch.setattr(scripts, "eval_script", eval_script)
-
-
-def _omit_level(patch: Patch, field: str) -> None:
-    """Treat a field as if its declaration had no `Since`."""
-    real = feature_levels._relevant_fields
-    patch.setattr(
-        feature_levels,
-        "_relevant_fields",
-        lambda kind: [each for each in real(kind) if each[0] != field],
-    )

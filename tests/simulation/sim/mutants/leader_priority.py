@@ -6,7 +6,6 @@ from typing import Any
 
 from resplock.node.cluster.leader_priority import PriorityPolicy
 from resplock.node.cluster.reachability import Prober, Survey
-from resplock.node.messages import SurveyRequest
 from resplock.node.node import Node
 from tests.simulation.sim.environment.world import MS, S
 from tests.simulation.sim.mutants.mutation import Patch, mutant_with
@@ -76,17 +75,6 @@ def priority_zero_never_campaigns(patch: Patch) -> None:
     patch.setattr(Node, "tick", tick)
 
 
-@mutant_with(**PRIORITIES | {"starts_at_0_4": True, "faults": {"update": 1 * S}})
-def priorities_are_announced_to_old_releases(patch: Patch) -> None:
-    """A 0.4.0 node gets a message that it cannot decode."""
-
-    def send(self: PriorityPolicy, link: Any, message: Any) -> None:
-        if self.is_active:
-            link.send(message)
-
-    patch.setattr(PriorityPolicy, "send", send)
-
-
 @mutant_with(**CUT_LINKS)
 def handover_ignores_reachability(patch: Patch) -> None:
     """I34: leadership moves to a node that is cut off from a follower."""
@@ -110,15 +98,3 @@ def open_link_counts_as_probe_reply(patch: Patch) -> None:
             self.on_reply(peer, self._serial)
 
     patch.setattr(Prober, "probe", probe)
-
-
-@mutant_with(**PRIORITIES | {"starts_at_0_4": True, "faults": {"update": 1 * S}})
-def survey_request_is_sent_to_old_release(patch: Patch) -> None:
-    """An older node gets a message that it cannot decode."""
-
-    def start(self: Survey) -> None:
-        self.discard()
-        for link in self._peers.links.values():
-            link.send(SurveyRequest(self._serial))
-
-    patch.setattr(Survey, "start", start)

@@ -202,20 +202,6 @@ def break_promotes_no_waiter(patch: Patch) -> None:
     without_promotion(patch, releases, "break_lock")
 
 
-@mutant_with(**MULTI_LOCK, is_former=True)
-def waiters_are_granted_during_lock_delay(patch: Patch) -> None:
-    """DELAY blocks tries but not waiters. This applies below 0.4.0, which made it a cooldown hold."""
-
-    def is_up(store, waiter):
-        return all(
-            grants.fits(store.locks.get(name), waiter.options)
-            and store.queues.front(name) is waiter
-            for name in waiter.names
-        )
-
-    patch_everywhere(patch, grants.can_be_granted, is_up)
-
-
 # --- ends of waits --------------------------------------------------------------------------------
 
 

@@ -17,8 +17,6 @@ from tests.simulation.sim.mutants.mutation import ACL_USERS, Patch, edit_source,
 LOGINS = ACL_USERS | {
     "has_logins": True,
     "members": 8,
-    "is_old": False,
-    "is_former": False,
     "faults": {"kill": 500 * MS, "partition": 700 * MS},
     "faulty": 8 * S,
 }

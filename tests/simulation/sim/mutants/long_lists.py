@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from resplock.state.components.collections import Collection
 from tests.simulation.sim.environment.world import MS, S
-from tests.simulation.sim.mutants.mutation import Patch, force_legacy_rule, mutant_with
+from tests.simulation.sim.mutants.mutation import Patch, mutant_with
 
 LONG_LISTS = {
     "servers": 3,
@@ -17,16 +17,9 @@ LONG_LISTS = {
     "redirects": False,
     "has_long_list": True,
     "has_small_list_parts": True,
-    "starts_at_0_4": True,
-    "faults": {"update": 700 * MS, "kill": 1500 * MS},
+    "faults": {"kill": 1500 * MS},
     "faulty": 12 * S,
 }
-
-
-@mutant_with(**LONG_LISTS)
-def long_lists_ignore_feature_level(patch: Patch) -> None:
-    """I27: a list grows past the old limit while 0.4.0 nodes, which reject the push, may be members."""
-    force_legacy_rule(patch, "lacks_long_lists", is_set=False)
 
 
 @mutant_with(**LONG_LISTS)

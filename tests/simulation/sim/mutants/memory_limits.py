@@ -5,9 +5,8 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from resplock import levels, limits
+from resplock import limits
 from resplock import operations as ops
-from resplock.node import memory_limits
 from resplock.node.memory_limits import MemoryLimitTracker
 from resplock.state import oom, removals, undo
 from resplock.state.components import token_keys
@@ -47,7 +46,6 @@ _FLOOD = MEMORY | {"flood_burst": 30, "faults": {"kill": 4 * S}}
 _FENCED = MEMORY | {"fenced_locks": 0.4}
 _ONE_NODE = {"servers": 1, "clients": 2, "memory_limits": (60_000,), "faults": {}}
 _REENTRANT = _FLOOD | _ONE_NODE | {"reentrant_locks": 0.3}
-_UPGRADE = MEMORY | {"starts_at_0_4": True, "faults": {"update": 700 * MS}}
 
 
 @mutant_with(**MEMORY)
@@ -158,12 +156,6 @@ def reconnect_forgets_announced_memory_limit(patch: Patch) -> None:
     edit_source(patch, MemoryLimitTracker.on_link_up, "if has_restarted:", "if True:")
 
 
-@mutant_with(**_UPGRADE)
-def memory_limits_ignore_older_releases(patch: Patch) -> None:
-    """I44: a 0.4.0 node is sent a limit that it cannot decode."""
-    patch.setattr(memory_limits, "levels", SimpleNamespace(RELEASE_0_5=levels.FIRST))
-
-
 @mutant_with(**MEMORY | {"request_remembered_ms": 600_000})
 def cached_replies_keep_cluster_full(patch: Patch) -> None:
     """I45: a cluster without data rejects writes until its cached replies expire."""
@@ -211,12 +203,6 @@ def token_keys_are_kept_at_memory_limit(patch: Patch) -> None:
 def imported_token_counter_repeats_token(patch: Patch) -> None:
     """I62: two holders get the same token when the cluster's tokens catch up with the counter."""
     force_legacy_rule(patch, "repeats_copied_token", is_set=True)
-
-
-@mutant_with(**_FENCED | _ONE_NODE | {"starts_at_0_8": True})
-def token_keys_are_reclaimed_below_their_level(patch: Patch) -> None:
-    """I57: upgraded nodes delete keys that a 0.8.0 node would keep."""
-    force_legacy_rule(patch, "keeps_token_keys", is_set=False)
 
 
 @mutant_with(**_REENTRANT)

@@ -81,7 +81,7 @@ WORKERS = QUEUES | {
     "faults": {"kill": 1500 * MS, "partition": 2000 * MS},
 }
 """Knobs that add producers and consumers of lists and sorted sets."""
-OVERRUNS = WORKERS | {"overruns": 0.4, "is_old": False, "faulty": 6 * S}
+OVERRUNS = WORKERS | {"overruns": 0.4, "faulty": 6 * S}
 """`WORKERS`, plus scripts that hit a limit after popping an item."""
 LIBRARIES = QUEUES | {
     "clients": 6,

@@ -13,14 +13,12 @@ from tests.simulation.sim.mutants.mutation import BUSY, QUEUES, Patch, edit_sour
 from tests.unit.state.model import Model
 
 SMALL = QUEUES | {
-    "is_old": False,
-    "is_former": False,
     "keys": 1,
     "several": 0.0,
     "faulty": 6 * S,
     "healed": 5 * S,
 }
-"""A short run at the newest feature level, in which all clients use one lock."""
+"""A short run in which all clients use one lock."""
 
 
 @mutant_with(

@@ -152,15 +152,6 @@ def slow_leader_yields_to_equally_slow_disk(patch: Patch) -> None:
     edit_source(patch, PriorityPolicy.tick, " or self._has_slow_disk", "")
 
 
-@mutant_with(
-    **SLOW
-    | {"starts_at_0_7": True, "faults": {"update": 1 * S, "slow-disk": 500 * MS}, "faulty": 8 * S}
-)
-def sync_latency_is_announced_to_old_releases(patch: Patch) -> None:
-    """A 0.7.0 node gets a message that it cannot decode."""
-    patch.setattr(DiskLatencies, "announce_to", lambda self, link: link.send(self.own))
-
-
 @mutant_with(**SLOW | {"slow_disks": "follower", "applied_per_turn": 1})
 def slow_disk_gets_one_apply_budget_per_sync(patch: Patch) -> None:
     """I95: a follower stores entries faster than it applies them, so its backlog grows without limit."""

@@ -107,7 +107,7 @@ def unapplied_entry_survives_restart_from_snapshot(patch: Patch) -> None:
     edit_source(patch, StateHealth.load_unapplied_from, "self._core.applied_index", "0")
 
 
-@mutant_with(**BUSY | {"is_old": True, "faults": {"update": 500 * MS}})
+@mutant_with(**BUSY | {"is_upgrade": True, "faults": {"update": 500 * MS}})
 def entry_is_written_before_its_feature_level(patch: Patch) -> None:
     """After a crash, an older release would open a log that it cannot read."""
     edit_source(

@@ -97,12 +97,12 @@ class _Transport:
 
     # --- PeerEvents -------------------------------------------------------------------------------
 
-    def link_up(self, peer_id: NodeId, incarnation: int, level: int, release: str) -> None:
+    def link_up(self, peer_id: NodeId, incarnation: int, level: int) -> None:
         process, peer = self.process, self._network.transports[incarnation].process
         process.world.note(process.id, f"has a link to {peer_id} #{incarnation}")
         process.sessions[peer_id] = Session(process, peer, _TIMEOUT)  # for snapshot transfers
         process.resends.allow_resend(peer_id)
-        process.node.link_up(peer_id, incarnation, level, release)
+        process.node.link_up(peer_id, incarnation, level)
         self._check_exited(peer_id)
 
     def link_down(self, peer_id: NodeId) -> None:

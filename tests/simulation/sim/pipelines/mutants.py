@@ -10,12 +10,12 @@ from collections.abc import Callable
 from functools import partial
 
 from resplock import limits
-from resplock.node import Node, lease_renewals
+from resplock.node import Node
 from resplock.node.blocking.connection_lease import ConnectionLease
 from resplock.node.cluster.disk_latency import DiskLatencies
 from resplock.node.cluster.failure_detector import FailureDetector
 from resplock.node.forwarder import Forwarder
-from resplock.node.lease_renewals import LeaseRenewals, RenewingRead
+from resplock.node.lease_renewals import LeaseRenewals
 from resplock.node.requests import backlog, forwarded_outcomes
 from resplock.node.requests.forwarded_queries import ForwardedQueries
 from resplock.raft import replication
@@ -155,14 +155,11 @@ def write_window_grows_slowly_on_slow_disks(patch: Patch) -> None:
 
 
 @mutant("H16", seed=7)
-def lease_is_renewed_with_read(patch: Patch) -> None:
+def lease_renewal_waits_for_apply(patch: Patch) -> None:
     """As in 0.9.0, a renewal of the lease waits until the leader has applied its log."""
-
-    def request(renewals: LeaseRenewals, now_ms: int) -> None:
-        renewals._requested_ms = now_ms
-        renewals._reads.submit(RenewingRead(renewals, now_ms), lease_renewals._RENEWAL_QUERY)
-
-    patch.setattr(LeaseRenewals, "_request", request)
+    old = "<= self._core.confirmed_round"
+    is_applied = "self._unconfirmed[0].commit_index <= self._core.applied_index"
+    edit_source(patch, LeaseRenewals.start_turn, old, f"{old} and {is_applied}")
 
 
 @mutant("H16", seed=111)

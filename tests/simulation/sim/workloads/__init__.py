@@ -9,6 +9,7 @@ libraries          clients that lock like Redisson and Symfony, with hashes and 
 library_scripts    the Lua scripts of those clients
 acl_users          clients of ACL users whose permissions keep changing (I15, I16, I25)
 users_files        users files that differ between servers (I48, I49)
+stored_commands    the commands in the logs of an old release
 upgrade_clients    clients that use new commands during a rolling upgrade
 long_lists         a list that grows past the scaled-down size limits (I27)
 memory_limits      a flood against the memory limit, and changing limits (I40 to I45)

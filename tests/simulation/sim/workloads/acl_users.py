@@ -16,7 +16,6 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
-from resplock import levels
 from resplock.acl.rules import ALL_COMMANDS
 from resplock.operations import (
     AclDelUser,
@@ -52,11 +51,10 @@ SETS = tuple(lock_name(0, b"set/%d" % number) for number in range(3))
 NAMES = (b"ann", b"bob", b"cid")
 _SCRIPT = b"return redis.call('sadd', ARGV[2], ARGV[1])"
 _SELECTING_SCRIPT = b"redis.pcall('select', 0) " + _SCRIPT
-"""Below level 15, SELECT fails, but a script without keys starts in database 0."""
 _NATIVE_SCRIPT = NATIVE_SCRIPTS[0][0].encode() + b"-- as a user"
 """A release script. The comment sets it apart from the scripts of other workloads."""
 _PUBLISHING_SCRIPT = b"return redis.call('publish', '__lock__:' .. KEYS[1], 'forged') * 0"
-"""From level 19, this needs the same permission, and has the same reply, as `_NATIVE_SCRIPT`."""
+"""This needs the same permission, and has the same reply, as `_NATIVE_SCRIPT`."""
 _MEAN_CONNECTION_TIME = 1500 * MS
 _EMPTY_DB = 7
 _NOT_RELEASED = b":0\r\n"
@@ -134,7 +132,7 @@ class PermissionChecker:
                         raise Violation(f"I15: at {index} {user!r} got {outcome}: {call}")
                     if outcome == ScriptReply(_ADDED):
                         _check_database(call, table)
-                case Eval(script, (name,), user=user) if _needs_key(script, table):
+                case Eval(script, (name,), user=user) if _needs_key(script):
                     self._check_script(user, name, outcome, index)
 
     def _check_script(self, user: bytes, name: LockName, outcome: Result, index: int) -> None:
@@ -205,10 +203,9 @@ class PermissionChecker:
                 raise Violation(f"H5: {call} has a reply that does not match the log")
 
 
-def _needs_key(script: bytes, table: LockTable) -> bool:
+def _needs_key(script: bytes) -> bool:
     """Return whether this is an `UncheckedScript` that succeeds only if its user may write its key."""
-    is_publishing_checked = table.feature_level >= levels.RELEASE_0_9
-    return script == _NATIVE_SCRIPT or (script == _PUBLISHING_SCRIPT and is_publishing_checked)
+    return script in (_NATIVE_SCRIPT, _PUBLISHING_SCRIPT)
 
 
 def _check_is_rejected(operation: Operation, outcome: Result) -> None:

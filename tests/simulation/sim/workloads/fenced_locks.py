@@ -6,7 +6,6 @@ import random
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from resplock import levels
 from resplock import operations as ops
 from resplock.state.table import LockTable
 from resplock.types import LockName, key_of, lock_name
@@ -39,12 +38,12 @@ def draw(rng: random.Random) -> ops.Operation:
     return ops.Eval(_ACQUIRE, (name, _TOKENS[name])) if roll < 0.6 else ops.Del(name)
 
 
-def check_token(operation: ops.Operation, outcome: object, level: int) -> None:
+def check_token(operation: ops.Operation, outcome: object) -> None:
     """I62: check that a new holder's token exceeds the imported counter."""
     match operation, outcome:
         case ops.Eval(source), ops.ScriptReply(reply) if source == _CATCH_UP:
             imported, token = map(int, reply.split()[2::2])
-            if token <= imported and level >= levels.RELEASE_0_9:
+            if token <= imported:
                 raise Violation(f"I62: a new holder got token {token} after {imported}")
 
 
@@ -59,7 +58,7 @@ def checking_reclaims(table: LockTable, limit_bytes: int) -> Iterator[None]:
             if table.locks.get(name) is None and tokens[key] <= table.last_version:
                 unused.append(key)
     is_near = 0 < limit_bytes * 70 // 100 <= table.memory.used_bytes
-    if not is_near or table.feature_level < levels.RELEASE_0_9:
+    if not is_near:
         unused.clear()
     unused.sort(key=lambda key: (tokens[key], key))
     yield

@@ -1,10 +1,8 @@
 """Scripts and transactions at `max-locks` (I58), and scripts that declare an empty key (I59).
 
-The client attaches a random remaining quota to its commands, in place of a node's own count. It does so at
-every feature level, so the leader must keep them out of the log during a rolling upgrade.
+The client attaches a random remaining quota to its commands, in place of a node's own count.
 
-The oracle follows spec/access-rules.md.
-It tracks only which keys exist; none expires.
+The oracle follows spec/access-rules.md. It tracks only which keys exist; none expires.
 """
 
 from __future__ import annotations
@@ -14,7 +12,6 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
-from resplock import levels
 from resplock import operations as ops
 from resplock.resp.commands import find
 from resplock.state.table import LockTable
@@ -75,10 +72,8 @@ class QuotaClient(UpgradeClient):
         """Check an entry that was applied for the first time. Return it without the events of these keys."""
         for operation, outcome in zip(entry.operations, entry.outcomes, strict=True):
             if isinstance(operation, ops.Eval) and _EMPTY in operation.names:
-                _check_level("I59", operation, table)
                 self._check_empty_key(operation, outcome)
             elif isinstance(operation, ops.Eval | ops.Exec) and operation.new_keys_max is not None:
-                _check_level("I58", operation, table)
                 self._check_quota(operation, operation.new_keys_max, outcome)
         found = {name for name in QUOTA_KEYS if table.locks.get(name) is not None}
         if found != self._existing:
@@ -113,12 +108,6 @@ class QuotaClient(UpgradeClient):
         if not is_rejected:
             self._coverage["unlocks beyond max-locks"] += created > room
             self._existing = (self._existing | written) - deleted
-
-
-def _check_level(rule: str, operation: ops.Operation, table: LockTable) -> None:
-    """Unlike `check_supported`, this does not trust the levels that operations declare."""
-    if table.feature_level < levels.RELEASE_0_9:
-        raise Violation(f"{rule}: the log has, at level {table.feature_level}, {operation}")
 
 
 def _effect_of(operation: ops.Eval | ops.Exec) -> tuple[set[LockName], set[LockName]]:

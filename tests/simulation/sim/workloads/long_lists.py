@@ -1,7 +1,7 @@
 """A client that grows and shrinks one list across the size limits, which are scaled down, and its checker.
 
-I27: a list never exceeds the limit of the current feature level, and has the same items in the same order on
-every replica and in every restored snapshot.
+I27: a list never exceeds its limit, and has the same items in the same order on every replica and in every
+restored snapshot.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.operations import Bulk, ListPop, ListPush, Number, Operation, Rejected, Values
 from resplock.state.components import collections
 from resplock.state.table import LockTable
@@ -23,13 +23,13 @@ if TYPE_CHECKING:
     from tests.simulation.sim.simulation import Simulation
 
 LONG_LIST = lock_name(0, b"long-list")
-_OLD_ITEMS_MAX = 8
+_ELEMENTS_MAX = 8
 _ITEMS_MAX = 40
 _PHASE = 2 * S
 """The client mostly pushes for two phases, then mostly pops for one."""
 
 SCALED_LIMITS: tuple[tuple[Any, str, int], ...] = (
-    (limits, "ELEMENTS_MAX", _OLD_ITEMS_MAX),
+    (limits, "ELEMENTS_MAX", _ELEMENTS_MAX),
     (limits, "LONG_LIST_ITEMS_MAX", _ITEMS_MAX),
 )
 SCALED_PART_SIZE = (collections, "_PART_BYTES", 4 * collections.ELEMENT_BYTES)
@@ -68,7 +68,7 @@ class LongListChecker:
         if last not in self._items_at:
             for operation, outcome in zip(entry.operations, entry.outcomes, strict=True):
                 if isinstance(operation, ListPush | ListPop) and operation.name == LONG_LIST:
-                    self._check_reply(operation, outcome, table.feature_level)
+                    self._check_reply(operation, outcome)
             self._items_at[last] = self._items.copy()
         self._check_items(node, table, last)
 
@@ -76,7 +76,7 @@ class LongListChecker:
         """Check a state machine that was loaded from the snapshot at `index`."""
         if index in self._items_at:
             self._check_items(f"the snapshot of {node}", table, index)
-            if len(self._items_at[index]) > _OLD_ITEMS_MAX:
+            if len(self._items_at[index]) > _ELEMENTS_MAX:
                 self._coverage["long list restored"] += 1
 
     def _check_items(self, where: str, table: LockTable, index: int) -> None:
@@ -84,7 +84,7 @@ class LongListChecker:
         if items != expected:
             raise Violation(f"I27: {where} has the list {items} at index {index}, not {expected}")
 
-    def _check_reply(self, operation: ListPush | ListPop, outcome: object, level: int) -> None:
+    def _check_reply(self, operation: ListPush | ListPop, outcome: object) -> None:
         items = self._items
         if isinstance(operation, ListPop):
             count = min(operation.count or 1, len(items))
@@ -93,15 +93,12 @@ class LongListChecker:
                 return
             is_correct = outcome == (Values(popped) if operation.count else Bulk(popped[0]))
         else:
-            limit = _ITEMS_MAX if level >= levels.RELEASE_0_5 else _OLD_ITEMS_MAX
-            if len(items) + len(operation.items) > limit:
-                self._coverage[f"list full at {limit} items"] += 1
+            if len(items) + len(operation.items) > _ITEMS_MAX:
+                self._coverage["list full"] += 1
                 is_correct = isinstance(outcome, Rejected)
             else:
                 for item in operation.items:
                     items.insert(0 if operation.to_front else len(items), item)
                 is_correct = outcome == Number(len(items))
         if not is_correct:
-            raise Violation(
-                f"I27: {operation} got {outcome} at level {level}, but should leave {len(items)} items"
-            )
+            raise Violation(f"I27: {operation} got {outcome}, but should leave {len(items)} items")

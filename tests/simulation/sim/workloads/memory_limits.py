@@ -15,9 +15,9 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from resplock import levels, limits
+from resplock import limits
 from resplock import operations as ops
-from resplock.node.messages import MemoryLimit, NodeMessage
+from resplock.node.messages import MemoryLimit
 from resplock.operations.transactions import keys_read_by
 from resplock.script import script_sha1
 from resplock.state import oom
@@ -154,9 +154,9 @@ class MemoryLimitScenario:
         self.reply_lead_ms = 0
         """How early cached replies expire in the current entry."""
 
-    def limit_of(self, id: NodeId, release: int) -> MemoryLimit | None:
-        """Return the initial limit of a node that runs the release with this newest feature level."""
-        if not self._sizes or release < levels.RELEASE_0_5:
+    def limit_of(self, id: NodeId) -> MemoryLimit | None:
+        """Return the initial limit of a node."""
+        if not self._sizes:
             return None
         return self._as_limit(id, self._sizes[(int(id[1:]) - 1) % len(self._sizes)])
 
@@ -169,14 +169,8 @@ class MemoryLimitScenario:
         """Run CONFIG SET maxmemory on one node."""
         if processes := self._simulation.processes():
             process, size = self._rng.choice(processes), abs(self._rng.choice(self._sizes))
-            if process.release >= levels.RELEASE_0_5:
-                self._world.note(process.id, f"sets maxmemory to {size}")
-                process.call(process.node.set_memory_limit, self._as_limit(process.id, size))
-
-    def check_message(self, receiver: Process, message: NodeMessage) -> None:
-        """Check that the receiver's release can decode an announcement."""
-        if isinstance(message, MemoryLimit) and receiver.release < levels.RELEASE_0_5:
-            raise Violation(f"{receiver.id} runs an old release, and cannot decode {message}")
+            self._world.note(process.id, f"sets maxmemory to {size}")
+            process.call(process.node.set_memory_limit, self._as_limit(process.id, size))
 
     # --- every replica ----------------------------------------------------------------------------
 
@@ -225,9 +219,9 @@ class MemoryLimitScenario:
                 self._check_rejected(operation, index)
                 continue
             results = outcome.results if isinstance(outcome, ops.ExecResult) else None
-            if results and OUT_OF_MEMORY in results and shadow.feature_level >= levels.RELEASE_0_9:
+            if results and OUT_OF_MEMORY in results:
                 raise Violation(f"I43: a step got -OOM, but the others took effect: {operation}")
-            fenced_locks.check_token(operation, outcome, shadow.feature_level)
+            fenced_locks.check_token(operation, outcome)
             is_new = _is_new_data(shadow, operation)
             shadow._apply_operation(operation, index)
             if isinstance(operation, ops.SetMemoryLimits):
@@ -235,7 +229,7 @@ class MemoryLimitScenario:
             elif self._limit_bytes and shadow.memory.used_bytes > before_bytes:
                 self._check_growth(operation, before_bytes, is_new)
         shadow.sender = b""
-        if entry.operations and shadow.feature_level >= levels.RELEASE_0_8:
+        if entry.operations:
             self._check_reply_budget(entry)
         last = entry.first + max(len(entry.operations), 1) - 1
         self._meters[last] = shadow.memory.used_bytes, self._limit_bytes
@@ -279,12 +273,8 @@ class MemoryLimitScenario:
         self._rejected[repr(operation)] += 1
         self._coverage[f"OOM: {type(operation).__name__}"] += 1
         source = _source_of(operation)
-        if source == library_scripts.RELEASE:
+        if source == library_scripts.RELEASE or _is_inner_release(shadow, operation):
             is_allowed = used_bytes + _SMALL_BYTES > self._limit_bytes + _RESERVE_BYTES
-        elif _is_inner_release(shadow, operation):
-            has_reserve = shadow.feature_level >= levels.RELEASE_0_9
-            share_bytes = _RESERVE_BYTES if has_reserve else _RESERVE_BYTES // 2
-            is_allowed = used_bytes + _SMALL_BYTES > self._limit_bytes + share_bytes
         else:
             is_allowed = not isinstance(operation, _NEVER_GROW) and source not in _KEEPING_SCRIPTS
         if isinstance(operation, ops.Cancel) and operation.request:
@@ -312,9 +302,8 @@ class MemoryLimitScenario:
             )
         else:
             self._coverage["reserve used"] += 1
-            if self._shadow.feature_level >= levels.RELEASE_0_6:
-                growth_bytes = self._shadow.memory.used_bytes - before_bytes
-                allowed_bytes -= _forbidden_reserve_bytes(operation, growth_bytes)
+            growth_bytes = self._shadow.memory.used_bytes - before_bytes
+            allowed_bytes -= _forbidden_reserve_bytes(operation, growth_bytes)
         if (used_bytes := self._shadow.memory.used_bytes) > allowed_bytes:
             raise Violation(
                 f"I41: {operation} grows the data from {before_bytes} to {used_bytes} bytes, "
@@ -325,8 +314,6 @@ class MemoryLimitScenario:
         self, process: Process, operation: ops.SetMemoryLimits, before_bytes: int
     ) -> None:
         """Compute the enforced limit and the ceiling, independently of the state machine."""
-        if self._shadow.feature_level < levels.RELEASE_0_5:
-            raise Violation(f"I44: {operation} is logged at level {self._shadow.feature_level}")
         used_bytes, counted = self._shadow.memory.used_bytes, self._logged.keys() - self._exempt
         logged = {id: each for id, each in self._logged.items() if id in operation.unknown}
         logged |= {each.node: each for each in operation.voters}

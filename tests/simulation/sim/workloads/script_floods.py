@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.operations import Busy, Eval, Operation, Result, ScriptLoad, ScriptReply
 from resplock.operations.senders import pack_sender
 from resplock.script import script_sha1
@@ -62,8 +62,7 @@ class ScriptFloodClient:
         process.call(process.node.submit, _Burst(len(operations)), operations)
 
     def _flood_with_replies(self) -> None:
-        processes = self._simulation.processes()
-        if any(each.node.table.feature_level >= levels.RELEASE_0_9 for each in processes):
+        if processes := self._simulation.processes():
             large = Eval(b"return string.rep('x', %d)" % _LARGE_REPLY_BYTES)
             unlock = Eval(_UNLOCK, (_KEY,), (b"me",))
             operations = [ScriptLoad(_UNLOCK), *[large] * _LARGE_REPLY_COUNT, unlock]
@@ -71,12 +70,7 @@ class ScriptFloodClient:
             process.call(process.node.submit, _Burst(len(operations)), operations)
 
     def _load_idle_script(self) -> None:
-        # Below this level, the cache does not know the script's user.
-        if all(
-            each.node.table.feature_level >= levels.RELEASE_0_7
-            for each in self._simulation.processes()
-        ):
-            self._send(b"light", [ScriptLoad(_IDLE)], self._flood_with_loads)
+        self._send(b"light", [ScriptLoad(_IDLE)], self._flood_with_loads)
 
     def _flood_with_loads(self, loaded: Result) -> None:
         if isinstance(loaded, ScriptReply):
