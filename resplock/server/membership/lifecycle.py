@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 import structlog
 from msgspec.structs import replace
 
-from resplock import limits
+from resplock import levels, limits
 from resplock.config import Settings
 from resplock.errors import StorageError
 from resplock.node import NotReadyReason, NotReadySource
@@ -121,8 +121,10 @@ class Membership:
     def _enter_cluster(self, cluster: ClusterFile, *, is_restart: bool = False) -> None:
         """Apply the rules that depend on the cluster. Call this before any Raft message is processed."""
         if cluster.cluster_id:  # otherwise the node waits for RAFT.ADD, and this runs again
-            # An earlier release would serve below this level.
-            self._engine.persist_level(level_floor(cluster.cluster_id))
+            # An earlier release would serve below the founders' level. `levels.FLOOR` is recorded only once
+            # the log has it, so that a node whose peers are too old for it can return to their release.
+            if (floor := level_floor(cluster.cluster_id)) > levels.FLOOR:
+                self._engine.persist_level(floor)
             last_version = self._engine.node.table.last_version
             self._provenance.load(cluster, last_version, is_new=self._is_new(cluster))
         stored = self._provenance.current

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from resplock import levels
 from tests.framework import certificates
 from tests.framework.cluster import ClusterNode
 from tests.framework.fixtures import MakeCluster, MakeServer
@@ -17,7 +16,7 @@ from tests.framework.monitoring import fetch
 from tests.framework.outage_watch import no_outage
 from tests.framework.ports import Ports
 from tests.framework.process import COMMAND, ProcessResult, run
-from tests.framework.releases import check_out
+from tests.framework.releases import LEVELS, PREVIOUS, check_out
 from tests.framework.waiting import eventually
 from tests.framework.wire import ErrorReply, by_field
 from tests.integration.clusters.sites import SETTINGS, Site, destroy, list_of, spawn
@@ -264,36 +263,6 @@ def test_unverified_node_rejects_new_members_and_stays_unverified(
     site.wait_for(n1, "conflict", "includes n3")
 
 
-@pytest.mark.slow
-def test_verification_outlasts_rollback_that_adds_member(
-    make_cluster: MakeCluster, tmp_path: Path
-) -> None:
-    """0.6.0 opens the directory, and accepts RAFT.ADD although n3 may be in another cluster."""
-    site = Site(make_cluster(3), listed=1)
-    n1, n2, _ = site.nodes
-    current = n1.settings
-    released = {**current, "PYTHONPATH": str(check_out("0.6.0", tmp_path, "resplock"))}
-    n1.settings = released
-    token = site.acquire(n1.start(), "held")
-
-    def restart(settings: dict[str, str]) -> None:
-        assert n1.terminate() == 0
-        site.list_first(3)
-        n1.settings = settings
-        n1.spawn()
-        site.wait_for(n1, "verifying", "n3 at")
-
-    restart(current)
-    restart(released)
-    n2.spawn()
-    site.wait_for(n2, "forming")
-    assert site.call(n1, "RAFT.ADD", "n2", n2.address) == "OK"
-    restart(current)
-    site.list_first(2)
-    site.wait_for_voters(2)
-    assert site.call(n2, "LOCK.CHECK", "held", token) == 1
-
-
 def test_single_node_takes_initial_token_only_when_new(make_server: MakeServer) -> None:
     def acquire(name: str) -> int:
         return int(by_field(server.call("LOCK.ACQUIRE", name, "me"))["version"])
@@ -309,19 +278,15 @@ def test_single_node_takes_initial_token_only_when_new(make_server: MakeServer) 
     assert CLOCK_TOKEN_MIN < first == acquire("b") - 1
 
 
-def test_nodes_that_disagree_on_initial_token_form_no_cluster(
-    make_cluster: MakeCluster, tmp_path: Path
-) -> None:
-    """0.5.0 does not know the setting, so it must be kept from forming the cluster on its own."""
+def test_nodes_that_disagree_on_initial_token_form_no_cluster(make_cluster: MakeCluster) -> None:
     site = Site(make_cluster(3), listed=3)
     n1, n2, n3 = site.nodes
     n1.settings = {**SETTINGS, "RESPLOCK_CLUSTER": list_of(site.nodes)}
     n2.settings = {**n1.settings, "RESPLOCK_INITIAL_TOKEN": "one"}
-    n3.settings = {**n1.settings, "PYTHONPATH": str(check_out("0.5.0", tmp_path, "resplock"))}
+    n3.settings = n1.settings
     spawn(n1, n2, n3)
     site.wait_for(n1, "forming", "n2 was started without --initial-token clock")
     site.wait_for(n2, "forming", "n1 was started with --initial-token clock")
-    site.wait_for(n3, "forming", "needs 0.6.0 on all nodes")
 
 
 @pytest.mark.slow
@@ -330,7 +295,7 @@ def test_upgraded_cluster_scales_by_rolling_restarts_and_rolls_back(
 ) -> None:
     site = Site(make_cluster(4), listed=3)
     n1, n2, n3, n4 = site.nodes
-    released = {"PYTHONPATH": str(check_out("0.5.0", tmp_path, "resplock"))}
+    released = {"PYTHONPATH": str(check_out(PREVIOUS, tmp_path, "resplock"))}
 
     def roll(nodes: Iterable[ClusterNode], listed: int, voters: int, **more: str) -> None:
         for node in nodes:
@@ -345,7 +310,7 @@ def test_upgraded_cluster_scales_by_rolling_restarts_and_rolls_back(
         node.settings = {"RESPLOCK_CLUSTER": list_of([n1, n2, n3]), **released}
     spawn(n1, n2, n3)
     site.wait_for_voters(3)
-    eventually(lambda: site.status()["feature_level"] == levels.RELEASE_0_5)
+    eventually(lambda: site.status()["feature_level"] == LEVELS[PREVIOUS])
     token = site.acquire(n1, "held")
 
     with no_outage(site.nodes) as contender:
@@ -354,7 +319,7 @@ def test_upgraded_cluster_scales_by_rolling_restarts_and_rolls_back(
         site.wait_for(n4, "joining")
         roll([n1], listed=4, voters=0)
         site.cluster.move_leadership("n1")
-        site.wait_for_voters(4)  # beside two 0.5.0 nodes
+        site.wait_for_voters(4)  # beside two nodes of the previous release
 
         assert site.call(n1, "RAFT.REMOVE", "n4") == "OK"
         n4.discard()
@@ -362,7 +327,7 @@ def test_upgraded_cluster_scales_by_rolling_restarts_and_rolls_back(
         eventually(lambda: not site.status()["blocked_ids"], "no blocked IDs")
 
         roll([n1, n2, n3], listed=3, voters=3, **released)
-        assert site.status()["version"] == b"0.5.0"
+        assert site.status()["version"] == PREVIOUS.encode()
         assert site.call(n2, "LOCK.CHECK", "held", token) == 1
         assert site.acquire(n3, "next") < CLOCK_TOKEN_MIN
 
@@ -371,7 +336,7 @@ def test_upgraded_cluster_scales_by_rolling_restarts_and_rolls_back(
         eventually(lambda: "discarding its old data" in n4.log(), "n4 starts over")
         site.cluster.move_leadership("n1")
         site.wait_for_voters(4)
-    assert site.status()["feature_level"] == levels.RELEASE_0_5
+    assert site.status()["feature_level"] == LEVELS[PREVIOUS]
 
 
 def test_wiped_node_that_lists_only_itself_is_claimed(make_cluster: MakeCluster) -> None:

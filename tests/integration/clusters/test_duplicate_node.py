@@ -14,7 +14,7 @@ from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.fixtures import MakeCluster
 from tests.framework.network import Network
 from tests.framework.peer_proxy import PeerProxy
-from tests.framework.releases import check_out
+from tests.framework.releases import PREVIOUS, check_out
 from tests.framework.waiting import eventually
 
 WHY_NOT = network.skip_reason()
@@ -69,7 +69,7 @@ def test_clone_is_rejected_and_original_keeps_serving(net: Network, cluster: Clu
         assert clone.status()["leader_id"] is None
 
 
-@pytest.mark.parametrize("release", [None, "0.10.0"])
+@pytest.mark.parametrize("release", [None, PREVIOUS])
 def test_clone_is_rejected_while_original_accepts_no_new_connection(
     net: Network, cluster: Cluster, release: str | None, tmp_path: Path
 ) -> None:

@@ -11,7 +11,6 @@ from tests.framework import certificates
 from tests.framework.cluster import ClusterNode
 from tests.framework.fixtures import MakeCluster
 from tests.framework.process import COMMAND, run
-from tests.framework.releases import check_out
 from tests.integration.clusters.sites import SETTINGS, Site, destroy, list_of, spawn
 
 pytestmark = pytest.mark.timeout(240)
@@ -32,10 +31,6 @@ def cluster_of(node: ClusterNode) -> str:
     return cluster.cluster_id
 
 
-def run_0_6_0(node: ClusterNode, tmp_path: Path) -> None:
-    node.settings["PYTHONPATH"] = str(check_out("0.6.0", tmp_path, "resplock"))
-
-
 def restart(*nodes: ClusterNode) -> None:
     for node in nodes:
         node.discard()
@@ -53,17 +48,9 @@ def reinstall_with_one_node(site: Site) -> int:
     return site.acquire(n1.start(), "held")
 
 
-@pytest.mark.parametrize("variant", ["secured", "successor on 0.6.0"])
-def test_earlier_volumes_wait_beside_new_cluster(
-    make_cluster: MakeCluster, tmp_path: Path, variant: str
-) -> None:
-    site = make_site(make_cluster, is_secured=variant == "secured")
+def test_earlier_volumes_wait_beside_new_cluster(make_cluster: MakeCluster) -> None:
+    site = make_site(make_cluster, is_secured=True)
     n1, n2, n3 = site.nodes
-    if variant != "secured":
-        run_0_6_0(n1, tmp_path)
-        # 0.6.0 stops serving once it lists a node of another cluster, so it gets the longer list last.
-        n1.settings = {**n1.settings, "RESPLOCK_CLUSTER": list_of([n1])}
-        del n1.settings["RESPLOCK_CLUSTER_FILE"]
     token = reinstall_with_one_node(site)
     old, new = cluster_of(n2), cluster_of(n1)
 
@@ -170,33 +157,3 @@ def test_cluster_restarts_beside_stray_nodes(make_cluster: MakeCluster, tmp_path
     site.wait_for(n3, "leading")
     for node in (n1, n2):
         assert_survives(node)  # it even serves
-
-
-@pytest.mark.slow
-def test_cluster_upgrades_from_0_6_0_beside_stray_node(
-    make_cluster: MakeCluster, tmp_path: Path
-) -> None:
-    site = Site(make_cluster(3), listed=3)
-    n1, n2, n3 = site.nodes
-    for node in site.nodes:
-        run_0_6_0(node, tmp_path)
-    spawn(n1, n2, n3)
-    site.wait_for_voters(3)
-    token = site.acquire(n1, "held")
-    destroy(n3)
-    listed = n3.settings
-    n3.settings = {**listed, "RESPLOCK_CLUSTER": list_of([n3]), "RESPLOCK_ALONE": "true"}
-    del n3.settings["RESPLOCK_CLUSTER_FILE"]
-    n3.spawn()
-    site.wait_for(n3, "leading")
-
-    for node in (n1, n2):
-        del node.settings["PYTHONPATH"]
-        restart(node)
-        site.wait_until_serving(node)
-    n3.settings = {**listed, "RESPLOCK_ALONE": "true"}
-    restart(n3)
-    site.wait_for(n3, "conflict")
-    restart(n1, n2)
-    site.wait_until_serving(n1)
-    assert site.call(n1, "LOCK.CHECK", "held", token) == 1

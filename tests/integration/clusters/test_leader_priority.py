@@ -18,7 +18,6 @@ from tests.framework.fixtures import MakeCluster, MakeServer
 from tests.framework.histories.cluster_load import ClusterLoad
 from tests.framework.outage_watch import no_outage
 from tests.framework.process import ServerProcess, environment
-from tests.framework.releases import check_out
 from tests.framework.waiting import eventually, now_ms
 from tests.framework.wire import ErrorReply
 
@@ -112,37 +111,6 @@ def test_leadership_moves_under_load_without_errors(
     )
 
 
-@pytest.mark.slow
-@pytest.mark.timeout(400)
-def test_0_4_0_node_has_default_priority(make_cluster: MakeCluster, tmp_path: Path) -> None:
-    cluster = make_cluster(3, "--election-timeout-ms=2000")
-    old = cluster["n1"]
-    (tmp_path / "old").mkdir()
-    old.settings = {"PYTHONPATH": str(check_out("0.4.0", tmp_path / "old", "resplock"))}
-    for id in ("n2", "n3"):
-        cluster[id].options += ("--leader-priority=0",)
-    cluster.start()
-    assert " 0.4.0 " in old.start_line
-    wait_for_leader(cluster, "n1")
-    expected = {"n1": 1, "n2": 0, "n3": 0}
-    eventually(lambda: reported_priorities(cluster["n2"]) == expected, "the priorities")
-
-    # A stopping leader pins nothing, so the next leader hands back once the node has returned.
-    assert old.terminate() == 0
-    cluster.start()
-    wait_for_leader(cluster, "n1")
-
-    set_priority(cluster["n2"], 5)
-    ignored = "n1 runs a release that ignores leader priorities"
-    eventually(
-        lambda: transfer(cluster, "n1") and ignored in status(cluster["n2"]),
-        "the reason in the status",
-        deadline_s=TRANSFER_DEADLINE_S,
-    )
-    eventually(lambda: cluster["n3"].call("SET", "key", "value") == "OK", "a write")
-    assert "a peer violated the protocol" not in old.log()
-
-
 @pytest.fixture
 def net() -> Iterator[network.Network]:
     if reason := network.skip_reason():
@@ -156,25 +124,14 @@ def net() -> Iterator[network.Network]:
 
 
 @pytest.mark.timeout(400)
-@pytest.mark.parametrize(
-    "old",
-    [None, *(pytest.param(id, marks=pytest.mark.slow) for id in ("n1", "n2", "n3"))],
-    ids=["same-release", "old-target", "old-leader", "old-follower"],
-)
 def test_transfer_waits_until_target_reaches_every_voter(
-    net: network.Network, tmp_path: Path, old: str | None
+    net: network.Network, tmp_path: Path
 ) -> None:
     """With priority 0, the probation ends before TCP notices that the link drops packets."""
     options = ("--no-protected-mode", "--election-timeout-ms=2000", "--leader-priority=0")
     cluster = Cluster(tmp_path, 3, *options, hosts=net.hosts, through=net.through)
-    if old is not None:
-        (tmp_path / "old").mkdir()
-        cluster[old].settings = {
-            "PYTHONPATH": str(check_out("0.5.0", tmp_path / "old", "resplock"))
-        }
     try:
         cluster.start()
-        assert old is None or " 0.5.0 " in cluster[old].start_line
         cluster.move_leadership("n2")
         net.partition(["n1"], ["n3"])
         set_priority(cluster["n1"], 5)
@@ -182,8 +139,7 @@ def test_transfer_waits_until_target_reaches_every_voter(
         while now_ms() < end_ms:
             assert cluster["n3"].call("SET", "key", "value") == "OK"
         assert TRANSFER not in cluster["n2"].log()
-        if old != "n2":
-            assert "has not confirmed that it can reach n3" in cluster["n2"].status()["handover"]
+        assert "has not confirmed that it can reach n3" in cluster["n2"].status()["handover"]
         net.heal()
         wait_for_leader(cluster, "n1")
         assert cluster["n3"].call_when_available("SET", "key", "value") == "OK"

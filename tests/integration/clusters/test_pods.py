@@ -13,7 +13,7 @@ import pytest
 from tests.framework import network
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.network import Network
-from tests.framework.releases import check_out
+from tests.framework.releases import PREVIOUS, check_out
 from tests.framework.waiting import eventually
 from tests.framework.wire import by_field
 
@@ -94,7 +94,7 @@ def test_pod_rejoins_with_new_address_and_empty_volume(pods: Cluster, net: Netwo
 @pytest.mark.slow
 def test_locks_survive_upgrade_that_moves_pods(pods: Cluster, net: Network, tmp_path: Path) -> None:
     """One of them loses its volume at the same time."""
-    released = {"PYTHONPATH": str(check_out("0.3.0", tmp_path, "resplock"))}
+    released = {"PYTHONPATH": str(check_out(PREVIOUS, tmp_path, "resplock"))}
     for node in pods:
         node.settings = released
     pods.start()

@@ -11,6 +11,7 @@ import pytest
 import redis
 
 import resplock
+from resplock import __version__
 from resplock.client.protocol import history as client_history
 from resplock.client.protocol.history import Filter, Search
 from tests.framework import certificates
@@ -18,7 +19,7 @@ from tests.framework.fixtures import MakeCluster, MakeServer
 from tests.framework.monitoring import scrape
 from tests.framework.ports import Ports
 from tests.framework.process import COMMAND, ServerProcess, run
-from tests.framework.releases import LEVELS, check_out
+from tests.framework.releases import PREVIOUS, check_out
 from tests.framework.waiting import eventually
 
 
@@ -44,19 +45,6 @@ def history_from(node: ServerProcess, *statuses: bytes, user: str = "") -> dict[
 def let_expire(node: ServerProcess, key: str) -> None:
     eventually(lambda: isinstance(node.call("LOCK.ACQUIRE", key, "me", "TTL", 1), dict), "a grant")
     eventually(lambda: node.call("LOCK.GET", key) is None, "the expiry")
-
-
-@pytest.mark.timeout(300)
-def test_0_4_0_peer_is_reported_as_unsupported(make_cluster: MakeCluster, tmp_path: Path) -> None:
-    cluster = make_cluster(2)
-    old, new = cluster
-    (tmp_path / "old").mkdir()
-    old.settings = {"PYTHONPATH": str(check_out("0.4.0", tmp_path / "old", "resplock"))}
-    cluster.start()
-    let_expire(old, "k")
-    holds = eventually(lambda: history_from(new, b"unsupported", b"ok")["holds"], "the hold")
-    assert (holds[0][b"key"], holds[0][b"end"], history(new)["complete"]) == (b"k", b"expired", 0)
-    assert "not a node message" not in old.log()
 
 
 @pytest.mark.timeout(300)
@@ -124,18 +112,12 @@ def stage_overlap(first: redis.Redis, second: redis.Redis, key: str) -> None:
         first.execute_command("LOCK.RELEASE", key, "a")
 
 
-def release_0_5(tmp_path: Path) -> dict[str, str]:
-    """Return the environment in which a server runs 0.5.0."""
-    (tmp_path / "old").mkdir()
-    return {"PYTHONPATH": str(check_out("0.5.0", tmp_path / "old", "resplock"))}
-
-
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-def test_history_of_0_5_0_survives_upgrade_and_rollback(
+def test_history_of_0_5_0_survives_upgrade_and_rollback_to_previous_release(
     make_server: MakeServer, tmp_path: Path
 ) -> None:
-    old, server = release_0_5(tmp_path), make_server("--upgrade-after=-1")
+    server = make_server("--upgrade-after=-1")
 
     def records(client: redis.Redis) -> list[list[Any]]:
         searches = [
@@ -152,15 +134,20 @@ def test_history_of_0_5_0_survives_upgrade_and_rollback(
         return found
 
     expected: list[list[Any]] = [[], [], [], []]
-    for number, settings in enumerate((old, None, old, None)):
-        server.settings = settings
+    for number, release in enumerate(("0.5.0", None, PREVIOUS, None)):
+        server.settings = None
+        if release:
+            (tmp_path / release).mkdir()
+            server.settings = {
+                "PYTHONPATH": str(check_out(release, tmp_path / release, "resplock"))
+            }
         server.start()
         with (
             redis.Redis(port=server.port, client_name="importer") as first,
             redis.Redis(port=server.port, client_name="exporter") as second,
         ):
             version = first.info("server")["resplock_version"]
-            assert (version == "0.5.0") == (settings is old)
+            assert version == (release or __version__)
             first.execute_command("PUBLISH", "barrier", "")
             assert records(first) == expected
             stage_overlap(first, second, f"orders/{number}")
@@ -174,34 +161,6 @@ def test_history_of_0_5_0_survives_upgrade_and_rollback(
     assert (len(expected[0]), expected[2][0].key) == (10, b"slow")
     assert [each.successor.client for each in expected[3]] == [b"exporter"] * 4
     assert "replaced the lock history" not in server.log()
-
-
-@pytest.mark.timeout(300)
-def test_filters_apply_to_records_of_0_5_0_peer(make_cluster: MakeCluster, tmp_path: Path) -> None:
-    cluster = make_cluster(2)
-    old, new = cluster
-    old.settings = release_0_5(tmp_path)
-    cluster.start()
-    # Until its first raise, a new cluster is at level 1, where holds do not record their clients.
-    eventually(
-        lambda: {each.status()["feature_level"] for each in cluster} == {LEVELS["0.5.0"]},
-        "the feature level of 0.5.0",
-    )
-    let_expire(new, "silent")
-    with (
-        redis.Redis(port=old.port, client_name="importer") as first,
-        redis.Redis(port=new.port) as second,
-    ):
-        stage_overlap(first, second, "k")
-        for client in (first, second):
-            [overlap] = run_search(client, client_history.overlaps(Filter(), 10))
-            assert (overlap.lost.client, overlap.successor.client) == (
-                b"importer",
-                b"default@127.0.0.1",
-            )
-    for options in (("CLIENT", "imp*"), ("LATE",)):
-        reply = history(new, *options)
-        assert ([each[b"owner"] for each in reply["holds"]], reply["complete"]) == ([b"a"], 1)
 
 
 def test_restricted_user_sees_only_own_incidents_and_no_hosts(

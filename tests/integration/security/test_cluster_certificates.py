@@ -15,7 +15,7 @@ from resplock.server.peers.handshake import ConnectionKind
 from tests.framework.certificates import CLIENT, CertificateAuthority
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.fixtures import MakeCluster
-from tests.framework.releases import check_out
+from tests.framework.releases import PREVIOUS, check_out
 from tests.framework.waiting import eventually
 from tests.framework.wire import ErrorReply
 from tests.unit.server.peers.nodes import nodes
@@ -112,20 +112,20 @@ def peers_of(node: ClusterNode) -> set[str]:
 
 @pytest.mark.slow
 @pytest.mark.timeout(120)
-def test_rolling_upgrade_from_0_3_0_keeps_locks(
+def test_rolling_upgrade_keeps_locks(
     cluster: Cluster, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    source = check_out("0.3.0", tmp_path_factory.mktemp("released"), "resplock")
+    source = check_out(PREVIOUS, tmp_path_factory.mktemp("released"), "resplock")
     for node in cluster:
         node.settings = {"PYTHONPATH": str(source)}
     cluster.start()
     assert cluster.leader().call("SET", "lock", "me", "PX", "600000") == "OK"
     for node in cluster:
-        assert " 0.3.0 " in node.start_line
+        assert f" {PREVIOUS} " in node.start_line
         assert node.terminate() == 0
         node.settings = {}
         node.start()
-        assert " 0.3.0 " not in node.start_line
+        assert f" {PREVIOUS} " not in node.start_line
         cluster.wait_until_healthy()
         assert all(each.call("GET", "lock") == b"me" for each in cluster)
         assert "names n" not in "".join(each.log() for each in cluster), "nobody is refused"

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import redis
 
-from resplock import levels, limits
+from resplock import limits
 from tests.framework import certificates
 from tests.framework.cluster import Cluster
 from tests.framework.fixtures import MakeCluster, MakeServer
@@ -22,7 +22,7 @@ from tests.framework.process import COMMAND, ServerProcess, run, spawn_all
 from tests.framework.releases import check_out
 from tests.framework.users import log_in, mount_users_file, password_hash
 from tests.framework.waiting import eventually
-from tests.framework.wire import ConnectionClosed, ErrorReply, by_field
+from tests.framework.wire import ConnectionClosed, by_field
 
 ADMIN = "admin-password"
 """The password of `default` in every file."""
@@ -434,49 +434,3 @@ def test_acl_load_says_how_to_reload_file(standalone: ServerProcess) -> None:
     spawn_all(standalone)
     wait_for_login(standalone)
     assert "SIGHUP" in standalone.call("ACL", "LOAD")
-
-
-@pytest.mark.slow
-def test_file_waits_for_level_16_beside_0_5_0_nodes(
-    make_cluster: MakeCluster, tmp_path: Path
-) -> None:
-    cluster = make_cluster(3)
-    (tmp_path / "release").mkdir()
-    release = {"PYTHONPATH": str(check_out("0.5.0", tmp_path / "release", "resplock"))}
-    password = {"RESPLOCK_REQUIREPASS": ADMIN}
-    for node in cluster:
-        node.settings, node.password = release | password, ADMIN
-    cluster.start()
-    cluster.wait_for_newest_level()
-
-    def restart(id: str, settings: dict[str, str]) -> ServerProcess:
-        node = cluster[id]
-        assert node.terminate() == 0
-        node.settings = {
-            "RESPLOCK_USERS_FILE": str(mount_users_file(node, users(1, "old")))
-        } | settings
-        spawn_all(node)
-        return node
-
-    with restart("n1", {}).wire(password="") as wire:
-        eventually(lambda: "feature level 16" in wire.call("SET", "k", "v"), "n1 fails closed")
-    wait_for_login(restart("n1", password))
-    cluster.move_leadership("n1")
-    assert "feature level 16" in wait_for(cluster["n1"], "pending", 0)["users_file_error"]
-    assert by_field(cluster["n2"].call_when_available("LOCK.ACQUIRE", "k", "me", "TTL", 0))[
-        "version"
-    ]
-
-    wait_for_login(restart("n1", release | password))  # a rollback is still possible
-    for node in cluster:
-        cluster.wait_until_healthy()
-        wait_for_login(restart(node.id, password))
-    cluster.wait_until_healthy()
-    assert log_in(cluster["n1"], "app", "old") == "WRONGPASS"
-    eventually(
-        lambda: not isinstance(cluster.leader().call("RAFT.UPGRADE"), ErrorReply), "the upgrade"
-    )
-    for node in cluster:
-        wait_for(node, "current", 1)
-        assert log_in(node, "app", "old") == "OK"
-    assert {each["feature_level"] for each in cluster.statuses().values()} == {levels.NEWEST}

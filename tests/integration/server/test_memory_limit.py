@@ -21,7 +21,6 @@ from tests.framework.browser import INSTALL_HINT, chromium
 from tests.framework.console import console
 from tests.framework.fixtures import MakeServer
 from tests.framework.process import COMMAND, ServerProcess, run
-from tests.framework.releases import check_out
 from tests.framework.tools import find_tool
 from tests.framework.waiting import DEADLINE_S, eventually
 from tests.framework.wire import by_field
@@ -178,18 +177,3 @@ def test_restart_with_lower_limit_keeps_data_and_reload_raises_it(make_server: M
     file.write_text("maxmemory = 0\n")
     server.signal(signal.SIGHUP)
     eventually(lambda: memory(server)["maxmemory_effective"] == 0)
-
-
-@pytest.mark.slow
-@pytest.mark.timeout(180)  # 0.4.0 starts without cached bytecode
-def test_limit_only_warns_until_level_rises(make_server: MakeServer, tmp_path: Path) -> None:
-    server = make_server(settings={"PYTHONPATH": str(check_out("0.4.0", tmp_path, "resplock"))})
-    assert server.start().terminate() == 0
-    server.settings = {"RESPLOCK_MAXMEMORY": "100k"}
-    server.start()
-    assert [server.call("SET", number, VALUE) for number in range(4)] == ["OK"] * 4
-    assert memory(server)["maxmemory_state"] == "unenforced"
-    eventually(lambda: "not enforced until the upgrade completes" in server.log())
-    assert server.call("RAFT.UPGRADE") == "OK"
-    wait_for_limit(server, 100_000)
-    assert server.call("SET", "new", "x") == OOM

@@ -8,7 +8,6 @@ import time
 from collections.abc import Iterable
 from typing import Any, TypeAlias
 
-from resplock import levels
 from resplock.operations import Operation
 from resplock.state.table import LockTable
 from tests.unit.server.fakes import FakeServer, array
@@ -28,7 +27,6 @@ class Server:
         self.values: dict[str, bytes] = {}
         """The values of `@name` placeholders."""
         self.fake: Any = FakeServer(maxclients=2 * size + 100)
-        self.fake.engine.raise_level(levels.NEWEST)
         self.fake.engine.node.script_time_offset_ms = None
         self.table: LockTable = self.fake.engine.table
         self._client = self.connect()

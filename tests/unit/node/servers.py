@@ -98,6 +98,8 @@ class Server(TurnIO):
         self.incarnation = config.pop("incarnation", 1)
         self.level = config.pop("level", self.settings.newest_level if voters else levels.FIRST)
         """The cluster's initial feature level. A node without a configuration learns it from the log."""
+        self.floor = config.pop("floor", levels.FLOOR)
+        """A lower floor lets the server write the log of an old level."""
         self.config = RaftConfig(id=self.id, **config)
         self.start()
 
@@ -114,6 +116,7 @@ class Server(TurnIO):
             configuration=Configuration(voters=self.voters, level=self.level),
         )
         self.node = Node(core, table, self.settings, meta, self.incarnation)
+        self.node.upgrade.floor = self.floor
         self.node.recovery.health.load_unapplied_from(self.unapplied_from)
         self.driver = TurnDriver(self.node, self)
         if table.users.changed_at:
@@ -408,6 +411,17 @@ class Trio:
 def led_by_n1(**config: Any) -> Trio:
     """Return three healthy nodes, with n1 as the leader."""
     trio = Trio(**config)
+    trio.elect("n1")
+    trio.pass_time(100)
+    return trio
+
+
+def with_lagging_n2() -> Trio:
+    """Like `led_by_n1`, but n2 receives no entries. Its state stays below the floor, so it does not rely on
+    the log for the outcomes of the commands that it forwards.
+    """
+    trio = Trio(level=levels.FIRST)
+    trio.drops_entries_to = {"n2"}
     trio.elect("n1")
     trio.pass_time(100)
     return trio

@@ -79,7 +79,7 @@ def test_late_handshake_of_dead_process_releases_no_lock(trio: Trio, delay_ms: i
     assert isinstance(holder.answer, Granted)
     trio.unlink(follower)
     trio.isolated = {"n2"}
-    leader.node.link_up(follower.id, follower.incarnation + 1, levels.NEWEST, follower.release)
+    leader.node.link_up(follower.id, follower.incarnation + 1)
     trio.pass_time(300)
     trio.isolated = set()
     trio.link(follower)

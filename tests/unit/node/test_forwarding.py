@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.node.admin_requests import AddServer, RemoveServer, TransferLeadership
 from resplock.node.messages import ForwardCommands, NotProposed, Results, encode
 from resplock.operations import (
@@ -35,11 +35,11 @@ from tests.unit.node.servers import (
     Server,
     Trio,
     acquire,
-    led_by_n1,
     lose_leadership,
     member_of,
     name,
     release,
+    with_lagging_n2,
 )
 
 
@@ -250,7 +250,7 @@ def test_command_forwarded_in_old_term_is_not_proposed(trio: Trio) -> None:
 
 
 def test_broken_link_leaves_writes_in_doubt_and_retries_reads() -> None:
-    trio = led_by_n1(level=levels.FIRST)  # at later levels, the log reveals the outcome
+    trio = with_lagging_n2()
     writer, reader = Caller(), Caller()
     trio["n2"].node.submit(writer, [acquire("a")])
     trio["n2"].node.submit_query(reader, CheckFencingToken(name("a"), 1))
@@ -283,7 +283,7 @@ def test_replies_for_earlier_link_are_dropped(trio: Trio) -> None:
 
 def test_lost_replies_time_out() -> None:
     """The remote end of the link broke before the request arrived, and this node did not notice."""
-    trio = led_by_n1(level=levels.FIRST)  # at later levels, the log reveals the outcome
+    trio = with_lagging_n2()
     writer, reader, operator, follower = Caller(), Caller(), Caller(), trio["n2"]
     follower.node.submit(writer, [acquire("a")])
     follower.node.submit_query(reader, CheckFencingToken(name("a"), 1))
@@ -369,7 +369,7 @@ def forwards(server: Server) -> list[ForwardCommands]:
 
 
 def test_command_to_silent_leader_is_in_doubt_after_election() -> None:
-    trio = led_by_n1(level=levels.FIRST)  # at later levels, the log reveals the outcome
+    trio = with_lagging_n2()
     caller, later = Caller(), Caller()
     trio["n2"].node.submit(caller, [acquire("a")])
     trio["n2"].turn()
@@ -526,7 +526,7 @@ def test_admin_requests_are_not_redirected() -> None:
 
 
 def test_proposal_counters_track_outcomes() -> None:
-    trio = led_by_n1(level=levels.FIRST)  # at later levels, the log reveals the outcome
+    trio = with_lagging_n2()
     follower = trio["n2"].node
     before = follower.proposals.added
     follower.submit(Caller(), [acquire("a"), release("a")])

@@ -29,7 +29,7 @@ def test_early_command_waits_for_floor_although_member_is_down() -> None:
     [token] = tokens(caller)
     assert UNIX_MS * 1000 < token <= trio["n1"].unix_ms * 1000
     follower = trio["n2"].node.table
-    assert (follower.last_version, follower.feature_level) == (token, levels.RELEASE_0_6)
+    assert (follower.last_version, follower.feature_level) == (token, levels.FLOOR)
 
 
 def test_floor_waits_for_commands_sent_to_previous_leader() -> None:
@@ -50,22 +50,6 @@ def test_floor_waits_for_commands_sent_to_previous_leader() -> None:
     assert caller.take() == [InDoubt()]
     assert trio["n2"].node.table.last_version > UNIX_MS
     assert not trio["n2"].node.pipeline
-
-
-def test_new_cluster_reaches_newest_level_when_last_member_connects() -> None:
-    trio = Trio(level=levels.FIRST, upgrade_after_ms=-1)
-    trio.unlink(trio["n3"])
-    trio.isolated = {"n3"}
-    for server in trio.servers.values():
-        server.node.token_floor = 1
-        server.node.upgrade.skip_delay()  # as the runtime does
-    trio.elect("n1")
-    trio.pass_time(200)
-    assert trio["n1"].node.table.feature_level == levels.RELEASE_0_6
-    trio.isolated = set()
-    trio.link(trio["n3"])
-    trio.pass_time(500)
-    assert {each.node.table.feature_level for each in trio.servers.values()} == {levels.NEWEST}
 
 
 def test_restart_does_not_raise_floor_again() -> None:

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from resplock import levels, limits
-from resplock.node.admin_requests import AdminRequest, RaiseLevel, RemoveServer, TransferLeadership
+from resplock.node.admin_requests import AdminRequest, RemoveServer, TransferLeadership
 from resplock.node.messages import MemoryLimit, decode, encode
 from resplock.operations import Done, Exec, Granted, Operation, SetMemoryLimits, SetRange, SetString
 from resplock.raft.messages import PeerError
@@ -23,9 +23,9 @@ def configure(server: Server, limit: MemoryLimit) -> None:
     server.node.set_memory_limit(limit)
 
 
-def cluster(level: int = levels.NEWEST, **sizes: int) -> Trio:
+def cluster(**sizes: int) -> Trio:
     """Return a cluster with default limits, except for the nodes in `sizes`."""
-    trio = led_by_n1(level=level)
+    trio = led_by_n1()
     for id, server in trio.servers.items():
         configure(server, MemoryLimit(sizes[id]) if id in sizes else DEFAULT)
     trio.pass_time(200)
@@ -118,32 +118,18 @@ def test_removed_voter_no_longer_limits_the_cluster() -> None:
 
 
 def test_exceeded_default_is_not_enforced_after_upgrade() -> None:
-    trio = cluster(levels.RELEASE_0_4)
-    for server in trio.servers.values():
-        configure(server, MemoryLimit(MB, is_default=True))
+    """Stored data from before level 15 has no logged limits."""
+    trio = led_by_n1()
     assert OUT_OF_MEMORY not in submit(trio, "n1", *values(40))
     assert logged(trio["n1"]) == []
-    request(trio, RaiseLevel())
-    assert len(logged(trio["n1"])) == 1
+    for server in trio.servers.values():
+        configure(server, MemoryLimit(MB, is_default=True))
+    trio.pass_time(500)
+    assert logged(trio["n1"])
     assert submit(trio, "n2", SetString(lock_name(0, b"a"), b"me")) == [Done()]
     configure(trio["n2"], MemoryLimit(MB))
     trio.pass_time(100)
     assert submit(trio, "n2", SetString(lock_name(0, b"b"), b"me")) == [OUT_OF_MEMORY]
-
-
-def test_explicit_limit_waits_for_the_feature_level() -> None:
-    trio = cluster(levels.RELEASE_0_4, n1=MB)
-    assert OUT_OF_MEMORY not in submit(trio, "n1", *values(40))
-    request(trio, RaiseLevel())
-    assert submit(trio, "n1", acquire("a")) == [OUT_OF_MEMORY]
-
-
-def test_older_peers_get_no_announcement() -> None:
-    trio = cluster(levels.RELEASE_0_4)
-    trio.update("n3", levels.RELEASE_0_4)
-    node = trio["n1"].node
-    node.set_memory_limit(MemoryLimit(MB))
-    assert node.take_messages() == [("n2", MemoryLimit(MB))]
 
 
 def test_memory_limit_message_has_fixed_encoding_and_range() -> None:

@@ -24,8 +24,6 @@ from types import SimpleNamespace
 from typing import Any
 from unittest import mock
 
-from msgspec.structs import replace
-
 from resplock import levels, limits
 from resplock.config import Settings
 from resplock.errors import CommandError
@@ -248,8 +246,9 @@ class FakeEngine:
 
     sender = b""
 
-    def __init__(self) -> None:
+    def __init__(self, level: int) -> None:
         self.table = LockTable()
+        self.table.raise_level(level)
         self.now_ms = 0
         self.waiting: deque[tuple[Client, Operation | Query, bool]] = deque()
         core = SimpleNamespace(
@@ -264,7 +263,7 @@ class FakeEngine:
             commit_index=0,
             applied_index=0,
             last_index=0,
-            configuration=Configuration(voters=(Member(NodeId("n1"), "0" * 32),)),
+            configuration=Configuration(voters=(Member(NodeId("n1"), "0" * 32),), level=level),
             status=lambda: SimpleNamespace(role="leader", peers=()),
             voting_peers=[],
         )
@@ -285,6 +284,7 @@ class FakeEngine:
             client_id=lambda serial: ClientId(NodeId("n1"), 1, serial),
             pending_disconnects=0,
             applier=SimpleNamespace(applied_configuration=core.configuration),
+            required_peer_level=level,
             upgrade=Upgrade(core, levels.NEWEST, -1),
             memory_limits=memory_limits,
             set_memory_limit=memory_limits.set_own,
@@ -335,13 +335,6 @@ class FakeEngine:
         self.given_back: list[tuple[Acquire | AcquireAll, Granted]] = []
         self.returned: list[int] = []
         """The tickets of items that were returned because they arrived too late."""
-
-    def raise_level(self, level: int) -> None:
-        """Raise the feature level, as a configuration entry would."""
-        self.table.raise_level(level)
-        core = self.node.core
-        core.configuration = replace(core.configuration, level=level)
-        self.on_users_changed()
 
     def read_clock_ms(self) -> int:
         return self.now_ms
@@ -486,9 +479,9 @@ class FakeClient:
 class FakeServer:
     """Real connections and local command handlers, on a fake event loop and engine."""
 
-    def __init__(self, **settings: Any) -> None:
+    def __init__(self, level: int = levels.NEWEST, **settings: Any) -> None:
         self.loop = FakeLoop()
-        self.engine: Any = FakeEngine()
+        self.engine: Any = FakeEngine(level)
         self.stopped = 0
         self.settings = Settings(data_dir=Path("data"), **settings)
         with mock.patch.object(asyncio, "get_running_loop", return_value=self.loop):

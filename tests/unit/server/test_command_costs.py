@@ -14,7 +14,6 @@ from typing import Any
 
 import pytest
 
-from resplock import levels
 from resplock.server.handlers import info
 from tests.repository.complexity.measure import Case
 from tests.repository.complexity.server import Server
@@ -151,7 +150,6 @@ def test_cached_totals_of_info_expire_and_are_reset(
 
 @pytest.mark.parametrize("leaving", ["QUIT", "RESET", "AUTH default x"])
 def test_logout_frees_connection_quota_of_user(server: FakeServer, leaving: str) -> None:
-    server.engine.raise_level(levels.NEWEST)
     first, second = server.connect(), server.connect()
     call(server, first, "ACL SETUSER u on nopass +@all ~* max-connections=1")
     assert [call(server, first, "AUTH u x") for _ in range(2)] == [b"OK", b"OK"]

@@ -338,7 +338,7 @@ def test_stop_replies_to_submitted_commands(bench: Bench) -> None:
 def test_published_message_precedes_replies(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    bench = Bench(monkeypatch, level=levels.RELEASE_0_3)
+    bench = Bench(monkeypatch)
     bench.node.keeps_events = True
     bench.engine.on_events = lambda events: bench.events.append(type(events[0]).__name__)
     bench.loop.run()
@@ -355,7 +355,7 @@ def test_failure_to_publish_events_does_not_block_reply(
     monkeypatch: pytest.MonkeyPatch, operation: Publish | Acquire
 ) -> None:
     """The subscribers are disconnected instead, and the log has the traceback."""
-    bench = Bench(monkeypatch, level=levels.RELEASE_0_3)
+    bench = Bench(monkeypatch)
     bench.node.keeps_events = True
     bench.engine.on_events = mock.Mock(side_effect=KeyError("a bug"))
     bench.engine.on_events_lost = lambda: bench.events.append("disconnect subscribers")

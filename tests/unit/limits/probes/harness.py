@@ -48,8 +48,7 @@ class Session:
     """A connection to a new server, with the real parser, handlers and state machine."""
 
     def __init__(self, level: int = levels.NEWEST, **settings: Any) -> None:
-        self.server = FakeServer(**settings)
-        self.server.engine.raise_level(level)
+        self.server = FakeServer(level, **settings)
         self.client = self.server.connect()
 
     def send(self, line: str) -> Any:

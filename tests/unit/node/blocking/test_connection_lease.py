@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.node.admin_requests import TransferLeadership
-from resplock.node.cluster.peers import PeerLink
 from resplock.node.lease_renewals import LeaseRenewals
 from resplock.node.messages import LeaseRenewed, RenewLease
 from resplock.operations import AcquireOptions, NodeGone
-from resplock.raft.messages import Message
 from resplock.types import NodeId
 from tests.simulation.sim.mutants.mutation import edit_source
 from tests.unit.node.clients import Waiter, execute, holder_of
@@ -34,11 +32,6 @@ def watch(server: Server) -> list[str]:
     reasons: list[str] = []
     server.node.connection_lease.add(object(), reasons.append)
     return reasons
-
-
-def link_to_older_leader(trio: Trio) -> None:
-    """Make n3 treat n1 as a 0.9.0 node."""
-    trio["n3"].node.link_up(NodeId("n1"), trio["n1"].incarnation, levels.RELEASE_0_9, "0.9.0")
 
 
 @pytest.mark.parametrize("id", ["n1", "n3"])
@@ -78,26 +71,9 @@ def test_watchers_survive_writes_and_failover(trio: Trio) -> None:
     assert not on_follower
 
 
-@pytest.mark.parametrize("source", ["renewals", "replies", "heartbeats"])
-def test_lagging_follower_closes_only_watchers(
-    trio: Trio, monkeypatch: pytest.MonkeyPatch, source: str
-) -> None:
-    """source: what reveals the lag. Slow links delay heartbeats, and 0.8.0 replies have no index."""
-    follower = trio["n3"]
-    if source != "renewals":
-        link_to_older_leader(trio)
-    holder, watcher = hold(follower), watch(follower)
+def test_lagging_follower_closes_only_watchers(trio: Trio) -> None:
+    holder, watcher = hold(trio["n3"]), watch(trio["n3"])
     trio.pass_time(1_000)
-    if source != "heartbeats":
-        step, index = follower.node.step, follower.node.core.leader_commit_index
-
-        def step_with_old_index(message: Message) -> None:
-            step(message)
-            follower.node.core.leader_commit_index = index
-
-        monkeypatch.setattr(follower.node, "step", step_with_old_index)
-    else:
-        monkeypatch.setattr(PeerLink, "applied_index", 0)
     trio.drops_entries_to = {"n3"}
     trio["n1"].do(acquire("missed"))
     trio.pass_time(2_000)
@@ -193,19 +169,6 @@ def test_replayed_node_gone_of_previous_process_closes_no_connection() -> None:
     assert not reasons
 
 
-def test_follower_of_older_leader_renews_with_reads(
-    trio: Trio, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.delattr(LeaseRenewals, "receive")  # 0.9.0 cannot decode these messages
-    link_to_older_leader(trio)
-    reasons = hold(trio["n3"])
-    trio.pass_time(LONG_MS)
-    assert not reasons
-    trio.isolated = {"n3"}
-    trio.pass_time(limits.NODE_GONE_MS - 200)
-    assert len(reasons) == 1, "its own CLUSTERDOWN must not renew the lease"
-
-
 def test_repeated_or_foreign_renewal_does_not_extend_lease(trio: Trio) -> None:
     follower = trio["n3"]
     reasons = hold(follower)
@@ -247,7 +210,7 @@ def check_renewals_keep_lock_over_flapping_link(trio: Trio) -> None:
             leader.node.link_down(follower.id)
         trio.pass_time(TICK_MS)
         if is_down:
-            leader.node.link_up(follower.id, follower.incarnation, levels.NEWEST, follower.release)
+            leader.node.link_up(follower.id, follower.incarnation)
         assert holder_of(leader) == b"holder", "released under a valid lease"
         assert not reasons
 

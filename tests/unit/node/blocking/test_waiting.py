@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.node.messages import Results
 from resplock.operations import (
     Blocked,
@@ -33,10 +33,10 @@ from tests.unit.node.servers import (
     Trio,
     acquire,
     image,
-    led_by_n1,
     lose_leadership,
     name,
     release,
+    with_lagging_n2,
 )
 
 ELECTION_TIMEOUT_MS = limits.ELECTION_TIMEOUT_MS_DEFAULT
@@ -206,9 +206,11 @@ def test_local_handoff_does_not_announce_commit(trio: Trio) -> None:
     assert trio["n2"].node.core.commit_index < trio["n1"].node.core.commit_index
 
 
-def test_wait_may_end_before_blocked_reply_arrives() -> None:
+def test_wait_may_end_before_blocked_reply_arrives(monkeypatch: pytest.MonkeyPatch) -> None:
     """The Blocked reply is late, because Raft messages do not queue behind forwarded ones."""
-    trio = led_by_n1(level=levels.FIRST)  # at later levels, the log reveals the outcome
+    # At the first level, a leader of the previous release logs no origins, which would reveal the outcome.
+    monkeypatch.setattr("resplock.node.leader.origins_of", lambda batch: None)
+    trio = with_lagging_n2()
     execute(trio, "n1", acquire("a"))
     leader, follower = trio["n1"], trio["n2"]
     waiter = Waiter(follower, "you").wait()
@@ -229,6 +231,7 @@ def test_wait_may_end_before_blocked_reply_arrives() -> None:
     [(_, results)] = late
     assert isinstance(results, Results)
     assert isinstance(results.packed[0], Blocked)
+    trio.drops_entries_to = set()
     execute(trio, "n1", release("a"))
     trio.pass_time(2_000)
     assert waiter.answer is None
@@ -264,7 +267,7 @@ def test_queue_survives_leader_change(trio: Trio) -> None:
 
 
 def test_forwarded_wait_is_in_doubt_if_link_breaks() -> None:
-    trio = led_by_n1(level=levels.FIRST)  # at later levels, the log reveals the outcome
+    trio = with_lagging_n2()
     execute(trio, "n1", acquire("a"))
     waiter = Waiter(trio["n2"], "you").wait()
     trio["n2"].turn()

@@ -32,7 +32,6 @@ from tests.unit.node.servers import (
     Trio,
     acquire,
     current_leader_id,
-    led_by_n1,
     member_of,
     set_priorities,
 )
@@ -103,7 +102,7 @@ def test_link_reset_in_idle_cluster_does_not_prevent_transfer(trio: Trio) -> Non
     """Two nodes share two sessions. Each node resets its link when it notices that one of them has ended."""
     set_priorities(trio, n3=2)
     for one, other in ((trio["n3"], trio["n1"]), (trio["n1"], trio["n3"])):
-        one.node.link_up(other.id, other.incarnation, levels.NEWEST, other.release)
+        one.node.link_up(other.id, other.incarnation)
         trio.pass_time(100)
     wait_for(trio, {"n3"}, PROBATION_MS + SLACK_MS)
 
@@ -257,27 +256,14 @@ def test_stopping_leader_chooses_by_priority_and_pins_nothing(trio: Trio, second
     wait_for(trio, {"n1"}, 2 * PROBATION_MS + SLACK_MS)
 
 
-def test_old_peer_is_sent_nothing_and_has_the_default_priority() -> None:
-    trio = led_by_n1()
-    trio.update("n2", levels.RELEASE_0_4)
-    set_priorities(trio, n1=0, n3=0)
-    wait_for(trio, {"n2"}, SLACK_MS)
-    assert request_admin(trio, "n1", TransferLeadership(NodeId("n2"))) == [Done()]
-    assert not trio["n2"].node.priorities.is_active
-
-
 class Mesh(Trio):
     """Any number of servers, led by n1, whose links can silently drop messages in either direction."""
 
-    def __init__(self, size: int = 3, old: tuple[str, ...] = ()) -> None:
-        """old: the servers that announce the feature level of 0.5.0, and run no surveys."""
+    def __init__(self, size: int = 3) -> None:
         super().__init__()
         self.cuts: set[tuple[str, str]] = set()
         names = [f"n{number}" for number in range(1, size + 1)]
-        self.servers = {
-            id: Server(names, id, newest_level=levels.RELEASE_0_5 if id in old else levels.NEWEST)
-            for id in names
-        }
+        self.servers = {id: Server(names, id) for id in names}
         for server in self.servers.values():
             self.link(server)
         self.elect("n1")
@@ -290,11 +276,8 @@ class Mesh(Trio):
         for id, server in self.servers.items():
             blocked = {receiver for sender, receiver in self.cuts if sender == id}
             server.outbox = deque(each for each in server.outbox if each.to_id not in blocked)
-            is_old = server.settings.newest_level < levels.RELEASE_0_6
             server.node_outbox = deque(
-                (peer, message)
-                for peer, message in server.node_outbox
-                if peer not in blocked and not (is_old and isinstance(message, SurveyRequest))
+                each for each in server.node_outbox if each[0] not in blocked
             )
         return super().deliver_all()
 
@@ -399,38 +382,6 @@ def test_transfer_without_id_prefers_connectivity_to_priority() -> None:
     mesh.pass_time(SLACK_MS)
     assert request_admin(mesh, "n1", TransferLeadership()) == [Done()]
     assert current_leader_id(mesh) == "n3"
-
-
-@pytest.mark.parametrize("old", ["n2", "n3"])
-def test_link_to_old_node_is_checked_from_the_other_end(old: str) -> None:
-    mesh = Mesh(old=(old,))
-    mesh.cut("n2", "n3")
-    set_priorities(mesh, n1=0, n2=2, n3=0)
-    assert_n1_keeps_leading(mesh, "reach n3")
-    mesh.cuts.clear()
-    wait_for(mesh, {"n2"}, SLACK_MS)
-
-
-def test_link_between_two_old_nodes_delays_transfer_until_one_is_upgraded() -> None:
-    mesh = Mesh(old=("n2", "n3"))
-    set_priorities(mesh, n1=0, n2=2, n3=0)
-    assert_n1_keeps_leading(mesh, "link to n3 cannot be checked")
-    mesh.update("n3", levels.NEWEST)
-    wait_for(mesh, {"n2"}, SLACK_MS)
-
-
-def test_node_is_eligible_for_old_leader_only_while_it_reaches_every_voter() -> None:
-    mesh = Mesh(old=("n1",))
-    set_priorities(mesh, n1=3, n2=2)
-    record = mesh["n1"].node.priorities._records["n2"]
-    mesh.pass_time(SLACK_MS)
-    assert record.is_eligible
-    mesh.cut("n2", "n3")
-    mesh.pass_time(SLACK_MS)
-    assert not record.is_eligible
-    mesh.cuts.clear()
-    mesh.pass_time(SLACK_MS)
-    assert record.is_eligible
 
 
 def test_priority_messages_have_fixed_encoding_and_range() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from resplock import levels, limits
 from resplock.node.admin_requests import TransferLeadership
-from resplock.node.messages import ForwardCommands, SyncLatency
+from resplock.node.messages import ForwardCommands
 from resplock.operations import Granted
 from resplock.types import NodeId
 from tests.unit.node.clients import request_admin
@@ -126,15 +126,6 @@ def test_one_stall_of_all_disks_delays_failover_only_briefly(
         sync(server, *durations_ms)
     trio.pass_time(100)
     assert trio["n2"].node.disks.grace_ms(NodeId("n1")) == grace_ms
-
-
-def test_older_peer_is_sent_nothing_and_does_not_count_as_fast(trio: Trio) -> None:
-    trio.update("n3", levels.RELEASE_0_7)
-    sync(trio["n1"], 600, 600)
-    sent = trio["n1"].node.take_messages()
-    assert {peer for peer, message in sent if isinstance(message, SyncLatency)} == {"n2"}
-    run(trio, limits.SLOW_DISK_MS + 2_000, n1=600)
-    assert outliers(trio) == []
 
 
 # --- handovers ------------------------------------------------------------------------------------

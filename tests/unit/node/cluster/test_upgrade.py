@@ -1,4 +1,4 @@
-"""The feature level rises only when every member supports it, and never falls."""
+"""The feature level rises to the floor immediately, and above it only when every member supports that."""
 
 from __future__ import annotations
 
@@ -7,18 +7,13 @@ import pytest
 from resplock import levels
 from resplock.errors import CommandError
 from resplock.node.admin_requests import RaiseLevel, RemoveServer
-from resplock.operations import Done
+from resplock.operations import DbSize, Done
 from resplock.raft.entries import EntryKind
 from resplock.types import NodeId
-from tests.unit.node.servers import Caller, Server, Trio, acquire, lose_leadership, member_of
+from tests.unit.node.servers import Caller, Trio, acquire, lose_leadership
 
-OLD, NEW = levels.FIRST, levels.RELEASE_0_3
+OLD, NEW = levels.FLOOR, levels.NEWEST
 WAIT_MS = 2_000
-
-
-@pytest.fixture(autouse=True)
-def _two_levels(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(levels, "NEWEST", NEW)
 
 
 def trio_of(*newest: int, wait_ms: int = WAIT_MS) -> Trio:
@@ -145,47 +140,45 @@ def test_level_survives_restart_snapshot_removal_and_election() -> None:
     assert levels_of(trio)[:2] == [NEW] * 2
 
 
-def test_new_single_node_cluster_starts_at_newest_level() -> None:
-    server = Server(level=OLD, upgrade_after_ms=0, newest_level=NEW)
-    server.node.member_seen(member_of("n1"))  # as the runtime does
-    server.lead()
-    server.turn()
-    assert server.node.table.feature_level == NEW
-    assert server.kinds() == [EntryKind.NOOP, EntryKind.BATCH, EntryKind.CONFIG]
-
-
-def new_mixed_cluster(leader: str, wait_ms: int) -> Trio:
-    """Return a cluster that n1 and n2, which run 0.6.0, have just formed with n3, which runs 0.5.0."""
-    trio = Trio(level=OLD, newest_level=levels.RELEASE_0_6, upgrade_after_ms=wait_ms)
-    trio.update("n3", levels.RELEASE_0_5)
-    for server in trio.servers.values():
-        server.node.upgrade.skip_delay()  # as the runtime does
-    trio.elect(leader)
-    trio.pass_time(200)
-    return trio
-
-
-@pytest.mark.parametrize("leader", ["n1", "n3"])
-@pytest.mark.parametrize("wait_ms", [-1, 0, WAIT_MS])
-def test_new_mixed_cluster_starts_at_common_level(
-    leader: str, wait_ms: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(levels, "NEWEST", levels.RELEASE_0_6)
-    assert levels_of(new_mixed_cluster(leader, wait_ms)) == [levels.RELEASE_0_5] * 3
-
-
+@pytest.mark.parametrize("wait_ms", [-1, WAIT_MS])
 @pytest.mark.parametrize(
-    ("wait_ms", "final_level"), [(-1, levels.RELEASE_0_5), (WAIT_MS, levels.RELEASE_0_6)]
+    ("stored", "floor"), [(levels.FIRST, OLD), (levels.RELEASE_0_9, OLD), (levels.FIRST, NEW)]
 )
-def test_upgrade_of_new_mixed_cluster_waits_for_delay(
-    wait_ms: int, final_level: int, monkeypatch: pytest.MonkeyPatch
+def test_leader_serves_only_from_floor_on_although_member_is_down(
+    stored: int, floor: int, wait_ms: int
 ) -> None:
-    """The leader has not restarted since it formed the cluster."""
-    monkeypatch.setattr(levels, "NEWEST", levels.RELEASE_0_6)
-    trio = new_mixed_cluster("n1", wait_ms)
-    trio.pass_time(2 * WAIT_MS)
-    trio.update("n3", levels.RELEASE_0_6)
+    trio = Trio(level=stored, floor=floor, upgrade_after_ms=wait_ms)
+    trio.unlink(trio["n3"])
+    trio.isolated = {"n3"}
+    writer, reader = Caller(), Caller()
+    leader = trio["n1"]
+    leader.node.submit(writer, [acquire("a")])
+    leader.node.submit_query(reader, DbSize(0))
+    trio.drops_entries = True
+    trio.elect("n1")
+    trio.pass_time(100)
+    assert leader.kinds() == [EntryKind.NOOP]
+    trio.drops_entries = False
+    trio.pass_time(500)
+    assert (len(writer.take()), len(reader.take())) == (1, 1)
+    assert leader.kinds()[:3] == [EntryKind.NOOP, EntryKind.CONFIG, EntryKind.BATCH]
+    assert levels_of(trio)[:2] == [floor] * 2
+
+
+def test_raise_to_floor_keeps_rollback_period_of_next_level() -> None:
+    trio = Trio(level=levels.RELEASE_0_5, upgrade_after_ms=WAIT_MS)
+    trio.elect("n1")
     trio.pass_time(WAIT_MS - 500)
-    assert levels_of(trio) == [levels.RELEASE_0_5] * 3
+    assert levels_of(trio) == [OLD] * 3
     trio.pass_time(1_000)
-    assert levels_of(trio) == [final_level] * 3
+    assert levels_of(trio) == [NEW] * 3
+
+
+def test_next_leader_raises_level_to_floor_if_first_one_fails() -> None:
+    trio = Trio(level=levels.FIRST, floor=NEW, upgrade_after_ms=-1)
+    trio.drops_entries = True
+    trio.elect("n1")
+    trio.unlink(trio["n1"])
+    trio.drops_entries, trio.isolated = False, {"n1"}
+    trio.pass_time(3_000)
+    assert levels_of(trio) == [levels.FIRST, NEW, NEW]

@@ -15,7 +15,7 @@ from resplock.operations import Bulk
 from resplock.state.snapshots import digests
 from resplock.types import NodeId
 from tests.unit.node.divergence import EVERY_MS, diverge, trio_with_checks
-from tests.unit.node.servers import Caller, Server, Trio, name, pass_until
+from tests.unit.node.servers import Caller, Server, Trio, led_by_n1, name, pass_until
 
 
 def next_check_result(trio: Trio, leader: str = "n1") -> CheckResult | None:
@@ -35,6 +35,12 @@ def test_consistent_nodes_form_one_group() -> None:
     assert finding.groups == (("n1", "n2", "n3"),)
     assert finding.is_consistent
     assert finding.diverged == ()
+
+
+def test_state_below_floor_is_not_compared() -> None:
+    """The previous release may lead at such a level, and hashes that state differently."""
+    trio = led_by_n1(level=levels.RELEASE_0_5, floor=levels.RELEASE_0_5)
+    assert request_check(trio, "n1").startswith("not compared")
 
 
 def test_idle_cluster_logs_nothing_between_checks() -> None:
@@ -76,18 +82,6 @@ def test_diverged_script_cache_is_reported() -> None:
     assert (finding.diverged, finding.keys, finding.other_parts) == (("n2",), (), ("scripts",))
 
 
-def test_node_on_0_3_0_is_not_checked() -> None:
-    trio = trio_with_checks()
-    trio["n3"].release = ""
-    trio["n3"].incarnation += 1
-    trio.unlink(trio["n3"])
-    trio.link(trio["n3"])
-    diverge(trio["n3"], "a", b"2")
-    finding = next_check_result(trio)
-    assert finding is not None
-    assert finding.groups == (("n1", "n2"),)
-
-
 @pytest.mark.standard
 @pytest.mark.parametrize("reconnects", ["before hashing", "after hashing", "across hashing"])
 def test_digest_survives_reconnect_that_leader_does_not_notice(reconnects: str) -> None:
@@ -95,7 +89,7 @@ def test_digest_survives_reconnect_that_leader_does_not_notice(reconnects: str) 
     checker, follower = trio["n1"].node.recovery.checker, trio["n3"]
 
     def reconnect() -> None:
-        follower.node.link_up(NodeId("n1"), trio["n1"].incarnation, levels.NEWEST, follower.release)
+        follower.node.link_up(NodeId("n1"), trio["n1"].incarnation)
 
     pass_until(trio, lambda: checker.is_running)
     if reconnects == "before hashing":
@@ -199,14 +193,6 @@ def test_operator_check_on_any_node_reports_result(id: str) -> None:
     assert request_check(trio, id) == Bulk(
         b"n1 and n2 and n3 have diverged, and no majority agrees"
     )
-
-
-def test_operator_check_fails_if_leader_runs_0_3_0() -> None:
-    trio = trio_with_checks(every_ms=0)
-    trio["n1"].release = ""
-    trio.unlink(trio["n1"])
-    trio.link(trio["n1"])
-    assert request_check(trio, "n2") == "not compared: the leader, n1, runs release 0.3.0"
 
 
 def test_operator_check_survives_leader_change() -> None:

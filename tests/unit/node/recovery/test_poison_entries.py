@@ -8,7 +8,6 @@ import pytest
 
 from resplock import levels, limits
 from resplock.errors import CommandError
-from resplock.node.admin_requests import RaiseLevel
 from resplock.operations import Done, GetString, Granted, NoLeader, SetString
 from resplock.types import Index
 from tests.unit.node.poison import (
@@ -269,22 +268,6 @@ def test_restart_from_received_snapshot_withdraws_never_applied(bug: Bug) -> Non
     trio.update("n3", levels.NEWEST).turn()
     assert n3.node.table.locks.get(POISON.name) is not None
     assert n3.unapplied_from == 0
-
-
-def test_skip_waits_for_feature_level_14(bug: Bug) -> None:
-    trio = trio_with(bug, level=levels.RELEASE_0_3)
-    trio["n1"].node.submit(Caller(), [POISON])
-    trio.pass_time(5_000)
-    assert skip_count(trio) == 0
-    leader = leader_of(trio).node
-    assert leader.recovery.skipper.blocked_reason().startswith(
-        "skipping a command needs feature level 14: "
-    )
-    operator = Caller()
-    trio["n2"].node.submit_admin(operator, RaiseLevel())
-    pass_until(trio, lambda: skip_count(trio) == 1 and are_healthy(trio))
-    assert operator.take() == [Done()]
-    assert_recovered(trio)
 
 
 def test_single_node_skips_failing_command(bug: Bug) -> None:

@@ -32,7 +32,7 @@ def has_poison(server: Server) -> bool:
 
 def applied_by_n3_alone(bug: Bug, level: int = levels.NEWEST) -> Trio:
     """Return a cluster in which n3 has applied a command and is cut off, and the others are stuck at it."""
-    trio = trio_with(bug, level=level)
+    trio = trio_with(bug, level=level, floor=level)
     bug.strikes = {"n1", "n2"}
     trio["n1"].node.submit(Caller(), [POISON])
     pass_until(trio, lambda: has_poison(trio["n3"]))
@@ -263,7 +263,7 @@ def snapshot_before_skip_entry(server: Server, patch: pytest.MonkeyPatch) -> Non
 @at_both_levels
 def test_clean_snapshots_before_skip_entry_are_not_tainted(bug: Bug, level: int) -> None:
     """At level 14, snapshots have the format of 0.4.0, which does not record skipped commands."""
-    trio = trio_with(bug, level=level, committed_bytes_max=1)
+    trio = trio_with(bug, level=level, floor=level, committed_bytes_max=1)
     with pytest.MonkeyPatch.context() as patch:
         for server in trio.servers.values():
             snapshot_before_skip_entry(server, patch)
@@ -283,7 +283,7 @@ def test_clean_snapshots_before_skip_entry_are_not_tainted(bug: Bug, level: int)
 
 @at_both_levels
 def test_clean_snapshot_on_single_node_is_not_tainted(bug: Bug, level: int) -> None:
-    server = Server(level=level, committed_bytes_max=1)
+    server = Server(level=level, floor=level, committed_bytes_max=1)
     bug.servers = {"n1": server}
     server.lead()
     with pytest.MonkeyPatch.context() as patch:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.node import NodeSettings
 from resplock.node.forwarder import Forwarder
 from resplock.node.requests.forwarded_outcomes import OVERTAKEN
@@ -284,15 +284,6 @@ def test_origins_are_not_recorded_for_local_commands(trio: Trio) -> None:
     trio.settle()
     assert result_types(caller) == ["Granted", "Released"]
     assert not any(isinstance(each, RecordOrigins) for each in trio["n1"].commands()[-2:])
-
-
-def test_origins_are_not_recorded_at_first_level() -> None:
-    trio = Trio(level=levels.FIRST)
-    trio.elect("n1")
-    trio.pass_time(100)
-    submit(trio["n2"], acquire("a"))
-    trio.settle()
-    assert trio["n1"].commands()[-1] == acquire("a")
 
 
 def test_command_is_not_in_doubt_while_log_is_being_applied() -> None:

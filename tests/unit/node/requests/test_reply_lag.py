@@ -24,9 +24,3 @@ def test_merged_replies_never_become_visible_early() -> None:
     for sequence in range(300):
         lag.add(sequence + 1, sequence, 0)
     assert [lag.visible(300, applied) for applied in range(301)] == [*range(255), *[255] * 45, 300]
-
-
-def test_reply_of_older_leader_is_visible_immediately() -> None:
-    lag = ReplyLag()
-    lag.add(0, 5, 0)
-    assert lag.visible(6, 0) == 6

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from resplock import levels
 from resplock.node.batches import Batch
 from resplock.node.messages import ForwardCommands
 from resplock.node.requests.senders import senders_of
@@ -74,14 +73,6 @@ def test_senders_with_wrong_counts_are_dropped() -> None:
     trio.settle()
     assert acquire("a") in leader.commands()
     assert last_senders(leader) is None
-
-
-def test_no_senders_are_logged_for_release_0_3() -> None:
-    trio = led_by_n1(level=levels.RELEASE_0_3, newest_level=levels.RELEASE_0_3)
-    trio["n2"].node.submit(caller(b"one"), [acquire("a")])
-    trio["n1"].node.submit(caller(b"two"), [acquire("b")])
-    trio.settle()
-    assert last_senders(trio["n1"]) is None
 
 
 def test_fast_rejected_commands_are_omitted_from_senders() -> None:

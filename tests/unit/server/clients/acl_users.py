@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from resplock import levels
 from resplock.operations import User
 from tests.unit.server.fakes import FakeClient, FakeServer, ask, call
 
@@ -12,9 +11,8 @@ from tests.unit.server.fakes import FakeClient, FakeServer, ask, call
 class Teams:
     """A server with an administrator's connection, and one of a user who may use only the keys `own*`."""
 
-    def __init__(self, rules: str = "~own* &* +@all", level: int = levels.NEWEST) -> None:
+    def __init__(self, rules: str = "~own* &* +@all") -> None:
         self.server = FakeServer()
-        self.server.engine.raise_level(level)
         self._admin, self.client = self.server.connect(), self.server.connect()
         assert self.admin(f"ACL SETUSER u on nopass {rules}") == b"OK", f"invalid rules: {rules}"
         assert self.user("AUTH u x") == b"OK", "AUTH failed"
@@ -40,7 +38,6 @@ class Teams:
 def user_of(rules: str) -> User:
     """Return the user that `ACL SETUSER` creates from a name followed by rules."""
     server = FakeServer()
-    server.engine.raise_level(levels.NEWEST)
     assert call(server, server.connect(), f"ACL SETUSER {rules}") == b"OK", (
         f"invalid rules: {rules}"
     )

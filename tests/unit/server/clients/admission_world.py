@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from contextlib import contextmanager
 
-from resplock import levels
 from resplock.types import key_of
 from tests.unit.server.fakes import FakeServer
 
@@ -24,7 +23,6 @@ class World:
     def __init__(self):
         self.server = FakeServer()
         self.engine, self.node = self.server.engine, self.server.engine.node
-        self.engine.raise_level(levels.NEWEST)
         self.admin, self.client = self.server.connect(), self.server.connect()
         self.send("ACL SETUSER other on nopass ~* &* +@all; AUTH other x", self.admin)
 

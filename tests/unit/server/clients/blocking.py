@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from resplock import levels
 from resplock.operations import Granted
 from tests.unit.server.fakes import FakeServer, array
 
@@ -34,5 +33,4 @@ class Clock:
 def server_with_idle_timeout() -> FakeServer:
     """Return a server at the newest feature level that closes connections after 30 idle seconds."""
     server = FakeServer(timeout=30)
-    server.engine.raise_level(levels.NEWEST)
     return server

@@ -12,10 +12,8 @@ from contextlib import contextmanager
 from unittest import mock
 
 import pytest
-from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from resplock import levels
 from resplock import operations as ops
 from resplock.resp.commands import Route
 from resplock.resp.connection_changes import CONNECTION_CHANGES, SUBSCRIPTIONS
@@ -95,16 +93,6 @@ def outdated_password(world):
 
 
 @contextmanager
-def unknown_level(world):
-    configuration = replace(world.node.core.configuration, level=levels.FIRST)
-    with (
-        mock.patch.object(world.node.core, "configuration", configuration),
-        mock.patch.object(world.node, "is_caught_up", False),
-    ):
-        yield
-
-
-@contextmanager
 def unavailable(world, flag, result):
     with (
         mock.patch.object(world.node, flag, True),
@@ -152,7 +140,6 @@ MAY_REJECT = {
     starting: SUBSCRIPTIONS,
     lost_log: CONNECTION_CHANGES - {"QUIT"},
     outdated_password: CONNECTION_CHANGES - {"QUIT"},
-    unknown_level: {each.name for each in ALL_COMMANDS if each.level > levels.FIRST},
     loading: (),
     no_leader: (),
     out_of_memory: (),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.raft.messages import PAYLOAD_BYTES_MAX
 from resplock.redis.payloads import append_footer, encode_length
 from tests.unit.server.fakes import FakeClient, FakeServer, ask, call
@@ -12,7 +12,6 @@ from tests.unit.server.fakes import FakeClient, FakeServer, ask, call
 
 @pytest.fixture
 def client(server: FakeServer) -> FakeClient:
-    server.engine.raise_level(levels.NEWEST)
     return server.connect()
 
 

@@ -9,7 +9,7 @@ import hiredis
 import pytest
 from structlog.testing import capture_logs
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.operations import Busy, Done, InDoubt, NoLeader
 from resplock.resp.repeated_command import RepeatedCommand
 from resplock.server.clients import scheduler
@@ -49,9 +49,7 @@ def test_pipelined_writes_are_proposed_together_and_replied_in_order(
     assert client.take() == [granted(1), RELEASED, granted(3)]
 
 
-def test_collection_commands_are_batched_once_level_allows_them(
-    server: FakeServer, client: FakeClient
-) -> None:
+def test_collection_commands_are_batched(server: FakeServer, client: FakeClient) -> None:
     pipeline = (
         array(b"HSET", b"h", b"f", b"v")
         + array(b"lpush", b"l", b"i")
@@ -59,18 +57,14 @@ def test_collection_commands_are_batched_once_level_allows_them(
         + array(b"ZADD", b"z", b"1", b"m")
     )
     client.send(pipeline)
-    assert b"needs feature level" in str(client.take()[0]).encode()
-    server.engine.raise_level(levels.RELEASE_0_3)
-    client.send(pipeline)
     assert len(server.engine.waiting) == 4
     server.settle()
-    assert client.take()[-4:] == [1, 1, b"v", 1]
+    assert client.take() == [1, 1, b"v", 1]
 
 
 def test_publish_completes_before_later_commands_are_proposed(
     server: FakeServer, client: FakeClient
 ) -> None:
-    server.engine.raise_level(levels.RELEASE_0_3)
     client.send(array(b"PUBLISH", b"channel", b"message") + array(b"HSET", b"h", b"f", b"v"))
     assert len(server.engine.waiting) == 1
 

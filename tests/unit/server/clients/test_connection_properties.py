@@ -11,7 +11,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
-from resplock import levels
 from resplock.server.clients import scheduler
 from resplock.server.clients.parts import fast_path
 from tests.framework.replies import parse_replies
@@ -267,7 +266,6 @@ def test_closed_connection_runs_nothing_and_disconnects_once(first: str, end: st
     """End a connection at each point of each pipelined pair of steps."""
     for second, moment in product(STEPS, range(5)):
         server = FakeServer()
-        server.engine.raise_level(levels.NEWEST)
         client = server.connect()
         client.send(f"{TIED_ACQUIRE}\r\n{first}\r\n{second}\r\n".encode())
         for action in islice(cycle([server.engine.answer, server.loop.turn]), moment):

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from resplock import levels
 from tests.unit.server.fakes import FakeServer
 from tests.unit.state.memory.lock_libraries import (
     FENCED_LOCK,
@@ -26,9 +25,8 @@ SET_ALL = "for _, key in ipairs(KEYS) do redis.call('set', key, 1) end"
 class User:
     """A connection of a user with `max-locks`."""
 
-    def __init__(self, level: int = levels.NEWEST) -> None:
+    def __init__(self) -> None:
         self.server = FakeServer()
-        self.server.engine.raise_level(level)
         self.client = self.server.connect()
         self._numbers = count()
         self.call(
@@ -62,13 +60,12 @@ def test_library_can_renew_and_release_but_not_acquire(library: Library) -> None
     assert user.call(("EXISTS", "lock", "new")) == 0
 
 
-@pytest.mark.parametrize("level", [levels.RELEASE_0_8, levels.NEWEST])
 @pytest.mark.parametrize(
     ("add", "take"),
     [("RPUSH jobs a", "LPOP"), ("RPUSH jobs a b", "LPOP"), ("ZADD jobs 1 a 2 b", "ZPOPMIN")],
 )
-def test_job_stays_queued_if_its_claim_is_rejected(level: int, add: str, take: str) -> None:
-    user = User(level)
+def test_job_stays_queued_if_its_claim_is_rejected(add: str, take: str) -> None:
+    user = User()
     user.call(tuple(add.split()))
     user.fill()
     jobs = user.call(("DUMP", "jobs"))

@@ -11,7 +11,7 @@ from typing import Any, cast
 import pytest
 from structlog.testing import capture_logs
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.resp.commands import COMMANDS, Command
 from resplock.server.clients import registry
 from resplock.server.reporting import throttled_warnings
@@ -690,7 +690,6 @@ def test_async_waits_count_toward_client_memory_limit(
 ) -> None:
     monkeypatch.setattr(limits, "CLIENTS_BYTES_MAX", 30_000)
     server = started()
-    server.engine.raise_level(levels.NEWEST)
     client = server.connect()
     client.call(b"HELLO", b"3", b"ASYNCWAIT")
     client.take()

@@ -12,7 +12,7 @@ from resplock import levels
 from resplock.redis.unsupported import IN_SCRIPTS_SINCE_0_5
 from tests.framework.redis_process import RedisProcess
 from tests.framework.replies import parse_replies
-from tests.unit.server.fakes import FakeClient, FakeServer, array, ask, call
+from tests.unit.server.fakes import FakeClient, FakeServer, array, ask
 
 Commands = Sequence[str | Sequence[str]]
 
@@ -38,12 +38,6 @@ SHOW_K = ["GET k", "SELECT 0", "GET k", "SELECT 1", "GET k", "SELECT 2", "GET k"
 def log() -> Iterator[None]:
     with capture_logs():
         yield
-
-
-def server_at(level: int = levels.NEWEST) -> FakeServer:
-    server = FakeServer()
-    server.engine.raise_level(level)
-    return server
 
 
 def argv_of(command: str | Sequence[str]) -> list[bytes]:
@@ -141,7 +135,7 @@ SESSIONS: dict[str, Commands] = {
 @pytest.mark.parametrize("name", SESSIONS)
 def test_script_database_scenarios_match_real_redis(redis: RedisProcess, name: str) -> None:
     commands = [*SESSIONS[name], *SHOW_K]
-    ours, theirs = run(server_at(), commands), run_on_redis(redis, commands)
+    ours, theirs = run(FakeServer(), commands), run_on_redis(redis, commands)
     assert list(map(repr, ours)) == list(map(repr, theirs))
 
 
@@ -165,9 +159,9 @@ def test_script_command_permissions_match_real_redis(redis: RedisProcess, rules:
     create = f"ACL SETUSER u on nopass ~a* {rules}"
     lines = ("SELECT 0", "SELECT 1", "PING", "ECHO a", "DBSIZE", "MOVE a 1", "MOVE b 1", "LCS a a")
     calls = ["AUTH u x", *map(pcall, lines)]
-    server = server_at(levels.RELEASE_0_4)
+    server = FakeServer(levels.RELEASE_0_4)
     assert run(server, [create]) == [b"OK"]
-    server.engine.raise_level(levels.RELEASE_0_5)
+    server.engine.table.raise_level(levels.NEWEST)
 
     def verdicts(replies: list[Any]) -> list[Any]:
         """Redis 7.0 words its denials differently."""
@@ -177,20 +171,20 @@ def test_script_command_permissions_match_real_redis(redis: RedisProcess, rules:
 
 
 def test_denied_select_error_names_user_and_command() -> None:
-    *_, denied = run(server_at(), ["ACL SETUSER u on nopass +eval", "AUTH u x", pcall("SELECT 1")])
+    *_, denied = run(FakeServer(), ["ACL SETUSER u on nopass +eval", "AUTH u x", pcall("SELECT 1")])
     assert str(denied) == (
         "ERR ACL failure in script: User u has no permissions to run the 'select' command"
     )
 
 
 def test_stored_user_omits_script_commands_added_in_level_15() -> None:
-    server = server_at()
+    server = FakeServer()
     run(server, ["ACL SETUSER u +get +move +select +ping +echo +dbsize"])
     assert server.engine.table.users.get(b"u").selectors[0].script_commands == (b"GET", b"MOVE")
 
 
 def test_max_commands_exempts_script_on_held_lock_in_selected_database() -> None:
-    server = server_at()
+    server = FakeServer()
     client = server.connect()
     run(server, ["SELECT 2", "SET k v", "ACL SETUSER u on nopass +@all ~* max-commands=1"])
     run(server, ["AUTH u x", "PING"], client)
@@ -201,20 +195,13 @@ def test_max_commands_exempts_script_on_held_lock_in_selected_database() -> None
 
 def test_below_level_15_scripts_behave_as_in_0_4() -> None:
     commands = ["SELECT 1", ("EVAL", ACQUIRE, "1", "k", "declared"), pcall("SET k undeclared")]
-    replies = run(server_at(levels.RELEASE_0_4), [*commands, *SHOW_K])
+    replies = run(FakeServer(levels.RELEASE_0_4), [*commands, *SHOW_K])
     assert replies[3::2] == [b"declared", b"undeclared", b"declared", None]
 
 
 @pytest.mark.parametrize("level", [levels.FIRST, levels.RELEASE_0_3, levels.RELEASE_0_4])
 @pytest.mark.parametrize("name", [name.decode() for name in IN_SCRIPTS_SINCE_0_5])
-def test_feature_level_hint_is_shown_to_client_but_not_to_script(name: str, level: int) -> None:
-    server = server_at(level)
-    client = server.connect()
+def test_below_level_15_scripts_cannot_call_newer_commands(name: str, level: int) -> None:
+    server = FakeServer(level)
     seen_by_script = ("EVAL", f"return redis.pcall('{name}').err", "0")
     assert run(server, [seen_by_script]) == [b"ERR This Redis command is not allowed from script"]
-    alone, _, _ = run(server, [pcall(name), "MULTI", pcall(name)], client)
-    [in_transaction] = call(server, client, "EXEC")
-    for error in (str(alone), str(in_transaction)):
-        assert error.startswith("ERR This Redis command is not allowed from script; ")
-        assert name in error
-        assert "or PING, it needs feature level 15: " in error

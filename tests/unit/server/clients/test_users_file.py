@@ -6,7 +6,6 @@ import os
 import subprocess
 from hashlib import sha256
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -14,10 +13,7 @@ from resplock import limits
 from resplock.acl.rules import format_rules
 from resplock.errors import ConfigError
 from resplock.operations import LoadUsersFile
-from resplock.raft.entries import Configuration
-from resplock.server.clients.access_control.users_file_state import UsersFileState
 from resplock.server.clients.users_file import load_users_file
-from resplock.state.table import LockTable
 from tests.framework import pages
 
 pytestmark = pytest.mark.standard
@@ -32,23 +28,6 @@ def load(directory: Path, contents: str | bytes) -> LoadUsersFile:
     path = directory / "users"
     path.write_bytes(contents.encode() if isinstance(contents, str) else contents)
     return load_users_file(path)
-
-
-@pytest.mark.parametrize(("is_new", "needs_operator"), [(True, False), (False, True)])
-def test_only_an_old_cluster_is_told_to_finish_its_upgrade(
-    tmp_path: Path, is_new: bool, needs_operator: bool
-) -> None:
-    """The node has caught up with the leader, but has no link to the third node yet."""
-    node = SimpleNamespace(
-        table=LockTable(),
-        is_caught_up=True,
-        core=SimpleNamespace(configuration=Configuration()),
-        upgrade=SimpleNamespace(is_immediate=is_new, common_level=0),
-    )
-    state = UsersFileState("users", node, None, None)
-    state.set_file(load(tmp_path, PLAIN))
-    assert (state.status.state, state.status.needs_operator) == ("pending", needs_operator)
-    assert ("RAFT.UPGRADE" in state.status.problem) == needs_operator
 
 
 def test_rules_are_parsed_like_setuser(tmp_path: Path) -> None:

@@ -48,14 +48,14 @@ class FakePeers:
         await asyncio.sleep(0)
         if self._server is None:
             raise Unreachable("connection refused")
-        return Hello(self._cluster, self._server, 1, ConnectionKind.PROBE)
+        return Hello(self._cluster, self._server, 1, ConnectionKind.PROBE, level=levels.FLOOR)
 
 
 NEW = WireMember(NodeId("n4"), "ab" * 16, "", "")
 
 
 def server_with(peers: FakePeers) -> tuple[FakeServer, FakeClient]:
-    server = FakeServer()
+    server = FakeServer(levels.FLOOR)
     server.context.peers = peers
     return server, server.connect()
 
@@ -275,7 +275,6 @@ class TestStateComparison:
         assert ask(server, b"RAFT.HEALTH")["differing"] == [b"n3"]
 
     def test_status_hides_diverged_keys_that_user_cannot_read(self, server: FakeServer) -> None:
-        server.engine.raise_level(levels.NEWEST)
         client = server.connect()
         call(server, client, "ACL SETUSER u on nopass +@all ~b")
         call(server, client, "AUTH u any")

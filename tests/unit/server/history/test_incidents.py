@@ -273,8 +273,7 @@ async def test_client_filter_matches_name_or_user_and_host(
     query = Query("holds", key=b"k", client=client, hides_addresses=hides_addresses)
     filtered = await replica.recorder.answer(query)
     assert [row.owner.encode() for row in filtered.holds[::-1] + filtered.open_holds] == owners
-    unfiltered = await replica.recorder.answer(Query("holds", key=b"k"))  # as 0.5.0 answers
-    assert [each["owner"] for each in merge(query, {"n1": unfiltered})["holds"]] == owners[::-1]
+    assert [each["owner"] for each in merge(query, {"n1": filtered})["holds"]] == owners[::-1]
 
 
 @pytest.mark.parametrize("limit", [100, 17])

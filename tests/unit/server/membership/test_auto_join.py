@@ -137,20 +137,6 @@ class TestRivals:
         assert [self.waits(rivals, reply(N2), *n3) for _ in range(3)] == [True, True, False]
 
     @pytest.mark.parametrize(
-        ("members", "is_verifying", "is_rival"),
-        [((N3,), False, True), ((N3,), True, False), ((N1, N2, N3), False, False)],
-    )
-    def test_0_6_0_node_is_rival_only_as_verified_quorum(
-        self, members: tuple[Member, ...], is_verifying: bool, is_rival: bool
-    ) -> None:
-        wire = tuple(map(handshake.to_wire_member, members))
-        n3 = replace(reply(N3, "other", is_verifying=is_verifying), members=wire)
-        assert self.waits(self.restart(), reply(N2), n3) == is_rival
-
-    def test_0_6_0_peer_vouches_for_its_cluster(self) -> None:
-        assert not self.waits(self.restart(stored=Rivalry("other")), reply(N2, "c"))
-
-    @pytest.mark.parametrize(
         ("ignored_id", "waits"), [("other", False), ("third", True), ("c", True)]
     )
     def test_ignore_cluster_overrides_only_that_rival(self, ignored_id: str, waits: bool) -> None:

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import itertools
 import os
+import re
 import time
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
@@ -15,6 +16,7 @@ import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
+from resplock import levels
 from resplock.addresses import parse_address, parse_cluster
 from resplock.config import Settings
 from resplock.errors import ConfigError, CorruptLog, StorageError, UnsupportedFormat
@@ -25,9 +27,15 @@ from resplock.server.disk.file_contents import ClusterFile
 from resplock.server.disk.log import Log
 from resplock.server.disk.vote_and_mark import MarkFile
 from resplock.server.membership import bootstrap
-from resplock.server.membership.formation import Obstacle, decide, new_cluster
+from resplock.server.membership.formation import (
+    Obstacle,
+    decide,
+    has_clock_tokens,
+    level_floor,
+    new_cluster,
+)
 from resplock.server.peers import Hello, Identity, Peers, Unreachable, handshake
-from resplock.server.peers.handshake import ConnectionKind
+from resplock.server.peers.handshake import ConnectionKind, JoinReport
 from resplock.types import NodeId
 from tests.unit.server.disk.tools import corrupt_compacted_entry, flip, opened
 from tests.unit.server.peers.nodes import Node, nodes, on_uvloop
@@ -114,6 +122,33 @@ def test_all_members_derive_same_cluster_id() -> None:
         assert one.me == me
         found.append((one.cluster_id, one.initial))
     assert found == [(CLUSTER, MEMBERS)] * 3
+
+
+@pytest.mark.parametrize("clock_tokens", [False, True])
+def test_cluster_id_names_level_that_all_founders_support(clock_tokens: bool) -> None:
+    def id_with(level: int) -> str:
+        report = JoinReport(clock_tokens=clock_tokens)
+        n2, n3 = (replace(hello_from(id), join=report) for id in ("n2", "n3"))
+        found = decide(
+            LISTED, ME, {"n2": n2, "n3": replace(n3, level=level)}, clock_tokens=clock_tokens
+        )
+        assert has_clock_tokens(found.cluster_id) == clock_tokens
+        return found.cluster_id
+
+    assert (
+        level_floor(id_with(levels.NEWEST))
+        == level_floor(id_with(levels.NEWEST + 1))
+        == levels.NEWEST
+    )
+    assert level_floor(id_with(20)) == 20
+    assert re.fullmatch("[0-9a-f]{32}(-clock)?", id_with(20)), "0.11.0 computes this form"
+
+
+def test_no_cluster_forms_with_node_below_floor() -> None:
+    found = decide(LISTED, ME, {"n2": hello_from("n2"), "n3": replace(hello_from("n3"), level=19)})
+    assert found == Obstacle(
+        "n3 supports feature levels up to 19, but this node requires 20", "upgrade n3"
+    )
 
 
 def test_different_uuid_yields_different_cluster_id() -> None:

@@ -180,7 +180,6 @@ def test_handshake_matches_released_version_1_bytes() -> None:
         (1_000, 9_000, 1_030, 7_970),
         (9_000, 1_000, 9_030, -8_000),
         (1_000, 5_000, 9_000, 0),  # the round trip is too slow to show any skew
-        (1_000, 0, 1_030, 0),  # 0.3.0 sends no time
     ],
 )
 def test_clock_skew_excludes_round_trip_time(

@@ -6,9 +6,7 @@ import asyncio
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
-from resplock import levels
 from resplock.server.peers.handshake import ConnectionKind
 from resplock.server.peers.links import Session
 from tests.unit.server.peers.nodes import Node, both_sessions, eventually, nodes, on_uvloop
@@ -126,14 +124,3 @@ async def test_loss_of_unused_session_leaves_link_up() -> None:
         spare.end("reset")
         await both_sessions(two, one)
         assert one.events_of("down") == two.events_of("down") == []
-
-
-@on_uvloop
-async def test_loss_of_unused_session_with_0_7_0_peer_takes_link_down() -> None:
-    """Such a peer has dropped its pending replies, so this node must repeat its requests."""
-    async with nodes("n1", "n2", acquainted=False) as (old, new):
-        _, spare = await connect(old, new)
-        spare.peer_hello = replace(spare.peer_hello, level=levels.RELEASE_0_7)
-        spare.end("reset")
-        assert new.events_of("down") == [("down", old.id)]
-        await send_until_received(new, old, "repeated")

@@ -11,7 +11,6 @@ import click
 import pytest
 from structlog.testing import capture_logs
 
-from resplock import levels
 from resplock.cli.serve import serve
 from resplock.node.messages import MemoryLimit
 from resplock.operations import NodeMemoryLimit
@@ -312,17 +311,15 @@ def test_changes_are_logged_at_a_limited_rate(server: FakeServer) -> None:
 
 
 @pytest.mark.parametrize(
-    ("level", "is_default", "reason"),
+    ("is_default", "reason"),
     [
-        (levels.RELEASE_0_4, False, "not enforced until the upgrade completes"),
-        (levels.RELEASE_0_5, True, "not enforced: set --maxmemory"),
-        (levels.RELEASE_0_5, False, "the leader has not enforced yet"),
+        (True, "not enforced: set --maxmemory"),
+        (False, "the leader has not enforced yet"),
     ],
 )
 def test_limit_that_is_not_enforced_causes_a_warning(
-    server: FakeServer, level: int, is_default: bool, reason: str
+    server: FakeServer, is_default: bool, reason: str
 ) -> None:
-    server.engine.table.feature_level = level
     configure(server, MemoryLimit(100, is_default), 0, 150)
     [line] = logged(MemoryLog(server.engine.node), 0)
     assert line.startswith("warning: the data exceeds ")

@@ -67,9 +67,9 @@ def test_compile_error_is_logged_without_source(
 
 
 def test_rejected_function_library_is_logged(log: Lines, server: FakeServer) -> None:
-    send(server, "FUNCTION", "LOAD", "#!lua name=x\nreturn math.random(10)")
+    send(server, "FUNCTION", "LOAD", "#!lua name=x\nreturn string.dump(10)")
     [line] = unsupported(log)
-    assert "math.random is not supported" in line["error"]
+    assert "string.dump is not supported" in line["error"]
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 import pytest
 from structlog.testing import capture_logs
 
-from resplock import levels
 from tests.unit.server.clients.acl_users import Teams
 from tests.unit.server.fakes import ask
 
@@ -42,9 +41,8 @@ def test_cancel_does_not_end_wait_for_forbidden_key(option: str, in_transaction:
     assert waiter.take() == []
 
 
-@pytest.mark.parametrize("level", [levels.RELEASE_0_6, levels.NEWEST])
-def test_user_cancels_acquire_of_own_keys(level: int) -> None:
-    teams = Teams(level=level)
+def test_user_cancels_acquire_of_own_keys() -> None:
+    teams = Teams()
     teams.user("LOCK.MACQUIRE 2 own1 own2 me REQUEST r")
     assert teams.user("LOCK.CANCEL own1 me REQUEST r") == 1
     assert teams.admin("EXISTS own1 own2") == 0

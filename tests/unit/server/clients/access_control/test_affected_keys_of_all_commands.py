@@ -14,11 +14,11 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from resplock import levels
 from resplock.acl.permissions import Permissions
 from resplock.operations import Disconnect
 from resplock.resp.command import Command
 from resplock.resp.commands import COMMANDS, Route
+from resplock.server.clients.access_control import access
 from resplock.state.snapshots.digests import canonical_form
 from resplock.types import key_of
 from tests.framework.calls import draw
@@ -113,8 +113,8 @@ def state_by_key(server: FakeServer) -> dict[bytes, list[Any]]:
 class World(Teams):
     """A server with keys of every type, and another client that holds a lock and waits for two."""
 
-    def __init__(self, level: int = levels.NEWEST) -> None:
-        super().__init__("&* +@all", level)
+    def __init__(self) -> None:
+        super().__init__("&* +@all")
         for line in SETUP:
             assert not isinstance(self.admin(line), Exception), line
         assert ask(self.server, self._admin, b"FUNCTION", b"LOAD", LIBRARY.encode()) == [b"l"]
@@ -138,14 +138,14 @@ class World(Teams):
         return {key for key in before.keys() | after.keys() if before.get(key) != after.get(key)}
 
 
-def violations(example: str, level: int = levels.NEWEST) -> Iterator[str]:
+def violations(example: str) -> Iterator[str]:
     """Yield what a user changes with an example, although it may not write one of the affected keys."""
-    world = World(level)
+    world = World()
     affected = world.changed_keys(b"default", world.argv(example))
     assert affected, "the example changes no key"
     is_partial = example.split()[0] in PARTIAL
     for key in sorted(affected):
-        world = World(level)
+        world = World()
         argv = world.argv(example)
         others = {*state_by_key(world.server), b"new", b"new2"} - {key}
         in_script = [b"EVAL", b"return redis.pcall(unpack(ARGV))", b"0", *argv]
@@ -203,8 +203,11 @@ def test_commands_without_example_change_no_key() -> None:
 @pytest.mark.parametrize(
     "example", ["LOCK.CANCEL mine me REQUEST granted", "CLIENT UNBLOCK {peer}"]
 )
-def test_check_detects_unnamed_keys_at_level_16(example: str) -> None:
-    assert any(violations(example, levels.RELEASE_0_6))
+def test_check_detects_unnamed_keys(example: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(
+        access, "replace", lambda request, **_: request
+    )  # no operation names its user
+    assert any(violations(example))
 
 
 def test_check_detects_flush_and_kill_without_key_check(monkeypatch: pytest.MonkeyPatch) -> None:

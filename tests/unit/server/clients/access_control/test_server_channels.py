@@ -27,8 +27,7 @@ SENDERS = (
 
 
 def connect(rules="~shipping:* %R~shared:*", level=levels.NEWEST):
-    server = FakeServer()
-    server.engine.raise_level(level)
+    server = FakeServer(level)
     admin, client = server.connect(), server.connect()
     call(server, admin, f"ACL SETUSER shipping on nopass {rules} &* +@all -@dangerous")
     call(server, client, "AUTH shipping x")

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from redis.lock import Lock
 from structlog.testing import capture_logs
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.operations import Del, Eval, Exec, KeepAlive
 from resplock.server.clients import registry
 from resplock.server.clients.access_control import quota_waits
@@ -28,7 +28,6 @@ def log() -> Iterator[list[Any]]:
 @pytest.fixture
 def server() -> FakeServer:
     made = FakeServer()
-    made.engine.raise_level(levels.NEWEST)
     return made
 
 
@@ -164,7 +163,6 @@ def test_max_connections_ignores_unauthenticated_clients(server: FakeServer) -> 
 
 def test_max_connections_applies_to_certificate_logins(monkeypatch: pytest.MonkeyPatch) -> None:
     server = FakeServer(tls_auth_clients_user="cn")
-    server.engine.raise_level(levels.NEWEST)
     call(server, server.connect(), "ACL SETUSER u on +@all max-connections=1")
     monkeypatch.setattr(registry, "common_name", lambda certificate: "u")
     first, second = server.connect(), server.connect()

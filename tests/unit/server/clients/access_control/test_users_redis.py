@@ -10,7 +10,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
-from resplock import levels
 from tests.framework.redis_process import RedisProcess
 from tests.framework.replies import parse_replies
 from tests.unit.server.fakes import FakeServer, array
@@ -171,7 +170,6 @@ def verdict(reply: Any) -> Any:
 
 def our_replies(calls: list[list[bytes]]) -> list[Any]:
     server = FakeServer()
-    server.engine.raise_level(levels.NEWEST)
     client = server.connect()
     for call in calls:
         client.call(*call)

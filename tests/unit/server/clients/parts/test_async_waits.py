@@ -111,11 +111,9 @@ def test_waiting_connection_outlasts_idle_timeout_but_not_partition(
     assert not client.open
 
 
-@pytest.mark.parametrize(("line", "level"), [("HELLO 2", 16), ("HELLO 3", 15)])
-def test_mode_needs_resp3_and_cancellation_by_request(line: str, level: int) -> None:
+def test_mode_needs_resp3() -> None:
     server = FakeServer()
-    server.engine.raise_level(level)
-    reply = str(call(server, server.connect(), f"{line} ASYNCWAIT"))
+    reply = str(call(server, server.connect(), "HELLO 2 ASYNCWAIT"))
     assert reply.startswith("ERR ASYNCWAIT")
 
 

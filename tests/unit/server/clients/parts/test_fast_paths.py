@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from resplock import levels
 from resplock.server.clients.scheduler import CACHE_INTERVAL
 from tests.framework import calls
 from tests.unit.server.fakes import FakeClient, FakeServer, array
@@ -71,17 +70,13 @@ def verdicts(server: FakeServer, user: str, words: list[str]) -> dict[str, str]:
 
 
 @pytest.mark.standard
-@pytest.mark.parametrize("level", [levels.FIRST, levels.NEWEST])
-def test_every_path_gives_same_acl_and_feature_level_verdict(level: int) -> None:
+def test_every_path_gives_same_acl_verdict() -> None:
     rng = random.Random(13)
     server = FakeServer()
-    server.engine.raise_level(levels.NEWEST)
     admin = server.connect()
     for number, rules in enumerate(RULES):
         words = ["ACL", "SETUSER", f"u{number}", "on", "nopass", *rules.split()]
         assert send(server, admin, words) == [b"OK"]
-    server.engine.table.feature_level = levels.FIRST
-    server.engine.raise_level(level)
     refused = set()
     for command in calls.replicated_commands():
         if command.name in ("WATCH", "EXEC", "FLUSHALL", "FLUSHDB", "PUBLISH", "SPUBLISH"):
@@ -100,7 +95,6 @@ def test_every_path_gives_same_acl_and_feature_level_verdict(level: int) -> None
 )
 def test_every_path_gives_same_verdict_on_scripts(rules: str) -> None:
     server = FakeServer()
-    server.engine.raise_level(levels.NEWEST)
     send(server, server.connect(), ["ACL", "SETUSER", "u", "on", "nopass", *rules.split()])
     for start in (["EVAL", "return 1"], ["evalsha", "0" * 40]):
         for keys in (["0"], ["1", "a"], ["1", "b"], ["2", "a", "b"], ["2", "b", ""], ["2", "a"]):
@@ -110,7 +104,6 @@ def test_every_path_gives_same_verdict_on_scripts(rules: str) -> None:
 
 def test_script_on_fast_path_keeps_permissions_of_its_user() -> None:
     server = FakeServer()
-    server.engine.raise_level(levels.NEWEST)
     client = server.connect()
     send(
         server, client, ["ACL", "SETUSER", "u", "on", "nopass", "~a*", "+@all"], ["AUTH", "u", "x"]
@@ -123,7 +116,6 @@ def test_script_on_fast_path_keeps_permissions_of_its_user() -> None:
 @pytest.mark.parametrize("option", ["DELAY", "ATLEAST"])
 def test_every_path_binds_onclose_hold_and_wait_to_connection(option: str) -> None:
     server = FakeServer()
-    server.engine.raise_level(levels.NEWEST)
     table = server.engine.table
     for asked in (["ONCLOSE", "RELEASE"], ["WAIT", "5000"]):
         for before in ([], [["PING"]], [["SET", "a", "1"], ["GET", "a"]]):

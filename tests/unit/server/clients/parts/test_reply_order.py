@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 from structlog.testing import capture_logs
 
-from resplock import levels
 from resplock.operations import Busy, Granted
 from tests.unit.server.fakes import FakeServer, call
 
@@ -58,7 +57,6 @@ def test_grant_that_overtakes_earlier_reply_is_given_back():
 @pytest.mark.parametrize("line", [b"PUBLISH news hello", b"WATCH a", b"KEYS *", b"RAFT.TRANSFER"])
 def test_repeated_result_of_converted_command_is_not_taken_for_next_reply(line):
     server = FakeServer()
-    server.engine.raise_level(levels.NEWEST)
     client = server.connect()
     [request] = submit(server, client, line)
     request.deliver([BUSY])

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
-from resplock import levels, limits
+from resplock import limits
 from resplock.operations import Busy, Exec, InDoubt, NoLeader, Watch
 from resplock.types import lock_name
 from tests.framework.redis_process import RedisProcess
@@ -344,47 +344,22 @@ def test_client_list_shows_open_transaction(server: FakeServer) -> None:
 # --- all or nothing ------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(("reason", "code"), [("the level", "ERR"), ("a limit", "BUSY")])
-def test_feature_level_or_user_limit_rejection_aborts_transaction(reason: str, code: str) -> None:
+def test_user_limit_rejection_aborts_transaction() -> None:
     server = FakeServer()
     client = server.connect()
-    if reason == "a limit":
-        server.engine.raise_level(levels.NEWEST)
-        assert call(server, server.connect(), "ACL SETUSER u on nopass +@all ~* max-commands=3")
-        assert call(server, client, "AUTH u x") == b"OK"
+    assert call(server, server.connect(), "ACL SETUSER u on nopass +@all ~* max-commands=3")
+    assert call(server, client, "AUTH u x") == b"OK"
     assert call(server, client, "MULTI") == b"OK"
-    assert call(server, client, "SET a 1") == b"QUEUED"
-    if reason == "a limit":
-        assert call(server, client, "SET b 1") == b"QUEUED"
-    assert str(call(server, client, "HSET h f v")).startswith(f"{code} ")
+    assert call(server, client, "SET a 1") == call(server, client, "SET b 1") == b"QUEUED"
+    assert str(call(server, client, "HSET h f v")).startswith("BUSY ")
     assert str(call(server, client, "EXEC")).startswith("EXECABORT Transaction discarded because")
     assert not any(isinstance(each, Exec) for _, each, _ in server.engine.waiting)
     assert server.engine.table.locks.get(lock_name(0, b"a")) is None
     assert client.connection.session.transaction is None, "EXEC ends it in any case"
 
 
-def test_too_new_command_gets_clusterdown_until_node_catches_up() -> None:
-    """The node may not know yet that the feature level was raised."""
+def test_script_with_empty_key_does_not_fail_other_commands() -> None:
     server = FakeServer()
-    client = server.connect()
-    server.engine.node.is_caught_up = False
-    assert str(call(server, client, "HSET h f v")).startswith("CLUSTERDOWN this node has just")
-    server.engine.raise_level(levels.NEWEST)
-    assert call(server, client, "HSET h f v") == 1
-
-
-@pytest.mark.parametrize(
-    ("level", "script_reply"),
-    [
-        (levels.RELEASE_0_8, b"-ERR a script with an empty key needs feature level 19"),
-        (levels.RELEASE_0_9, b":7\r\n"),
-    ],
-)
-def test_script_with_empty_key_does_not_fail_other_commands(
-    level: int, script_reply: bytes
-) -> None:
-    server = FakeServer()
-    server.engine.raise_level(level)
     client = server.connect()
     for words in (
         [b"MULTI"],
@@ -394,4 +369,4 @@ def test_script_with_empty_key_does_not_fail_other_commands(
     ):
         client.send(array(*words))
         server.settle()
-    assert b"*2\r\n+OK\r\n" + script_reply in client.received
+    assert b"*2\r\n+OK\r\n:7\r\n" in client.received
