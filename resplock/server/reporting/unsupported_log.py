@@ -25,7 +25,7 @@ _PROBES: Final = frozenset({"CLIENT MAINT_NOTIFICATIONS"})
 _TRACKING: Final = b"-ERR client-side caching is not supported"
 _COMPILE_ERROR: Final = re.compile(
     # The text after "near" is a token of the source, which may be a string.
-    rb"-ERR Error compiling script \(new function\): (.+?)(?: near |\r|$)"
+    rb"-ERR Error compiling (?:script \(new function\)|function): (.+?)(?: near |\r|$)"
 )
 _RUNTIME_ERROR: Final = re.compile(
     rb"-ERR (?:user_(?:script|function):\d+: )?("
