@@ -16,10 +16,7 @@ from collections.abc import Sequence
 from importlib.abc import MetaPathFinder
 from importlib.machinery import (
     EXTENSION_SUFFIXES,
-    SOURCE_SUFFIXES,
-    FileFinder,
     ModuleSpec,
-    SourceFileLoader,
 )
 from importlib.util import spec_from_file_location
 from pathlib import Path
@@ -80,12 +77,6 @@ def use_pure_python() -> None:
     Tests need this because compiled methods cannot be monkeypatched.
     """
     sys.meta_path[:] = [each for each in sys.meta_path if not isinstance(each, CompiledFinder)]
-    for source in _PACKAGE.rglob("*.py"):
-        # Ignore extension modules that release 0.1 left next to the sources; Python would prefer them.
-        directory = str(source.parent)
-        sys.path_importer_cache[directory] = FileFinder(
-            directory, (SourceFileLoader, SOURCE_SUFFIXES)
-        )
 
 
 class CompiledFinder(MetaPathFinder):

@@ -297,8 +297,6 @@ def activate_build(directory: Path, started: float) -> None:
     for former in MADE.glob("made-*"):
         if former.name not in (directory.name, last):
             shutil.rmtree(former)
-    for former in (*Path("resplock").rglob("*.so"), *Path().glob("resplock_*.so")):
-        former.unlink()  # release 0.1 put compiled modules next to the sources
 
 
 def main(build: Callable[[Path, Progress], None] = compile_into) -> None:

@@ -49,8 +49,7 @@ class TransferLeadership(msgspec.Struct, frozen=True, array_like=True, tag=3):
 class RaiseLevel(msgspec.Struct, frozen=True, array_like=True, tag=4):
     """RAFT.UPGRADE: raise the feature level to the newest that all members support.
 
-    The result is `Done` once that level is in effect, unless the leader supports an even newer one. Release
-    0.1 does not support this request.
+    The result is `Done` once that level is in effect, unless the leader supports an even newer one.
     """
 
 

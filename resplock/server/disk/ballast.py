@@ -4,7 +4,7 @@ I/O layer. A node needs free space to start, because RocksDB first rewrites its 
 never deletes the file itself: under a supervisor that restarts it, whatever filled the disk would take that
 space too.
 
-The file has no content that matters, and earlier releases ignore it.
+The file has no content that matters.
 
     <data directory>/ballast
 """

@@ -3,9 +3,9 @@
 I/O layer. These facts decide whether a node may serve while another cluster might exist. Neither the members
 nor the fencing tokens reveal them reliably, because both can change before a check has ended.
 
-The `provenance` file is one line of JSON. Releases up to 0.6.0 ignore it, and keep it even when they start
-over as a new server, so it names the server that it applies to. Without an applicable file, the facts are
-derived once, from the cluster file and the data, and then stored.
+The `provenance` file is one line of JSON. It names the server that it applies to, because releases up to
+0.6.0 kept it when they started over as a new server. Without an applicable file, the facts are derived once,
+from the cluster file and the data, and then stored.
 """
 
 from __future__ import annotations

@@ -5,12 +5,11 @@ individually. Instead, each node fetches the watermarks from the leader once a m
 them to the `marks` file in the data directory. A follower's watermarks can therefore be a minute old, so a
 more recent disk copy can go undetected if the leader is down.
 
-The file is one line of JSON. Releases up to 0.3.0 ignore it. Losing it only weakens detection.
+The file is one line of JSON. Losing it only weakens detection.
 
 The `stale` file exists while this node's own log is known to be stale. Without it, the node would vote after
 a restart in the middle of catching up, or while the peer that reported the stale log is down. The file
-contains the node's UUID, because it does not apply to a new server in the same directory. Releases up to
-0.4.0 ignore it.
+contains the node's UUID, because it does not apply to a new server in the same directory.
 """
 
 from __future__ import annotations
