@@ -35,8 +35,8 @@ class LocksChunk(msgspec.Struct, frozen=True, array_like=True, tag=1):
 class CachedRepliesChunk(msgspec.Struct, frozen=True, array_like=True, tag=2):
     """A batch of cached replies to REQUEST IDs.
 
-    Below feature level RELEASE_0_7, each has its `request_key`, and they are in the order of its hash slot.
-    From that level on, the keys are empty, and the replies are oldest first.
+    The keys are empty, and the replies are oldest first. Before format 6, each reply had its `request_key`,
+    and they were in the order of its hash slot.
     """
 
     items: list[tuple[LockName, CachedReply]]

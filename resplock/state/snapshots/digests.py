@@ -120,8 +120,8 @@ class TableDigest:
                     yield True
             self.non_key_digests[title] = digest.digest()
         digest = new_blake2b(DIGEST_BYTES)
-        while (replies := frozen.cached_replies.next_slot()) is not None:
-            digest.update(b"".join([encode_cached_reply(cached) for _, cached in replies]))
+        while replies := frozen.cached_replies.next_batch():
+            digest.update(b"".join([encode_cached_reply(cached) for cached in replies]))
             yield True
         self.non_key_digests[TITLES[CachedRepliesChunk]] = digest.digest()
 

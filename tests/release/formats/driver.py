@@ -1,7 +1,8 @@
 """Apply prepared logs with whichever release is imported, and report everything that replicas must agree on.
 
-As a program, it reads `Log`s from stdin and writes their `Effects` to stdout. It imports nothing from the
-tests, and knows the former names of what it uses, so that it runs with the source of any release.
+As a program, it reads `Log`s from stdin and writes their `Effects` to stdout. With `--snapshots`, it reads
+snapshots and writes a `Loaded` for each. It imports nothing from the tests, and knows the former names of
+what it uses, so that it runs with the source of any release.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from msgspec.msgpack import decode, encode
 
 from resplock import limits, operations
 from resplock.node.messages import pack
-from resplock.state.snapshots import TableSnapshot
+from resplock.state.snapshots import TableSnapshot, restore
 from resplock.state.table import LockTable
 
 _FORMER_NAMES = {
@@ -55,6 +56,14 @@ class Effects(msgspec.Struct, array_like=True):
     """The memory estimate, or None if the release has none."""
     state: list[bytes] | int
     """The snapshot after the entry. A recording keeps only its checksum."""
+
+
+class Loaded(msgspec.Struct, array_like=True):
+    """The snapshot and the digests of a state that was restored from a snapshot."""
+
+    snapshot: list[bytes]
+    buckets: list[int]
+    non_key_digests: dict[str, bytes]
 
 
 def _name_in(owner: object, name: str) -> str:
@@ -103,6 +112,20 @@ def _apply_entries(entries: list[Entry]) -> Iterator[Effects]:
         )
 
 
+def load_snapshot(chunks: list[bytes]) -> Loaded:
+    from resplock.state.snapshots.digests import TableDigest  # which the earliest releases lack
+
+    table = restore(iter(chunks))
+    digest = TableDigest(table)
+    while digest.step():
+        pass
+    snapshot = list(iter(TableSnapshot(table).next_chunk, None))
+    return Loaded(snapshot, digest.buckets, digest.non_key_digests)
+
+
 if __name__ == "__main__":
-    logs = decode(sys.stdin.buffer.read(), type=list[Log])
-    sys.stdout.buffer.write(encode([apply_log(log) for log in logs]))
+    if sys.argv[1:] == ["--snapshots"]:
+        results = [load_snapshot(each) for each in decode(sys.stdin.buffer.read())]
+    else:
+        results = [apply_log(log) for log in decode(sys.stdin.buffer.read(), type=list[Log])]
+    sys.stdout.buffer.write(encode(results))

@@ -25,7 +25,8 @@ from msgspec.structs import replace
 
 from resplock import levels
 from resplock.operations import Answer, ClientId, ExecResult, LockInfo, LockPage, decode_batch
-from resplock.state.snapshots import restore
+from resplock.state.snapshots import FORMAT, restore
+from resplock.state.snapshots.chunks import header_decoder
 from resplock.types import LockName
 from tests.framework.releases import LEVELS, check_out
 from tests.release.formats import driver, scenarios, walks
@@ -89,6 +90,12 @@ def first_difference(recording: Recording) -> str:
     return ""
 
 
+def in_current_format(snapshot: list[bytes]) -> list[bytes]:
+    """Return a release's snapshot as it is, or rewritten by the current code if its format is older."""
+    is_current = header_decoder.decode(snapshot[0]).format == FORMAT
+    return snapshot if is_current else image(restore(iter(snapshot)))
+
+
 def _prepare(kind: str, version: str) -> dict[str, LogBuilder]:
     if kind == "scenarios":
         return scenarios.written()
@@ -115,9 +122,7 @@ def _record(kind: str, version: str) -> list[Recording]:
         logs.items(), decode(output, type=list[list[Effects]]), strict=True
     ):
         for each in effects:
-            # Every later release writes the first level in the format of 0.3.0.
-            chunks = image(restore(iter(each.state))) if version == "0.1.0" else each.state
-            each.state = crc32(b"".join(chunks))
+            each.state = crc32(b"".join(in_current_format(each.state)))
         recordings.append(Recording(version, name, log, effects))
     return recordings
 

@@ -318,11 +318,6 @@ def evicts_oldest_reply(log: LogBuilder) -> None:
 
 
 @scenario
-def orders_replies_by_slot(log: LogBuilder) -> None:
-    log.send(*(f"LOCK.ACQUIRE x {owner} REQUEST 1" for owner in "abcd"))
-
-
-@scenario
 def tracked_keys_ignore_memory_limit(log: LogBuilder) -> None:
     log.limit_memory(1 << 20)
     names = tuple(lock_name(0, b"%1000d" % number) for number in range(1400))
@@ -451,9 +446,9 @@ def keeps_token_keys(log: LogBuilder) -> None:
 # --- snapshot formats -----------------------------------------------------------------------------
 
 
+@scenario
 def every_record(log: LogBuilder) -> None:
+    """This has no flag. It compares the records whose encoding has changed between releases."""
     log.send("LOCK.ACQUIRE x a DELAY 10 REQUEST 1", "LOCK.ACQUIRE x a REQUEST 2")
     log.send("LOCK.ENQUEUE x b", "HSET y f v")
-
-
-SCENARIOS |= {f"writes_records_of_0_{minor}": every_record for minor in (3, 5, 6, 7)}
+    log.send(*(f"LOCK.ACQUIRE z {owner} REQUEST 1" for owner in "bcde"))

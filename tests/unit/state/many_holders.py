@@ -326,13 +326,13 @@ WORKLOADS: dict[str, Workload] = {
 
 
 def random_trace(
-    seed: int, owners: int, entries: int, upgrade_at: int = -1
+    seed: int, owners: int, entries: int, upgrade_at: int = -1, level: int = levels.RELEASE_0_4
 ) -> Iterator[tuple[LockTable, Any]]:
     """Apply random entries to one lock. After each, yield the table and all that a replica must agree on.
 
     upgrade_at: the entry from which the newest feature level applies.
     """
-    rng, run = random.Random(seed), Run(levels.RELEASE_0_4)
+    rng, run = random.Random(seed), Run(level)
     kind = [{"shared": True}, {"limit": owners}, {"limit": owners, "wants_slot": True}][seed % 3]
     versions = [0] * owners
     for entry in range(entries):

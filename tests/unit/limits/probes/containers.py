@@ -99,8 +99,8 @@ def _cache_of_one_owner(replies: int) -> ReplyCache:
 
 @probe("state.components.reply_cache._READ_LENGTH")
 def replies_in_one_step(n: int) -> bool:
-    steps = list(iter(_cache_of_one_owner(n).freeze().next_slot, None))
-    assert [reply.index for step in steps for _, reply in step] == list(range(n))
+    steps = list(iter(_cache_of_one_owner(n).freeze().next_batch, []))
+    assert [reply.index for step in steps for reply in step] == list(range(n))
     return len(steps) == 1
 
 

@@ -9,6 +9,8 @@ from resplock.node.admin_requests import SkipCommand
 from resplock.operations import Done, GetString, NoLeader, SetString
 from resplock.raft.entries import EntryKind, skipped_range_of
 from resplock.state.snapshots import restore
+from resplock.state.snapshots.frozen_table import FrozenTable
+from resplock.state.table import LockTable
 from tests.unit.node.poison import (
     POISON,
     WORSE,
@@ -24,6 +26,19 @@ from tests.unit.node.servers import Caller, Server, Trio, leader_of, name, pass_
 from tests.unit.state.harness import new_table
 
 at_both_levels = pytest.mark.parametrize("level", [levels.RELEASE_0_4, levels.RELEASE_0_5])
+
+
+@pytest.fixture(autouse=True)
+def _snapshots_of_0_4(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Leave the skipped commands out of snapshots at level 14, as in the files that 0.4.0 wrote."""
+    freeze = FrozenTable.__init__
+
+    def freeze_without_skipped(frozen: FrozenTable, table: LockTable) -> None:
+        freeze(frozen, table)
+        if table.feature_level == levels.RELEASE_0_4:
+            frozen.skipped = []
+
+    monkeypatch.setattr(FrozenTable, "__init__", freeze_without_skipped)
 
 
 def has_poison(server: Server) -> bool:

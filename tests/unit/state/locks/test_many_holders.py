@@ -162,22 +162,18 @@ def test_indexed_holds_agree_with_the_model(monkeypatch: pytest.MonkeyPatch, see
     compare(seed, level=levels.NEWEST)
 
 
-STORED_BY_0_4_0 = {
-    0: "b2b556c063f6b6ed",
-    1: "4a2fee0119e2389a",
-    2: "ce20a499c252e56f",
-}
-"""By seed, the `stored_checksum` that release 0.4.0 computes."""
+STORED_BY_0_11_0 = {0: "bb5eb749ecd5e9ba", 1: "020ea0ede8eb1621", 2: "57d0db6a12b8ff75"}
+"""By seed, the `stored_checksum` that release 0.11.0 computes at its feature level."""
 
 
 def stored_checksum(seed: int) -> str:
     """Return a checksum of the snapshots and digests of a lock with hundreds of holds and cooldown holds."""
     checksum = sha256()
-    for _, outcome in random_trace(seed, 1200, 16):
+    for _, outcome in random_trace(seed, 1200, 16, level=levels.RELEASE_0_10):
         checksum.update(repr(outcome[-1]).encode())
     return checksum.hexdigest()[:16]
 
 
-@pytest.mark.parametrize("seed", STORED_BY_0_4_0)
-def test_snapshots_and_digests_match_0_4_0(seed: int) -> None:
-    assert stored_checksum(seed) == STORED_BY_0_4_0[seed]
+@pytest.mark.parametrize("seed", STORED_BY_0_11_0)
+def test_snapshots_and_digests_match_0_11_0(seed: int) -> None:
+    assert stored_checksum(seed) == STORED_BY_0_11_0[seed]

@@ -102,9 +102,8 @@ def test_requests_are_found_while_owner_gains_and_loses_replies(state):
             assert (found and (found.owner, found.request)) == (key if key in kept else None)
 
 
-@pytest.mark.parametrize("level", [levels.RELEASE_0_6, levels.NEWEST])
-def test_open_snapshot_ignores_later_upgrade_and_reply_changes(level):
-    state = State(level)
+def test_open_snapshot_ignores_later_upgrade_and_reply_changes():
+    state = State(levels.RELEASE_0_6)
     requests = [request(b"owner-%d" % (number % 150), number) for number in range(200)]
     state.run(*requests)
     expected, snapshot = image(state.table), snapshots.TableSnapshot(state.table)
