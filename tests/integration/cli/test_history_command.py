@@ -9,7 +9,6 @@ import sqlite3
 import subprocess
 from collections.abc import Iterator
 from contextlib import closing
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -21,7 +20,6 @@ from resplock.cli.history.table import text_width
 from tests.framework import pages
 from tests.framework.fixtures import MakeServer
 from tests.framework.process import ServerProcess
-from tests.framework.releases import check_out
 from tests.framework.tools import find_tool
 from tests.framework.waiting import eventually
 
@@ -69,14 +67,8 @@ def test_late_renewal_is_reported_as_overlap(server: ServerProcess, client: redi
     assert (overlap["lost"]["version"], overlap["successor"]["version"]) == (first, second)
 
 
-@pytest.mark.parametrize("release", [None, "0.5.0"])
-def test_client_option_finds_overlap_of_service(
-    make_server: MakeServer, tmp_path: Path, release: str | None
-) -> None:
-    server = make_server()
-    if release:
-        server.settings = {"PYTHONPATH": str(check_out(release, tmp_path, "resplock"))}
-    server.start()
+def test_client_option_finds_overlap_of_service(make_server: MakeServer) -> None:
+    server = make_server().start()
     with (
         redis.Redis("127.0.0.1", server.port, protocol=3, client_name="importer") as named,
         redis.Redis("127.0.0.1", server.port, protocol=3) as unnamed,

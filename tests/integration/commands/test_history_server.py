@@ -95,11 +95,7 @@ def test_history_has_metrics_survives_kill_and_can_be_disabled(
 
 def run_search(client: redis.Redis, search: Search[Any]) -> list[Any]:
     while command := search.next_command():
-        try:
-            search.add(client.execute_command(*command))
-        except redis.ResponseError as error:
-            if not search.fall_back(str(error)):
-                raise
+        search.add(client.execute_command(*command))
     return search.records
 
 
@@ -122,18 +118,13 @@ def test_history_of_0_5_0_survives_upgrade_and_rollback_to_previous_release(
     def records(client: redis.Redis) -> list[list[Any]]:
         searches = [
             each(Filter(), 100)
-            for each in (
-                client_history.holds,
-                client_history.waits,
-                client_history.contended,
-                client_history.overlaps,
-            )
+            for each in (client_history.holds, client_history.waits, client_history.contended)
         ]
         found = [run_search(client, each) for each in searches]
         assert all(each.is_complete for each in searches)
         return found
 
-    expected: list[list[Any]] = [[], [], [], []]
+    expected: list[list[Any]] = [[], [], []]
     for number, release in enumerate(("0.5.0", None, PREVIOUS, None)):
         server.settings = None
         if release:
@@ -156,10 +147,12 @@ def test_history_of_0_5_0_survives_upgrade_and_rollback_to_previous_release(
                 second.execute_command("LOCK.ACQUIRE", "slow", "b", "WAIT", 1100)
                 first.execute_command("LOCK.RELEASE", "slow", "a")
             expected = records(first)
+            if release is None:  # 0.5.0 cannot search for them
+                overlaps = run_search(first, client_history.overlaps(Filter(), 100))
+                assert [each.successor.client for each in overlaps] == [b"exporter"] * (number + 1)
             first.execute_command("RAFT.SNAPSHOT")  # so that the log cannot bring the records back
         assert server.terminate() == 0
     assert (len(expected[0]), expected[2][0].key) == (10, b"slow")
-    assert [each.successor.client for each in expected[3]] == [b"exporter"] * 4
     assert "replaced the lock history" not in server.log()
 
 

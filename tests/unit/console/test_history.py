@@ -85,7 +85,7 @@ async def test_gaps_are_grouped_by_reason_and_missing_nodes_are_named(cluster: F
 @pytest.mark.parametrize(
     ("reply", "reason"),
     [
-        (Rejected("unknown command 'LOCK.HISTORY'"), "requires resplock 0.5.0"),
+        (Rejected("unknown command 'LOCK.HISTORY'"), "failed: unknown command"),
         (Rejected("User ann has no permissions", is_denied=True), "You need permission"),
         (history_page(statuses=("disabled",)), "--history-days 0"),
     ],

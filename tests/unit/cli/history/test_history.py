@@ -520,7 +520,7 @@ def test_invalid_arguments_are_usage_errors(server: Server, line: str, message: 
 @pytest.mark.parametrize(
     ("error", "message"),
     [
-        (redis.ResponseError("unknown command 'LOCK.HISTORY'"), "needs resplock 0.5.0 or newer"),
+        (redis.ResponseError("unknown command 'LOCK.HISTORY'"), "unknown command 'LOCK.HISTORY'"),
         (
             redis.exceptions.NoPermissionError("no"),
             "the user needs +lock.history",
