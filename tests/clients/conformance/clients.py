@@ -13,9 +13,7 @@ DRIVERS = Path(__file__).parent / "drivers"
 NAMES = sorted(path.parent.name for path in DRIVERS.glob("*/client.py"))
 assert NAMES, f"no drivers in {DRIVERS}"
 REQUESTED = [
-    {"node": "typescript"}.get(name.strip(), name.strip())  # "node" is its name in 0.5.0
-    for name in os.environ.get("CONFORMANCE_CLIENTS", "").split(",")
-    if name.strip()
+    name.strip() for name in os.environ.get("CONFORMANCE_CLIENTS", "").split(",") if name.strip()
 ]
 """The names, or paths to other drivers, in CONFORMANCE_CLIENTS."""
 SELECTED = REQUESTED or NAMES
@@ -61,8 +59,6 @@ class Feature(Enum):
     """The client logs failovers and failed renewals, and explains a missing `rediss://`."""
     PREFER_LEADER = auto()
     """The `prefer_leader` setting."""
-    OLD_SERVERS = auto()
-    """The client works with servers from 0.5.0 on."""
     EXTEND = auto()
     """The `extend` request."""
     MULTI_LOCK = auto()

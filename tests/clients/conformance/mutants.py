@@ -63,15 +63,6 @@ def cancel_omits_request() -> None:
     abandoned.Cancellation.command = property(lambda it: ("LOCK.CANCEL", it.names[0], it.owner))
 
 
-@mutant("cancel_during_grant_on_0_5_0", "the client undoes the grant")
-def cancel_has_no_fallback() -> None:
-    def steps(cancellation: abandoned.Cancellation, *_: Any, **__: Any) -> Any:
-        yield from abandoned._try(cancellation.command)
-        return True
-
-    abandoned.Cancellation.steps = steps
-
-
 @mutant("stopped_cluster", "exceeded their limits: .*a try-lock")
 def failure_restarts_retry_timeout() -> None:
     _wrap(retries.RetryBackoff, "next_s", lambda next_s, it, now: (it.reset(), next_s(it, now))[1])

@@ -40,7 +40,7 @@ class Setup(NamedTuple):
     last_token: int | None = None
     """The fencing token after which a single node starts."""
     release: str | None = None
-    """The release to run instead of this checkout."""
+    """The release to run instead of this checkout, as a negative control."""
     has_slow_disks: bool = False
     """Whether `Servers.disks` can delay each node's syncs. It needs Linux and a C compiler."""
 
@@ -68,7 +68,6 @@ class Servers(NamedTuple):
     password: str | None
     directory: Path
     is_secure: bool
-    release: str | None
     disks: dict[str, SlowDisk]
     """By node ID, if the setup has slow disks."""
 
@@ -138,7 +137,6 @@ def start(setup: Setup) -> Iterator[Servers]:
             setup.password,
             directory,
             setup.is_secure,
-            setup.release,
             disks,
         )
 

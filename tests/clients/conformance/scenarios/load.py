@@ -49,9 +49,8 @@ def thousand_waiters(trial: Trial) -> None:
     finish(holder, *waiters)
     assert len({each.token for each in waiters}) == len(waiters), "two waiters got the same token"
     handshakes = accepted_connections(trial) - before
-    if not trial.servers.release:  # on older servers, each wait blocks a connection
-        assert count <= SHARED_CONNECTIONS_MAX, f"the client had {count} connections"
-        assert handshakes <= HANDSHAKES_MAX, f"the client connected {handshakes} times"
+    assert count <= SHARED_CONNECTIONS_MAX, f"the client had {count} connections"
+    assert handshakes <= HANDSHAKES_MAX, f"the client connected {handshakes} times"
     trial.expect_free()
     holder.driver.expect_clean_exit()  # or its connections would count for the next client
 

@@ -2,16 +2,13 @@
 
 from pathlib import Path
 
-from tests.clients.conformance.clients import Client, Feature
+from tests.clients.conformance.clients import Client
 from tests.clients.sdk import java_toolchain
 from tests.framework.origins import Maven
 
 GSON = Maven(("com.google.code.gson:gson:2.15.0",))
-LACKS = frozenset(
-    {Feature.EXTEND, Feature.MULTI_LOCK, Feature.STOP_AT_RELEASE, Feature.OLD_SERVERS}
-)
 
 
 def build(directory: Path) -> Client:
     java = java_toolchain.build(directory, Path(__file__).with_name("Driver.java"), libraries=GSON)
-    return Client("java", [*java, f"-Djava.io.tmpdir={directory}", "Driver"], LACKS)
+    return Client("java", [*java, f"-Djava.io.tmpdir={directory}", "Driver"])

@@ -15,7 +15,6 @@ HAS = {
     Feature.LATE_REPLIES,
     Feature.NAME_WITH_MANY_ADDRESSES,
     Feature.DIAGNOSTICS,
-    Feature.OLD_SERVERS,
     Feature.UNCANCELABLE_RELEASE,
 }
 
