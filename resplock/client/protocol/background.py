@@ -103,9 +103,8 @@ class RetryQueue(Generic[Item]):
         """Return an item's command, or None to drop the item."""
         raise NotImplementedError
 
-    def _on_rejected(self, item: Item, error: Exception) -> Steps[None]:
+    def _on_rejected(self, item: Item, error: Exception) -> None:
         """Handle an error reply that no retry would change."""
-        yield from ()
 
     def _retry(self, dependencies: Dependencies) -> Steps[None]:
         backoff = RetryBackoff(dependencies.rng)
@@ -124,7 +123,7 @@ class RetryQueue(Generic[Item]):
                     if isinstance(error, RuntimeError) or is_node_error(error):
                         yield Sleep(backoff.next_s(dependencies.clock()))
                         continue
-                    yield from self._on_rejected(item, error)
+                    self._on_rejected(item, error)
                 handled = item
         except BaseException:  # the task was canceled, so the next `add` must start another one
             self._is_retrying = False

@@ -115,7 +115,7 @@ class WaitCommand(Protocol):
 class SharedWait(NamedTuple):
     """Effect: wait in a lock's queue, on the connection that all waiters of the client share.
 
-    Returns and raises like `Send`. Raises `Skipped` if there can be no such connection.
+    Returns and raises like `Send`. Raises `Skipped` if the wait must borrow connections, in slices.
 
     command: returns the acquire, given the time at which it is written. It is repeated after its timeout.
     deadline: the local time at which to give up.

@@ -31,8 +31,6 @@ _NOT_EXECUTED = frozenset(
     {"CLUSTERDOWN", "LOADING", "BUSY", "NOQUORUM", "MASTERDOWN", "TRYAGAIN", "READONLY", "MOVED"}
 )
 _HOLD_GONE = frozenset({"NOTHELD", "NOTOWNER", "STALE"})
-_IN_EVERY_RELEASE = frozenset({"LOCK.ACQUIRE", "LOCK.GET"})
-"""A server that does not know one of these commands is not merely an old resplock."""
 
 
 class Unsent(Exception):
@@ -167,12 +165,8 @@ def explain(error: Exception, command: Send, node: str) -> None:
         cause = f"the server at {node} has reached its memory limit and rejected {name}"
         error.args = (f"{cause}; free some memory or raise maxmemory (OOM {error})",)
     elif name.startswith("LOCK.") and str(error).startswith("unknown command"):
-        cause = "is not a resplock server"
-        if name not in _IN_EVERY_RELEASE:
-            cause += ", or is too old"
-        error.args = (
-            f"the server at {node} {cause}: unknown command {name} (resplock's default port is 7379)",
-        )
+        cause = f"the server at {node} is not a resplock server, or is too old"
+        error.args = (f"{cause}: unknown command {name} (resplock's default port is 7379)",)
 
 
 def missing_colon_hint(settings: Mapping[str, Any]) -> str:

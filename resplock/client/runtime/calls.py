@@ -10,7 +10,6 @@ from redis.exceptions import TimeoutError
 
 from resplock.client.protocol.effects import clock
 from resplock.client.protocol.retries import Unsent, is_node_error
-from resplock.client.runtime.connections import Channel
 from resplock.client.runtime.pipeline import Pipeline, Request, Signal
 
 _WAKE_INTERVAL_S = 120.0
@@ -20,8 +19,6 @@ _WAKE_INTERVAL_S = 120.0
 class Call:
     """Collects the replies to all copies of one command."""
 
-    channel: Channel | None = None
-    """The connections of a wait on a server without ASYNCWAIT."""
     pipeline: Pipeline
     """The connection of the latest copy."""
 

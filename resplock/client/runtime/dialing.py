@@ -257,9 +257,11 @@ async def _say_hello(pipeline: Pipeline, for_waits: bool) -> None:
     reply = await _call(connection, *hello, *["ASYNCWAIT"] * for_waits)
     pipeline.heard_at = clock()
     pipeline.round_trip_s = pipeline.heard_at - sent_at
-    pipeline.shares_waits = for_waits and not isinstance(reply, ResponseError)
-    if for_waits and not pipeline.shares_waits:  # an older server
-        await _call(connection, *hello)
+    if for_waits and isinstance(reply, ResponseError):
+        raise ResponseError(
+            f"the server at {pipeline.node.name} rejected HELLO 3 ASYNCWAIT; the client needs resplock "
+            f"0.11.0 or later at feature level 20 or above: {reply}"
+        )
 
 
 async def _has_name(connection: Any) -> bool:

@@ -77,8 +77,6 @@ class Request:
     repeat_at = math.inf
     """For a wait: when to send it again, which restarts its WAIT."""
     abandoned_at = math.inf
-    is_alone = False
-    """Whether no other call uses the connection."""
     is_answered = False
     """Whether the immediate reply has arrived. For a wait, that is WAITING."""
 
@@ -107,8 +105,6 @@ class Pipeline:
         """The redis-py connection that owns the socket."""
         self.is_open = False
         """Whether the handshake has succeeded."""
-        self.shares_waits = False
-        """Whether the server has accepted ASYNCWAIT."""
         self.has_pushes = False
         self.error: Exception | None = None
         """Why the connection has ended."""

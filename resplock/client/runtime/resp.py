@@ -39,7 +39,7 @@ def for_packer(args: Args, encoder: Any) -> list[Any]:
 
     Numbers are encoded, because hiredis crashes the process if a signal handler raises while it converts an
     int. Strings are not: with hiredis, redis-py 6.2 ignores the client's encoding, and a lock must have the
-    same key as in the client's other commands and in earlier releases.
+    same key as in the client's other commands.
     """
     return [arg if isinstance(arg, str) else encoder.encode(arg) for arg in args]
 

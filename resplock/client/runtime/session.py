@@ -16,7 +16,6 @@ from typing import Any, TypeVar
 from redis.exceptions import (
     AuthenticationError,
     ConnectionError,
-    ResponseError,
     TimeoutError,
 )
 
@@ -33,7 +32,7 @@ from resplock.client.protocol.retries import (
     is_node_error,
     reply_timeout_error,
 )
-from resplock.client.runtime.calls import Call, FairSemaphore
+from resplock.client.runtime.calls import Call
 from resplock.client.runtime.connections import Channel, Connections, copy_of
 from resplock.client.runtime.driver import Driver
 from resplock.client.runtime.leader import LeaderSearch
@@ -42,16 +41,12 @@ from resplock.client.runtime.resp import decode_strings
 
 Value = TypeVar("Value")
 
-UNSUPPORTED_S = 60.0
-"""How long to assume that the server lacks ASYNCWAIT. It may be upgraded."""
 WAKE_INTERVAL_S = 15.0
 """The shortest interval at which a waiter wakes to notice a fork."""
 WAKES_PER_S_MAX = 10
 """For all waiters together. Thousands of waking threads queue for the GIL, and starve the renewals."""
 _SHORT_WAIT_S = 10.0
 """With less time left, a waiter cannot rely on heartbeats to detect a hung node."""
-_SLICE_DIALS_MAX = 4
-_SLICE_SILENCE_MAX_S = 120.0
 CONNECTIONS_PER_SEND = 3
 
 
@@ -64,7 +59,6 @@ class Session:
         self.instances: dict[Any, Any] = {}
         self._leader_search = LeaderSearch(driver, connections)
         self._waiter_counts: Counter[Name] = Counter()
-        self._slice_dials = FairSemaphore(_SLICE_DIALS_MAX)
         self._mutex = threading.RLock()  # a signal handler may use a lock
 
     def shared(self, kind: Callable[[], Value]) -> Value:
@@ -88,11 +82,9 @@ class Session:
             self.connections.close_when_unused()
 
     async def send(self, command: Send) -> Any:
-        """Execute a `Send`."""
+        """Execute a `Send` that does not wait."""
         self._skip_if_contended(command)
         call = self._call_of(command.attempts)
-        if command.waits:
-            return await self._send_slice(call, command)
         # The server overlaps a connection's writes only if no read is between them. On a slow disk, each
         # poll would therefore delay all later renewals by one commit.
         if command.is_poll and self.connections.waits.current() is not None:
@@ -114,10 +106,6 @@ class Session:
         self._count_waiter(wait, 1)
         try:
             return await self._send(channel, self._call_of(command.attempts), command, wait)
-        except Unsent as unsent:
-            if isinstance(unsent.error, ResponseError) and not is_node_error(unsent.error):
-                raise Skipped from unsent  # a proxy may lack RESP3
-            raise
         finally:
             self._count_waiter(wait, -1)
 
@@ -145,10 +133,6 @@ class Session:
             )
             if pipeline is None:
                 break
-            if wait is not None and not pipeline.shares_waits:
-                if clock() - pipeline.created_at > UNSUPPORTED_S:
-                    pipeline.retire()
-                raise Skipped
             try:
                 return await self.exchange(channel, pipeline, call, command, wait)
             except Unsent as unsent:
@@ -174,9 +158,8 @@ class Session:
         timeout_s = command.reply_timeout_s(pipeline.connection.socket_timeout)
         timeout_s = max(timeout_s, 2 * pipeline.round_trip_s)
         # A caller that reads the socket itself would miss the reply to an earlier copy.
-        may_read = not channel.has_pushes and (command.waits or not hasattr(call, "pipeline"))
+        may_read = not channel.has_pushes and not hasattr(call, "pipeline")
         call.pipeline = pipeline
-        request.is_alone = channel is call.channel
         if wait is not None:
             request.wait, request.repeat_at = wait, now + timeout_s
         elif pipeline.node.endpoint.members is not None and channel is self.connections.commands:
@@ -206,8 +189,8 @@ class Session:
                 pipeline.transport.close_if_due()
         if call.has_reply(request):
             return self._use_reply(channel, call, command)
-        # Neither the end of a slice nor that of an idle connection says anything about the node.
-        is_normal = is_unsent if error else channel is call.channel
+        # The end of an idle connection says nothing about the node.
+        is_normal = is_unsent and error is not None
         waited_s = round(clock() - now, 1)
         error = copy_of(error or reply_timeout_error(command.args[0], waited_s, pipeline.node.name))
         if not is_normal:
@@ -227,33 +210,6 @@ class Session:
         elif not (command.waits and is_about_one_request(reply)):
             self.connections.failed(channel, pipeline, reply)
         raise reply
-
-    async def _send_slice(self, call: Call, command: Send) -> Any:
-        """Wait on a new connection, whose handshake shows that the node is alive.
-
-        The previous connection keeps the queue position until the new request supersedes its own.
-        """
-        channel = call.channel = call.channel or Channel(_SLICE_SILENCE_MAX_S)
-        try:
-            await self._connect_in_turn(channel, call, command)
-            return await self._send(channel, call, command)
-        except BaseException as error:
-            if not isinstance(error, (Unsent, TimeoutError)) or clock() >= command.deadline:
-                channel.close("to end its wait")
-            raise
-        finally:
-            for each in channel.pipelines[:]:
-                if each.is_open:
-                    each.retire()
-
-    async def _connect_in_turn(self, channel: Channel, call: Call, command: Send) -> None:
-        """Limit concurrent handshakes. A thousand would delay each other until all of them time out."""
-        try:
-            await self._slice_dials.enter(call, command.deadline)
-            channel.dial_at = self.connections.waits.dial_at
-            await self.connections.get(channel, command, call.signal, call.has_reply)
-        finally:
-            self._slice_dials.leave(call)
 
 
 def _timeout_at(pipeline: Pipeline, request: Request, command: Send, timeout_s: float) -> float:

@@ -288,7 +288,7 @@ class SyncTransport:
         self._write()
         while not (request.is_answered or pipeline.error or self._unwritten):
             left_s = until - clock()
-            wait_s = left_s if request.is_alone else min(left_s, _WRITE_CHECK_S)
+            wait_s = min(left_s, _WRITE_CHECK_S)
             if self._driver.readable(descriptors, wait_s):
                 self._read()
             elif wait_s == left_s:  # the time is up

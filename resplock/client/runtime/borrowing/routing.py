@@ -113,9 +113,7 @@ class BorrowingSession(Session):
     async def send(self, command: Send) -> Any:
         self._skip_if_contended(command)
         if command.waits:
-            if self._must_borrow or self._has_opaque_override:
-                return await self._borrow(command, is_slice=True)
-            return await super().send(command)
+            return await self._borrow(command, is_slice=True)
         lender = next_endpoint(self._lenders)
         if command.priority is Priority.OTHER and self._must_compare(lender):
             await self._compare(lender, command, self.connections.commands)

@@ -77,7 +77,7 @@ async def test_unknown_command_is_reported_as_not_resplock(program: Program) -> 
     reply = "-ERR unknown command 'LOCK.ACQUIRE', with args beginning with: 'a' "
     with stub_server(reply) as (port, _):
         lock = program.lock(program.client(port), "a")
-        with pytest.raises(redis.ResponseError, match=f":{port} is not a resplock server: unknown"):
+        with pytest.raises(redis.ResponseError, match=f":{port} is not a resplock server"):
             await lock.acquire()
 
 

@@ -19,6 +19,7 @@ import resplock
 from resplock.client.protocol import acquisition
 from resplock.client.runtime import pipeline, session
 from resplock.client.runtime.sync_driver import SyncSignal
+from tests.clients.python.pools import selecting_pool
 from tests.clients.python.programs import Program, maybe_await
 from tests.clients.python.waiters import acquire_in_background, until_waiting, waiter_count
 from tests.framework.fixtures import MakeServer
@@ -74,20 +75,15 @@ async def test_repeated_wait_keeps_queue_position(
     program: Program,
     name: str,
     monkeypatch: pytest.MonkeyPatch,
-    request: pytest.FixtureRequest,
     is_shared: bool,
 ) -> None:
     """Later waiters stay behind it, although it repeats its request."""
     for interval in ("REPEAT_INTERVAL_S", "SLICE_S"):
         monkeypatch.setattr(acquisition, interval, 0.1)
     monkeypatch.setattr(pipeline, "HEARTBEAT_INTERVAL_S", 0.05)
-
-    def reject_shared_waits(data: bytes) -> bytes | None:
-        return b"-ERR syntax error\r\n" if b"ASYNCWAIT" in data and not is_shared else None
-
-    proxy = Proxy([server.port], intercept=reject_shared_waits).__enter__()
-    request.addfinalizer(proxy.__exit__)
-    r = program.client(proxy.port)
+    # The pool selects database 0, so with db=1, the locks cannot use their own connections.
+    pool = selecting_pool(program, port=server.port, db=0 if is_shared else 1)
+    r = program.keep(program.module.Redis.from_pool(pool))
     holder, early, late = (program.lock(r, name, thread_local=False) for _ in range(3))
     await holder.acquire()
     tasks = [asyncio.create_task(acquire_in_background(program, early))]
@@ -103,6 +99,19 @@ async def test_repeated_wait_keeps_queue_position(
     await early.release()
     assert await tasks[1]
     await late.release()
+
+
+async def test_server_without_shared_waits_is_rejected(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    def reject_shared_waits(data: bytes) -> bytes | None:
+        return b"-ERR syntax error\r\n" if b"ASYNCWAIT" in data else None
+
+    server.call("LOCK.ACQUIRE", name, "holder", "TTL", 60_000)
+    with Proxy([server.port], intercept=reject_shared_waits) as proxy:
+        lock = program.lock(program.client(proxy.port), name)
+        with pytest.raises(redis.ResponseError, match=r"ASYNCWAIT.*0\.11\.0 or later"):
+            await lock.acquire()
 
 
 def test_wait_is_repeated_without_waking_its_thread(

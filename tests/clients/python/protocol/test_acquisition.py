@@ -34,7 +34,6 @@ pytestmark = pytest.mark.fast
 TRY = "LOCK.ACQUIRE lock me TTL 30000 REQUEST"
 WAIT = "LOCK.ACQUIRE lock me TTL 30000 WAIT"
 CANCEL = "LOCK.CANCEL lock me REQUEST"
-NO_OPTION = error_reply("wrong number of arguments for 'lock.cancel' command")
 RENEW = f"LOCK.RENEW lock me VERSION {VERSION} TTL 30000"
 
 
@@ -241,13 +240,6 @@ class TestQueue:
 
 
 class TestCancellation:
-    @pytest.mark.parametrize("queue", [True, False])
-    def test_older_server_gets_cancel_and_release(self, queue: bool) -> None:
-        cancellation = abandoned.Cancellation(["lock"], b"me", "r1")
-        runtime = FakeRuntime(NO_OPTION, otherwise=0)
-        assert runtime.run(cancellation.steps(None, was_queued=queue))
-        assert runtime.sent[1:] == ["LOCK.CANCEL lock me"] * queue + ["LOCK.RELEASE lock me"]
-
     def test_cancellation_is_retried_in_background_until_server_replies(self) -> None:
         runtime = failed_attempt(KeyboardInterrupt, KeyboardInterrupt(), NO_REPLY, NO_LEADER, 0)
         assert runtime.sent[1:] == [f"{CANCEL} r1"]
@@ -256,7 +248,8 @@ class TestCancellation:
 
     def test_background_retry_never_releases(self) -> None:
         """By then, the owner may hold the lock through a later acquire."""
-        runtime = failed_attempt(KeyboardInterrupt, KeyboardInterrupt(), NO_REPLY, NO_OPTION)
+        denied = error_reply("NOPERM no permissions")
+        runtime = failed_attempt(KeyboardInterrupt, KeyboardInterrupt(), NO_REPLY, denied)
         runtime.advance(60)
         assert runtime.sent[1:] == [f"{CANCEL} r1"] * 2
 

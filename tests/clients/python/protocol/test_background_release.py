@@ -21,7 +21,6 @@ from tests.clients.python.fakes import (
     VERSION,
     FakeLock,
     FakeRuntime,
-    error_reply,
     granted,
 )
 from tests.clients.python.programs import Program, maybe_await
@@ -189,22 +188,3 @@ def test_retries_end_when_token_is_no_longer_tracked(monkeypatch: pytest.MonkeyP
     fail_to_release(holding(DISCONNECTED))
     runtime.advance(100)
     assert not runtime.sent
-
-
-@pytest.mark.parametrize("is_reused", [False, True])
-def test_rejected_background_cancellation_releases_only_unused_grant(is_reused: bool) -> None:
-    runtime = FakeRuntime(otherwise=DISCONNECTED)
-    with pytest.raises(redis.ConnectionError):
-        FakeLock(runtime, retry_timeout=0).acquire(blocking=False, token=None)
-    owner = runtime.sent[0].split()[2]  # an application can read it with LOCK.GET
-    if is_reused:
-        holding(DISCONNECTED, token=owner.encode())
-    replies = {
-        "LOCK.CANCEL": error_reply("wrong number of arguments for 'lock.cancel' command"),
-        "LOCK.GET": {"owner": owner, "version": VERSION, "metadata": {}},
-        "LOCK.RELEASE": RELEASED,
-    }
-    runtime.otherwise = lambda args: replies[args[0]]
-    runtime.advance(100)
-    releases = [each for each in runtime.sent if each.startswith("LOCK.RELEASE")]
-    assert releases == ([] if is_reused else [f"LOCK.RELEASE lock {owner} VERSION {VERSION}"])

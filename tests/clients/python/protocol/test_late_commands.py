@@ -8,7 +8,6 @@ from redis import exceptions
 from tests.clients.python.fakes import (
     DISCONNECTED,
     NO_REPLY,
-    NOT_HELD,
     RELEASED,
     VERSION,
     After,
@@ -23,7 +22,6 @@ from tests.framework.process import ServerProcess
 from tests.framework.proxy import proxy
 
 RELEASE = f"LOCK.RELEASE lock me VERSION {VERSION}"
-NO_OPTION = error_reply("wrong number of arguments for 'lock.cancel' command")
 IN_DOUBT = b"-INDOUBT the outcome of the command is unknown\r\n"
 
 
@@ -130,27 +128,3 @@ def test_request_in_doubt_keeps_its_id_after_full_queue() -> None:
     runtime = FakeRuntime(DISCONNECTED, error_reply("QUEUEFULL the queue is full"), granted())
     assert FakeLock(runtime).acquire()
     assert [words.split()[-1] for words in runtime.sent] == ["r1"] * 3
-
-
-@pytest.mark.parametrize("is_shared", [False, True])
-def test_older_server_releases_named_owner_by_token(is_shared: bool) -> None:
-    holder = {"owner": b"me", "version": VERSION, "metadata": {}}
-    other = {"owner": b"you", "version": 3, "metadata": {}}
-    info = {**other, "holders": [other, holder]} if is_shared else holder
-    runtime = FakeRuntime(KeyboardInterrupt(), NO_OPTION, 0, info, NO_REPLY)
-    lock = FakeLock(runtime)
-    with pytest.raises(KeyboardInterrupt):
-        lock.acquire()
-    assert runtime.sent[3:] == ["LOCK.GET lock", RELEASE]
-    runtime.answers += [granted(), NOT_HELD, granted(9)]
-    assert lock.acquire()
-    assert lock.version == 9
-
-
-def test_older_server_keeps_hold_that_another_object_uses() -> None:
-    info = {"owner": b"me", "version": VERSION, "metadata": {}}
-    runtime = FakeRuntime(granted(), KeyboardInterrupt(), NO_OPTION, 0, info)
-    assert FakeLock(runtime).acquire()
-    with pytest.raises(KeyboardInterrupt):
-        FakeLock(runtime).acquire()
-    assert runtime.sent[-1] == "LOCK.GET lock"

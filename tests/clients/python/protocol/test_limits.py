@@ -87,13 +87,16 @@ def test_grants_that_expire_in_transit_end_call(options: Any, confirmation: Any)
 
 
 @pytest.mark.parametrize("before", [(), (NO_REPLY,)], ids=["foreground", "background"])
-def test_rejected_cancellation_closes_shared_connection(before: Any) -> None:
+def test_rejected_cancellation_closes_shared_connection(
+    before: Any, caplog: pytest.LogCaptureFixture
+) -> None:
     denied = error_reply("NOPERM no permissions to run the 'lock.cancel' command")
     runtime = FakeRuntime(held(), KeyboardInterrupt(), *before, otherwise=denied, shares_waits=True)
     with pytest.raises(KeyboardInterrupt):
         FakeLock(runtime).acquire()
     runtime.advance(10.0)
     assert runtime.wait_resets == 1
+    assert "failed to cancel an acquire of 'lock': NOPERM" in caplog.text
 
 
 @pytest.mark.parametrize("is_extended", [False, True])
@@ -108,18 +111,3 @@ def test_late_renewal_reply_counts_unless_ttl_was_set_since(is_extended: bool) -
     first, *_, retry = (call for _, call in runtime.calls if call.args[0] == "LOCK.RENEW")
     assert first.args == retry.args
     assert (first.attempts is retry.attempts) != is_extended
-
-
-@pytest.mark.parametrize("owner", [None, b"me"], ids=["generated", "named"])
-def test_late_cancellation_on_old_server_releases_only_generated_owner(owner: Any) -> None:
-    """The first cancellation follows the acquire on a connection that has gone silent."""
-
-    def lock_info(_: Any) -> dict[str, Any]:
-        return {"owner": runtime.sent[0].split()[2], "version": VERSION, "metadata": {}}
-
-    rejected = error_reply("syntax error")
-    runtime = FakeRuntime(KeyboardInterrupt(), NO_REPLY, rejected, 1, lock_info, otherwise=1)
-    with pytest.raises(KeyboardInterrupt):
-        FakeLock(runtime).acquire(token=owner)
-    runtime.advance(10.0)
-    assert runtime.sent[-1].startswith("LOCK.RELEASE") == (owner is None)

@@ -86,7 +86,7 @@ def test_multi_lock_rejects_metadata() -> None:
 
 def test_timedelta_is_accepted_for_every_duration() -> None:
     names = ["ttl", "blocking_timeout", "delay", "at_least", "retry_timeout", "timeout", "sleep"]
-    for option in [*names, "patience"]:
+    for option in names:
         ttl = {"ttl": 30.0}
         as_seconds, as_timedelta = ({**ttl, option: each} for each in (2.5, timedelta(seconds=2.5)))
         expected = parse_options(as_seconds.pop("ttl"), as_seconds)
@@ -115,14 +115,6 @@ def test_extension_beyond_the_limit_is_reported_in_seconds() -> None:
     with pytest.raises(resplock.LockError, match="to 86429 seconds; the maximum is 86400"):
         lock.extend(86_400)
     assert not lock.lost
-
-
-def test_patience_is_an_alias_of_retry_timeout() -> None:
-    for option in ("patience", "retry_timeout"):
-        lock = FakeLock(FakeRuntime(), **{option: 3})
-        assert lock.retry_timeout == lock.patience == 3
-    with pytest.raises(TypeError, match="only one"):
-        FakeLock(FakeRuntime(), patience=1, retry_timeout=2)
 
 
 def test_blocking_argument_overrides_the_option() -> None:

@@ -331,13 +331,7 @@ class TestExtend:
         assert lock.reacquire() is True
         assert lock.runtime.sent == [extend(30_000, at_s=10)]
 
-    def test_older_server_gets_extension_without_sequence(self) -> None:
-        lock = holding(error_reply("ERR syntax error"), renewed(), auto_renew=False)
-        assert lock.extend(100.0, replace_ttl=True) is True
-        assert lock.runtime.sent == [extend(100_000), renew(100_000)]
-        assert lock.remaining == pytest.approx(100.0 - margin_s(100.0))
-
-    def test_extension_at_memory_limit_is_not_sent_without_sequence(self) -> None:
+    def test_extension_at_memory_limit_is_not_retried(self) -> None:
         lock = holding(exceptions.OutOfMemoryError("command not allowed"))
         with pytest.raises(exceptions.OutOfMemoryError):
             lock.extend(100.0, replace_ttl=True)
