@@ -130,10 +130,10 @@ func (n node) hello(ctx context.Context) ([]string, error) {
 		login = url.UserPassword(user, password)
 	}
 	if login == nil {
-		return []string{"HELLO", "3", "SETNAME", n.clientName}, nil
+		return []string{"HELLO", "3", "SETNAME", n.clientName, "ASYNCWAIT"}, nil
 	}
 	password, _ := login.Password()
-	return []string{"HELLO", "3", "AUTH", cmp.Or(login.Username(), "default"), password, "SETNAME", n.clientName}, nil
+	return []string{"HELLO", "3", "AUTH", cmp.Or(login.Username(), "default"), password, "SETNAME", n.clientName, "ASYNCWAIT"}, nil
 }
 
 // explain adds the likely cause to a failed connect or login. redis-cli reads redis://WORD@HOST as a password, so
@@ -141,6 +141,10 @@ func (n node) hello(ctx context.Context) ([]string, error) {
 func (n node) explain(err error) error {
 	if strings.Contains(n.address, ",") { // New accepts such a host, because the other URLs may work
 		return fmt.Errorf("%w; %w", err, errList)
+	}
+	if hasCode(err, "ERR") && !isConnectionLimit(err) {
+		const hint = "; the client needs resplock 0.11.0 or later at feature level 20 or above"
+		return &ServerError{Code: "ERR", Message: n.address + " rejected HELLO 3 ASYNCWAIT: " + err.(*ServerError).Message + hint}
 	}
 	if _, hasColon := n.login.Password(); hasColon || n.login.Username() == "" || n.credentials != nil || !hasCode(err, "WRONGPASS") {
 		return err

@@ -18,7 +18,7 @@ func TestURLSelectsCredentialsDatabaseAndTLS(t *testing.T) {
 	Expect(t, "server name", n.tls.ServerName, "::1")
 	Expect(t, "database", n.database, "2")
 	hello, _ := n.hello(t.Context())
-	Expect(t, "login", hello, []string{"HELLO", "3", "AUTH", "app", "p@ss", "SETNAME", "me"})
+	Expect(t, "login", hello, []string{"HELLO", "3", "AUTH", "app", "p@ss", "SETNAME", "me", "ASYNCWAIT"})
 }
 
 func TestWhitespaceAroundURLIsIgnored(t *testing.T) {

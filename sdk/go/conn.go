@@ -25,6 +25,7 @@ var errNoReply = errors.New("no reply")
 type conn struct {
 	node        int // an index into Client.nodes
 	address     string
+	isForWaits  bool
 	resolved    atomic.Pointer[string]
 	isLookingUp atomic.Bool
 	isDraining  atomic.Bool     // new commands have moved to the leader
@@ -35,9 +36,8 @@ type conn struct {
 	window      chan struct{} // a semaphore of maxPipelined
 
 	// These are set before ready is closed.
-	socket       net.Conn
-	in           *bufio.Reader
-	hasAsyncWait bool // the node has accepted ASYNCWAIT
+	socket net.Conn
+	in     *bufio.Reader
 
 	mu        sync.Mutex
 	unsent    []byte
@@ -56,16 +56,17 @@ type pendingCommand struct {
 
 // dialOptions has the callbacks of a connection, which run on its reader and must not block.
 type dialOptions struct {
-	delay     time.Duration // before the dial
-	asyncWait bool          // whether to ask for ASYNCWAIT
-	held      *heldTTLs     // required for optional commands
-	onPush    func(*conn, push)
-	onReply   func(*conn) // also called after the handshake
+	delay      time.Duration // before the dial
+	isForWaits bool
+	held       *heldTTLs // required for optional commands
+	onPush     func(*conn, push)
+	onReply    func(*conn) // also called after the handshake
 }
 
 func dial(index int, to node, options dialOptions) *conn {
 	cn := &conn{
-		node: index, address: to.address, heardAt: time.Now().Add(options.delay), postponed: postponedCommands{},
+		node: index, address: to.address, isForWaits: options.isForWaits,
+		heardAt: time.Now().Add(options.delay), postponed: postponedCommands{},
 		ready: make(chan struct{}), wake: make(chan struct{}, 1), window: make(chan struct{}, maxPipelined),
 	}
 	cn.ctx, cn.close = context.WithCancelCause(context.Background())
@@ -92,7 +93,7 @@ func (cn *conn) run(to node, options dialOptions) error {
 	if !sleep(cn.ctx, options.delay) {
 		return nil
 	}
-	if err := cn.open(to, options.asyncWait); err != nil {
+	if err := cn.open(to); err != nil {
 		return err
 	}
 	cn.mu.Lock()
@@ -146,7 +147,7 @@ func (cn *conn) readReply(onPush func(*conn, push)) (any, error) {
 		if err != nil || !isPush {
 			return value, err
 		}
-		if cn.hasAsyncWait { // elsewhere, a push does not show that commands make progress
+		if cn.isForWaits { // elsewhere, a push does not show that commands make progress
 			cn.mu.Lock()
 			cn.heardAt = time.Now()
 			cn.mu.Unlock()

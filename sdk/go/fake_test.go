@@ -23,15 +23,13 @@ const (
 
 	slowDelay = 700 * time.Millisecond
 
-	tooOld = "-ERR Syntax error in HELLO option 'ASYNCWAIT'\r\n"
-
 	granted = "%2\r\n+status\r\n+granted\r\n+version\r\n:9007199254740991\r\n"
 	held    = "%9\r\n+status\r\n+held\r\n+owner\r\n+other\r\n+version\r\n:3\r\n+waiters\r\n:2\r\n" +
 		"+retry_after_ms\r\n:60\r\n+backoff_initial_ms\r\n:120\r\n+backoff_max_ms\r\n:1000\r\n" +
 		"+backoff_multiplier\r\n,2\r\n+backoff_jitter\r\n,0\r\n"
 )
 
-// script maps a command to its replies, in order. The last one repeats. HELLO 3 ASYNCWAIT counts as ASYNCWAIT.
+// script maps a command to its replies, in order. The last one repeats.
 type script map[string][]string
 
 // fakeNode replies from a script, for the faults that a real server does not produce on demand.
@@ -61,7 +59,7 @@ func (f *fakeNode) serve(socket net.Conn, replies script) {
 	f.addOpen(1)
 	defer f.addOpen(-1)
 	defer socket.Close()
-	for in, isSilent, isAsync := bufio.NewReader(socket), false, false; ; {
+	for in, isSilent := bufio.NewReader(socket), false; ; {
 		value, err := readValue(in, 0)
 		if err != nil {
 			return
@@ -69,9 +67,6 @@ func (f *fakeNode) serve(socket net.Conn, replies script) {
 		var command []string
 		for _, word := range value.([]any) {
 			command = append(command, word.(string))
-		}
-		if slices.Contains(command, "ASYNCWAIT") {
-			command = []string{"ASYNCWAIT"}
 		}
 		f.mu.Lock()
 		f.commands = append(f.commands, command)
@@ -84,13 +79,12 @@ func (f *fakeNode) serve(socket net.Conn, replies script) {
 			time.Sleep(slowDelay)
 			reply = rest
 		}
-		isAsync = isAsync || command[0] == "ASYNCWAIT" && reply == ""
 		switch {
 		case isSilent || reply == silence:
 			isSilent = true
 		case reply == hangUp:
 			return
-		case isAsync && slices.Contains(command, "WAIT") && !strings.HasPrefix(reply, "-BUSY"):
+		case slices.Contains(command, "WAIT") && !strings.HasPrefix(reply, "-BUSY"):
 			fmt.Fprint(socket, "+WAITING\r\n")
 			if reply != delayed {
 				fmt.Fprintf(socket, ">4\r\n+wait\r\n+%s\r\n+%s\r\n%s", command[2], command[4], cmp.Or(reply, granted))

@@ -147,11 +147,12 @@ func TestCancellationIsRetriedInBackground(t *testing.T) {
 	Expect(t, "last try", node.await(t, "LOCK.CANCEL", 3)[2], []string{"LOCK.CANCEL", "k", owner, "REQUEST", request})
 }
 
-func TestRejectedCancellationFallsBackToOlderCommands(t *testing.T) {
-	node := startFake(t, script{"LOCK.ACQUIRE": {delayed}, "LOCK.CANCEL": {granted + "-ERR x\r\n", "-NOTWAITING x\r\n"}})
-	owner, _ := cancelAcquire(t, node)
-	node.await(t, "LOCK.RELEASE", 1)
-	Expect(t, "fallback", node.received("LOCK.")[2:], [][]string{{"LOCK.CANCEL", "k", owner}, {"LOCK.RELEASE", "k", owner}})
+func TestUnsupportedServerGetsNoAcquire(t *testing.T) {
+	node := startFake(t, script{"HELLO": {"-ERR Syntax error\r\n"}})
+	_, err := clientOf(t, node).Acquire(t.Context(), "k", nil)
+	ExpectCode(t, err, "ERR")
+	Expect(t, "names the cause", strings.Contains(err.Error(), "0.11.0 or later"), true)
+	Expect(t, "commands", len(node.received("")), 1)
 }
 
 func TestRejectedRenewalMarksLockLost(t *testing.T) {
@@ -240,14 +241,13 @@ func TestCloseEndsWaitsAndKeepsHeldLockUntilRelease(t *testing.T) {
 
 func TestMalformedReplyDoesNotGrant(t *testing.T) {
 	const withSlot = "%3\r\n+status\r\n+granted\r\n+version\r\n:7\r\n+slot\r\n:1\r\n"
-	bothWays(t, func(t *testing.T, asyncWait []string) {
-		for _, reply := range []string{"_\r\n", "+OK\r\n", granted, strings.Replace(withSlot, ":7", "_", 1)} {
-			node := startFake(t, script{"ASYNCWAIT": asyncWait, "LOCK.ACQUIRE": {reply, held, reply, withSlot}})
-			lock := MustAcquire(t, clientOf(t, node), "k", &Options{TTL: time.Hour, Limit: 2, Slot: true})
-			Expect(t, "token and slot", []any{lock.Token(), lock.Slot()}, []any{int64(7), 1})
-			Expect(t, "repeated wait", waitsOf(node)[1], waitsOf(node)[0])
-		}
-	})
+	t.Parallel()
+	for _, reply := range []string{"_\r\n", "+OK\r\n", granted, strings.Replace(withSlot, ":7", "_", 1)} {
+		node := startFake(t, script{"LOCK.ACQUIRE": {reply, held, reply, withSlot}})
+		lock := MustAcquire(t, clientOf(t, node), "k", &Options{TTL: time.Hour, Limit: 2, Slot: true})
+		Expect(t, "token and slot", []any{lock.Token(), lock.Slot()}, []any{int64(7), 1})
+		Expect(t, "repeated wait", waitsOf(node)[1], waitsOf(node)[0])
+	}
 }
 
 func TestMalformedReplyDoesNotRenew(t *testing.T) {

@@ -31,17 +31,12 @@ func TestImpatientCallsShareSlowLookup(t *testing.T) {
 
 func TestWaiterConnectsWithinGracePeriodDespiteSlowLookups(t *testing.T) {
 	t.Parallel()
-	for name, asyncWait := range map[string]string{"shared": "", "blocking": tooOld} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			node := startFake(t, script{"ASYNCWAIT": {asyncWait}, "LOCK.ACQUIRE": {held, granted}})
-			client := clientOf(t, node, node, node)
-			delayLookups(client, slowAfterAcquire(node))
-			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-			defer cancel()
-			ExpectError(t, client.WithLock(ctx, "k", longTTL, func(context.Context, *Lock) error { return nil }), nil)
-		})
-	}
+	node := startFake(t, script{"LOCK.ACQUIRE": {held, granted}})
+	client := clientOf(t, node, node, node)
+	delayLookups(client, slowAfterAcquire(node))
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	ExpectError(t, client.WithLock(ctx, "k", longTTL, func(context.Context, *Lock) error { return nil }), nil)
 }
 
 func TestLockSurvivesReconnectWithSlowLookups(t *testing.T) {

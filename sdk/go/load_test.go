@@ -15,14 +15,6 @@ import (
 
 var timedOut = strings.Replace(held, "+held", "+timeout", 1)
 
-// bothWays runs a test against a node with ASYNCWAIT, and against an older one.
-func bothWays(t *testing.T, test func(t *testing.T, asyncWait []string)) {
-	t.Parallel()
-	for name, reply := range map[string]string{"pushed": "", "blocking": tooOld} {
-		t.Run(name, func(t *testing.T) { t.Parallel(); test(t, []string{reply}) })
-	}
-}
-
 func acquireInBackground(ctx context.Context, client *Client, options *Options) <-chan error {
 	result := make(chan error, 1)
 	go func() {
@@ -110,90 +102,50 @@ func TestExpiringGrantsEndCallWithCause(t *testing.T) {
 }
 
 func TestUnansweredWaitEndsAfterLimit(t *testing.T) {
-	bothWays(t, func(t *testing.T, asyncWait []string) {
-		node := startFake(t, script{"ASYNCWAIT": asyncWait, "LOCK.ACQUIRE": {held, delayed}})
-		_, err := clientOf(t, node).Acquire(t.Context(), "k", &Options{Wait: time.Second})
-		ExpectError(t, err, ErrUnavailable)
-		Expect(t, "looks like the caller's deadline", errors.Is(err, context.DeadlineExceeded), false)
-		node.await(t, "LOCK.CANCEL", 1)
-	})
+	t.Parallel()
+	node := startFake(t, script{"LOCK.ACQUIRE": {held, delayed}})
+	_, err := clientOf(t, node).Acquire(t.Context(), "k", &Options{Wait: time.Second})
+	ExpectError(t, err, ErrUnavailable)
+	Expect(t, "looks like the caller's deadline", errors.Is(err, context.DeadlineExceeded), false)
+	node.await(t, "LOCK.CANCEL", 1)
 }
 
 func TestUnblockedWaitDoesNotQueueAgain(t *testing.T) {
-	bothWays(t, func(t *testing.T, asyncWait []string) {
-		node := startFake(t, script{"ASYNCWAIT": asyncWait, "LOCK.ACQUIRE": {held, timedOut, granted}})
-		_, err := clientOf(t, node).Acquire(t.Context(), "k", nil)
-		ExpectError(t, err, ErrHeld)
-	})
+	t.Parallel()
+	node := startFake(t, script{"LOCK.ACQUIRE": {held, timedOut, granted}})
+	_, err := clientOf(t, node).Acquire(t.Context(), "k", nil)
+	ExpectError(t, err, ErrHeld)
 }
 
 func TestBusyWaitIsRepeatedOnSameConnection(t *testing.T) {
-	bothWays(t, func(t *testing.T, asyncWait []string) {
-		const busy = "-BUSY x\r\n"
-		node := startFake(t, script{"ASYNCWAIT": asyncWait, "LOCK.ACQUIRE": {busy, held, busy, busy, granted}})
-		MustAcquire(t, clientOf(t, node), "k", longTTL)
-		Expect(t, "handshakes", len(node.received("HELLO")), 2)
-	})
+	t.Parallel()
+	const busy = "-BUSY x\r\n"
+	node := startFake(t, script{"LOCK.ACQUIRE": {busy, held, busy, busy, granted}})
+	MustAcquire(t, clientOf(t, node), "k", longTTL)
+	Expect(t, "handshakes", len(node.received("HELLO")), 2)
 }
 
 func TestDisplacedWaitIsRepeatedOnSameConnection(t *testing.T) {
 	node := startFake(t, script{"LOCK.ACQUIRE": {held, "-INDOUBT x\r\n", granted}})
 	MustAcquire(t, clientOf(t, node), "k", longTTL)
-	Expect(t, "wait connections", len(node.received("ASYNCWAIT")), 1)
+	Expect(t, "handshakes", len(node.received("HELLO")), 2)
 	Expect(t, "second copy", waitsOf(node)[1], waitsOf(node)[0])
 }
 
 func TestWaitResumesOnNextNode(t *testing.T) {
-	bothWays(t, func(t *testing.T, asyncWait []string) {
-		for name, replies := range map[string]script{
-			"closed":      {"LOCK.ACQUIRE": {held, hangUp}},
-			"CLUSTERDOWN": {"LOCK.ACQUIRE": {held, "-CLUSTERDOWN x\r\n"}},
-			"hung":        {"LOCK.ACQUIRE": {held, delayed}, "HELLO": {"", "", silence}},
-		} {
-			t.Run(name, func(t *testing.T) {
-				t.Parallel()
-				replies["ASYNCWAIT"] = asyncWait
-				first, second := startFake(t, replies), startFake(t, script{"ASYNCWAIT": asyncWait})
-				client := clientOf(t, first, second)
-				client.waitSlice = slowDelay
-				MustAcquire(t, client, "k", longTTL)
-				Expect(t, "resumed wait", waitsOf(second)[0], waitsOf(first)[0])
-			})
-		}
-	})
-}
-
-func TestBlockingWaitsDialFewAtOnce(t *testing.T) {
 	t.Parallel()
-	const waiters = 5 * maxWaitDials
-	node := startFake(t, script{"ASYNCWAIT": {tooOld}, "HELLO": {"", "", silence}, "LOCK.ACQUIRE": {held}})
-	client := clientOf(t, node)
-	client.waitSlice = time.Hour
-	for range waiters {
-		acquireInBackground(t.Context(), client, nil)
-	}
-	node.await(t, "HELLO", 2+maxWaitDials-1)
-	client.waits.mu.Lock()
-	defer client.waits.mu.Unlock()
-	if count := len(client.waits.open); count > waiters/2 {
-		t.Fatal(count, "connections are open")
-	}
-}
-
-func TestBlockingWaitsShareHandshakeTimeout(t *testing.T) {
-	t.Parallel()
-	node := startFake(t, script{"HELLO": {"", silence}, "LOCK.ACQUIRE": {held}})
-	client := Connect(t, Config{URLs: []string{node.url}, RetryTimeout: 1})
-	client.waits.blockUntil = time.Now().Add(time.Hour)
-	var results []<-chan error
-	for range 10 * maxWaitDials {
-		results = append(results, acquireInBackground(t.Context(), client, nil))
-	}
-	for _, result := range results {
-		ExpectError(t, <-result, ErrUnavailable)
-	}
-	if count := len(node.received("HELLO")); count > len(results)/2 {
-		t.Fatal(count, "handshakes timed out in turn")
+	for name, replies := range map[string]script{
+		"closed":      {"LOCK.ACQUIRE": {held, hangUp}},
+		"CLUSTERDOWN": {"LOCK.ACQUIRE": {held, "-CLUSTERDOWN x\r\n"}},
+		"hung":        {"LOCK.ACQUIRE": {held, delayed}, "HELLO": {"", "", silence}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			first, second := startFake(t, replies), startFake(t, nil)
+			client := clientOf(t, first, second)
+			MustAcquire(t, client, "k", longTTL)
+			Expect(t, "resumed wait", waitsOf(second)[0], waitsOf(first)[0])
+		})
 	}
 }
 
@@ -208,20 +160,18 @@ func TestRejectedCancellationClosesWaitConnection(t *testing.T) {
 }
 
 func TestRenewalAtConnectionLimitDisplacesWaiters(t *testing.T) {
-	bothWays(t, func(t *testing.T, asyncWait []string) {
-		node := startFake(t, script{
-			"ASYNCWAIT": asyncWait, "LOCK.ACQUIRE": {granted, held, delayed},
-			"LOCK.RENEW": {hangUp, ""}, "HELLO": {"", "", "-BUSY x\r\n", ""},
-		})
-		client := clientOf(t, node)
-		client.waitSlice = time.Hour
-		lock := MustAcquire(t, client, "k", longTTL)
-		acquireInBackground(t.Context(), client, nil)
-		node.await(t, "LOCK.ACQUIRE", 3)
-		ExpectError(t, lock.renew(t.Context(), lock.newCall()), nil)
-		node.await(t, "LOCK.ACQUIRE", 4)
-		Expect(t, "resumed wait", waitsOf(node)[1], waitsOf(node)[0])
+	t.Parallel()
+	node := startFake(t, script{
+		"LOCK.ACQUIRE": {granted, held, delayed},
+		"LOCK.RENEW":   {hangUp, ""}, "HELLO": {"", "", "-BUSY x\r\n", ""},
 	})
+	client := clientOf(t, node)
+	lock := MustAcquire(t, client, "k", longTTL)
+	acquireInBackground(t.Context(), client, nil)
+	node.await(t, "LOCK.ACQUIRE", 3)
+	ExpectError(t, lock.renew(t.Context(), lock.newCall()), nil)
+	node.await(t, "LOCK.ACQUIRE", 4)
+	Expect(t, "resumed wait", waitsOf(node)[1], waitsOf(node)[0])
 }
 
 func TestTLSSessionsAreResumed(t *testing.T) {

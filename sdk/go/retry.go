@@ -82,7 +82,7 @@ func (c *call) record(o *outcome) {
 		c.inDoubt = true
 	}
 	// After INDOUBT, a wait only needs to be repeated: a late copy of its request may have displaced it.
-	if isReply && !isFinal(o.err) && !hasCode(o.err, "BUSY") && !(hasCode(o.err, "INDOUBT") && o.conn.hasAsyncWait) {
+	if isReply && !isFinal(o.err) && !hasCode(o.err, "BUSY") && !(hasCode(o.err, "INDOUBT") && o.conn.isForWaits) {
 		// The connection's other commands get an error without a code, because their outcome is unknown.
 		o.conn.close(fmt.Errorf("%s: %v", o.conn.address, o.err))
 	}

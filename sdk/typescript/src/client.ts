@@ -53,7 +53,7 @@ export class Client implements AsyncDisposable {
     this.#nodes = new Nodes(endpoints, retryTimeoutMs, callbacksOf(options), options.preferLeader);
     this.#watcher = new Watcher(this.#nodes);
     this.#waits = new Waits(this.#nodes, this.#watcher);
-    this.#cleanups = new Cleanups(this.#nodes, () => this.#waits.disconnect());
+    this.#cleanups = new Cleanups(this.#nodes, () => this.#waits.close());
     dropped.register(this, [this.#waits, this.#nodes]);
   }
 

@@ -2,7 +2,7 @@
 
 import type { Socket } from "node:net";
 import type { Dial, Dialer } from "./dialer.js";
-import { ServerError } from "./errors.js";
+import { isConnectionLimit, ServerError } from "./errors.js";
 import type { Credentials, Endpoint } from "./options.js";
 import { type Command, Decoder, encode, Push } from "./resp.js";
 import { clearTimeout, now, setImmediate, setTimeout } from "./time.js";
@@ -60,15 +60,11 @@ export class Connection implements Channel {
   #busySince = Infinity;
   #timer: NodeJS.Timeout | undefined;
 
-  /**
-   * The connection closes after `silenceMaxMs` without a reply that is due. `lastStep` extends the
-   * handshake.
-   */
+  /** The connection closes after `silenceMaxMs` without a reply that is due. */
   constructor(
     dialer: Dialer,
     readonly endpoint: Endpoint,
     public silenceMaxMs: number,
-    lastStep?: Step,
   ) {
     this.dial = dialer.dial(endpoint);
     this.#socket = this.dial.socket.setNoDelay().unref();
@@ -93,27 +89,26 @@ export class Connection implements Channel {
       loginFrom(dialer.credentials)
         .finally(dialer.tasks.start())
         .then(
-          (login) => this.failure || this.#handshake(login, lastStep),
+          (login) => this.failure || this.#handshake(login),
           (failure) => this.close(failure),
         );
     } else {
-      this.#handshake(endpoint.credentials, lastStep);
+      this.#handshake(endpoint.credentials);
     }
   }
 
-  #handshake(credentials: Endpoint["credentials"], lastStep: Step | undefined): void {
-    const { database, clientName } = this.endpoint;
+  #handshake(credentials: Endpoint["credentials"]): void {
+    const { address, database, clientName } = this.endpoint;
     const lacksColon = this.endpoint.lacksColon && credentials === this.endpoint.credentials;
     const steps: Step[] = [
       [
-        credentials ? ["HELLO", 3, "AUTH", ...credentials] : ["HELLO", 3],
-        (error) => (lacksColon ? withColonHint(error) : error),
+        ["HELLO", 3, ...(credentials ? ["AUTH", ...credentials] : []), "ASYNCWAIT"],
+        (error) => withVersionHint(lacksColon ? withColonHint(error) : error, address),
       ],
     ];
     // The name is optional, and a user may not be allowed to set it.
     if (clientName) steps.push([["CLIENT", "SETNAME", clientName], () => undefined]);
     if (database) steps.push([["SELECT", database], (error) => error]);
-    if (lastStep) steps.push(lastStep);
     steps.forEach(([command, failureOf], index) => {
       const onReply = (reply: unknown) => {
         const failure = reply instanceof ServerError && failureOf(reply);
@@ -269,6 +264,13 @@ export class Connection implements Channel {
     this.roundTripMs = Math.min(this.roundTripMs ?? Infinity, this.lastDataAt - pending.sentAt);
     pending.request.onReply(reply);
   }
+}
+
+function withVersionHint(error: ServerError, address: string): ServerError {
+  if (error.code !== "ERR" || isConnectionLimit(error)) return error;
+  return new ServerError(
+    `${error.message} (${address} rejected HELLO 3 ASYNCWAIT; the client needs resplock 0.11.0 or later at feature level 20 or above)`,
+  );
 }
 
 /** The user name may be a password, so it is not quoted. */

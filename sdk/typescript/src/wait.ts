@@ -23,17 +23,13 @@ export class WaitRetries {
     readonly wait: Wait,
   ) {}
 
-  reset(): void {
-    this.#backoff = undefined;
-  }
-
   /** Wait until the next attempt is due, or throw. `sentAt` is Infinity if the request was not sent. */
   async pause(failure: Error, sentAt: number): Promise<void> {
     if (!isNodeFailure(failure)) throw failure;
     const { call, deadline } = this.wait;
     call.failure = failure;
     const hasWaited = now() - sentAt > REPLY_TIMEOUT_MS && sentAt < deadline;
-    if (hasWaited) this.reset();
+    if (hasWaited) this.#backoff = undefined;
     this.#backoff ??= new Backoff({ ...this.nodes.policy, deadline });
     const delayMs = this.#backoff.nextMs(failure);
     if (hasWaited) return; // it is always retried, and immediately

@@ -133,16 +133,20 @@ test("rejected client name is tolerated", async (t) => {
   assert.deepEqual(await node.received("CLIENT"), ["CLIENT", "SETNAME", "billing"]);
 });
 
+test("unsupported server gets no acquire", async (t) => {
+  const { node, client } = await setUp(t);
+  node.script("HELLO", "-ERR Syntax error\r\n");
+  await assert.rejects(client.acquire("a"), { code: "ERR", message: /0\.11\.0 or later/ });
+  assert.deepEqual(node.commands("LOCK."), []);
+});
+
 test("malformed reply does not grant", async (t) => {
   const grant = map({ status: "granted", version: 7, slot: 1 });
-  for (const isOld of [false, true]) {
-    for (const reply of ["_\r\n", "+OK\r\n", GRANTED, map({ status: "granted", slot: 1 })]) {
-      const { node, client } = await setUp(t);
-      node.isOld = isOld;
-      node.script("LOCK.ACQUIRE", reply, rejection("held"), reply, grant);
-      const got = await client.withLock("a", { ...LONG, limit: 2, slot: true }, (l) => [l.token, l.slot]);
-      assert.deepEqual(got, [7, 1]);
-    }
+  for (const reply of ["_\r\n", "+OK\r\n", GRANTED, map({ status: "granted", slot: 1 })]) {
+    const { node, client } = await setUp(t);
+    node.script("LOCK.ACQUIRE", reply, rejection("held"), reply, grant);
+    const got = await client.withLock("a", { ...LONG, limit: 2, slot: true }, (l) => [l.token, l.slot]);
+    assert.deepEqual(got, [7, 1]);
   }
 });
 
@@ -185,14 +189,6 @@ test("cancellation is retried in the background until a node replies", async (t)
   node.script("LOCK.CANCEL", "-CLUSTERDOWN x\r\n", OK);
   const retry = await node.received("LOCK.CANCEL", node.commands("LOCK.CANCEL").length + 2);
   assert.deepEqual(retry, ["LOCK.CANCEL", "a", owner, "REQUEST", "2"]);
-});
-
-test("cancellation falls back to CANCEL and RELEASE on an old server", async (t) => {
-  const { node, client } = await setUp(t);
-  node.script("LOCK.CANCEL", "-ERR wrong number of arguments\r\n", "-NOTWAITING x\r\n");
-  const owner = await abortWait(node, client);
-  assert.deepEqual(await node.received("LOCK.CANCEL", 2), ["LOCK.CANCEL", "a", owner]);
-  assert.deepEqual(await node.received("LOCK.RELEASE"), ["LOCK.RELEASE", "a", owner]);
 });
 
 test("close stops the work, but renews the lock until the work returns", async (t) => {

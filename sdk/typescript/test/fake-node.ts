@@ -40,8 +40,6 @@ export function waitPush(command: string[], reply: string): string {
 
 export class FakeNode {
   url = "";
-  /** Whether it rejects ASYNCWAIT, like a server before 0.7.0. */
-  isOld = false;
   /** Whether it ignores all commands. */
   isHung = false;
   readonly sockets: Socket[] = [];
@@ -82,7 +80,6 @@ export class FakeNode {
   #serve(socket: Socket): void {
     const decoder = new Decoder();
     let isSilent = false;
-    let pushesWaits = false;
     let replies = Promise.resolve();
     const write = (reply: string | Promise<string>) => {
       replies = replies.then(async () => void socket.write(await reply));
@@ -97,13 +94,10 @@ export class FakeNode {
         const script = this.#scripts.get(command[0] as string) ?? [OK];
         const step = script.length > 1 ? script.shift() : script[0];
         const reply = typeof step === "function" ? step(command, socket) : step;
-        if (command.includes("ASYNCWAIT") && this.isOld) {
-          write("-ERR Syntax error in HELLO option\r\n");
-        } else if (pushesWaits && command.includes("WAIT")) {
+        if (command.includes("WAIT")) {
           write("+WAITING\r\n");
           if (reply) void Promise.resolve(reply).then((text) => write(waitPush(command, text)));
         } else if (reply) {
-          pushesWaits ||= command.includes("ASYNCWAIT");
           write(reply);
         } else {
           isSilent = true;

@@ -27,14 +27,11 @@ test("lookups of 5 seconds", { concurrency: true }, async (t) => {
   }
 
   await Promise.all([
-    ...["shared", "blocking"].map((kind) =>
-      t.test(`${kind} wait connects within the server's grace period`, async (t) => {
-        const { node, client } = await setUp(t);
-        node.isOld = kind === "blocking";
-        node.script("LOCK.ACQUIRE", rejection("held"), GRANTED);
-        await client.withLock("a", { ttlMs: 600_000, signal: AbortSignal.timeout(10_000) }, () => {});
-      }),
-    ),
+    t.test("wait connects within the server's grace period", async (t) => {
+      const { node, client } = await setUp(t);
+      node.script("LOCK.ACQUIRE", rejection("held"), GRANTED);
+      await client.withLock("a", { ttlMs: 600_000, signal: AbortSignal.timeout(10_000) }, () => {});
+    }),
     t.test("lock survives a reconnect", async (t) => {
       const { node, client } = await setUp(t);
       node.script("LOCK.RENEW", hangUp, RENEWED);

@@ -62,7 +62,7 @@ test("long wait is sent again before its WAIT elapses", async (t) => {
   const advance = skewClock(t);
   node.script("LOCK.ACQUIRE", rejection("held"), null, GRANTED);
   const done = cycles(client, 1);
-  await node.received("HELLO", 4); // the first heartbeat
+  await node.received("HELLO", 3); // the first heartbeat
   advance(300_000);
   await done;
   assert.deepEqual(identity(waits(node)[1]), identity(waits(node)[0]));
@@ -110,60 +110,36 @@ test("waiter that cannot be canceled is disconnected", async (t) => {
   await closed;
 });
 
-test("old server gets a blocking wait per waiter, and few handshakes at a time", async (t) => {
+test("wait resumes with the same request", async (t) => {
   const { node, client } = await setUp(t);
-  node.isOld = true;
-  const turn = delayed();
-  let [handshakes, handshakesMax] = [0, 0];
-  node.script("HELLO", async () => {
-    handshakesMax = Math.max(handshakesMax, ++handshakes);
-    await new Promise(setImmediate);
-    handshakes--;
-    return OK;
-  });
-  scriptWaits(node, () => turn.reply);
-  const done = cycles(client, 50);
-  await node.received("LOCK.ACQUIRE", 100);
-  turn.send(GRANTED);
-  await done;
-  assert.ok(handshakesMax <= 4, `${handshakesMax} concurrent handshakes`);
-});
-
-test("blocking wait resumes with the same request", async (t) => {
-  const { node, client } = await setUp(t);
-  node.isOld = true;
   node.script("LOCK.ACQUIRE", rejection("held"), hangUp, "-INDOUBT x\r\n", GRANTED);
   await cycles(client, 1);
   assert.deepEqual(waits(node).map(identity), Array(3).fill(identity(waits(node)[0])));
 });
 
-for (const isOld of [false, true]) {
-  test(`BUSY resends one wait on the same connection (old server: ${isOld})`, async (t) => {
-    const { node, client } = await setUp(t);
-    node.isOld = isOld;
-    const sockets: Socket[] = [];
-    scriptWaits(node, (_, socket) => (sockets.push(socket) < 3 ? "-BUSY x\r\n" : GRANTED));
-    await cycles(client, 1);
-    assert.equal(new Set(sockets).size, 1);
-  });
+test("BUSY resends one wait on the same connection", async (t) => {
+  const { node, client } = await setUp(t);
+  const sockets: Socket[] = [];
+  scriptWaits(node, (_, socket) => (sockets.push(socket) < 3 ? "-BUSY x\r\n" : GRANTED));
+  await cycles(client, 1);
+  assert.equal(new Set(sockets).size, 1);
+});
 
-  test(`waiter yields its connection to a holder at the limit (old server: ${isOld})`, async (t) => {
-    const { node, client } = await setUp(t);
-    node.isOld = isOld;
-    const lock = await client.acquire("held", LONG);
-    const turn = delayed();
-    const blocked = new Promise<Socket>((resolve) =>
-      scriptWaits(node, (_, socket) => {
-        resolve(socket);
-        return turn.reply;
-      }),
-    );
-    const done = cycles(client, 1);
-    const socket = await blocked;
-    node.script("HELLO", () => (socket.destroyed ? OK : "-BUSY limited to 1 connections\r\n"));
-    node.sockets[0]?.destroy();
-    await Promise.all([once(socket, "close"), lock.release()]);
-    turn.send(GRANTED);
-    await done;
-  });
-}
+test("waiter yields its connection to a holder at the limit", async (t) => {
+  const { node, client } = await setUp(t);
+  const lock = await client.acquire("held", LONG);
+  const turn = delayed();
+  const blocked = new Promise<Socket>((resolve) =>
+    scriptWaits(node, (_, socket) => {
+      resolve(socket);
+      return turn.reply;
+    }),
+  );
+  const done = cycles(client, 1);
+  const socket = await blocked;
+  node.script("HELLO", () => (socket.destroyed ? OK : "-BUSY limited to 1 connections\r\n"));
+  node.sockets[0]?.destroy();
+  await Promise.all([once(socket, "close"), lock.release()]);
+  turn.send(GRANTED);
+  await done;
+});

@@ -210,14 +210,6 @@ def test_background_release_lets_jvm_exit(java: str, site: Site, node: ClusterNo
         assert "the release failed" in output(site.host(f"{java} FailedRelease {urls}"))
 
 
-@pytest.mark.slow
-def test_old_server_is_named(java: str, site: Site) -> None:
-    with servers.start(Setup(release="0.7.0")) as old:
-        url = f"redis://127.0.0.1:{old.nodes[0].port}"
-        printed = output(site.host(f"{java} Demo", RESPLOCK_URL=url), status=1)
-    assert re.search(r"UnsupportedServerException.*0\.8\.0 or later.* runs 0\.7\.0", printed)
-
-
 @pytest.mark.parametrize("count", [300, pytest.param(10_000, marks=pytest.mark.slow)])
 def test_waiters_share_connections_and_threads(
     count: int, java: str, site: Site, node: ClusterNode

@@ -31,8 +31,12 @@ final class Failures {
   static final class OldServer extends Exception {
     private static final long serialVersionUID = 1;
 
-    OldServer(NodeUrl url, String finding) {
-      super("the Java client needs resplock 0.8.0 or later, but " + url + " " + finding);
+    OldServer(NodeUrl url, ErrorReply rejection) {
+      super(
+          "the client needs resplock 0.11.0 or later at feature level 20 or above, but "
+              + url
+              + " rejected HELLO 3 ASYNCWAIT: "
+              + rejection.getMessage());
     }
   }
 

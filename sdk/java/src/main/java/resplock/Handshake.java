@@ -6,8 +6,6 @@ import java.net.InetSocketAddress;
 import java.nio.channels.SocketChannel;
 import java.util.List;
 import java.util.concurrent.CancellationException;
-import java.util.regex.Matcher;
-import java.util.regex.Pattern;
 import javax.net.ssl.SSLContext;
 
 /**
@@ -16,8 +14,6 @@ import javax.net.ssl.SSLContext;
  * closed.
  */
 final class Handshake {
-  private static final Pattern VERSION = Pattern.compile("resplock_version:((\\d+)\\.(\\d+)\\S*)");
-  private static final List<String> ASYNC_WAIT = List.of("HELLO", "3", "ASYNCWAIT");
 
   private final Settings settings;
   private final Connection connection;
@@ -124,28 +120,16 @@ final class Handshake {
   private void logIn(List<String> hello)
       throws IOException, Failures.ErrorReply, Failures.OldServer {
     boolean selects = node.url.database() != 0;
-    boolean checksVersion = !node.isSupported;
     transport.enqueue(hello);
     if (selects) {
       transport.enqueue(List.of("SELECT", Integer.toString(node.url.database())));
     }
-    if (connection.isForWaits) {
-      transport.enqueue(ASYNC_WAIT);
-    }
-    if (checksVersion) {
-      transport.enqueue(List.of("INFO", "server"));
-    }
+    transport.enqueue(List.of("HELLO", "3", "ASYNCWAIT"));
     expectLogin(firstReply());
     if (selects) {
       expectSuccess(transport.take());
     }
-    if (connection.isForWaits) {
-      expectAsyncWait(transport.take());
-    }
-    if (checksVersion) {
-      checkVersion(transport.take());
-      node.isSupported = true;
-    }
+    expectAsyncWait(transport.take());
   }
 
   private Object firstReply() throws IOException {
@@ -178,27 +162,9 @@ final class Handshake {
     expectSuccess(reply);
   }
 
-  private void checkVersion(Object info)
-      throws IOException, Failures.ErrorReply, Failures.OldServer {
-    if (info instanceof String text) {
-      Matcher version = VERSION.matcher(text);
-      if (!version.find()) {
-        throw new Failures.OldServer(node.url, "is not a resplock server");
-      }
-      if (version.group(2).equals("0") && Integer.parseInt(version.group(3)) < 8) {
-        throw new Failures.OldServer(node.url, "runs " + version.group(1));
-      }
-    } else {
-      // The user may not run INFO. This needs no permission, and is the newest command that we use.
-      transport.enqueue(ASYNC_WAIT);
-      transport.flush();
-      expectAsyncWait(transport.take());
-    }
-  }
-
   private void expectAsyncWait(Object reply) throws Failures.ErrorReply, Failures.OldServer {
     if (reply instanceof Failures.ErrorReply error && error.code.equals("ERR")) {
-      throw new Failures.OldServer(node.url, "rejects ASYNCWAIT: " + error.getMessage());
+      throw new Failures.OldServer(node.url, error);
     }
     expectSuccess(reply);
   }

@@ -81,7 +81,7 @@ public final class LockClient implements AutoCloseable {
    * @throws LockHeldException if {@link LockOptions.Builder#maxWait} has passed
    * @throws ClusterUnavailableException if no node gave a usable reply in time
    * @throws CommandRejectedException if the server rejects the login or the request
-   * @throws UnsupportedServerException if the server is older than resplock 0.8.0
+   * @throws UnsupportedServerException if the server is too old, or is not resplock
    * @throws ClientClosedException if the client is closed before the grant
    */
   public HeldLock acquire(String name, LockOptions options) throws InterruptedException {

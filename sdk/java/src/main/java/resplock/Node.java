@@ -23,9 +23,6 @@ final class Node {
 
   final NodeUrl url;
 
-  /** Whether a handshake has found a supported server. */
-  volatile boolean isSupported;
-
   private final Resolver resolver;
   private List<InetAddress> addresses = List.of();
   private Future<?> lookup;

@@ -1,6 +1,6 @@
 package resplock;
 
-/** The server is older than resplock 0.8.0, or is not resplock. */
+/** The server is too old for this client, or is not resplock. */
 public final class UnsupportedServerException extends LockException {
   private static final long serialVersionUID = 1;
 

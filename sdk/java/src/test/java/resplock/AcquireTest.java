@@ -85,13 +85,11 @@ class AcquireTest extends Fixture {
         assertThrows(CommandRejectedException.class, () -> client.acquire("k")));
   }
 
-  @ParameterizedTest
-  @ValueSource(
-      strings = {"+resplock_version:0.7.0\r\n", "+redis_version:8.0.0\r\n", "-NOPERM x\r\n"})
-  void unsupportedServerGetsNoAcquire(String info) throws Exception {
-    FakeNode node = node().on("INFO", info).on("ASYNCWAIT", "-ERR Syntax error\r\n");
+  @Test
+  void unsupportedServerGetsNoAcquire() throws Exception {
+    FakeNode node = node().on("ASYNCWAIT", "-ERR Syntax error\r\n");
     assertContains(
-        "0.8.0 or later",
+        "0.11.0 or later",
         assertThrows(UnsupportedServerException.class, () -> client(node).acquire("k")));
     assertEquals(List.of(), node.received("ACQUIRE"));
   }
@@ -126,7 +124,7 @@ class AcquireTest extends Fixture {
     FakeNode node = node().on("ACQUIRE", HELD).on("WAIT", failure, GRANTED);
     client(node).acquire("k").close();
     assertEquals(node.received("WAIT").get(0), node.received("WAIT").get(1));
-    assertEquals(1, node.received("ASYNCWAIT").size());
+    assertEquals(2, node.received("ASYNCWAIT").size());
   }
 
   @ParameterizedTest
@@ -192,6 +190,6 @@ class AcquireTest extends Fixture {
     node.await("WAIT", 2);
     canceled.cancel(true);
     other.get().close();
-    assertEquals(2, node.received("ASYNCWAIT").size());
+    assertEquals(3, node.received("ASYNCWAIT").size());
   }
 }

@@ -158,7 +158,6 @@ final class FakeNode implements AutoCloseable {
   private static String usualReply(List<String> command) {
     return switch (command.get(0)) {
       case "LOCK.ACQUIRE", "LOCK.RENEW" -> GRANTED;
-      case "INFO" -> "+resplock_version:0.10.0\r\n";
       default -> ":1\r\n";
     };
   }
