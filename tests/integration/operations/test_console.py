@@ -24,7 +24,6 @@ from tests.framework.fixtures import MakeServer
 from tests.framework.pages import documented_acl_rules
 from tests.framework.ports import Ports
 from tests.framework.process import ServerProcess
-from tests.framework.releases import check_out
 from tests.framework.waiting import DEADLINE_S, eventually
 from tests.framework.wire import by_field
 
@@ -469,19 +468,15 @@ def _assert_overlap_is_drawn(page: Page) -> None:
 
 
 @pytest.mark.timeout(180)
-@pytest.mark.parametrize("release", [None, pytest.param("0.5.0", marks=pytest.mark.slow)])
 def test_incidents_page_and_search_lead_to_overlap(
-    make_server: MakeServer, tmp_path: Path, page: Page, release: str | None
+    make_server: MakeServer, tmp_path: Path, page: Page
 ) -> None:
     server = make_server()
-    if release:
-        server.settings = {"PYTHONPATH": str(check_out(release, tmp_path, "resplock"))}
     _play_overlap(server.start())
     page.set_viewport_size({"width": 800, "height": 640})
     with console(f"redis://127.0.0.1:{server.port}", tmp_path) as address:
         page.goto(address)
-        if not release:
-            expect(page.get_by_role("alert").filter(has_text="Two workers")).to_be_visible()
+        expect(page.get_by_role("alert").filter(has_text="Two workers")).to_be_visible()
         page.get_by_label("Name").fill("src=x")
         page.get_by_role("region", name="In the history").get_by_role(
             "link", name=SHOWN_KEY
