@@ -29,7 +29,7 @@ from resplock.server.disk import datadir
 from resplock.server.disk.budget import DiskBudget, format_size, reserve_bytes, size_warnings
 from resplock.server.disk.file_contents import ClusterFile
 from resplock.server.disk.files import NOT_PERMITTED, exists, storage_errors, sync_directory
-from resplock.server.disk.small_files import CLUSTER, IDENTITY
+from resplock.server.disk.small_files import CLUSTER, IDENTITY, verify
 from resplock.server.disk.space import INODES_MIN, disk_space
 from resplock.server.membership import peer_port
 from resplock.server.peers import Hello, Identity, Peers, Unreachable
@@ -60,6 +60,11 @@ async def check(settings: Settings) -> list[PreflightResult]:
     if settings.uses_tls:
         found.append(_check_certificate(tls))
     directory, is_running = _check_data_directory(settings)
+    try:
+        if not directory.is_problem:
+            verify(settings.data_dir.absolute())
+    except StorageError as error:
+        directory = PreflightResult(directory.subject, str(error), is_problem=True)
     found += [directory, _check_disk_space(settings)]
     # A running node occupies its own ports.
     if not is_running:

@@ -43,7 +43,7 @@ from resplock.server.disk.files import (
 from resplock.server.disk.log import snapshots_directory
 from resplock.server.disk.log_verification import REJOIN_ADVICE
 from resplock.server.disk.rocks import Rocks, log_options, new_batch
-from resplock.server.disk.small_files import CLUSTER, DISCARD, FILES, IDENTITY
+from resplock.server.disk.small_files import CLUSTER, DISCARD, FILES, IDENTITY, verify
 from resplock.server.disk.vote_and_mark import CorruptCell, LogEndMark, MarkFile, VoteFile
 from resplock.types import NodeId
 
@@ -103,6 +103,7 @@ class DataDirectory:
             directory = cls(path, lock_fd, identity, created)
             if DISCARD.read(path) is not None:
                 directory._discard_data()
+            verify(path)
         except BaseException:
             os.close(lock_fd)
             raise

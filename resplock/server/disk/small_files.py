@@ -2,12 +2,19 @@
 
 I/O layer. The bytes are fixed: a release reads what every earlier one wrote, and the previous release reads
 what this one writes. INTERNALS.md describes what each file is for.
+
+Most files guard something, so a node does not start with one that it cannot decode. A crash cannot cause
+that, because every release has replaced them atomically. `copied` and `damage` are written in place, so they
+count whatever they contain.
 """
 
 from __future__ import annotations
 
+import re
+import stat
 import zlib
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any, Generic, TypeVar, cast
 
@@ -24,7 +31,6 @@ from resplock.server.disk.file_contents import (
 )
 from resplock.server.disk.files import (
     create_file,
-    exists,
     make_directory,
     replace_file,
     storage_errors,
@@ -34,9 +40,7 @@ from resplock.server.disk.log_verification import REJOIN_ADVICE
 
 T = TypeVar("T")
 
-
-class CorruptFile(StorageError):
-    """A small file cannot be decoded."""
+_READ_BYTES_MAX = 1 << 20
 
 
 class SmallFile(msgspec.Struct, Generic[T], frozen=True):
@@ -45,7 +49,7 @@ class SmallFile(msgspec.Struct, Generic[T], frozen=True):
     name: str
     codec: tuple[Callable[[T], bytes], Callable[[bytes], T]]
     """The encoder and the decoder. The decoder raises ValueError if the bytes are corrupt."""
-    advice: str = ""
+    advice: str
     """What an operator can do if the file is corrupt."""
     store: Callable[[Path, bytes], None] = replace_file
 
@@ -53,15 +57,19 @@ class SmallFile(msgspec.Struct, Generic[T], frozen=True):
         """Return the contents, or None if the file does not exist."""
         path = directory / self.name
         with storage_errors(path, "read it"):
-            if not exists(path):
+            try:
+                if not stat.S_ISREG(path.stat().st_mode):
+                    raise StorageError(f"{path}: is not a regular file. {self.advice}")
+                with path.open("rb") as file:
+                    data = file.read(_READ_BYTES_MAX)
+            except (FileNotFoundError, NotADirectoryError):
                 return None
-            data = path.read_bytes()
         try:
             return self.codec[1](data)
         except UnsupportedFormat as error:
             raise UnsupportedFormat(f"{path}: {error}") from None
-        except (ValueError, msgspec.MsgspecError):
-            raise CorruptFile(f"{path}: is corrupt. {self.advice}") from None
+        except (ValueError, RecursionError, msgspec.MsgspecError):
+            raise StorageError(f"{path}: is corrupt. {self.advice}") from None
 
     def write(self, directory: Path, contents: T) -> None:
         with storage_errors(directory / self.name, "write it"):
@@ -114,32 +122,83 @@ def _create_durably(path: Path, data: bytes) -> None:
     sync_directory(path.parent)
 
 
-def _index_or_zero(data: bytes) -> int:
-    return int(data.decode()) if data.decode().strip().isdecimal() else 0
+def _matching(pattern: bytes, data: bytes) -> bytes:
+    if not re.fullmatch(pattern, data):
+        raise ValueError("unexpected contents")
+    return data
 
 
-_RESTORE = f"Restore it from a backup. {REJOIN_ADVICE}"
+# The newline reveals a truncated number.
+_NUMBER = (_line, lambda data: int(_matching(rb"\d{1,18}\n", data)))
 
-IDENTITY = SmallFile[Identity]("identity", _checked_json(Identity, 2), _RESTORE)
-CLUSTER = SmallFile[ClusterFile]("cluster", _checked_json(ClusterFile, 1), _RESTORE)
-PROVENANCE = SmallFile[Provenance]("provenance", _checked_json(Provenance, 1))
-MARKS = SmallFile[Watermarks]("marks", _checked_json(Watermarks, 1))
+IDENTITY = SmallFile[Identity](
+    "identity",
+    _checked_json(Identity, 2),
+    f"Restore it from a backup, or else delete it. {REJOIN_ADVICE}",
+)
+CLUSTER = SmallFile[ClusterFile](
+    "cluster", _checked_json(ClusterFile, 1), f"Restore it from a backup. {REJOIN_ADVICE}"
+)
+PROVENANCE = SmallFile[Provenance](
+    "provenance",
+    _checked_json(Provenance, 1),
+    f"Delete it only if no other cluster has served, or can serve, the same locks. {REJOIN_ADVICE}",
+)
+MARKS = SmallFile[Watermarks](
+    "marks",
+    _checked_json(Watermarks, 1),
+    "Delete it once the other nodes have a leader, or if none of them was restored from a disk image.",
+)
 CLAIMED = SmallFile[MembershipClaim](
     "claimed",
     (_line, msgspec.json.Decoder(MembershipClaim).decode),
-    "Another cluster lists this node as a member. If this node has the correct data, start it with --alone.",
+    "Another cluster lists this node as a member. If this node has the correct data, delete the file and "
+    "start the node with --alone. Otherwise, start it with an empty directory and --join.",
 )
-STALE = SmallFile[bytes]("stale", (bytes, bytes))
-PROMISE = SmallFile[int]("promise", (_line, int), "It is not a number of milliseconds.")
-UNAPPLIED = SmallFile[int]("unapplied", (_line, _index_or_zero))
-USERS = SmallFile[bytes]("users", (bytes, bytes))
-DISCARD = SmallFile[bytes]("discard", (bytes, bytes))
-COPIED = SmallFile[bytes]("snapshots/copied", (bytes, bytes), store=_create_durably)
+STALE = SmallFile[bytes](
+    "stale",
+    (bytes, partial(_matching, rb"[0-9a-f]{32}")),
+    f"This node's log may lack entries that it has acknowledged, so it must not vote. {REJOIN_ADVICE}",
+)
+PROMISE = SmallFile[int](
+    "promise",
+    _NUMBER,
+    "Delete it once the node has been down for its previous --election-timeout-ms.",
+)
+UNAPPLIED = SmallFile[int](
+    "unapplied", _NUMBER, "Delete it. A command that fails on every node may then need RAFT.SKIP."
+)
+USERS = SmallFile[bytes](
+    "users",
+    # Releases up to 0.6.0 leave it empty.
+    (bytes, partial(_matching, rb"(default\n)?(index=\d{1,18}\n)?(restored\n)?")),
+    "Delete it, and keep clients away from this node until it has caught up and loaded its users file, if "
+    "any: until then, it may accept revoked passwords.",
+)
+DISCARD = SmallFile[bytes](
+    "discard",
+    (bytes, partial(_matching, b"")),
+    "Delete it to keep this node's data. An empty file of this name makes the node delete its data.",
+)
+COPIED = SmallFile[bytes]("snapshots/copied", (bytes, bytes), "Delete it.", _create_durably)
 DAMAGE = SmallFile[str](
-    "log/damage", (str.encode, lambda data: data.decode(errors="replace")), store=create_file
+    "log/damage",
+    (
+        str.encode,
+        lambda data: data[:4096].decode(errors="replace") or "the last run found the log corrupt",
+    ),
+    "Delete it.",
+    create_file,
 )
 
 FILES: tuple[SmallFile[Any], ...] = (
     *(IDENTITY, CLUSTER, PROVENANCE, MARKS, CLAIMED, STALE),
     *(PROMISE, UNAPPLIED, USERS, DISCARD, COPIED, DAMAGE),
 )
+
+
+def verify(directory: Path) -> None:
+    """Raise StorageError if a file would keep a node from starting."""
+    if DISCARD.read(directory) is None:  # otherwise, the start deletes them
+        for file in FILES:
+            file.read(directory)

@@ -13,15 +13,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-import structlog
 from msgspec.structs import replace
 
-from resplock.errors import StorageError, UnsupportedFormat
+from resplock.errors import StorageError
 from resplock.server.disk.file_contents import ClusterFile, Origin, Provenance, Rivalry
-from resplock.server.disk.small_files import PROVENANCE, CorruptFile
+from resplock.server.disk.small_files import PROVENANCE
 from resplock.server.membership.formation import has_clock_tokens
-
-logger = structlog.get_logger()
 
 _RESTORED_TOKEN_MIN = 1_500_000_000_000_000
 """Fencing tokens at or above this value identify a cluster that an earlier release has restored, because they
@@ -44,13 +41,9 @@ class ProvenanceStore:
         last_token: the highest fencing token in the node's snapshot.
         is_new: whether the node has just formed the cluster, and has no term or entry yet.
         """
-        stored, is_corrupt, uuid = None, False, self.current.uuid
+        uuid = self.current.uuid
         try:
             stored = PROVENANCE.read(self._directory)
-        except (CorruptFile, UnsupportedFormat):
-            is_corrupt = True
-            path = self._directory / PROVENANCE.name
-            logger.warning("replacing a corrupt provenance file", path=str(path))
         except StorageError as error:
             self._fatal(error)
             return
@@ -58,9 +51,7 @@ class ProvenanceStore:
             self.current = stored
             return
         origin = _derive_origin(cluster, last_token)
-        # A corrupt file may have recorded unfinished checks, so repeat both.
-        awaits_claims = origin is Origin.ALONE and (is_new or is_corrupt)
-        self._store(Provenance(uuid, origin, not is_corrupt, awaits_claims))
+        self._store(Provenance(uuid, origin, awaits_claims=origin is Origin.ALONE and is_new))
 
     def set_verified(self, is_verified: bool) -> None:
         """Persist the state of the verification, if it has changed."""

@@ -5,8 +5,6 @@ individually. Instead, each node fetches the watermarks from the leader once a m
 them to the `marks` file in the data directory. A follower's watermarks can therefore be a minute old, so a
 more recent disk copy can go undetected if the leader is down.
 
-The file is one line of JSON. Losing it only weakens detection.
-
 The `stale` file exists while this node's own log is known to be stale. Without it, the node would vote after
 a restart in the middle of catching up, or while the peer that reported the stale log is down. The file
 contains the node's UUID, because it does not apply to a new server in the same directory.
@@ -19,20 +17,16 @@ import contextlib
 from collections.abc import Callable
 from pathlib import Path
 
-import structlog
-
 from resplock import limits
-from resplock.errors import StorageError, UnsupportedFormat
+from resplock.errors import StorageError
 from resplock.raft.core import RaftCore
 from resplock.raft.log_reports import AckWatermark
 from resplock.server.clocks import now_ms
 from resplock.server.disk.file_contents import Watermarks
-from resplock.server.disk.small_files import MARKS, STALE, CorruptFile
+from resplock.server.disk.small_files import MARKS, STALE
 from resplock.server.peers import Peers, Unreachable
 from resplock.server.peers.dialer import probe_member
 from resplock.server.process.tasks import in_thread, raise_task_error
-
-logger = structlog.get_logger()
 
 
 class AckWatermarkStore:
@@ -56,13 +50,7 @@ class AckWatermarkStore:
         if STALE.read(self._directory) == self._core.config.uuid.encode():
             self._has_stale_file = True
             self._core.mark_stale()
-        try:
-            self._stored = (MARKS.read(self._directory) or Watermarks()).marks
-        except CorruptFile:
-            path = self._directory / MARKS.name
-            logger.warning("ignoring a corrupt ack watermark file", path=str(path))
-        except UnsupportedFormat:
-            return
+        self._stored = (MARKS.read(self._directory) or Watermarks()).marks
         self._core.merge_watermarks(self._stored)
 
     def poll(self) -> None:

@@ -2,8 +2,6 @@
 
 I/O layer for `resplock.node.recovery.rebuild`. A thread loads the snapshot, and the event loop replays the
 later entries in slices. The node does not restart, and continues to vote.
-
-    <data directory>/unapplied     the first index of a failed entry that this node has never applied
 """
 
 from __future__ import annotations

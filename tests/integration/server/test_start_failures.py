@@ -114,6 +114,17 @@ class TestDataDirectory:
             path.chmod(0o700)
         assert stopped.start().call("DBSIZE") == 300
 
+    @pytest.mark.parametrize("name", ["stale", "unapplied", "users", "discard"])
+    def test_corrupt_guard_fails_and_keeps_data(self, stopped: ServerProcess, name: str) -> None:
+        path = stopped.data_dir / name
+        path.write_bytes(b"12\xff\n")
+        assert_start_failed(serve(stopped.data_dir), f"{path}: is corrupt")
+        checked = serve(stopped.data_dir, "--check")
+        assert checked.status == 1
+        assert f"{path}: is corrupt" in checked.output
+        path.unlink()
+        assert stopped.start().call("DBSIZE") == 300
+
     def test_directory_with_unrelated_files_is_rejected(self, tmp_path: Path) -> None:
         place = tmp_path / "home"
         place.mkdir()

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from resplock.errors import StorageError
 from resplock.server.disk.lease_promise import LeasePromise
 
 pytestmark = pytest.mark.standard
@@ -25,9 +24,3 @@ def test_longer_promise_is_stored_immediately(tmp_path: Path) -> None:
     LeasePromise(tmp_path, 800)
     LeasePromise(tmp_path, 1600).expire_previous()
     assert LeasePromise(tmp_path, 800).previous_ms == 1600
-
-
-def test_corrupt_promise_file_is_reported(tmp_path: Path) -> None:
-    (tmp_path / "promise").write_text("?")
-    with pytest.raises(StorageError, match="promise: is corrupt"):
-        LeasePromise(tmp_path, 0)

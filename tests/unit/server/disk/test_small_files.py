@@ -1,10 +1,14 @@
 """The small files of the data directory."""
 
+import os
+
 import pytest
 from msgspec.structs import replace
 
+from resplock.errors import StorageError
 from resplock.raft.entries import Member
 from resplock.raft.log_reports import AckWatermark
+from resplock.server.disk.datadir import DataDirectory
 from resplock.server.disk.file_contents import (
     ClusterFile,
     Identity,
@@ -14,7 +18,7 @@ from resplock.server.disk.file_contents import (
     Rivalry,
     Watermarks,
 )
-from resplock.server.disk.small_files import FILES
+from resplock.server.disk.small_files import COPIED, DAMAGE, DISCARD, FILES, USERS, verify
 
 pytestmark = pytest.mark.standard
 
@@ -79,3 +83,60 @@ def test_bytes_are_those_of_earlier_releases(directory, file):
     assert (replace(found, crc32=0) if hasattr(found, "crc32") else found) == contents
     file.remove(directory)
     assert file.read(directory) is None
+
+
+def write_huge(path, data):
+    path.write_bytes(data)
+    os.truncate(path, 1 << 36)  # sparse
+
+
+CORRUPTIONS = {
+    "empty": lambda path, data: path.write_bytes(b""),
+    "truncated": lambda path, data: path.write_bytes(data[:-2]),
+    "text": lambda path, data: path.write_bytes(b"garbage\n"),
+    "binary": lambda path, data: path.write_bytes(data[:3] + b"\xff" + data[4:]),
+    "zeroed": lambda path, data: path.write_bytes(bytes(len(data))),
+    "long number": lambda path, data: path.write_bytes(b"9" * 5000 + b"\n"),
+    "nested": lambda path, data: path.write_bytes(b'{"a":' + b"[" * 500_000),
+    "huge": write_huge,
+    "directory": lambda path, data: path.mkdir(),
+    "pipe": lambda path, data: os.mkfifo(path),
+    "unreadable": lambda path, data: path.symlink_to(path),  # root ignores permissions
+}
+
+
+@every_file
+@pytest.mark.parametrize("kind", CORRUPTIONS)
+def test_corrupt_file_fails_closed(directory, file, kind):
+    path = directory / file.name
+    CORRUPTIONS[kind](path, KEPT[file.name][1])
+    is_regular = kind not in ("directory", "pipe", "unreadable")
+    may_be_empty = file in (USERS, DISCARD)
+    if is_regular and (file in (COPIED, DAMAGE) or (may_be_empty and not path.stat().st_size)):
+        verify(directory)
+        assert file.read(directory) not in (None, "")
+    else:
+        with pytest.raises(StorageError) as caught:
+            verify(directory)
+        assert str(caught.value).startswith(f"{path}: ")
+        assert str(caught.value).endswith(
+            "Check the path." if kind == "unreadable" else file.advice
+        )
+
+
+@pytest.mark.parametrize("name", ["identity", "cluster", "provenance", "marks"])
+def test_checksum_reveals_any_changed_byte(directory, name):
+    data = KEPT[name][1]
+    for at in range(len(data)):
+        (directory / name).write_bytes(data[:at] + bytes([data[at] ^ 1]) + data[at + 1 :])
+        with pytest.raises(StorageError, match=name):
+            verify(directory)
+
+
+def test_unfinished_replacements_do_not_block_start(tmp_path):
+    DataDirectory.open(tmp_path, "n1").close()
+    for file in FILES:
+        (tmp_path / f"{file.name}.new").write_bytes(b"\xff")
+    reopened = DataDirectory.open(tmp_path, "n1")
+    reopened.close()
+    assert not reopened.created

@@ -214,19 +214,6 @@ def test_cluster_list_with_only_self_forms_single_node_cluster() -> None:
 # --- the cluster file -----------------------------------------------------------------------------
 
 
-def test_corrupt_cluster_file_is_rejected(tmp_path: Path) -> None:
-    bootstrap.write_cluster(tmp_path, new_cluster(MEMBERS[:1], ME))
-    path = tmp_path / "cluster"
-    data = path.read_bytes()
-    for place in range(len(data) - 1):
-        path.write_bytes(data[:place] + bytes([data[place] ^ 1]) + data[place + 1 :])
-        with pytest.raises(StorageError):
-            small_files.CLUSTER.read(tmp_path)
-    path.write_bytes(b"")
-    with pytest.raises(StorageError, match="corrupt"):
-        small_files.CLUSTER.read(tmp_path)
-
-
 def test_cluster_file_in_newer_format_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "cluster").write_bytes(b'{"format":2,"whatever":1}\n')
     with pytest.raises(UnsupportedFormat, match="format 2"):

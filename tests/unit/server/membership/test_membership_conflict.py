@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from resplock.errors import StorageError
 from resplock.node.cluster.readiness import Readiness
 from resplock.raft.entries import Member
 from resplock.server.disk.file_contents import Origin
@@ -161,13 +160,3 @@ async def test_only_claiming_cluster_can_end_its_claim(tmp_path: Path) -> None:
     again = Standalone(tmp_path, probe_reply("a third", members=(CALLER,)))
     again.claims.load()
     assert await again.hear(replace(CALL, cluster_id="a third")) == "claimed"
-
-
-async def test_unreadable_claim_file_fails_startup(tmp_path: Path) -> None:
-    (tmp_path / "claimed").write_bytes(b'{"cluster_id": ')
-    with pytest.raises(StorageError, match=r"claimed: is corrupt.*--alone"):
-        Standalone(tmp_path, None).claims.load()
-    (tmp_path / "claimed").unlink()
-    (tmp_path / "claimed").mkdir()
-    with pytest.raises(StorageError, match="claimed: cannot read it"):
-        Standalone(tmp_path, None).claims.load()

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from resplock.server.disk.datadir import DataDirectory
-from resplock.server.disk.file_contents import ClusterFile, Origin, Rivalry
+from resplock.server.disk.file_contents import ClusterFile, Origin
 from resplock.server.membership import restore
 from resplock.server.membership.formation import new_cluster
 from resplock.server.membership.provenance import ProvenanceStore
@@ -75,23 +75,3 @@ def test_verification_is_stored_for_one_server(tmp_path: Path) -> None:
     load(tmp_path).set_verified(False)
     assert not load(tmp_path).current.is_verified
     assert load(tmp_path, uuid="after 0.6.0 has discarded the data").current.is_verified
-
-
-def test_corrupt_file_repeats_the_checks(tmp_path: Path) -> None:
-    load(tmp_path)
-    path = tmp_path / "provenance"
-    data = path.read_bytes()
-    for position in range(0, len(data) - 1, 7):
-        path.write_bytes(data[:position] + bytes([data[position] ^ 0x81]) + data[position + 1 :])
-        found = load(tmp_path).current
-        assert (found.is_verified, found.awaits_claims) == (False, True), position
-
-
-def test_format_1_is_read(tmp_path: Path) -> None:
-    (tmp_path / "provenance").write_bytes(
-        b'{"uuid":"u","origin":"restored","is_verified":false,"awaits_claims":false,'
-        b'"rivalry":{"rival_id":"c","has_yielded":true},"format":1,"crc32":2023999480}\n'
-    )
-    found = load(tmp_path).current
-    assert (found.origin, found.is_verified) == (Origin.RESTORED, False)
-    assert found.rivalry == Rivalry("c", has_yielded=True)

@@ -7,12 +7,14 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from structlog.testing import capture_logs
 
 from resplock.errors import StorageError
 from resplock.raft.entries import Configuration
 from resplock.raft.log_reports import AckWatermark, LogReport
+from resplock.server.disk import small_files
 from resplock.server.disk.datadir import DataDirectory
+from resplock.server.disk.file_contents import Watermarks
+from resplock.server.recovery import ack_watermarks
 from resplock.server.recovery.ack_watermarks import AckWatermarkStore
 from resplock.types import NodeId
 from tests.unit.raft.cluster import Cluster
@@ -22,7 +24,6 @@ pytestmark = pytest.mark.standard
 
 
 MARKS = (AckWatermark("u-n1", 2, 9), AckWatermark("u-n2", 2, 7), AckWatermark("u-n3"))
-MARKS_FILE = b'{"format":1,"marks":[["u-n1",2,9],["u-n2",2,7],["u-n3",0,0]],"crc32":3015221045}\n'
 
 
 def fail(error: Exception) -> None:
@@ -59,19 +60,9 @@ async def test_single_node_stores_no_watermarks(tmp_path: Path) -> None:
     assert os.listdir(tmp_path) == []
 
 
-@pytest.mark.parametrize("at", [0, 30, -8])
-def test_corrupt_watermark_file_is_ignored_with_warning(tmp_path: Path, at: int) -> None:
-    data = bytearray(MARKS_FILE)
-    data[at] ^= 1
-    (tmp_path / "marks").write_bytes(data)
-    cluster = Cluster(3)
-    with capture_logs() as logs:
-        store_for(tmp_path, cluster).load()
-    assert cluster.core("n2").watermarks == {}
-    assert [line["log_level"] for line in logs] == ["warning"]
-
-
-def test_stale_flag_survives_restart_until_caught_up(tmp_path: Path) -> None:
+def test_stale_flag_survives_restart_until_caught_up(tmp_path: Path, monkeypatch) -> None:
+    # The UUIDs of this cluster are not hexadecimal.
+    monkeypatch.setattr(ack_watermarks, "STALE", replace(small_files.STALE, codec=(bytes, bytes)))
     cluster = Cluster(3)
     cluster.core("n2").merge_watermarks(MARKS)
     store_for(tmp_path, cluster).store_staleness()
@@ -89,14 +80,14 @@ def test_stale_flag_survives_restart_until_caught_up(tmp_path: Path) -> None:
 
 
 def test_stale_file_of_earlier_uuid_is_ignored(tmp_path: Path) -> None:
-    (tmp_path / "stale").write_bytes(b"an earlier uuid")
+    (tmp_path / "stale").write_bytes(b"0" * 32)
     cluster = Cluster(3)
     store_for(tmp_path, cluster).load()
     assert not cluster.core("n2").has_stale_log
 
 
 def test_watermark_file_without_identity_does_not_block_start(tmp_path: Path) -> None:
-    (tmp_path / "marks").write_bytes(MARKS_FILE)
+    small_files.MARKS.write(tmp_path, Watermarks(marks=MARKS))
     DataDirectory.open(tmp_path, NodeId("n1")).close()
 
 
