@@ -31,14 +31,14 @@ class SkipChecker:
         """The key of each committed command that may fail, by its log index."""
         self.skipped: dict[LockName, int] = {}
         """The index of the committed SKIP entry for each key whose command is skipped."""
-        self._read_index = 0
+        self.read_index = 0
 
     def read_log(self, core: RaftCore) -> None:
         """Read the committed entries that no other server has reported yet."""
-        while self._read_index < core.commit_index:
-            entry = core.log.entry_at(Index(self._read_index + 1))
+        while self.read_index < core.commit_index:
+            entry = core.log.entry_at(Index(self.read_index + 1))
             assert entry is not None, "compacted before any server knew it as committed"
-            self._read_index = entry.last
+            self.read_index = entry.last
             if entry.kind is EntryKind.SKIP:
                 first, last = skipped_range_of(entry)
                 for index in self.commands.keys() & range(first, last + 1):

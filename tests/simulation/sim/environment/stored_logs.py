@@ -87,4 +87,6 @@ def _replay(host: Host, committed: list[Entry]) -> list[SnapshotFile]:
         meta = SnapshotMeta(entry.last, entry.term, entry.stamp_ms, applier.applied_configuration)
         files.append(SnapshotFile(meta, list(iter(TableSnapshot(table).next_chunk, None))))
     safety.high_commit = (committed[-1].last, 1, 1)
+    for caller in host.simulation.poison_clients:  # every server may have compacted these entries
+        caller.checks.read_index = committed[-1].last
     return files
