@@ -1,6 +1,6 @@
 """Connect the parts that serve clients: connections, local commands, access control and events.
 
-I/O layer. `app` creates the service once the node has recovered, and decides when it starts and stops.
+I/O layer. `app` creates the service with the engine, and decides when it starts and stops.
 """
 
 from __future__ import annotations
@@ -31,26 +31,21 @@ class ClientService:
         self, context: ServerContext, directory: Path, fatal: Callable[[Exception], None]
     ) -> None:
         self._context = context
+        self._is_open = False
         self._next_health_poll_ms = 0
         clients, engine, settings = context.clients, context.engine, context.settings
-        marker = UsersMarker(USERS.read(directory), partial(USERS.write, directory))
-        if settings.users_file is not None:
-            watcher = UsersFileWatcher(settings.users_file, engine, clients.auth, marker)
-            context.users_file = clients.startup_gate.users_file = watcher
+        self._marker = marker = UsersMarker(USERS.read(directory), partial(USERS.write, directory))
         update_clients = partial(acl_changes.apply_acl_changes, clients, engine.node)
         self._enforcement = Enforcement(
             engine.node, clients.auth, clients.startup_gate, marker, update_clients, fatal
         )
-        engine.on_users_changed = self._enforcement.on_users_changed
 
         handlers = LocalHandlers(context)
         clients.dispatcher.handle_local = handlers.handle
         clients.dispatcher.handle_in_transaction = handlers.handle_in_transaction
-        engine.on_fanout = handlers.fanout.receive
+        self.fanout = handlers.fanout
         clients.tls_address = context.tls_address
 
-        engine.on_events = clients.lock_events.publish
-        engine.on_events_lost = clients.lock_events.disconnect_subscribers
         names = settings.sentinel_names
         self._leader_events = [LeaderEvents(context.view, clients.pubsub, names, is_tls=False)]
         if settings.tls_port:
@@ -60,10 +55,21 @@ class ClientService:
 
     async def open(self, ports: ClientPorts, stopping: asyncio.Event) -> None:
         """Load the users, and only then accept connections."""
-        if self._context.users_file is not None:
-            self._context.users_file.start(stopping)
+        context, clients = self._context, self._context.clients
+        if (path := context.settings.users_file) is not None:
+            watcher = UsersFileWatcher(path, context.engine, clients.auth, self._marker)
+            context.users_file = clients.startup_gate.users_file = watcher
+            watcher.start(stopping)
+        self._is_open = True
         self._enforcement.start()
-        await ports.open(self._context.clients)
+        await ports.open(clients)
+
+    def on_users_changed(self) -> None:
+        """Enforce the current users."""
+        # A sole voter replays its log before `open`, which enforces the result. The older users on the way
+        # must not overwrite the marker.
+        if self._is_open:
+            self._enforcement.on_users_changed()
 
     def poll(self) -> None:
         """Publish leader changes, and update the users and the health state. Call this on every tick."""

@@ -18,7 +18,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from time import monotonic_ns
-from typing import Final, final
+from typing import Final, Protocol, final
 
 import structlog
 
@@ -95,6 +95,41 @@ class _FutureClient:
         self._future.cancel()
 
 
+class EngineListener(Protocol):
+    """What the engine reports to the rest of the server."""
+
+    def on_tick(self) -> None:
+        """Poll for changes. Called after `start`, every `_POLL_INTERVAL_MS` while the node is busy."""
+
+    def on_turn(self) -> None:
+        """Handle the end of a turn, which may have resolved commands."""
+
+    def on_users_changed(self) -> None:
+        """Enforce a change to the ACL users or their rules. Called before any further reply is sent."""
+
+    def on_events(self, events: list[LockEvent | PublishedMessage]) -> None:
+        """Publish a turn's events. Called after the replies are sent, while `node.keeps_events` is set.
+
+        If the events include a PUBLISH, the call precedes the replies. As in Redis, subscribers then receive
+        a script's message before any client reads the script's writes.
+        """
+
+    def on_events_lost(self) -> None:
+        """Handle lost events: a snapshot has replaced entries, or publishing has failed."""
+
+    def on_fanout(self, peer_id: NodeId, message: FanoutMessage) -> None:
+        """Handle another node's request for information about clients, or its reply."""
+
+    def on_adopted(self, cluster_id: str) -> None:
+        """Persist the ID of the cluster that has added this node."""
+
+    def on_log_report(self) -> None:
+        """Handle a peer's `LogReport`. Called before any message from that peer is processed."""
+
+    def on_resync(self) -> None:
+        """Handle the leader's snapshot replacing an unusable state. Called before any entry is applied."""
+
+
 @final
 class Engine(TurnIO):
     """Drives a node's turns, ticks and snapshots. Implements `PeerEvents` and `SnapshotEvents`."""
@@ -104,19 +139,19 @@ class Engine(TurnIO):
         node: Node,
         log: Log,
         peers: Peers,
-        adopt: Callable[[str], None],
+        listener: EngineListener,
         allow_level: Callable[[int], None],
         watchdog: Watchdog,
         fatal: Callable[[Exception], None],
     ) -> None:
-        """adopt: persists the ID of the cluster that has added this node.
+        """listener: is first called from the event loop, so it may still be under construction.
         allow_level: persists that the log may contain data of a feature level.
         fatal: exits the process, because a failed write or sync is never retried.
         """
         self.node = node
         self.log = log
         self.peers = peers
-        self.adopt_cluster = adopt
+        self._listener = listener
         self._allow_level = allow_level
         self._driver = TurnDriver(node, self)
         self._configuration = Configuration()
@@ -160,26 +195,6 @@ class Engine(TurnIO):
         self._view: tuple[NodeId | None, int] = (None, 0)
         """The leader and term that `_shorten_idle` last saw."""
         self._disconnects_done: asyncio.Future[None] | None = None
-        self.on_tick: Callable[[], None] = _no_op
-        """Called by `_poll`, every `_POLL_INTERVAL_MS` while the node is busy, to poll for changes."""
-        self.on_turn: Callable[[], None] = _no_op
-        """Called after each turn, which may have resolved commands."""
-        self.on_events: Callable[[list[LockEvent | PublishedMessage]], None] = _drop
-        """Called with a turn's events after the replies are sent, while `node.keeps_events` is set.
-
-        If the events include a PUBLISH, the call precedes the replies. As in Redis, subscribers then receive
-        a script's message before any client reads the script's writes.
-        """
-        self.on_fanout: Callable[[NodeId, FanoutMessage], None] = _ignore
-        """Called with another node's request for information about clients, or with its reply."""
-        self.on_users_changed: Callable[[], None] = _no_op
-        """Called when the ACL users or their rules have changed, before any further reply is sent."""
-        self.on_log_report: Callable[[], None] = _no_op
-        """Called after a peer's `LogReport` is received, before any message from that peer is processed."""
-        self.on_resync: Callable[[], None] = _no_op
-        """Called when the leader's snapshot has replaced an unusable state, before any entry is applied."""
-        self.on_events_lost: Callable[[], None] = _no_op
-        """Called when events were lost: a snapshot has replaced entries, or publishing has failed."""
 
     # --- for connections -------------------------------------------------------------------------
 
@@ -248,7 +263,7 @@ class Engine(TurnIO):
 
     def node_message(self, peer_id: NodeId, message: NodeMessage | FanoutMessage) -> None:
         if isinstance(message, FanoutRequest | FanoutReply):
-            self.on_fanout(peer_id, message)
+            self._listener.on_fanout(peer_id, message)
             return
         self.node.receive(peer_id, message)
         self.schedule()
@@ -260,13 +275,16 @@ class Engine(TurnIO):
         self.node.member_seen(member)
         self.schedule()
 
+    def adopt_cluster(self, cluster_id: str) -> None:
+        self._listener.on_adopted(cluster_id)
+
     def log_report(self) -> LogReport:
         return self.node.core.log_report()
 
     def log_reported(self, uuid: str, report: LogReport) -> None:
         core = self.node.core
         core.on_log_report(uuid, report)
-        self.on_log_report()
+        self._listener.on_log_report()
         if core.was_rolled_back:
             self._fatal(
                 StorageError(
@@ -363,8 +381,8 @@ class Engine(TurnIO):
 
     def persist_resync(self, meta: SnapshotMeta) -> None:
         self.recovery.finish_resync(meta)
-        self.on_resync()
-        self.on_events_lost()
+        self._listener.on_resync()
+        self._listener.on_events_lost()
 
     def persist_level(self, level: int) -> None:
         self._allow_level(level)
@@ -387,13 +405,13 @@ class Engine(TurnIO):
         else:
             self.node.advance(ready)
         if ready.installed is not None:
-            self.on_events_lost()
+            self._listener.on_events_lost()
 
     def enforce_acl(self) -> None:
         # A leader can apply entries that only its followers have synced. After a power loss, it must still
         # find these users in its log.
         self._driver.sync_deferred()
-        self.on_users_changed()
+        self._listener.on_users_changed()
 
     def deliver(self, replies: Replies) -> None:
         """Deliver the results, and record the turn's latency. A failure closes only that client."""
@@ -427,12 +445,12 @@ class Engine(TurnIO):
     def publish(self, events: list[LockEvent | PublishedMessage]) -> None:
         """Publish events. On failure, disconnect the subscribers, so that they know they missed events."""
         try:
-            self.on_events(events)
+            self._listener.on_events(events)
         except AssertionError:
             raise
         except Exception:
             logger.exception("failed to publish lock events")
-            self.on_events_lost()
+            self._listener.on_events_lost()
 
     # --- running ---------------------------------------------------------------------------------
 
@@ -528,7 +546,7 @@ class Engine(TurnIO):
         self.recovery.poll()
         self.long_syncs.poll()
         self.cluster_log.log_handovers(self.node.priorities.unlogged)
-        self.on_tick()
+        self._listener.on_tick()
         self.snapshots.applied_ns += self._applied_ns
         self.node.apply_rate.record(self._applied_commands, self._applied_ns / 1e9)
         self._applied_ns = self._applied_commands = 0
@@ -559,7 +577,7 @@ class Engine(TurnIO):
         except Exception as error:
             self._fatal(error)
             raise
-        self.on_turn()
+        self._listener.on_turn()
         self._start_background_work()
         self._schedule_next_turn(stamp_ms)
 
@@ -651,15 +669,3 @@ class Engine(TurnIO):
             return True
         self._batched = self._postponements = 0
         return False
-
-
-def _no_op() -> None:
-    pass
-
-
-def _ignore(_: NodeId, __: FanoutMessage) -> None:
-    pass
-
-
-def _drop(_: list[LockEvent | PublishedMessage]) -> None:
-    pass

@@ -12,7 +12,6 @@ from resplock.config import Settings
 from resplock.node import Node
 from resplock.server.clients.registry import Clients
 from resplock.server.clocks import unix_ms
-from resplock.server.engine import Engine
 from resplock.server.history.files import delete_files, sqlite_problem
 
 if TYPE_CHECKING:
@@ -46,13 +45,16 @@ class History:
             worker = Worker(directory, uuid, settings.history_days, settings.history_max_size)
             self.recorder = Recorder(node, worker, settings.history_sample_rate, unix_ms())
 
-    def attach(self, engine: Engine, clients: Clients) -> None:
-        """Subscribe to the server's events. Call this before the first client connects."""
+    def attach(self, clients: Clients) -> None:
+        """Subscribe to the clients' events. Call this before the first client connects."""
         if self.recorder is not None:
-            engine.on_resync = self.recorder.on_resync
             clients.on_closed = self.recorder.on_connection_closed
             self.recorder.connections = clients
             self.recorder.poll()
+
+    def on_resync(self) -> None:
+        if self.recorder is not None:
+            self.recorder.on_resync()
 
     def poll(self) -> None:
         if self.recorder is not None:

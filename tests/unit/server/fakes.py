@@ -496,6 +496,7 @@ class FakeServer:
         )
         answers = LocalHandlers(self.context)
         self.clients.dispatcher.handle_local = answers.handle
+        self.engine.on_turn = self.clients.write_window.poll
         self.engine.on_users_changed = partial(
             acl_changes.apply_acl_changes, self.clients, self.engine.node
         )

@@ -96,6 +96,7 @@ class Bench:
         monkeypatch.setattr(engine_module, "SnapshotTransfers", lambda *_: None)
         self.snapshots = FakeSnapshots()
         self.peers = FakePeers(self.events)
+        self.listener = mock.Mock(spec=engine_module.EngineListener)
         self._make_engine()
         self.loop.run()
         self.events.clear()
@@ -114,7 +115,7 @@ class Bench:
                 self.node,
                 self.log,  # type: ignore[arg-type]
                 self.peers,  # type: ignore[arg-type]
-                lambda _: None,
+                self.listener,
                 lambda level: self.events.append(f"allows level {level}"),
                 SimpleNamespace(beat=self._beat),  # type: ignore[arg-type]
                 self.fatal.append,
@@ -340,7 +341,7 @@ def test_published_message_precedes_replies(
 ) -> None:
     bench = Bench(monkeypatch)
     bench.node.keeps_events = True
-    bench.engine.on_events = lambda events: bench.events.append(type(events[0]).__name__)
+    bench.listener.on_events = lambda events: bench.events.append(type(events[0]).__name__)
     bench.loop.run()
     bench.events.clear()
     for operation in (Publish(b"channel", b"message"), acquire("me")):
@@ -357,8 +358,8 @@ def test_failure_to_publish_events_does_not_block_reply(
     """The subscribers are disconnected instead, and the log has the traceback."""
     bench = Bench(monkeypatch)
     bench.node.keeps_events = True
-    bench.engine.on_events = mock.Mock(side_effect=KeyError("a bug"))
-    bench.engine.on_events_lost = lambda: bench.events.append("disconnect subscribers")
+    bench.listener.on_events = mock.Mock(side_effect=KeyError("a bug"))
+    bench.listener.on_events_lost = lambda: bench.events.append("disconnect subscribers")
     caller = bench.caller()
     bench.engine.submit(caller, [operation])
     with capture_logs() as log:

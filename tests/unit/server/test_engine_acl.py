@@ -44,11 +44,11 @@ def test_leader_syncs_only_user_change_before_it_replies(
     log = SimpleNamespace(save=save, is_synced=False, missing=None, snapshot_directory=None)
     peers = FakePeers([])
     peers.send = leader.outbox.append
+    listener = mock.Mock(on_users_changed=lambda: events.append("enforce"))
     with mock.patch.object(asyncio, "get_running_loop", return_value=loop):
         engine = engine_module.Engine(
-            leader.node, log, peers, mock.Mock(), mock.Mock(), mock.Mock(), pytest.fail
+            leader.node, log, peers, listener, mock.Mock(), mock.Mock(), pytest.fail
         )
-    engine.on_users_changed = lambda: events.append("enforce")
     leader.turn = lambda: (engine.schedule(), loop.run())
     caller = Caller()
     with capture_logs():

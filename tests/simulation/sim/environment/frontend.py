@@ -102,7 +102,7 @@ class Frontend(Clients):
 
     def on_turn(self) -> None:
         """Call this after each turn, as `Engine` does."""
-        self._engine.on_turn()
+        self.write_window.poll()
         for connection in self:
             self._check_cached_mode(connection)
 
