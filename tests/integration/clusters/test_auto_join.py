@@ -260,7 +260,7 @@ def test_unverified_node_rejects_new_members_and_stays_unverified(
     site.wait_for(n1, "verifying")
     for node in old:
         node.resume()
-    site.wait_for(n1, "conflict", "includes n3")
+    site.wait_for(n1, "conflict", "n3")  # n2 precedes it, once it has found the old cluster
 
 
 def test_single_node_takes_initial_token_only_when_new(make_server: MakeServer) -> None:
