@@ -2,7 +2,6 @@
 
 load          clients of one server
 cluster_load  clients on all nodes of a cluster
-item_load     clients that move unique items between lists
 history       the history's types, and this project's checker
 porcupine     a cross-check with a third-party checker
 stories       scripted and random histories, for testing the checkers

@@ -1,1 +1,1 @@
-"""Rolling upgrades and rollbacks."""
+"""Rolling upgrades, rollbacks, and upgrades with a full stop."""

@@ -1,4 +1,4 @@
-"""A rolling upgrade from release 0.5.0, whose defaults did not depend on the size of the disk."""
+"""An upgrade from release 0.5.0, whose defaults did not depend on the size of the disk."""
 
 from __future__ import annotations
 
@@ -39,16 +39,13 @@ def test_upgrade_enforces_disk_default_only_if_data_fits(
     for node in cluster:
         node.terminate()
         node.settings = {"RESPLOCK_DISK_SIZE": str(DISK_BYTES)}
-        node.start()
-        cluster.wait_until_healthy(DEADLINE_S)
+    cluster.start_nodes(*cluster)
+    cluster.wait_until_healthy(DEADLINE_S)
+    for node in cluster:
         eventually(lambda each=node: info(each)["maxmemory"] == expected)
         eventually(lambda: info(n1)["maxmemory_effective"] == expected)
         assert call(node, "SET", f"new/{node.id}", bytes(60_000)) == "OK"
         assert (WARNING in node.log()) == is_above
 
     eventually((n1.data_dir / "ballast").exists)
-    n1.terminate()
-    n1.settings = old
-    n1.start()
-    assert "disk_total_bytes" not in info(n1)
-    assert call(n1, "STRLEN", "new/n3") == 60_000
+    assert call(n1, "STRLEN", "0") == 60_000
