@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import cast
 
+from resplock import levels
 from resplock.cli.common.target import Target, is_denied
 from resplock.cluster_status import NodeStatus, StatusUnavailable
 
@@ -16,10 +17,13 @@ def query_status(target: Target) -> NodeStatus:
 
     try:
         with target.client(_TIMEOUT_S, retry=False) as client:
-            return cast(NodeStatus, client.execute_command("RAFT.STATUS"))
+            status = cast(NodeStatus, client.execute_command("RAFT.STATUS"))
     except redis.AuthenticationError as error:
         raise StatusUnavailable(target.explain(error), is_denied=True) from error
     except redis.TimeoutError as error:
         raise StatusUnavailable("timed out") from error
     except redis.RedisError as error:
         raise StatusUnavailable(target.explain(error), is_denied=is_denied(error)) from error
+    if status.get("newest_level", 0) < levels.FLOOR:
+        raise StatusUnavailable(f"it does not support feature level {levels.FLOOR}: upgrade it")
+    return status

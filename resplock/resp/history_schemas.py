@@ -38,9 +38,9 @@ _COVERAGE = (
         _text("id", "The node ID."),
         _text(
             "status",
-            "`ok`, `unreachable`, `unsupported` (an older release), `disabled`, `no-sqlite` (its Python has "
-            "no usable SQLite), or `unavailable` (its history file is slow or failing, or its state has "
-            "diverged).",
+            "`ok`, `unreachable`, `unsupported` (its reply cannot be decoded), `disabled`, `no-sqlite` (its "
+            "Python has no usable SQLite), or `unavailable` (its history file is slow or failing, or its "
+            "state has diverged).",
         ),
     ),
     _maps(
