@@ -1,4 +1,4 @@
-"""Help output and usage errors: sections in --help, the two meanings of `-h`, and suggestions for typos."""
+"""Help output and usage errors: sections in --help, the two meanings of `-h`, missing values, and typos."""
 
 from __future__ import annotations
 
@@ -56,12 +56,14 @@ def did_you_mean(word: str, candidates: Collection[str]) -> str:
     return f"Did you mean {matches[0]!r}?" if matches else ""
 
 
-def resolve_dash_h(command: click.Command, args: list[str]) -> list[str]:
+def check_options(command: click.Command, args: list[str]) -> list[str]:
     """Return a command's arguments with a bare `-h` replaced by `--help`.
 
     `-h HOST` selects a node, as in redis-cli. Raises UsageError if the command has no such option, because
-    printing the help would exit with status 0, which a script would take for success.
+    printing the help would exit with status 0, which a script would take for success. Also raises it if
+    an option would take the next option as its value, as in `--requirepass $EMPTY --auto-join`.
     """
+    flags = {"--", *(flag for each in command.params for flag in each.opts + each.secondary_opts)}
     flags_with_value = {
         flag
         for option in command.params
@@ -83,5 +85,10 @@ def resolve_dash_h(command: click.Command, args: list[str]) -> list[str]:
                     f"Unexpected argument {following!r}: for '{command.name}', -h shows the help.{hint}"
                 )
         if word in flags_with_value:
-            next(words, None)  # skip the option's value, which may itself be `-h`
+            _, value = next(words, (0, ""))
+            if value.startswith("-") and (flag := value.partition("=")[0]) in flags:
+                raise click.UsageError(
+                    f"Option {word!r} requires a value, but is followed by {flag!r}. Is a variable empty? "
+                    "To pass that as the value, join the two with `=`."
+                )
     return args

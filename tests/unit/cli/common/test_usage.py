@@ -10,7 +10,7 @@ from click.testing import CliRunner, Result
 
 from resplock import build
 from resplock.cli import main
-from resplock.cli.common.usage import resolve_dash_h
+from resplock.cli.common.usage import check_options
 from resplock.cli.run import run
 from resplock.cli.serve import serve
 from resplock.cli.status import status
@@ -57,12 +57,42 @@ def test_stray_argument_after_dash_h_is_an_error(line: str) -> None:
 
 def test_dash_h_as_a_value_or_in_a_wrapped_command_is_left_alone() -> None:
     for command, line in (
-        (status, "--password -h"),
+        (status, "--password=-h"),
         (status, "-h n1"),
-        (run, "--lock -h df -h"),
+        (run, "--lock -x df -h"),
         (run, "--lock a -- df -h"),
     ):
-        assert resolve_dash_h(command, line.split()) == line.split()
+        assert check_options(command, line.split()) == line.split()
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "serve --requirepass --auto-join",
+        "serve --requirepass --port=1",
+        "serve --data-dir --no-protected-mode",
+        "status --password -h n1",
+        "run --lock -- true",
+    ],
+)
+def test_option_is_not_taken_as_value_of_previous_option(line: str) -> None:
+    result = invoke(line)
+    assert result.exit_code == 2
+    assert f"Option '{line.split()[1]}' requires a value, but is followed by" in result.output
+
+
+@pytest.mark.parametrize("quoted", ['"{}"', "'{}' ", "\u201c{}\u201d", 'a,"{}"'])
+def test_no_text_setting_accepts_quotes(quoted: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """`docker run --env-file` passes them on. A password may have quotes, and gets a warning."""
+    names = {each.name for each in serve.params if each.type.name == "text"}
+    assert {"lock_age_patterns", "retry_safe_prefix", "ignore_cluster", "host"} <= names
+    for name in sorted(names - {"requirepass", "tls_key_file_pass"}):
+        with monkeypatch.context() as patch:
+            patch.setenv(f"RESPLOCK_{name.upper()}", quoted.format("jobs/*"))
+            result = invoke("serve --check")
+        assert result.exit_code == 2
+        assert f"(RESPLOCK_{name.upper()})" in result.output
+        assert "includes quotes" in result.output
 
 
 @pytest.mark.parametrize(
