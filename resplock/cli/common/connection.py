@@ -70,7 +70,7 @@ _CREDENTIALS = (
     _option(
         "--password",
         envvar=["RESPLOCK_PASSWORD", "RESPLOCK_REQUIREPASS"],
-        help="The user's password. Use RESPLOCK_PASSWORD to keep it out of process listings.",
+        help="The user's password. Prefer RESPLOCK_PASSWORD, because ps shows a flag during startup.",
     ),
     _option(
         "--requirepass-file",
@@ -132,7 +132,7 @@ def _tls_options(*, certificate_from_environment: bool = True) -> tuple[Option, 
         _option(
             "--key-pass",
             envvar="RESPLOCK_KEY_PASS",
-            help="Passphrase of the private key. Use RESPLOCK_KEY_PASS to keep it out of process listings.",
+            help="Passphrase of the private key. Prefer RESPLOCK_KEY_PASS, as for the password.",
         ),
         _option(
             "--key-pass-file",

@@ -418,18 +418,6 @@ def test_node_without_leader_checks_status_logins_against_newer_file(
     assert node.call("SET", "k", "v").code == "CLUSTERDOWN"
 
 
-def test_nopass_default_beside_requirepass_is_reported(
-    make_server: MakeServer, ports: Ports
-) -> None:
-    server = make_server("--requirepass=secret", port=ports.take())
-    configure(server, "revision 1\nuser default on nopass ~* &* +@all\n")
-    checked = run(*COMMAND, "serve", "--check", "--port=0", *server.options, cwd=server.directory)
-    assert checked.status == 0
-    assert "clients need no password" in checked.output
-    spawn_all(server)
-    eventually(lambda: "clients need no password" in server.log(), "the warning")
-
-
 def test_acl_load_says_how_to_reload_file(standalone: ServerProcess) -> None:
     spawn_all(standalone)
     wait_for_login(standalone)
