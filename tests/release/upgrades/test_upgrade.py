@@ -80,8 +80,9 @@ def assert_consistent(cluster: Cluster) -> None:
     assert b"n1 and n2 and n3 are consistent" in report
 
 
-def take_snapshot(node: ClusterNode) -> None:
-    assert isinstance(node.call("RAFT.SNAPSHOT"), dict)
+def take_snapshot(node: ClusterNode) -> int:
+    """Return the index of a new snapshot. The node keeps the log from its previous snapshot on."""
+    return by_field(node.call("RAFT.SNAPSHOT"))["index"]
 
 
 def run_as_documented(example: pages.Example, node: ClusterNode) -> None:
@@ -121,8 +122,10 @@ class RollingRestart:
         self._cluster, self._release = cluster, release
         self._load, self._contender = load, contender
 
-    def install(self, node: ClusterNode, version: str) -> None:
+    def install(self, node: ClusterNode, version: str, *, wipes: bool = False) -> None:
         assert node.terminate() == 0
+        if wipes:
+            node.wipe()
         self._contender.wait_for_grant()
         self._load.run_until_replies(WARM_UP)
         node.settings = self._release(version)
@@ -200,12 +203,13 @@ def test_rolling_upgrade_from_level_15_raises_level_to_floor(
         n3.call_when_available("LOCK.BREAK", "cached")
         n1.options += (NO_CAMPAIGNS,)
         rolling.install(n1, __version__)
+        take_snapshot(n1)
         report = n3.call_when_available("RAFT.COMPARE")
         assert b"n2 and n3 are consistent" in report
         assert b"diverged" not in report
 
         # The old release gets a snapshot of level 15 in the current format, which it never writes itself.
-        take_snapshot(n1)
+        index = take_snapshot(n1)
         rolling.install(n1, PREVIOUS)
         assert_consistent(cluster)
         wait_for_level(cluster, 15)
@@ -214,6 +218,9 @@ def test_rolling_upgrade_from_level_15_raises_level_to_floor(
         rolling.install(n1, __version__)
         cluster.move_leadership("n1")
         wait_for_level(cluster, levels.FLOOR)
+        # The leader sends the same snapshot to an old node, which replays the log across the raise.
+        rolling.install(n2, PREVIOUS, wipes=True)
+        assert re.search(rf"snapshot received .*index={index} peer=n1", n2.log())
         assert_consistent(cluster)
         rolling.install(n2, __version__)
         rolling.install(n3, __version__)
