@@ -74,9 +74,9 @@ class ModelChecker:
         self._check_disconnect_order(entry)
         commands = without_transactions(entry)
         self._expiries.check_entry(commands, table)
-        self._releases.check_entry(commands, table)
+        self._releases.check_entry(commands)
         self._cancellations.check_entry(commands)
-        self._ties.check_entry(commands, table)
+        self._ties.check_entry(commands)
         check_transaction_isolation(entry)
         model, operations = self.model, entry.operations
         model.level = table.feature_level

@@ -124,7 +124,7 @@ class TieChecker:
         self._waiting: set[tuple[int, ClientId]] = set()
         """The tickets and connections of the commands that are blocked with ONCLOSE RELEASE."""
 
-    def check_entry(self, entry: AppliedEntry, table: LockTable) -> None:
+    def check_entry(self, entry: AppliedEntry) -> None:
         renewed = {(each.name, each.version) for each in entry.events if each.kind == "renewed"}
         self._untied |= renewed - self._granted.keys()
         for operation, outcome in zip(entry.operations, entry.outcomes, strict=True):
@@ -171,7 +171,7 @@ class ReleaseReplyChecker:
         self._released: defaultdict[tuple[LockName, bytes], set[int]] = defaultdict(set)
         """The fencing tokens that each owner has released since its latest grant, by lock and owner."""
 
-    def check_entry(self, entry: AppliedEntry, table: LockTable) -> None:
+    def check_entry(self, entry: AppliedEntry) -> None:
         """Check the releases of this entry. The order of commands and events within it is not known."""
         released = [each for each in entry.events if each.kind == "released" and not each.reason]
         for operation, outcome in zip(entry.operations, entry.outcomes, strict=True):

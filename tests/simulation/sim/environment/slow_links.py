@@ -9,7 +9,6 @@ takes seconds, as a large entry does on a real link.
 
 from __future__ import annotations
 
-from resplock import levels
 from tests.simulation.sim.environment.host import Process
 from tests.simulation.sim.environment.phase import Phase
 from tests.simulation.sim.environment.transfer import file_bytes
@@ -31,25 +30,11 @@ class SlowLinks(Phase):
         simulation.network.reorders = False  # both rules need TCP's order
         self._await_recovery()
         if len(simulation.hosts()) >= 3:
-            self._await_upgrade()
             self._check_catch_up()
             simulation.safety.coverage["slow link phases"] += 1
         # With more servers, two rivals can each win a pre-vote without the other.
         if len(simulation.hosts()) == 3 and self._knobs.breaks_ties and not self._knobs.lease:
             self._check_distant_failover()
-
-    def _await_upgrade(self) -> None:
-        """Wait for the newest feature level, because the link is sized for the traffic during an outage.
-
-        An outage postpones the raise until the follower returns. The commands that the old level rejected
-        would then multiply the traffic, and could make the link slower than the writes.
-        """
-
-        def is_upgraded() -> bool:
-            leader = self._leader()
-            return leader is not None and leader.node.table.feature_level == levels.NEWEST
-
-        self._await(is_upgraded, self._knobs.healed, "the feature level does not rise")
 
     def _check_catch_up(self) -> None:
         simulation, world = self._simulation, self._world
