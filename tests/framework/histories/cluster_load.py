@@ -13,9 +13,9 @@ import random
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
-from threading import Event, Thread
+from threading import Event, Lock, Thread
 from typing import Any, NamedTuple
 
 import redis
@@ -83,6 +83,7 @@ class Session(Thread):
         self.granted_at = 0.0
         """The send time of the latest command that was granted a new hold."""
         self.failure: Exception | None = None
+        self.in_batch = Lock()
         self._stopped = Event()
         self._returns_home = Event()
         self._nodes = nodes
@@ -103,7 +104,8 @@ class Session(Thread):
     def run(self) -> None:
         try:
             while self._await_connection():
-                self._batch()
+                with self.in_batch:
+                    self._batch()
                 self._stopped.wait(self._rng.uniform(0, 2 * self.pace_s))
         except Exception as error:  # noqa: BLE001 - raised where the thread is joined
             self.failure = error
@@ -266,6 +268,14 @@ class ClusterLoad:
         """Spread the clients over the nodes again. After a fault, they may all be on the same one."""
         for session in self.sessions:
             session.return_home()
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Wait for the clients' current batches, and delay their next ones until the end of the block."""
+        with ExitStack() as stack:
+            for session in self.sessions:
+                stack.enter_context(session.in_batch)
+            yield
 
     def run_until_replies(self, more: int) -> None:
         """Wait for `more` additional replies."""

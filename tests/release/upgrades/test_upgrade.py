@@ -240,12 +240,11 @@ def kill_with_uncommitted_tail(
         load.run_until_replies(5 * WARM_UP)
         leader = cluster.leader()
         (follower,) = (node for node in pair if node is not leader)
-        with leader.wire() as wire:
+        # A leader that waits for an earlier batch to commit appends nothing.
+        with load.paused():
             follower.kill9()
             before = leader.status()["last_log_index"]
-            wire.send("SCRIPT", "LOAD", "return 1")
-            eventually(lambda: leader.status()["role"] != "leader", "the leader steps down")
-        # A leader that waits for an earlier batch to commit appends nothing.
+        eventually(lambda: leader.status()["role"] != "leader", "the leader steps down")
         if leader.status()["last_log_index"] == before:
             return None
         leader.kill9()
