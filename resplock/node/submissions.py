@@ -55,3 +55,12 @@ def source_of(client: object) -> object:
 def source_behind(client: object) -> object:
     """Like `source_of`, but also for a client that completes its `submission` attribute, as EXEC's does."""
     return source_of(getattr(client, "submission", client))
+
+
+def is_read_only(client: object) -> bool:
+    """Return whether a client's connection has sent READONLY. A node's own components have not.
+
+    READONLY and READWRITE wait for the earlier replies, so the answer is the same for all outstanding queries
+    of a connection.
+    """
+    return bool(getattr(source_behind(client), "is_read_only", False))

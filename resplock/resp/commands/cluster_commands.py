@@ -106,15 +106,15 @@ COMMANDS = (
     """),
     _connection(flags=(*LOADING_STALE, Flag.FAST))("""
         READONLY
-        Lets a follower serve this connection's Redis read commands from its local state, which may be stale.
+        Lets a follower serve this connection's reads, even with `--on-follower redirect`.
 
-        LOCK.GET, LOCK.CHECK and the other LOCK commands are always linearizable, because cluster clients send
-        READONLY automatically and route unknown commands to arbitrary nodes.
+        Unlike in Redis, the reads stay linearizable: the follower forwards them to the leader. They therefore
+        need a quorum, and do not reduce the leader's load.
         -> simple string: OK.
     """),
     _connection(flags=(*LOADING_STALE, Flag.FAST))("""
         READWRITE
-        Reverts READONLY, so that all reads on this connection are linearizable again.
+        Reverts READONLY, so that a follower with `--on-follower redirect` redirects reads again.
         -> simple string: OK.
     """),
 )

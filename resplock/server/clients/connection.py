@@ -494,6 +494,11 @@ class Connection(asyncio.Protocol):
         return not self.replies.outstanding and not self.input.parsed and not self.async_waits
 
     @property
+    def is_read_only(self) -> bool:
+        """Whether READONLY is in effect; see `submissions.is_read_only`."""
+        return self.session.read_only
+
+    @property
     def protocol_version(self) -> int:
         """The version of RESP that the client speaks."""
         return self.output.protocol

@@ -131,8 +131,6 @@ class Dispatcher:
         """Route a bound command to the component that executes it."""
         if isinstance(bound, LocalCall):
             self._run_locally(connection, bound)
-        elif connection.session.reads_locally(command):
-            connection.output.reply_result(self._engine.node.query_stale(cast(Query, bound)))
         elif command.route is Route.READ:
             if command.is_batchable:
                 submission = connection.start_submission(Route.READ)

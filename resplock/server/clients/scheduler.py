@@ -109,6 +109,7 @@ class Scheduler:
         bind = fast_path.binder(argv)
         if bind is not None:
             return bind(argv, session.db)
+        # In redirect mode, a logged query would get MOVED, despite READONLY.
         if batch and not session.read_only and (bind_query := fast_path.query_binder(argv)):
             return LoggedQuery(bind_query(argv, session.db))
         script = fast_path.bind_script(argv, session.db)
@@ -195,7 +196,6 @@ def _may_join_queries(connection: Connection, command: Command) -> bool:
         and command.is_batchable
         and connection.replies.accepts_query
         and not connection.output.is_skipping
-        and not connection.session.reads_locally(command)
     )
 
 

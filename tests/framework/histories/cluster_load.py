@@ -367,8 +367,15 @@ class Trial:
         eventually(self._replicas_agree, "every node has the same locks")
 
     def _replicas_agree(self) -> bool:
-        first, *others = map(_local_owners, self.cluster)
-        return first is not None and all(other == first for other in others)
+        """Return whether every node has the leader's state. A single node has nothing to compare."""
+        ids = [node.id.encode() for node in self.cluster]
+        if len(ids) == 1:
+            return True
+        verdict = self.cluster.leader().call("RAFT.COMPARE")
+        assert "diverged" not in str(verdict), verdict  # a retry would find the node repaired
+        if not isinstance(verdict, bytes) or not verdict.endswith(b" are consistent"):
+            return False
+        return all(id in verdict for id in ids)
 
 
 def _flush(node: ClusterNode) -> None:
@@ -395,16 +402,3 @@ def holds_at(node: ClusterNode) -> State:
                 found[key] = Hold(lock[b"owner"].decode(), lock[b"version"], until)
             if cursor == b"0":
                 return found
-
-
-def _local_owners(node: ClusterNode) -> dict[bytes, bytes] | None:
-    """Return each lock's owner in the node's own replica, or None if the node serves no reads.
-
-    This uses Redis commands, because LOCK commands ignore READONLY.
-    """
-    with node.wire(protocol=3) as wire:
-        assert wire.call("READONLY") == "OK"
-        keys = wire.call("KEYS", "*")
-        if isinstance(keys, ErrorReply):
-            return None
-        return {key: wire.call("GET", key) for key in keys}

@@ -249,19 +249,16 @@ class TestCluster:
         assert " --requirepass=... " in line
         assert "secret" not in line
 
-    def test_readonly_get_works_on_last_surviving_node(self, make_cluster: MakeCluster) -> None:
+    def test_last_surviving_node_rejects_readonly_get(self, make_cluster: MakeCluster) -> None:
         cluster = make_cluster("--log-level=error").start()
         last, *others = sorted(cluster.pids, key=lambda id: id == cluster.leader)
         with cluster.wire(last) as wire:
             assert wire.map("LOCK.ACQUIRE", "k", "me", "TTL", 0)["status"] == b"granted"
             assert wire.call("READONLY") == "OK"
-            eventually(lambda: wire.call("GET", "k") is not None)
+            assert wire.call("GET", "k") == b"me"
             for id in others:
                 cluster.kill(id)
-            assert wire.call("GET", "k") == b"me"
             assert wire.call("LOCK.ACQUIRE", "j", "me").code in ("CLUSTERDOWN", "INDOUBT")
-            assert wire.call("LOCK.GET", "k").code == "CLUSTERDOWN", "nobody can tell its version"
-            assert wire.call("READWRITE") == "OK"
             assert wire.call("GET", "k").code == "CLUSTERDOWN"
 
     def test_exits_with_status_1_when_last_node_dies(self, make_cluster: MakeCluster) -> None:

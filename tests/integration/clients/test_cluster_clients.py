@@ -117,18 +117,24 @@ class TestStandaloneClient:
         assert len({reply["version"] for reply in replies}) == 1
 
 
+def count_stale_reads(cluster: Cluster) -> int:
+    """Return how many of 200 locks look free on a follower's READONLY connection just after their grant."""
+    stale = 0
+    with ExitStack() as stack:
+        leader, *followers = (
+            stack.enter_context(node.wire(protocol=3))
+            for node in (cluster.leader(), *cluster.followers())
+        )
+        assert [wire.call("READONLY") for wire in followers] == ["OK", "OK"]
+        for number in range(200):
+            assert leader.call("SET", f"fresh/{number}", "me", "NX", "PX", 30_000) == "OK"
+            stale += followers[number % 2].call("GET", f"fresh/{number}") != b"me"
+    return stale
+
+
 class TestReadOnly:
-    def test_follower_serves_local_reads_while_leader_is_paused(self, cluster: Cluster) -> None:
-        leader, (follower, other) = cluster.leader(), cluster.followers()
-        follower.call("LOCK.ACQUIRE", "own", "me", "TTL", 0)
-        with follower.wire(protocol=3) as wire:
-            assert wire.call("READONLY") == "OK"
-            eventually(lambda: wire.call("GET", "own") is not None, "it was applied there")
-            with paused(leader, other):  # so no new leader can serve the read either
-                assert wire.call("GET", "own") == b"me"
-            assert wire.call("READWRITE") == "OK"
-            cluster.leader().call("LOCK.RELEASE", "own", "me")
-            assert wire.call("GET", "own") is None
+    def test_followers_see_every_acknowledged_grant(self, cluster: Cluster) -> None:
+        assert count_stale_reads(cluster) == 0
 
     def test_writes_are_still_forwarded_to_leader(self, cluster: Cluster) -> None:
         with cluster.followers()[0].wire(protocol=3) as wire:
@@ -227,10 +233,28 @@ class TestRedirection:
                     assert moved_to(wire.call(*words)) == (slot, address)
                 assert owner_in_slots(follower) == address
                 assert wire.call("READONLY") == "OK"
-                assert moved_to(wire.call("LOCK.GET", "moved")) == (slot, address), "never stale"
-                assert wire.call("GET", "moved") is None
+                assert wire.call("LOCK.GET", "moved") is None
+                assert wire.call("KEYS", "moved") == []
+                assert moved_to(wire.call("DEL", "moved")) == (slot, address)
+                assert wire.call("READWRITE") == "OK"
+                assert moved_to(wire.call("GET", "moved")) == (slot, address)
         assert owner_in_slots(leader) == address
         assert by_field(leader.call("LOCK.ACQUIRE", "moved", "me"))["status"] == b"granted"
+
+    def test_readonly_reads_see_every_acknowledged_grant(self, redirecting: Cluster) -> None:
+        redirecting.restore()
+        assert count_stale_reads(redirecting) == 0
+
+    def test_readonly_pipeline_keeps_its_order(self, redirecting: Cluster) -> None:
+        redirecting.restore()
+        assert redirecting.leader().call("SET", "piped", "me") == "OK"
+        with client(redirecting.followers()[0]) as follower:
+            pipeline = follower.pipeline(transaction=False)
+            for line in ("READONLY", "GET piped", "DEL piped", "STRLEN piped", "KEYS piped"):
+                pipeline.execute_command(*line.split())
+            _, value, moved, *rest = pipeline.execute(raise_on_error=False)
+        assert isinstance(moved, redis.exceptions.MovedError)
+        assert [value, *rest] == [b"me", 2, [b"piped"]]
 
     def test_redirect_points_to_new_leader_after_failover(self, redirecting: Cluster) -> None:
         redirecting.restore()

@@ -69,9 +69,8 @@ def test_restricted_blake2_yields_same_digests_and_scan_order(
     assert restricted.call("RAFT.COMPARE") == b"n1 and n2 are consistent"
     pages = []
     for node in cluster:
-        with node.wire() as wire:
-            wire.call("READONLY")
-            pages.append(wire.call("SCAN", 0, "MATCH", "{tag}*", "COUNT", 100))
+        cluster.move_leadership(node.id)  # only the leader evaluates reads
+        pages.append(node.call_when_available("SCAN", 0, "MATCH", "{tag}*", "COUNT", 100))
     assert pages[0] == pages[1]
     assert pages[0][1]
     compared = run(*COMMAND, "compare", f"--port={restricted.port}", settings=restricted.settings)

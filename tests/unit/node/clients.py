@@ -62,7 +62,7 @@ def execute(trio: Trio, server: str, *operations: Any) -> list[Any]:
 
 def holder_of(server: Server, key: str = "a") -> bytes | None:
     """Return the lock's owner in this server's state machine, or None if the lock is free."""
-    info = server.node.query_stale(GetLock(name(key)))
+    info = server.peek(GetLock(name(key)))
     assert info is None or isinstance(info, LockInfo), info
     return info.owner if info else None
 

@@ -15,6 +15,7 @@ from resplock import levels
 from resplock.node import Node, NodeSettings
 from resplock.node.batches import Replies
 from resplock.node.messages import NodeMessage, decode, encode
+from resplock.node.requests.reads import evaluate
 from resplock.node.turn import TurnDriver, TurnIO
 from resplock.operations import (
     Acquire,
@@ -230,6 +231,10 @@ class Server(TurnIO):
         self.node.submit(caller, operations)
         self.settle()
         return caller.take()
+
+    def peek(self, query: Query) -> Result:
+        """Evaluate a query on this server's own state, which no client can do."""
+        return evaluate(self.node.table, query, self.node.clock_ms)
 
     def look(self, query: Query) -> Result:
         caller = Caller()

@@ -92,6 +92,5 @@ def test_hmget_cannot_repeat_long_value_without_limit(trio: Trio) -> None:
     caller, query = Caller(), find(read).bind(read, 0)
     for id in ("n1", "n2"):
         trio[id].node.submit_query(caller, query)
-        caller.deliver([trio[id].node.query_stale(query)])
     trio.settle()
-    assert [type(result) for result in caller.take()] == [CommandError] * 4
+    assert [type(result) for result in caller.take()] == [CommandError] * 2

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from msgspec.structs import replace
 
 from resplock import limits
@@ -24,6 +25,7 @@ from resplock.operations import (
     LoggedQuery,
     Moved,
     NoLeader,
+    Number,
     RecordOrigins,
     Released,
     Watch,
@@ -108,13 +110,21 @@ def test_follower_reads_are_linearizable(trio: Trio) -> None:
     assert isinstance(info, LockInfo)
 
 
-def test_stale_read_uses_follower_state(trio: Trio) -> None:
-    trio["n1"].node.submit(Caller(), [acquire("a")])
-    trio.settle()
+@pytest.mark.parametrize("redirects", [False, True])
+def test_lagging_follower_serves_readonly_reads_linearizably(redirects: bool) -> None:
+    trio = Trio(redirects=redirects)
+    trio.elect("n1")
     trio.pass_time(100)
-    info = trio["n2"].node.query_stale(GetLock(name("a")))
-    assert isinstance(info, LockInfo)
-    assert info.owner == b"me"
+    trio.drops_entries_to = {"n2"}
+    trio["n1"].node.submit(Caller(), [acquire("a")])
+    trio.pass_time(100)
+    assert trio["n2"].peek(GetLock(name("a"))) is None
+    caller = Caller()
+    caller.is_read_only = True
+    for query in (Exists((name("a"),)), GetLock(name("b")), DbSize(0)):
+        trio["n2"].node.submit_query(caller, query)
+    trio.pass_time(100)
+    assert caller.take() == [Number(1), None, 1]
 
 
 def test_command_returned_by_deposed_leader_is_retried(trio: Trio) -> None:

@@ -272,7 +272,7 @@ def test_pxat_retried_on_second_leader_has_correct_ttl() -> None:
     leader.node_outbox = forwarded
     trio.settle()
     assert caller.take() == [Done()]
-    assert leader.node.query_stale(GetTtl(name("a"), 1)) == Number(9_900)
+    assert leader.peek(GetTtl(name("a"), 1)) == Number(9_900)
 
 
 @pytest.mark.parametrize("jump_ms", [5_000, -5_000, 86_400_000, 1_001, -1_001])
@@ -519,7 +519,7 @@ def test_ttl_does_not_run_without_leader(trio: Trio) -> None:
         server.outbox.clear()
     trio.elect("n1")
     trio.pass_time(1_000)
-    info = leader.node.query_stale(GetLock(name("a")))
+    info = leader.peek(GetLock(name("a")))
     assert isinstance(info, LockInfo)
     assert 1_900 <= info.ttl_ms <= 2_000
     check_stamps(leader)

@@ -92,14 +92,13 @@ def test_replaying_follower_forwards_commands(trio: Trio) -> None:
     trio.pass_time(100)
     follower = trio["n3"]
     assert follower.node.is_loading
-    assert follower.node.query_stale(GetLock(acquire(1).name)) == Loading()
     caller = Caller()
     follower.node.submit(caller, [acquire(COMMANDS)])
     trio.pass_time(100)
     assert [type(result) for result in caller.take()] == [Granted]
     assert follower.node.is_loading
     trio.pass_time(10 * COMMANDS)
-    assert isinstance(follower.node.query_stale(GetLock(acquire(1).name)), LockInfo)
+    assert isinstance(follower.peek(GetLock(acquire(1).name)), LockInfo)
 
 
 def test_replay_yields_between_turns() -> None:

@@ -309,7 +309,6 @@ class FakeEngine:
             keeps_events=False,
             take_events=list,
             on_acl_change=lambda rules_changed_at, apply_current_rules: None,
-            query_stale=lambda query: self._execute(query, False),
         )
         self.on_users_changed: Callable[[], None] = lambda: None
         self.on_turn: Callable[[], None] = lambda: None

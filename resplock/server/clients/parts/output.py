@@ -19,9 +19,6 @@ from resplock.resp.replies import PIPELINE_ENCODERS, Encoders, encode, encode_re
 from resplock.resp.values import ErrorValue
 from resplock.server.reporting.error_counts import ErrorCounts
 
-READ_BATCH_MAX = 16
-"""The maximum number of query replies per write. Each can be about 15 KB."""
-
 
 class Skip(enum.Enum):
     """The command whose reply CLIENT REPLY SKIP mutes."""
@@ -95,12 +92,6 @@ class Output:
             self.errors.record(self._buffered[-1])
         # Write a large reply now, so that backpressure can stop the client's next command.
         if len(self._buffered[-1]) > OUTPUT_PAUSE_BYTES:
-            self.flush()
-
-    def reply_result(self, result: Result) -> None:
-        """Buffer the result of a query that was served from local state."""
-        self._buffered.append(self._encoders[type(result)](result))
-        if len(self._buffered) >= READ_BATCH_MAX:
             self.flush()
 
     def reply_unmuted(self, value: Any) -> None:

@@ -13,7 +13,9 @@ from typing import Final, final
 
 from resplock.node.submissions import Submission
 from resplock.resp.commands import Route
-from resplock.server.clients.parts.output import READ_BATCH_MAX
+
+READ_BATCH_MAX = 16
+"""The most queries that a connection has outstanding. Each reply can be about 15 KB."""
 
 _LOG: Final = Route.LOG
 """A module-level `Final` alias, which the compiled build loads faster than an enum attribute."""

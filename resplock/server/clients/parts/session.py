@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import final
 
-from resplock.resp.commands import Command, Group, Route
+from resplock.resp.commands import Command
 from resplock.server.clients.parts.transaction import Transaction
 from resplock.types import LockName
 
@@ -24,7 +24,7 @@ class Session:
         self.no_evict = False
         self.no_touch = False
         self.read_only = False
-        """Whether READONLY is in effect, which allows queries from this node's possibly stale state."""
+        """Whether READONLY is in effect, so that a follower never redirects the client's queries."""
         self.subscriptions = 0
         self.transaction: Transaction | None = None
         """The commands queued since MULTI; None outside of a transaction."""
@@ -66,10 +66,6 @@ class Session:
         if self.transaction is None:
             return bool(self.missed_changes)
         return not self.missed_changes <= self.transaction.connection_changes
-
-    def reads_locally(self, command: Command) -> bool:
-        """Return whether READONLY allows serving a query from this node's possibly stale state."""
-        return self.read_only and command.route is Route.READ and command.group is not Group.LOCK
 
     @property
     def transaction_bytes(self) -> int:

@@ -24,7 +24,6 @@ import org.redisson.api.RSemaphore;
 import org.redisson.api.RateType;
 import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
-import org.redisson.config.ReadMode;
 
 /**
  * What programs do with Redisson's lock objects: java RedissonLocks.java SERVER WAY ADDRESS...
@@ -91,9 +90,7 @@ public class RedissonLocks {
         // Each thread that waits for a fair lock has a channel, and 250 are the default.
         switch (way) {
             case "cluster":
-                // By default, isLocked() reads from a follower, whose state may be stale.
-                config.useClusterServers().setSubscriptionsPerConnection(50).setReadMode(ReadMode.MASTER)
-                    .setNodeAddresses(addresses);
+                config.useClusterServers().setSubscriptionsPerConnection(50).setNodeAddresses(addresses);
                 break;
             case "sentinel":
                 config.useSentinelServers().setSubscriptionsPerConnection(50).setMasterName("resplock")

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from itertools import count
 
 from resplock.node import Client
-from resplock.node.submissions import Submission
+from resplock.node.submissions import Submission, is_read_only
 from resplock.operations import Result
 from tests.simulation.sim.environment.world import Violation
 
@@ -18,6 +18,7 @@ class CheckedSource:
     def __init__(self, process_id: str, client: Client) -> None:
         self._process_id = process_id
         self.client = client
+        self.is_read_only = is_read_only(client)
         self.pending: deque[tuple[Submission, Sequence[object]]] = deque()
         self._numbers = count()
 

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from resplock.node import leader
 from resplock.node.batches import Batch, BatchState
+from resplock.node.forwarder import Forwarder
 from resplock.node.requests import pipeline
 from resplock.node.requests.backlog import Backlog
 from resplock.node.requests.forwarded_outcomes import origins_of, resolve
@@ -20,6 +21,7 @@ from tests.simulation.sim.mutants.mutation import (
     BUSY,
     DENSE_PIPELINES,
     Patch,
+    edit_source,
     mutant_with,
 )
 from tests.simulation.sim.small_limits import PIPELINE_DEPTH, batch_limits
@@ -108,3 +110,14 @@ def timed_out_batch_gets_second_reply(patch: Patch) -> None:
         real(self, batch, results)
 
     patch.setattr(Pipeline, "on_applied", applied)
+
+
+@mutant_with(**BUSY | {"redirects": True, "faults": {}, "faulty": 2 * S, "healed": 1 * S})
+def follower_serves_readonly_reads_locally(patch: Patch) -> None:
+    """H1: as in 0.11.0, a follower evaluates the reads of a READONLY connection on its own state."""
+    edit_source(
+        patch,
+        Forwarder.redirect,
+        "self.reads.queued.append((client, query))",
+        "self.replies.append((client, [self.reads.evaluate(self.table, query, self.table.clock_ms)]))",
+    )

@@ -129,6 +129,8 @@ class Connection:
         self.process = process
         self.id = process.client_id()
         self.sender = sender_of(getattr(client, "owner", b""), self.id)
+        self.is_read_only = self.id.serial % 2 == 1
+        """Whether the client has sent READONLY, so that a follower in redirect mode serves its reads."""
         self.is_open = True
         self.calls: deque[Call] = deque()
         self.has_sent_id = False

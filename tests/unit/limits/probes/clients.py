@@ -148,7 +148,7 @@ def start_together(*inputs: bytes) -> bool:
     return started == sum(counts)
 
 
-probe("server.clients.parts.output.READ_BATCH_MAX")(lambda n: start_together(b"GET k\n" * n))
+probe("server.clients.parts.reply_order.READ_BATCH_MAX")(lambda n: start_together(b"GET k\n" * n))
 probe("SLOW_STEPS_INFLIGHT_MAX", 20)(lambda n: start_together(*[b"HGETALL k\n"] * n))
 
 

@@ -390,7 +390,7 @@ def test_disconnect_is_logged_once_leader_is_elected(trio: Trio) -> None:
     trio.isolated = set()
     trio.pass_time(6 * ELECTION_TIMEOUT_MS)
     assert trio["n2"].node.pending_disconnects == 0
-    [info] = [trio["n1"].node.query_stale(GetLock(name("a"), waiters=True))]
+    info = trio["n1"].peek(GetLock(name("a"), waiters=True))
     assert isinstance(info, LockInfo)
     assert b"n2" not in [waiter.owner for waiter in info.waiters or ()]
     assert second.take() == []

@@ -8,7 +8,7 @@ import pytest
 
 from resplock import levels, limits
 from resplock.errors import CommandError
-from resplock.operations import Done, GetString, Granted, NoLeader, SetString
+from resplock.operations import Done, Granted, SetString
 from resplock.types import Index
 from tests.unit.node.poison import (
     ALL,
@@ -116,7 +116,7 @@ def test_skip_needs_operator_while_voter_is_disconnected(bug: Bug) -> None:
         leader.recovery.skipper.blocked_reason()
         == "there is no connection to n3, which may have applied it"
     )
-    assert leader.query_stale(GetString(name("a"))) == NoLeader(leader.recovery.health.reason)
+    assert leader.core.is_degraded
     index = failed_index(trio)
     refused = skip(trio, index + 1)
     assert isinstance(refused, CommandError)

@@ -14,7 +14,6 @@ from resplock.operations import (
     GetString,
     Granted,
     InDoubt,
-    NoLeader,
     SetString,
 )
 from resplock.types import NodeId
@@ -255,10 +254,10 @@ def test_trusted_node_stays_diverged_if_transfer_cannot_start(
     assert is_degraded(trio["n3"])
 
 
-def test_diverged_node_rejects_stale_reads_but_forwards() -> None:
+def test_diverged_node_forwards_reads_and_writes() -> None:
     trio = with_diverged_n3()
     node = trio["n3"].node
-    assert node.query_stale(GetString(name("a"))) == NoLeader(node.recovery.health.reason)
+    assert node.core.is_degraded
     caller = Caller()
     node.submit_query(caller, GetString(name("a")))
     node.submit(caller, [acquire("new")])

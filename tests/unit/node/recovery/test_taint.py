@@ -6,7 +6,7 @@ import pytest
 
 from resplock import levels, limits
 from resplock.node.admin_requests import SkipCommand
-from resplock.operations import Done, GetString, NoLeader, SetString
+from resplock.operations import Done, SetString
 from resplock.raft.entries import EntryKind, skipped_range_of
 from resplock.state.snapshots import restore
 from resplock.state.snapshots.frozen_table import FrozenTable
@@ -81,7 +81,7 @@ def check_recovery(trio: Trio, id: str) -> None:
     def has_recovered() -> bool:
         core = server.node.core
         if core.skips.indexes_between(1, core.last_index, core.commit_index) and has_poison(server):
-            assert isinstance(server.node.query_stale(GetString(POISON.name)), NoLeader)
+            assert core.is_degraded or server.node.not_ready_reason is not None
         return are_healthy(trio) and not has_poison(server)
 
     pass_until(trio, has_recovered)

@@ -83,7 +83,7 @@ def test_congested_link_gets_no_replies_until_queries_are_repeated(trio: Trio) -
     trio.drops_entries_to = {"n2"}
     leader.node.submit(Caller(), [write])
     trio.pass_time(200)
-    expected = [leader.node.query_stale(query) for query in reads]
+    expected = [leader.peek(query) for query in reads]
     assert VALUE in repr(expected[0])
     for query in reads * QUERIES:
         follower.node.submit_query(caller, query)

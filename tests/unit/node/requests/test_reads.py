@@ -308,10 +308,10 @@ def test_internal_error_fails_only_that_query(monkeypatch: pytest.MonkeyPatch) -
     server = Server().lead()
     server.do(acquire("a"))
     monkeypatch.setattr("resplock.node.requests.reads.queries.evaluate", fail)
-    for found in (server.look(GetLock(name("a"))), server.node.query_stale(GetLock(name("a")))):
-        assert isinstance(found, CommandError)
-        assert found.text == "internal error (this is a bug, please report it): KeyError: 'a fault'"
-    assert [type(fault) for fault in server.node.take_query_errors()] == [KeyError, KeyError]
+    found = server.look(GetLock(name("a")))
+    assert isinstance(found, CommandError)
+    assert found.text == "internal error (this is a bug, please report it): KeyError: 'a fault'"
+    assert [type(fault) for fault in server.node.take_query_errors()] == [KeyError]
     assert server.node.take_query_errors() == []
     monkeypatch.undo()
     assert not isinstance(server.look(GetLock(name("a"))), CommandError)

@@ -118,7 +118,7 @@ def test_readonly_read_is_not_added_to_log_batch(server: FakeServer, client: Fak
     ask(server, client, b"READONLY")
     client.send(ACQUIRE + array(b"GET", b"a"))
     assert len(server.engine.waiting) == 1
-    assert rounds(server) == 1
+    assert rounds(server) == 2
     assert client.take() == [granted(1), b"me"]
 
 

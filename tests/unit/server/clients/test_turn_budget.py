@@ -6,7 +6,7 @@ import pytest
 
 from resplock import limits
 from resplock.server.clients import turn_budget as module
-from resplock.server.clients.parts.output import READ_BATCH_MAX
+from resplock.server.clients.parts.reply_order import READ_BATCH_MAX
 from tests.unit.server.fakes import FakeServer, array
 
 WORK_MS = limits.CLIENTS_MS_PER_TURN / 4

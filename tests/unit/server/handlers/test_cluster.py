@@ -241,19 +241,15 @@ class TestUnreachableNodes:
 
 
 class TestReadonly:
-    def test_readonly_reads_are_served_from_local_state(self, follower: FakeServer) -> None:
+    @pytest.mark.parametrize("read", [b"GET k", b"KEYS *", b"LOCK.CHECK k 1"])
+    def test_readonly_read_waits_for_leader(self, follower: FakeServer, read: bytes) -> None:
         client = follower.connect()
         ask(follower, b"READONLY", client=client)
-        for words, expected in [([b"GET", b"k"], None), ([b"MGET", b"k"], [None])]:
-            assert ask(follower, *words, client=client) == expected
-        assert not follower.engine.waiting, "nobody else was asked"
-
-    def test_readonly_lock_check_still_goes_to_leader(self, follower: FakeServer) -> None:
-        client = follower.connect()
-        ask(follower, b"READONLY", client=client)
-        client.call(b"LOCK.CHECK", b"k", b"1")
+        client.call(*read.split())
         follower.loop.run()
-        assert client.take() == [], "the leader is asked"
+        assert client.take() == []
+        follower.settle()
+        assert len(client.take()) == 1
 
     def test_readonly_read_reports_errors(self, follower: FakeServer) -> None:
         client = follower.connect()
@@ -281,7 +277,7 @@ class TestReadonly:
         assert rest[:3] == [b"me", b"OK", b"me"]
         assert rest[4:] == [None, b"OK", None]
 
-    def test_local_read_waits_for_earlier_linearizable_read(self, follower: FakeServer) -> None:
+    def test_readonly_reads_keep_their_order(self, follower: FakeServer) -> None:
         client = follower.connect()
         client.call(b"LOCK.ACQUIRE", b"k", b"me")
         follower.settle()
@@ -298,7 +294,7 @@ class TestReadonly:
         client.call(b"CLIENT", b"REPLY", b"SKIP")
         client.call(b"GET", b"k")
         client.call(b"PING")
-        follower.loop.run()
+        follower.settle()
         assert client.take() == [b"PONG"]
 
 

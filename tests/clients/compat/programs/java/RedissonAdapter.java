@@ -5,7 +5,6 @@ import org.redisson.Redisson;
 import org.redisson.api.RLock;
 import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
-import org.redisson.config.ReadMode;
 
 /** Redisson on the production setup. The last part of a lock's name selects its type. */
 final class RedissonAdapter implements Locks {
@@ -22,7 +21,6 @@ final class RedissonAdapter implements Locks {
             case "cluster" -> config.setSlavesSyncTimeout(10)
                 .setCheckLockSyncedSlaves(false)
                 .useClusterServers()
-                .setReadMode(ReadMode.MASTER)
                 .setScanInterval(1000)
                 .setMasterConnectionMinimumIdleSize(IDLE_CONNECTIONS)
                 .addNodeAddress(nodes);
