@@ -78,8 +78,10 @@ class Wire:
         user: str = "default",
         tls: ssl.SSLContext | None = None,
         patience_s: float = DEADLINE_S,
+        connected: socket.socket | None = None,
     ) -> None:
-        self._socket = socket.create_connection((host, port), patience_s)
+        """connected: a socket to use instead of opening one."""
+        self._socket = connected or socket.create_connection((host, port), patience_s)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls is not None:
             self._socket = tls.wrap_socket(self._socket, server_hostname=host)

@@ -24,6 +24,7 @@ from typing import Any, Final, TypeAlias, cast, final
 
 import structlog
 
+from resplock import levels
 from resplock.errors import ProtocolError
 from resplock.limits import PUBSUB_BUFFER_BYTES_MAX
 from resplock.node.submissions import Submission
@@ -87,6 +88,8 @@ class Connection(asyncio.Protocol):
         self.created_ms = 0
         self.sender = b""
         """The client's packed user, name and address, which are recorded in its holds."""
+        self.is_sender_tagged = False
+        """Whether `sender` is unique to this connection, which needs feature level RELEASE_0_12."""
         self.session = Session()
         self.login = Login(registry.auth.default)
         self.input = Input()
@@ -114,7 +117,7 @@ class Connection(asyncio.Protocol):
             self.is_tls = True
             self.output.set_encoders(self._registry.tls_encoders)
         rejection = self._registry.admit(self, stream)
-        self._update_sender()
+        self.update_sender()
         if rejection is not None:
             self.output.reply_unmuted(rejection)  # not counted as a command error
             self.close()
@@ -458,16 +461,20 @@ class Connection(asyncio.Protocol):
         """Switch to a user's permissions."""
         self.login.set_access(access)
         self._registry.user_changed(self)
-        self._update_sender()
+        self.update_sender()
         self.fast_path.set_access(access)
 
     def set_name(self, name: bytes) -> None:
         """Set the client's name, for CLIENT SETNAME and HELLO."""
         self.session.name = name
-        self._update_sender()
+        self.update_sender()
 
-    def _update_sender(self) -> None:
-        self.sender = pack_sender(self.user_name, self.session.name, self.address)
+    def update_sender(self) -> None:
+        """Recompute `sender`, after a change of the user, the name or the feature level."""
+        node = self._engine.node
+        self.is_sender_tagged |= node.table.feature_level >= levels.RELEASE_0_12
+        client = node.client_id(self.attachment.serial) if self.is_sender_tagged else None
+        self.sender = pack_sender(self.user_name, self.session.name, self.address, client)
 
     # --- views -----------------------------------------------------------------------------------
 

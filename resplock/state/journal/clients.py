@@ -1,6 +1,6 @@
 """Group connections into services.
 
-Pure. The arguments are senders, from `operations.pack_sender`: the user, the client name and `HOST:PORT`,
+Pure. The arguments are senders, from `operations.pack_sender`: the user, the client name and `HOST:PORT#TAG`,
 separated by NUL bytes. A sender is empty if the log does not record it.
 """
 

@@ -13,8 +13,7 @@ machine cannot tell it from a live command, so no command may simply take the ti
 - A hold stores only its latest sender. From RELEASE_0_8 on, it therefore also records whether any other
   connection has acquired or renewed it (`Hold.has_other_connections`).
 
-The last two rules identify a connection by a checksum of its source address and port. Connections to two
-different nodes can share both, and then count as one.
+The last two rules identify a connection by a checksum of its address and its tag; see `operations.senders`.
 
 A waiter from LOCK.ENQUEUE collects connections in the same way (`QueueEntry.copy_clients`), and passes them
 on to its hold. A blocked waiter needs none, because a command that loses its waiter gets an error.

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterator
 
 import pytest
 
 from tests.framework.cluster import Cluster, ClusterNode, paused
-from tests.framework.waiting import eventually
+from tests.framework.platforms import needs_linux
+from tests.framework.waiting import DEADLINE_S, eventually
 from tests.framework.wire import Wire, by_field
 
 TIED = ("TTL", 0, "ONCLOSE", "RELEASE")
@@ -72,6 +74,38 @@ def test_renewal_does_not_let_connection_tie_lock_of_another(cluster: Cluster, l
             assert wire.map("LOCK.ACQUIRE", key, "a", *TIED, "REQUEST", key)["status"] == b"granted"
     eventually(lambda: owner_of(cluster.leader(), "renewed/marker") is None)
     assert live.map("LOCK.ACQUIRE", "renewed", "b")["status"] == b"held"
+
+
+def from_same_port(*nodes: ClusterNode) -> list[Wire]:
+    """Return a connection to each node, all from one source address and port."""
+    sockets, source = [socket.socket() for _ in nodes], ("127.0.0.1", 0)
+    for each in sockets:
+        each.settimeout(DEADLINE_S)
+        each.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        each.bind(source)
+        source = each.getsockname()
+    for each, node in zip(sockets, nodes, strict=True):
+        each.connect((node.host, node.port))
+    return [Wire(0, connected=each) for each in sockets]
+
+
+@needs_linux  # where two sockets can bind one port with SO_REUSEADDR
+@pytest.mark.parametrize("is_tied_first", [False, True])
+def test_connections_from_same_address_and_port_are_distinct(
+    cluster: Cluster, live: Wire, is_tied_first: bool
+) -> None:
+    key = f"shared-port/{is_tied_first}"
+    plain, tied = from_same_port(*cluster.followers())
+    with plain:
+        with tied:
+            acquires = [(plain, ("TTL", 0)), (tied, (*TIED, "REQUEST", key))]
+            for wire, options in reversed(acquires) if is_tied_first else acquires:
+                assert wire.map("LOCK.ACQUIRE", key, "a", *options)["status"] == b"granted"
+            assert tied.map("LOCK.ACQUIRE", f"{key}/marker", "a", *TIED)["status"] == b"granted"
+        eventually(lambda: owner_of(cluster.leader(), f"{key}/marker") is None)
+        assert live.map("LOCK.ACQUIRE", key, "b")["status"] == b"held"
+        address = live.map("LOCK.GET", key)["address"]
+        assert b" addr=%b " % address in plain.call("CLIENT", "INFO")
 
 
 def test_connection_ties_its_own_untied_lock(cluster: Cluster, live: Wire) -> None:

@@ -239,9 +239,8 @@ class _Writer:
             self.connection_key(connection_key(packed))
 
     def connection_key(self, key: int) -> None:
-        self.connection(
-            next((each for each in self.connections if connection_key(sender(each)) == key), 0)
-        )
+        keys = {connection_key(sender(each, self.world.level)): each for each in self.connections}
+        self.connection(keys.get(key, 0))
 
     def request(self, request: bytes) -> None:
         self.out.append(self.requests.get(request, 0))

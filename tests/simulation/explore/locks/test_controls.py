@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from binascii import crc32
 from collections.abc import Callable
 from typing import NamedTuple
 
@@ -9,7 +10,7 @@ import pytest
 
 from resplock import levels, limits
 from resplock import operations as ops
-from resplock.state.locks import acquire, cancellation, requests
+from resplock.state.locks import acquire, cancellation, requests, ties
 from tests.simulation.explore.locks import alphabets
 from tests.simulation.explore.locks.alphabets import ALPHABETS
 from tests.simulation.explore.locks.space import LockSpace
@@ -27,6 +28,11 @@ def early_cancellation_is_forgotten(patch: Patch) -> None:
     patch.setattr(
         cancellation, "_reject_in_advance", lambda store, operation, index: ops.Cancelled(0)
     )
+
+
+def address_identifies_connection(patch: Patch) -> None:
+    """I65: as in 0.11.0, connections with the same source address and port count as one."""
+    patch.setattr(ties, "connection_key", lambda sender: crc32(ops.unpack_sender(sender).address))
 
 
 def owner_keeps_one_request(patch: Patch) -> None:
@@ -90,6 +96,13 @@ CONTROLS = {
         EXISTS,
         5,
         mutant=late_requests.abandoned_request_ties_untied_hold,
+        without=(*IDLE, "RETRY"),
+    ),
+    "connections share address and port": Control(
+        "mixed/plain,ONCLOSE",
+        EXISTS,
+        4,
+        mutant=address_identifies_connection,
         without=(*IDLE, "RETRY"),
     ),
     "request shortens delay": Control(

@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 import hiredis
 from msgspec.structs import replace
 
+from resplock import levels
 from resplock import operations as ops
 from resplock.operations.connection_bound import is_connection_bound
 from resplock.resp.commands import find
@@ -76,7 +77,10 @@ def client_id(connection: int) -> ops.ClientId:
 
 
 @cache
-def sender(connection: int) -> bytes:
+def sender(connection: int, level: int = levels.FLOOR) -> bytes:
+    """Return a connection's sender. Once senders have tags, all connections share one address and port."""
+    if level >= levels.RELEASE_0_12:
+        return ops.pack_sender(b"default", b"", "client:1", client_id(connection))
     return ops.pack_sender(b"default", b"", f"client:{connection}")
 
 
@@ -106,6 +110,7 @@ class World:
         table = LockTable()
         table.raise_level(level)
         self.chunks, self.database = snapshot(table), database
+        self.level = level
         self.now_ms = self.index = 1
         self.serial = 0  # the last number given to a connection or a request
         self.reader = BeliefReader()
@@ -410,7 +415,10 @@ class World:
         self._end_waits()
 
     def _apply(self, operation: ops.Operation, connection: int) -> ops.Answer:
-        table, packed = self._restored_table(), sender(connection) if connection else b""
+        table, packed = (
+            self._restored_table(),
+            sender(connection, self.level) if connection else b"",
+        )
         if self.lagging_since_ms:
             # A real backlog needs thousands of locks. Instead, the entry starts when nothing was due yet.
             table.set_clock(self.lagging_since_ms)

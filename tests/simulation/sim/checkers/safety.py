@@ -33,7 +33,7 @@ from resplock.operations import (
     WaitEnded,
     decode_batch_with_senders,
 )
-from resplock.operations.senders import address_of
+from resplock.operations.senders import tagged_address_of
 from resplock.raft.entries import (
     Configuration,
     Entry,
@@ -803,7 +803,7 @@ def _senders_in(process: Process, first: int) -> list[bytes]:
 
 def _connections_in(process: Process, first: int) -> dict[int, bytes]:
     """Return the address of each command's client in a log entry, by index."""
-    return dict(enumerate(map(address_of, _senders_in(process, first)), first))
+    return dict(enumerate(map(tagged_address_of, _senders_in(process, first)), first))
 
 
 def _coverage_labels(entry: Applied) -> Iterator[str]:
