@@ -239,11 +239,22 @@ class Store:
         """Return the `CachedReply.connection` for a request from this sender."""
         return 0 if self.legacy.evicts_oldest_reply else connection_key(sender)
 
-    def is_request_queued(self, owner: bytes, request: bytes) -> bool:
-        """Return whether a REQUEST ID belongs to a waiter, so that only the wait's end may cache a reply."""
+    def is_request_queued(self, owner: bytes, request: bytes, names: Sequence[LockName]) -> bool:
+        """Return whether a REQUEST ID belongs to a waiter for any of these locks.
+
+        Only the end of that wait may then cache a reply.
+        """
         if self.legacy.queued_request_can_be_reused:
             return False
-        return self.queues.has_request(owner, request)
+        if not self.queues.has_request(owner, request):
+            return False
+        if self.legacy.request_ids_span_keys:
+            return True
+        for name in names:
+            waiter = self.queues.find_waiter((name,), owner)
+            if waiter is not None and waiter.request == request:
+                return True
+        return False
 
     # --- mutations --------------------------------------------------------------------------------
 

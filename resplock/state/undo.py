@@ -14,13 +14,13 @@ elements. The only exception is that newly cached scripts stay cached.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeAlias
 
 from resplock.operations import Answer
 from resplock.state.components.backoff import MeanHoldTimes
 from resplock.state.components.collections import CollectionUndoLog
 from resplock.state.components.records import CachedReply, Lock, QueueEntry
-from resplock.state.components.reply_cache import ReplyCache, request_key
+from resplock.state.components.reply_cache import ReplyCache
 from resplock.state.components.script_clock import ScriptClock
 from resplock.state.containers.slotmap import SlotMap
 from resplock.types import LockName
@@ -59,17 +59,32 @@ class BufferedHoldTimes(MeanHoldTimes):
         self.observed.append((name, held_ms))
 
 
+_RequestKey: TypeAlias = tuple[bytes, bytes, LockName]
+"""An owner, a REQUEST ID and a key of its scope."""
+
+
 class BufferedReplyCache(ReplyCache):
     """A wrapper around the REQUEST reply cache that keeps new replies in `buffered`."""
 
     def __init__(self, reply_cache: ReplyCache) -> None:
         self.inner = reply_cache
-        self.buffered: dict[LockName, CachedReply] = {}
+        self.buffered: dict[_RequestKey, CachedReply] = {}
+        """By the first key of each reply's scope."""
+        self._first_keys: dict[_RequestKey, _RequestKey] = {}
+        """Maps each key of a scope to its first. A rollback leaves stale entries."""
         self.overwritten: list[CachedReply] = []
         """The replies that `update` has replaced, in order."""
 
-    def get(self, owner: bytes, request: bytes) -> CachedReply | None:
-        return self.buffered.get(request_key(owner, request)) or self.inner.get(owner, request)
+    def get(self, owner: bytes, request: bytes, names: Sequence[LockName]) -> CachedReply | None:
+        oldest: CachedReply | None = None
+        for name in self.inner.scope(names):
+            key = self._first_keys.get((owner, request, name))
+            cached = None if key is None else self.buffered.get(key)
+            if cached is None or name not in self.inner.scope(cached.names):
+                continue
+            if oldest is None or cached.sequence < oldest.sequence:
+                oldest = cached
+        return self.inner.get(owner, request, names) or oldest
 
     def add(
         self,
@@ -83,8 +98,11 @@ class BufferedReplyCache(ReplyCache):
         is_revocable: bool = False,
         connection: int = 0,
     ) -> None:
+        scope = self.inner.scope(names)
+        for name in scope:
+            self._first_keys[owner, request, name] = owner, request, scope[0]
         # Until `flush`, `deadline_ms` holds the timestamp.
-        self.buffered[request_key(owner, request)] = CachedReply(
+        self.buffered[owner, request, scope[0]] = CachedReply(
             owner,
             request,
             index,
@@ -101,14 +119,14 @@ class BufferedReplyCache(ReplyCache):
         return self.inner.next_sequence(index) + len(self.buffered)
 
     def update(self, cached: CachedReply) -> None:
-        before = self.get(cached.owner, cached.request)
+        before = self.get(cached.owner, cached.request, cached.names)
         assert before is not None, "REQUEST ID has no cached reply"
         self.overwritten.append(before)
         self.overwrite(cached)
 
     def overwrite(self, cached: CachedReply) -> None:
         """Update a reply, wherever it is stored, without recording the change."""
-        key = request_key(cached.owner, cached.request)
+        key = cached.owner, cached.request, self.inner.scope(cached.names)[0]
         if key in self.buffered:
             self.buffered[key] = cached
         else:

@@ -62,6 +62,12 @@ class Users:
         """Return all users, sorted by name."""
         return [self._by_name[name] for name in sorted(self._by_name)]
 
+    def with_truncated_name(self, name: bytes) -> list[bytes]:
+        """Return the names of the users that `pack_sender` records as `name`, sorted."""
+        if len(name) < limits.SENDER_FIELD_BYTES_MAX:
+            return [name] if name in self._by_name else []
+        return sorted([each for each in self._by_name if each.startswith(name)])
+
     def permissions(self, name: bytes) -> Permissions:
         """Return a user's permissions. A deleted user has none."""
         found = self._permissions.get(name)

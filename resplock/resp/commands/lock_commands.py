@@ -169,15 +169,17 @@ COMMANDS = (
         An acquire with REQUEST may [arrive late](locking.md#late-and-repeated-commands). Once the request has
         been answered or canceled, a copy has no effect. Before that, it can extend the owner's lock, but it
         never shortens the TTL or DELAY, and its ONCLOSE RELEASE does not apply to a lock that another
-        connection acquired without it. A command that reuses an ID for another lock, for a release, or for a
-        granted lock in another mode gets ERR, even while the first command waits.
+        connection acquired without it. An ID belongs to its owner and its keys, so a command for other keys
+        is a separate request. On any of the same keys, a command that reuses the ID for a different list of
+        keys, for a release, or for a granted lock in another mode gets ERR, even while the first command
+        waits.
 
         An ID is remembered for {limits.REPLY_CACHE_TTL_MS} ms, with two exceptions. While the cluster has
         {limits.REQUESTS_MAX} IDs, an ID is kept until {limits.REQUESTS_PER_LIGHT_USER} newer ones have
         arrived from its owner or its connection, or {limits.REQUESTS_MAX} from all clients. A flood therefore
         displaces its own IDs first, unless each request has a new owner and connection. While the data
-        exceeds 75% of the memory limit, an ID is kept for {limits.REPLY_CACHE_TTL_MS_MIN} ms if it is among
-        its owner's latest {limits.REQUESTS_PER_OWNER}, unless the first limit applies too.
+        exceeds 75% of the memory limit, an ID is kept for {limits.REPLY_CACHE_TTL_MS_MIN} ms,
+        unless the first limit applies too.
 
         With WAIT, the command blocks until the lock is granted or the wait times out. Set your [client's read
         timeout](waiting.md#read-timeouts) higher than WAIT. The queue is fair: a new attempt never overtakes

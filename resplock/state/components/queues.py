@@ -126,7 +126,7 @@ class WaitQueues:
         self._by_lock: dict[LockName, WaitQueue] = {}
         self.by_owner: MultiMap[bytes, int] = MultiMap()
         self._by_request: MultiMap[bytes, int] = MultiMap()
-        """By `request_key`. Only waiters from below feature level RELEASE_0_8 can share an ID."""
+        """By `request_key`. Waiters for different locks can share an ID."""
         self.by_client: ClientMultiMap[int] = ClientMultiMap()
         """Each client's waiters that are removed when its connection closes."""
         self.timers: Timers[int] = Timers(self.ends_ms)

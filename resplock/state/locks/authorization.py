@@ -9,7 +9,7 @@ user may not write.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from resplock import operations as ops
@@ -28,6 +28,18 @@ def may_keep_alive(store: Store, user: bytes, name: LockName) -> bool:
     return _allows(store, user, LOCK_KEEPALIVE, (name,))
 
 
+def write_filter(store: Store, sender: bytes) -> Callable[[LockName], bool]:
+    """Return a predicate for the keys that a sender's user may write.
+
+    It allows all keys if the user is not in the state: `default` then has full access, and the connections
+    of a deleted user close before they get a reply.
+    """
+    client = ops.unpack_sender(sender)
+    users = [] if client is None else store.users.with_truncated_name(client.user)
+    permissions = [store.users.permissions(name) for name in users]
+    return lambda name: all(each.may_write(key_of(name)) for each in permissions)
+
+
 def cancel_denial(store: Store, operation: ops.Cancel) -> ops.Rejected | None:
     """Return an error if LOCK.CANCEL would cancel a LOCK.MACQUIRE that includes a forbidden key."""
     name, owner, request = operation.name, operation.owner, operation.request
@@ -36,7 +48,7 @@ def cancel_denial(store: Store, operation: ops.Cancel) -> ops.Rejected | None:
     # Without REQUEST, the command cancels any waiter of this owner.
     if waiter is not None and request in (b"", waiter.request):
         names += waiter.names
-    cached = store.reply_cache.get(owner, request) if request else None
+    cached = store.reply_cache.get(owner, request, (name,)) if request else None
     if cached is not None and name in cached.names:
         names += cached.names
     return None if _allows(store, operation.user, LOCK_CANCEL, names) else _DENIED

@@ -60,9 +60,9 @@ def cancel_request(store: Store, operation: ops.Cancel, index: int) -> ops.Cance
     if waiter is not None and waiter.request == request:
         unqueue_and_promote(store, waiter, CANCELLED.reason, index)  # this caches the reply
         return ops.Cancelled(1)
-    cached = store.reply_cache.get(owner, request)
+    cached = store.reply_cache.get(owner, request, (name,))
     if cached is None:
-        if store.is_request_queued(owner, request):
+        if store.is_request_queued(owner, request, (name,)):
             return REQUEST_REUSED
         return _reject_in_advance(store, operation, index)
     if name not in cached.names:

@@ -9,6 +9,9 @@ A multi-lock waiter has the same index in all of its queues, so such waiters nev
 themselves. False positives are possible: an owner with several connections can wait on one and release on
 another, but its cycle is still rejected.
 
+Teams with separate keys may use the same owner names, so the graph has only the locks that the requesting
+user may write. A cycle then neither stems from another team's waits, nor names its keys.
+
 A waiter is blocked if its `ticket` is not 0. `limit` is a semaphore's number of permits, and 0 for other
 locks.
 """
@@ -16,10 +19,11 @@ locks.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from resplock import limits
 from resplock.state.components.records import QueueEntry
+from resplock.state.locks import authorization
 from resplock.state.store import Store
 from resplock.types import LockName
 
@@ -36,6 +40,8 @@ def find_cycle(store: Store, waiter: QueueEntry) -> tuple[WaitEdge, ...] | None:
     origin = waiter.owner
     if not waiter.ticket or not may_be_waited_for(store, waiter):
         return None
+    sender = b"" if store.legacy.deadlocks_span_users else waiter.sender
+    may_write = authorization.write_filter(store, sender)
     predecessors: dict[bytes, tuple[bytes, LockName]] = {}
     frontier = deque([origin])
     steps = 0
@@ -44,7 +50,7 @@ def find_cycle(store: Store, waiter: QueueEntry) -> tuple[WaitEdge, ...] | None:
         # Even sorting this owner's waiters would exceed the step limit.
         if store.queues.by_owner.count(waiting) > limits.DEADLOCK_STEPS_MAX:
             return None
-        for name, other in outgoing_edges(store, waiting):
+        for name, other in outgoing_edges(store, waiting, may_write):
             steps += 1
             if steps > limits.DEADLOCK_STEPS_MAX:
                 return None
@@ -77,7 +83,9 @@ def may_be_waited_for(store: Store, waiter: QueueEntry) -> bool:
     return any(queues.count(name) for name in store.owners.unordered_members(waiter.owner))
 
 
-def outgoing_edges(store: Store, owner: bytes) -> Iterator[WaitEdge]:
+def outgoing_edges(
+    store: Store, owner: bytes, may_write: Callable[[LockName], bool]
+) -> Iterator[WaitEdge]:
     """Yield the owner's outgoing edges in the wait-for graph."""
     queues = store.queues
     for index in queues.by_owner.sorted_members(owner):
@@ -85,6 +93,9 @@ def outgoing_edges(store: Store, owner: bytes) -> Iterator[WaitEdge]:
         if not waiter.ticket or waiter.options.limit > 1:
             continue
         for name in waiter.names:
+            if not may_write(name):
+                yield name, owner  # this edge leads nowhere, but counts toward the step limit
+                continue
             lock = store.locks.get(name)
             if lock is not None and lock.limit <= 1:
                 for hold in lock.holds:

@@ -142,7 +142,9 @@ def revoke_grant(
 ) -> None:
     """Release an undelivered grant, or give it a claim deadline if a REQUEST retry can still claim it."""
     cached = (
-        store.reply_cache.get(operation.owner, operation.request) if operation.request else None
+        store.reply_cache.get(operation.owner, operation.request, (name,))
+        if operation.request
+        else None
     )
     if cached is not None and isinstance(cached.outcome, Granted):
         assert hold.terms is not None, "unconfirmed hold is missing its terms"

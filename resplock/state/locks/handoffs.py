@@ -149,7 +149,7 @@ _DISCONNECTED = Unblocked("disconnected")
 
 def cache_reply(store: Store, waiter: QueueEntry, outcome: Answer, index: int) -> None:
     """Cache the reply for the waiter's REQUEST ID, unless a reply is already cached."""
-    if waiter.request and store.reply_cache.get(waiter.owner, waiter.request) is None:
+    if waiter.request and store.reply_cache.get(waiter.owner, waiter.request, waiter.names) is None:
         store.reply_cache.add(
             waiter.owner,
             waiter.request,

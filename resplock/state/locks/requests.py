@@ -1,7 +1,7 @@
 """The REQUEST option: a repeated acquire or release gets the same reply, and takes effect only once.
 
-Pure. The final reply to a command is cached under its owner and REQUEST ID. An acquire that is still queued
-has none yet; `handoffs` caches it when the wait ends. `cancellation` cancels an acquire by its ID.
+Pure. The final reply to a command is cached under its owner, REQUEST ID and keys. An acquire that is still
+queued has none yet; `handoffs` caches it when the wait ends. `cancellation` cancels an acquire by its ID.
 
 The first copy of a command is executed by `LockTable`, without its ID, so that it can take the fast paths.
 """
@@ -47,11 +47,11 @@ def acquire_idempotently(
     """
     owner, request, names = operation.owner, operation.request, names_of(operation)
     waiter = acquire.expire_and_find_waiter(table, names, owner, index)
-    cached = table.reply_cache.get(owner, request)
+    cached = table.reply_cache.get(owner, request, names)
     if cached is not None:
         return replay_cached_reply(table, cached, operation, index)
     is_own_wait = waiter is not None and waiter.request == request
-    if not is_own_wait and table.is_request_queued(owner, request):
+    if not is_own_wait and table.is_request_queued(owner, request, names):
         return cancellation.REQUEST_REUSED
     was_held = table.owners.has(owner, names[0])
     if operation.options is None and isinstance(operation, Acquire) and not was_held:
@@ -61,10 +61,10 @@ def acquire_idempotently(
     if isinstance(outcome, NOT_FINAL):
         return outcome
     # A copy without WAIT is rejected, but leaves the waiter, whose outcome is the final reply.
-    if isinstance(outcome, (Held, ops.Rejected)) and table.is_request_queued(owner, request):
+    if isinstance(outcome, (Held, ops.Rejected)) and table.is_request_queued(owner, request, names):
         return outcome
     # Removing a waiter may have granted the owner another lock under the same REQUEST ID.
-    if table.reply_cache.get(owner, request) is None:
+    if table.reply_cache.get(owner, request, names) is None:
         # LOCK.CANCEL may undo a request only if it created the hold or raised its reentrancy count.
         is_revocable = isinstance(outcome, Granted) and (
             not was_held or (operation.options or NO_OPTIONS).reentrant
@@ -102,7 +102,8 @@ def replay_cached_reply(
     """Return the cached reply to a repeated REQUEST ID.
 
     If the reply was a grant, claim the hold, or return `Lost` if the hold has ended. An ID that was used
-    for other locks or in another mode is rejected, so that its grant cannot be mistaken for this one.
+    for only some of these locks, for more, or in another mode is rejected, so that its grant cannot be
+    mistaken for this one.
 
     If only some locks of a LOCK.MACQUIRE are lost, the others stay held: this command may be a late copy,
     and the owner may be using them. A client that gets `Lost` releases them, or cancels the request.
@@ -140,11 +141,11 @@ def replay_cached_reply(
 def release_idempotently(table: LockTable, operation: Release, index: int) -> ops.Answer:
     """Apply LOCK.RELEASE with REQUEST, whose copies get the same reply and take effect only once."""
     name, owner, request = operation.name, operation.owner, operation.request
-    cached = table.reply_cache.get(owner, request)
+    cached = table.reply_cache.get(owner, request, (name,))
     if cached is not None:
         is_copy = cached.name == name and isinstance(cached.outcome, cancellation.RELEASE_ANSWERS)
         return cached.outcome if is_copy else _REQUEST_OF_OTHER_COMMAND
-    if table.is_request_queued(owner, request):
+    if table.is_request_queued(owner, request, (name,)):
         return _REQUEST_OF_OTHER_COMMAND
     has_room = cancellation.has_room_for_reply(table, name, owner, request)
     if not has_room:

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from resplock import operations as ops
 from resplock.state.redis import native_hashes, native_read_locks
 from resplock.types import lock_name
@@ -441,6 +443,32 @@ def keeps_token_keys(log: LogBuilder) -> None:
     log.send("SET redisson_lock_token:{x} 1")
     log.limit_memory(500)
     log.send("SET y a")
+
+
+# --- changed in 0.12.0 ----------------------------------------------------------------------------
+
+
+@scenario
+def request_ids_span_keys(log: LogBuilder) -> None:
+    log.send("LOCK.ACQUIRE x a REQUEST 1", "LOCK.ACQUIRE y a REQUEST 1")
+    log.send("LOCK.ENQUEUE x b REQUEST 2", "LOCK.ACQUIRE z b REQUEST 2")
+    log.transaction("LOCK.ACQUIRE v c REQUEST 3", "LOCK.ACQUIRE w c REQUEST 3")
+
+
+@scenario
+def limits_requests_per_owner(log: LogBuilder) -> None:
+    log.limits |= {"REQUESTS_PER_OWNER": 1}
+    log.send(f"SET y {'v' * 8_000}")
+    log.limit_memory(20_000)
+    log.send("LOCK.ACQUIRE x a REQUEST 1", "LOCK.ACQUIRE x a REQUEST 2")
+
+
+@scenario
+def deadlocks_span_users(log: LogBuilder) -> None:
+    restricted = user_with("+@all").user
+    log.send(ops.AclSetUser(replace(restricted, name=b"default")))
+    log.send("LOCK.ACQUIRE x a", "LOCK.ACQUIRE y b", "LOCK.ACQUIRE y a WAIT 100")
+    log.send("LOCK.ACQUIRE x b WAIT 100", connection=2)
 
 
 # --- snapshot formats -----------------------------------------------------------------------------

@@ -223,6 +223,10 @@ class Others:
     """When waits for items do."""
 
 
+RequestKey = tuple[bytes, bytes, tuple[LockName, ...]]
+"""An owner, a REQUEST ID and the keys of its command."""
+
+
 @dataclass
 class Model:
     now: int = 0
@@ -237,7 +241,7 @@ class Model:
     """The numbers that were given back, in this order."""
     limits: dict[LockName, int] = field(default_factory=dict)
     """The highest LIMIT since somebody has held the lock. They differ if the holds have numbers."""
-    remembered: dict[tuple[bytes, bytes], Remembered] = field(default_factory=dict)
+    remembered: dict[RequestKey, Remembered] = field(default_factory=dict)
     reply_lead: int = 0
     """How early `remembered` expires near the memory limit. Set it before the entry is applied."""
     connections: dict[int, bytes] = field(default_factory=dict)
@@ -571,7 +575,7 @@ class Model:
 
     def ask_once(self, operation: Acquire | AcquireAll) -> Answer:
         place = self.place_of(names_of(operation), operation.owner)
-        answer = self.remembered.get((operation.owner, operation.request))
+        answer = self.recall(operation, names_of(operation))
         if answer is None:
             if (waiting := self.waiting_with(operation)) and place not in waiting:
                 return SOME
@@ -580,7 +584,7 @@ class Model:
             outcome = self.ask(operation)
             is_final = not isinstance(outcome, Blocked | Queued | QueueFull | Busy)
             is_final = is_final and not self.waiting_with(operation)
-            if is_final and (operation.owner, operation.request) not in self.remembered:
+            if is_final and not self.recall(operation, names_of(operation)):
                 self.remember(
                     operation.owner, operation.request, names_of(operation), outcome, adds=adds
                 )
@@ -621,7 +625,27 @@ class Model:
         """I69: return the waiters to which a command's REQUEST ID belongs."""
         places = self.places if self.level >= levels.RELEASE_0_8 else []
         key = operation.owner, operation.request
-        return [each for each in places if (each.owner, each.request) == key]
+        names = getattr(operation, "names", None) or (operation.name,)
+        return [
+            each
+            for each in places
+            if (each.owner, each.request) == key and self.share_ids(each.names, names)
+        ]
+
+    def share_ids(self, names: tuple[LockName, ...], others: tuple[LockName, ...]) -> bool:
+        """Return whether an owner's commands on these two lists of keys compete for a REQUEST ID."""
+        return self.level < levels.RELEASE_0_12 or not set(names).isdisjoint(others)
+
+    def recall(
+        self,
+        asked: Acquire | AcquireAll | Release | Cancel | RevokeUndelivered | ModelPlace,
+        names: tuple[LockName, ...],
+    ) -> Remembered | None:
+        """Return the oldest reply that has taken the REQUEST ID of a command or a waiter."""
+        for key, reply in self.remembered.items():
+            if key[:2] == (asked.owner, asked.request) and self.share_ids(reply.names, names):
+                return reply
+        return None
 
     def used(self, hold: ModelHold, options: AcquireOptions) -> None:
         """Note that the current command acquires or renews a hold."""
@@ -687,11 +711,12 @@ class Model:
         if connection is None:
             connection = self.connection()
         reply = Remembered(self.now, names, outcome, adds, connection if is_current else b"")
-        self.remembered[owner, request] = reply
+        self.remembered[owner, request, tuple(names)] = reply
         for name in names if isinstance(outcome, Granted) and (adds or is_current) else ():
             self.hold_of(name, owner).history[-1].request = reply
         mine = [key for key in self.remembered if key[0] == owner]
-        if len(mine) > limits.REQUESTS_PER_OWNER and (self.reply_lead or not is_current):
+        is_limited = self.level < levels.RELEASE_0_12 and (self.reply_lead or not is_current)
+        if is_limited and len(mine) > limits.REQUESTS_PER_OWNER:
             self.evict(mine[0])
         if len(self.remembered) > limits.REQUESTS_MAX:
             heaviest = self.heaviest_replies() if is_current else []
@@ -700,13 +725,13 @@ class Model:
             for key in evicted or [*self.remembered][:1]:
                 self.evict(key)
 
-    def evict(self, key: tuple[bytes, bytes]) -> None:
+    def evict(self, key: RequestKey) -> None:
         del self.remembered[key]
-        self.evicted.append(key)
+        self.evicted.append(key[:2])
 
-    def heaviest_replies(self) -> list[tuple[bytes, bytes]]:
+    def heaviest_replies(self) -> list[RequestKey]:
         """Return the requests of the heaviest connection or owner; none if all are light."""
-        users: dict[tuple[int, int | bytes], list[tuple[bytes, bytes]]] = {}
+        users: dict[tuple[int, int | bytes], list[RequestKey]] = {}
         for key, reply in self.remembered.items():
             users.setdefault((1, key[0]), []).append(key)
             if reply.connection:
@@ -723,7 +748,7 @@ class Model:
             return Cancelled(1)
         if not request:
             return NotWaiting(name)
-        before = self.remembered.get((owner, request))
+        before = self.recall(operation, (name,))
         if before is None:
             if self.waiting_with(operation):
                 return SOME
@@ -733,7 +758,7 @@ class Model:
             return SOME
         if self.level >= levels.RELEASE_0_8 and isinstance(before.outcome, ReleaseAnswer):
             return Cancelled(0)
-        self.remembered[owner, request] = Remembered(
+        self.remembered[owner, request, before.names] = Remembered(
             before.at, before.names, Unblocked("cancelled"), False, before.connection
         )
         is_current = self.level >= levels.RELEASE_0_7
@@ -1092,7 +1117,7 @@ class Model:
 
     def release_once(self, operation: Release) -> Answer:
         """I66: the copies of a release with REQUEST take effect once."""
-        before = self.remembered.get((operation.owner, operation.request))
+        before = self.recall(operation, (operation.name,))
         if before is not None:
             is_copy = before.names == (operation.name,) and isinstance(
                 before.outcome, ReleaseAnswer
@@ -1254,7 +1279,7 @@ class Model:
             )
 
     def remember_end(self, place: ModelPlace, outcome: Answer) -> None:
-        if place.request and (place.owner, place.request) not in self.remembered:
+        if place.request and not self.recall(place, place.names):
             self.remember(
                 place.owner, place.request, place.names, outcome, connection=place.connection
             )
@@ -1333,7 +1358,7 @@ class Model:
         return Cancelled(0)
 
     def undelivered(self, operation: RevokeUndelivered) -> Done:
-        answer = self.remembered.get((operation.owner, operation.request))
+        answer = self.recall(operation, operation.names)
         for name in operation.names:
             hold = self.hold_of(name, operation.owner)
             if hold is None or hold.version != operation.version or not hold.unheard:

@@ -23,8 +23,11 @@ _OWNERS = b"c"
 
 
 def sender_of(owner: bytes, connection: object) -> bytes:
-    """Return the sender of the commands on an owner's connection."""
-    return pack_sender(b"default", owner, str(connection)) if owner else b""
+    """Return the sender of the commands on an owner's connection.
+
+    These clients bypass the permission checks, so their user is one that no workload restricts.
+    """
+    return pack_sender(b"clients", owner, str(connection)) if owner else b""
 
 
 class AttributionChecker:

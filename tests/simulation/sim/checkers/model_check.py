@@ -105,7 +105,9 @@ class ModelChecker:
             compared.append((there, sorted(model.names())))
             compared += [(records(table, name), expected_records(model, name)) for name in there]
         if self.compares_replies and model.connections:
-            cached = [(each.owner, each.request) for each in table.reply_cache.oldest_first()]
+            cached = [
+                (each.owner, each.request, each.names) for each in table.reply_cache.oldest_first()
+            ]
             if differing := set(cached) ^ model.remembered.keys():
                 raise Violation(
                     f"I52: entry {entry.first} wrongly keeps or evicts {sorted(differing)}"

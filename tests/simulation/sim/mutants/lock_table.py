@@ -330,8 +330,8 @@ def semaphore_wait_is_rejected_as_deadlock(patch: Patch) -> None:
     """A wait that would end is rejected as a deadlock."""
     original = deadlocks.outgoing_edges
 
-    def waits_for(store, owner):
-        yield from original(store, owner)
+    def waits_for(store, owner, may_write):
+        yield from original(store, owner, may_write)
         for index in store.queues.by_owner.sorted_members(owner):
             for name in store.queues.entries[index].names:
                 for hold in store.locks.get(name).holds:

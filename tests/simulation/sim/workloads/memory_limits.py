@@ -278,7 +278,10 @@ class MemoryLimitScenario:
         else:
             is_allowed = not isinstance(operation, _NEVER_GROW) and source not in _KEEPING_SCRIPTS
         if isinstance(operation, ops.Cancel) and operation.request:
-            is_unknown = shadow.reply_cache.get(operation.owner, operation.request) is None
+            is_unknown = (
+                shadow.reply_cache.get(operation.owner, operation.request, (operation.name,))
+                is None
+            )
             is_allowed = (
                 is_unknown and used_bytes + _SMALL_BYTES > self._limit_bytes + _RESERVE_BYTES // 2
             )

@@ -248,13 +248,13 @@ def test_request_ids_are_scoped_to_owner() -> None:
     ]
 
 
-def test_request_id_reused_for_another_lock_is_rejected() -> None:
+def test_request_id_reused_for_another_lock_does_not_replay_grant() -> None:
     """The grant of one lock must never be reported for another lock, which may have a different holder."""
     table = new_table()
     table.apply(1, 1, [acquire(b"r1", A), Acquire(B, b"you", 1000)])
-    (refused,) = table.apply(3, 2, [acquire(b"r1", B)])
-    assert isinstance(refused, Rejected)
-    assert table.apply(4, 2, [AcquireAll((A, B), b"me", 1000, b"r1")]) == [refused]
+    held, rejected = table.apply(3, 2, [acquire(b"r1", B), AcquireAll((A, B), b"me", 1000, b"r1")])
+    assert held.owner == b"you"
+    assert isinstance(rejected, Rejected)
     assert table.apply(5, 2, [acquire(b"r1", A)]) == [Granted(1, 1000)]
 
 
@@ -274,15 +274,17 @@ def test_cached_replies_per_owner_are_limited_below_level_17() -> None:
         table.apply(number + 1, number + 1, [acquire(b"r%d" % number)])
     table.apply(1000, 1000, [acquire(b"r", A, b"you")])
     assert len(table.reply_cache) == limits.REQUESTS_PER_OWNER + 1
-    assert table.reply_cache.get(b"me", b"r4") is None
-    assert table.reply_cache.get(b"me", b"r5") is not None
+    assert table.reply_cache.get(b"me", b"r4", [A]) is None
+    assert table.reply_cache.get(b"me", b"r5", [A]) is not None
 
 
 def test_full_reply_cache_evicts_oldest(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "REQUESTS_MAX", 3)
     table = new_table()
     table.apply(1, 1, [acquire(b"r", A, b"%d" % number) for number in range(5)])
-    remembered = [table.reply_cache.get(b"%d" % number, b"r") is not None for number in range(5)]
+    remembered = [
+        table.reply_cache.get(b"%d" % number, b"r", [A]) is not None for number in range(5)
+    ]
     assert remembered == [False, False, True, True, True]
 
 

@@ -11,7 +11,7 @@ from resplock import operations as ops
 from resplock.operations import Acquire, AcquireAll, AcquireOptions, Cancel, Cancelled, Granted
 from resplock.state import snapshots
 from resplock.state.components.memory import OUT_OF_MEMORY
-from resplock.state.locks.cancellation import CANCELLED, REQUEST_REUSED
+from resplock.state.locks.cancellation import CANCELLED
 from resplock.types import NodeId
 from tests.unit.state.harness import A, B, State, wait
 from tests.unit.state.twin import image
@@ -85,9 +85,9 @@ def test_cancel_of_reentrant_acquire_decrements_count_once(state: State) -> None
     assert state.run(ops.Release(A, b"me")) == [ops.Released(holds=1)]
 
 
-def test_cancel_with_request_of_another_lock_is_rejected(state: State) -> None:
+def test_cancel_with_request_of_another_lock_leaves_that_lock(state: State) -> None:
     state.run(ACQUIRE)
-    assert state.run(Cancel(B, b"me", b"r")) == [REQUEST_REUSED]
+    assert state.run(Cancel(B, b"me", b"r")) == [Cancelled(0)]
     assert state.owner() == b"me"
 
 

@@ -288,7 +288,7 @@ def test_copy_of_rejected_release_leaves_next_hold(state):
 def test_request_id_of_another_command_is_rejected(state):
     acquire = ops.Acquire(A, b"me", 0, b"r1")
     state.run(acquire, REENTER, release(b"r2"))
-    for outcome in state.run(release(b"r1"), release(b"r2", B), ops.Acquire(A, b"me", 0, b"r2")):
+    for outcome in state.run(release(b"r1"), ops.Acquire(A, b"me", 0, b"r2")):
         assert isinstance(outcome, ops.Rejected)
         assert "REQUEST" in outcome.text
     assert state.owner() == b"me"

@@ -83,12 +83,17 @@ def test_restored_replica_evicts_same_requests(state):
         assert requests_of(other.table) == requests_of(state.table)
 
 
-def test_owner_limit_applies_near_memory_limit(state):
+@pytest.mark.parametrize(
+    ("level", "kept"), [(levels.RELEASE_0_10, limits.REQUESTS_PER_OWNER), (levels.NEWEST, 201)]
+)
+def test_owner_limit_applies_near_memory_limit_only_at_old_level(level, kept, monkeypatch):
+    monkeypatch.setattr(limits, "REQUESTS_MAX", 1000)
+    state = State(level)
     state.run(ops.SetMemoryLimits((ops.NodeMemoryLimit("n1", 400_000),)))
     state.run(*[ops.SetString(lock_name(2, b"%d" % n), b"v" * 1000) for n in range(195)])
     assert state.table.memory.reply_lead_ms
     state.run(*[request(b"me", 0)] + [ops.Cancel(A, b"me", b"c%d" % n) for n in range(200)])
-    assert len(state.table.reply_cache) == limits.REQUESTS_PER_OWNER
+    assert len(state.table.reply_cache) == kept
 
 
 def test_requests_are_found_while_owner_gains_and_loses_replies(state):
@@ -98,7 +103,7 @@ def test_requests_are_found_while_owner_gains_and_loses_replies(state):
         cache.evict_expired(state.now + limits.REPLY_CACHE_TTL_MS, len(cache) - 3)
         kept = requests_of(state.table)
         for key in product([b"a", b"b", b"c"], [b"%d" % each for each in range(9)]):
-            found = cache.get(*key)
+            found = cache.get(*key, [lock_name(1, key[0])])
             assert (found and (found.owner, found.request)) == (key if key in kept else None)
 
 
