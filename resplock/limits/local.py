@@ -395,8 +395,6 @@ PEER_PARTIAL_MS_MAX: Final = 10_000
 """How long a peer may send nothing in the middle of a frame."""
 PEER_UNACKED_MS_MAX: Final = 2_000
 """A connection counts as broken if the peer's kernel acknowledges no sent data for this long."""
-PEER_SILENCE_MS_MAX = 3_000
-"""How long a connected peer has to reply, before another process with its data directory replaces it."""
 PEER_PENDING_HANDSHAKES_MAX: Final = 32
 """Accepted peer connections that await their handshake. The oldest is closed to admit a new one."""
 PEER_NON_MEMBERS_MAX = 16

@@ -27,7 +27,6 @@ from resplock.errors import StorageError
 from resplock.node import Client, Node
 from resplock.node.admin_requests import AdminRequest, TransferLeadership
 from resplock.node.batches import Replies
-from resplock.node.cluster.reachability import PING
 from resplock.node.messages import FanoutMessage, FanoutReply, FanoutRequest, NodeMessage, Results
 from resplock.node.turn import TurnDriver, TurnIO
 from resplock.operations import (
@@ -267,9 +266,6 @@ class Engine(TurnIO):
             return
         self.node.receive(peer_id, message)
         self.schedule()
-
-    def ping(self, peer_id: NodeId) -> None:
-        self.send_node_messages([(peer_id, PING)])
 
     def member_seen(self, member: Member) -> None:
         self.node.member_seen(member)

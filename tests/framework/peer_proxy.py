@@ -12,7 +12,6 @@ import socket
 import sys
 import threading
 import time
-from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -73,11 +72,6 @@ class PeerProxy:
         _start_thread(self._serve, node, port)
         script = Path(__file__).with_name("move_port.py")
         return sys.executable, "-P", str(script), str(node.peer_port), str(port)
-
-    def linked_to(self, id: str) -> set[object]:
-        """Return the IDs of the nodes that have both connections of a session with `id` relayed."""
-        counts = Counter(flow.path for flow in self._flows[:] if flow.path[1] == id)
-        return {path[0] for path, count in counts.items() if count == 2}
 
     def stall(self, directions: Iterable[tuple[str, str]]) -> None:
         """Hold back the bytes between these (sender, receiver) IDs, and deliver all others."""

@@ -2,9 +2,8 @@
 
 I/O layer. Each member has one task, which sleeps while its session is open.
 
-The process that replies at a member's address is that member. If it still replies after another process with
-the same UUID has appeared, that one is a copy of its disk, and is rejected for as long as the member has a
-session; see `check_newcomer`.
+The process that replies at a member's address is that member. While it has a session, another process with
+the same UUID is rejected, because it may be a copy of the member's disk; see `check_newcomer`.
 """
 
 from __future__ import annotations
@@ -34,8 +33,6 @@ from resplock.server.process.tasks import raise_task_error
 if TYPE_CHECKING:
     from resplock.server.peers.peers import Peers
 
-_POLL_INTERVAL_MS = 100
-
 
 class Dialer:
     """Maintains an outbound session to one member."""
@@ -47,8 +44,8 @@ class Dialer:
         self._unreachable_since_ms = now_ms()
         self._check: asyncio.Task[None] | None = None
         """The latest check that `check_newcomer` has started."""
-        self._duplicate = 0
-        """The incarnation that the latest such check has shown to be a duplicate, or 0."""
+        self._rejected: tuple[int, str] = (0, "")
+        """The incarnation that the latest such check has rejected, and the reason."""
         self._task = asyncio.get_running_loop().create_task(self._run())
         self._task.add_done_callback(raise_task_error)
 
@@ -65,8 +62,8 @@ class Dialer:
     def check_newcomer(self, session: Session, newcomer: Hello) -> Rejection | None:
         """Reject an inbound connection from another process with the UUID of the dialed `session`.
 
-        The newcomer is either a duplicate, or the member after a power loss, which closes no connections. It
-        is a duplicate only if the session's process has replied since. Otherwise, the session ends.
+        The newcomer is either a duplicate, or the member after a power loss, which closes no connections. A
+        probe of the member's address tells them apart, and in the second case ends the session immediately.
         """
         known = session.peer_hello
         if newcomer.server.uuid != known.server.uuid or newcomer.incarnation == known.incarnation:
@@ -74,50 +71,38 @@ class Dialer:
         if self._check is None or self._check.done():
             self._check = asyncio.ensure_future(self._check_session(session, newcomer.incarnation))
             self._check.add_done_callback(raise_task_error)
-        id, address = self.member.id, self.member.peer_address
-        if newcomer.incarnation != self._duplicate:
-            return Rejection(RejectionCode.NOT_READY, f"checking whether {id} has restarted")
+        incarnation, reason = self._rejected
+        if newcomer.incarnation == incarnation:
+            return Rejection(RejectionCode.DUPLICATE_ID, reason)
         return Rejection(
-            RejectionCode.DUPLICATE_ID,
-            f"this is a duplicate of {id}, which is running at {address}. Stop the duplicate: it was started "
-            f"on a copy of the data directory of {id}",
+            RejectionCode.NOT_READY, f"checking whether {self.member.id} has restarted"
         )
 
     async def _check_session(self, session: Session, newcomer: int) -> None:
-        """End the session, unless its process has replied since `newcomer` appeared."""
+        """End the session if `newcomer` replies at the member's address, and otherwise reject it."""
+        id, address = self.member.id, self.member.peer_address
         found = None
-        with contextlib.suppress(Unreachable, TimeoutError):
-            async with asyncio.timeout(limits.PEER_SILENCE_MS_MAX / 1000):  # DNS can take longer
-                found = (await probe_member(self._peers, self.member)).incarnation
-        if found in (session.incarnation, newcomer):
-            is_duplicate = found != newcomer
-        else:
-            # A failed probe proves nothing, because only new connections may be failing. Neither does an open
-            # session, because a proxy can keep it open for a dead host. But a process that has run beside the
-            # member is not its restart, so it must not replace a member whose disk stalls.
-            is_duplicate = newcomer == self._duplicate or await self._replies(session)
-        if is_duplicate:
-            self._duplicate = newcomer
-        else:
-            self._duplicate = 0
+        with contextlib.suppress(Unreachable):
+            found = (await probe_member(self._peers, self.member)).incarnation
+        if found == newcomer:
             session.end("the peer restarted")
             self.wake()
-
-    async def _replies(self, session: Session) -> bool:
-        """Ping the session's process, and return whether it sends anything in time, on either session."""
-        sessions = (session, session.link.accepted)
-        streams = [s for each in sessions if each and each.up for s in each.streams.values()]
-        for stream in streams:
-            stream.has_received = False
-        self._peers.events.ping(self.member.id)  # a link between followers is idle
-        # Polls are counted instead of time, so that a pause of this process is not blamed on the peer.
-        for _ in range(limits.PEER_SILENCE_MS_MAX // _POLL_INTERVAL_MS):
-            await asyncio.sleep(_POLL_INTERVAL_MS / 1000)
-            if session.ended.is_set():
-                break
-            if any(stream.has_received for stream in streams):
-                return True
-        return False
+            return
+        if found == session.incarnation:
+            reason = (
+                f"this is a duplicate of {id}, which is running at {address}. Stop the duplicate: it was "
+                f"started on a copy of the data directory of {id}"
+            )
+        else:
+            # Silence does not prove a restart: a paused process has acknowledged entries that a copy of its
+            # disk lacks. The session of a dead host times out by itself, unless a proxy keeps it open.
+            reason = (
+                f"another process with the data directory of {id} is still connected, and this one does not "
+                f"reply at {address}. If this one is a copy, stop it. If the other is dead, close its "
+                "connections: restart the proxy that keeps them open, or restart "
+                f"{self._peers.identity.member.id}"
+            )
+        self._rejected = (newcomer, reason)
 
     async def _run(self) -> None:
         failures = 0

@@ -76,9 +76,6 @@ class PeerEvents(Protocol):
     def node_message(self, peer_id: NodeId, message: Any) -> None:
         """Handle a non-Raft message, such as forwarded commands or their results."""
 
-    def ping(self, peer_id: NodeId) -> None:
-        """Send a message that a running peer of any release replies to."""
-
     def member_seen(self, member: Member) -> None:
         """Handle a server that has connected. The next `link_up` with its ID refers to this server.
 

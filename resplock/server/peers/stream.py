@@ -45,8 +45,6 @@ class Stream(asyncio.Protocol):
         """The peer's certificate, which remains available after the connection closes. None without TLS."""
         self.close_reason = ""
         """Why the stream was closed, or an empty string while it is open."""
-        self.has_received = False
-        """Set whenever bytes arrive. The owner may reset it."""
         self._on_connected = on_connected
         self._frames = FrameDecoder(limits.PEER_HANDSHAKE_BYTES_MAX)
         self.transport: asyncio.Transport | None = None
@@ -70,7 +68,6 @@ class Stream(asyncio.Protocol):
         if self.close_reason:
             return
         self._partial_sweeps = 0
-        self.has_received = True
         frames = self._frames
         try:
             # Fast path: the data is usually exactly one frame, which is delivered without copying.

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
-from pathlib import Path
+from contextlib import contextmanager
 
 import pytest
 
@@ -13,9 +12,6 @@ from tests.framework import network
 from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.fixtures import MakeCluster
 from tests.framework.network import Network
-from tests.framework.peer_proxy import PeerProxy
-from tests.framework.releases import PREVIOUS, check_out
-from tests.framework.waiting import eventually
 
 WHY_NOT = network.skip_reason()
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(WHY_NOT), reason=WHY_NOT)]
@@ -69,36 +65,18 @@ def test_clone_is_rejected_and_original_keeps_serving(net: Network, cluster: Clu
         assert clone.status()["leader_id"] is None
 
 
-@pytest.mark.parametrize("release", [None, PREVIOUS])
-def test_clone_is_rejected_while_original_accepts_no_new_connection(
-    net: Network, cluster: Cluster, release: str | None, tmp_path: Path
-) -> None:
-    original = cluster["n3"]
-    if release:
-        original.settings = {"PYTHONPATH": str(check_out(release, tmp_path, "resplock"))}
-    with closing(PeerProxy(net)) as proxy:
-        original.through = (*original.through, *proxy.add(original))
-        cluster.start()
-        original.terminate()
-        cluster.leader()  # another node leads, so one link of the original will be idle
-        with clone_of(original, net) as clone:
-            cluster.start()
-            eventually(lambda: proxy.linked_to("n3") == {"n1", "n2"}, "both peers have dialed n3")
-            proxy.close()
-            clone.start()
-            for id in ("n1", "n2"):
-                cluster[id].wait_for_log("this is a duplicate of n3")
-            assert original.call("SET", "key", "value") == "OK"
-            assert clone.status()["leader_id"] is None
-
-
-def test_restarted_node_serves_while_its_old_connections_stay_open(
-    net: Network, cluster: Cluster
-) -> None:
-    """Like a proxy for a dead host, a paused process acknowledges data, and completes no handshake."""
-    dead = cluster.start().followers()[0]
-    dead.pause()
-    with clone_of(dead, net) as restarted:
-        restarted.start()
-        assert restarted.call_when_available("SET", "key", "value") == "OK"
-        assert not any("duplicate" in node.log() for node in (restarted, *cluster))
+def test_clone_of_paused_node_is_rejected(net: Network, cluster: Cluster) -> None:
+    """With a lagging node, the clone would form a quorum that lacks the grant."""
+    paused, other = cluster.start().followers()
+    paused.pause()
+    with clone_of(paused, net) as clone:
+        paused.resume()
+        assert paused.call_when_available("SET", "key", "first", "NX") == "OK"
+        cluster.wait_until_healthy()
+        paused.pause()
+        clone.start()
+        for node in (clone, other):
+            node.wait_for_log("is still connected")
+        assert clone.status()["leader_id"] is None
+        paused.resume()
+        assert paused.call_when_available("SET", "key", "second", "NX") is None

@@ -11,7 +11,6 @@ from typing import Any
 
 from resplock import limits
 from resplock.node import messages as node_messages
-from resplock.node.cluster.reachability import PING
 from resplock.node.messages import NodeMessage
 from resplock.raft.entries import Member
 from resplock.raft.log_reports import LogReport
@@ -129,10 +128,6 @@ class _Transport:
             raise Violation(f"pitfall 35: {self.process.id} gets {message} after a later message")
         self._last_received[peer_id] = number
         self.process.node.receive(peer_id, message)
-
-    def ping(self, peer_id: NodeId) -> None:
-        self.peers.send_node(peer_id, PING)
-        self.peers.flush()
 
     def member_seen(self, member: Member) -> None:
         self.process.node.member_seen(member)

@@ -80,8 +80,6 @@ class Node:
         self.identity = Identity(self.member, _rng.getrandbits(63), cluster)
         self.peers = Peers(self.identity, lambda text: text.encode(), decode, _rng, tls)
         self._opens = open
-        self.is_silent = False
-        """Whether the node ignores pings, like a dead process whose connections a proxy keeps open."""
         self.report = LogReport(1, 1, 1)
         self.reported: list[tuple[str, LogReport, int]] = []
         """The log reports from peers, each with the number of links that had come up before it."""
@@ -148,15 +146,7 @@ class Node:
         self.events.append(("raft", message.from_id, message.commit_index))
 
     def node_message(self, peer_id: NodeId, message: Any) -> None:
-        if message != "ping":
-            self.events.append(("node", peer_id, message))
-        elif not self.is_silent:
-            self.peers.send_node(peer_id, "pong")
-            self.peers.flush()
-
-    def ping(self, peer_id: NodeId) -> None:
-        self.peers.send_node(peer_id, "ping")
-        self.peers.flush()
+        self.events.append(("node", peer_id, message))
 
     def member_seen(self, member: Member) -> None:
         self.events.append(("seen", member))

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-from unittest.mock import AsyncMock
-
 import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
@@ -122,53 +119,21 @@ async def test_restart_after_power_loss_is_not_taken_for_a_duplicate() -> None:
             again.peers.close()
 
 
-@pytest.mark.parametrize("dials", ["are refused", "hang"])
 @on_uvloop
-async def test_restarted_node_replaces_silent_session_while_dials_fail(
-    dials: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A proxy keeps the old process's connections open, and does not route to the new one yet."""
-    monkeypatch.setattr("resplock.limits.PEER_SILENCE_MS_MAX", 300)
-    async with nodes("n1", "n2", "n2", acquainted=False) as (one, old, again):
-        one.set_members(old)
-        await one.linked(old)
-        old.peers.listener.close()
-        old.is_silent = True
-        if dials == "hang":
-            monkeypatch.setattr(one.peers.resolver, "resolve", lambda _: asyncio.Event().wait())
+async def test_newcomer_waits_until_session_of_silent_process_closes() -> None:
+    """That process is paused, or it is dead and a proxy keeps its connections open."""
+    async with nodes("n1", "n2", "n2", acquainted=False) as (one, silent, newcomer):
+        one.set_members(silent)
+        await one.linked(silent)
+        silent.peers.listener.close()
         with capture_logs() as logs:
-            again.set_members(one)
-            await eventually(lambda: ("up", "n2", again.identity.incarnation) in one.events)
-        assert "duplicate" not in str(logs)
-
-
-@on_uvloop
-async def test_disk_copy_is_rejected_while_idle_original_replies_only_on_its_session() -> None:
-    async with nodes("n1", "n2", "n2", acquainted=False) as (one, original, copy):
-        one.set_members(original)
-        await one.linked(original)
-        original.peers.listener.close()
-        copy.set_members(one)
-        await eventually(lambda: "duplicate of n2" in error_of(copy, one))
-        assert copy.events_of("up") == one.events_of("down") == []
-
-
-@on_uvloop
-async def test_known_disk_copy_stays_rejected_while_original_stalls(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr("resplock.limits.PEER_SILENCE_MS_MAX", 300)
-    async with nodes("n1", "n2", "n2", acquainted=False) as (one, original, copy):
-        one.set_members(original)
-        await one.linked(original)
-        copy.set_members(one)
-        await eventually(lambda: "duplicate of n2" in error_of(copy, one))
-        original.is_silent = True
-        probe = AsyncMock(side_effect=Unreachable("the handshake timed out"))
-        monkeypatch.setattr(one.peers, "probe", probe)
-        # A check starts only after the previous one has ended.
-        await eventually(lambda: probe.await_count >= 2 or one.events_of("down"))
-        assert copy.events_of("up") == one.events_of("down") == []
+            newcomer.set_members(one)
+            await eventually(lambda: "restart the proxy" in error_of(newcomer, one))
+        advising = {log["event"] for log in logs if "restart the proxy" in log.get("error", "")}
+        assert advising == {"rejected a peer", "peer rejected this node"}
+        assert newcomer.events_of("up") == one.events_of("down") == []
+        silent.peers.close()
+        await eventually(lambda: ("up", "n2", newcomer.identity.incarnation) in one.events)
 
 
 @on_uvloop
