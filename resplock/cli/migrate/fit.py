@@ -35,8 +35,8 @@ def oversized(keys: Keys) -> Problems:
 def skewed(keys: Keys, source: Server, target: Server) -> Problems:
     """Return the sorted sets whose holders would expire early, because the target's TIME is ahead.
 
-    Some libraries store deadlines as scores, and compare them with TIME. resplock's TIME lags after an
-    outage, even if all wall clocks are right.
+    Some libraries store deadlines as scores, and compare them with TIME in a script. In resplock, that clock
+    lags after an outage, even if all wall clocks are right.
     """
     names = [
         name
@@ -53,9 +53,9 @@ def skewed(keys: Keys, source: Server, target: Server) -> Problems:
 
 
 def _clock_offset_ms(server: Server) -> tuple[float, float]:
-    """Return a lower and an upper bound on the server's TIME minus `now_ms`."""
+    """Return a lower and an upper bound on TIME in the server's scripts, minus `now_ms`."""
     sent_ms = now_ms()
-    seconds, microseconds = map(int, server.call("TIME"))
+    seconds, microseconds = map(int, server.call("EVAL", "return redis.call('TIME')", 0))
     time_ms = seconds * 1000 + microseconds / 1000
     return time_ms - now_ms(), time_ms - sent_ms
 

@@ -200,12 +200,11 @@ COMMANDS = (
     """),
     _command(flags=_FAST_LOADING_STALE)("""
         TIME
-        Returns the node's time.
+        Returns the node's Unix time.
 
-        Once a script has called TIME, this command uses the same clock. That clock lags behind Unix time
-        after a period without a leader or a forward jump of the wall clock, and needs 33 hours to make up one
-        minute. Outside scripts, PXAT, EXPIREAT and similar options use Unix time, so a lock whose deadline
-        is computed from TIME expires early by that lag. Use PX or PEXPIRE instead.
+        In a script, TIME reads a clock that lags behind Unix time after a period without a leader or a
+        forward jump of the wall clock. To compare the time with a deadline that a script has stored, read it
+        with EVAL.
         -> array: Two bulk strings: the Unix timestamp in seconds, and the microseconds of the current second.
         Tips: nondeterministic_output
     """),

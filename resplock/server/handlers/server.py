@@ -11,7 +11,6 @@ from resplock.resp.binder import LocalCall
 from resplock.resp.values import VerbatimString
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import NO_REPLY
-from resplock.server.clocks import now_ns
 from resplock.server.handlers.context import Handler, ServerContext
 from resplock.server.handlers.info import info as info_text
 
@@ -25,12 +24,9 @@ def info(context: ServerContext, connection: Connection, call: LocalCall) -> Any
     return VerbatimString(info_text(context, connection, call.values["sections"]))
 
 
-def time_(context: ServerContext, _: Connection, __: LocalCall) -> Any:
-    """Handle TIME. Use the same clock as TIME in scripts, so that applications can compare the two."""
-    # How far that clock is ahead of the local monotonic clock; None while scripts get Unix time.
-    offset_ms = context.engine.node.script_time_offset_ms
-    now_us = time.time_ns() // 1000 if offset_ms is None else now_ns() // 1000 + 1000 * offset_ms
-    seconds, us = divmod(now_us, 1_000_000)
+def time_(_: ServerContext, __: Connection, ___: LocalCall) -> Any:
+    """Handle TIME. The scripts' clock can lag, so a PXAT deadline computed from it would pass early."""
+    seconds, us = divmod(time.time_ns() // 1000, 1_000_000)
     return [str(seconds), str(us)]
 
 

@@ -592,7 +592,8 @@ def test_rejects_deadlines_on_a_lagging_clock(
 ) -> None:
     own_server.call("EVAL", "redis.call('ZADD', 'job', redis.call('TIME')[1] + 60, 'me')", 0)
     own_server.call("SET", "plain", "me", "PX", HOUR_MS)
-    while time.time() - int(own_server.call("TIME")[0]) < 2:  # each outage adds to the lag
+    script_time = ("EVAL", "return redis.call('TIME')", 0)
+    while time.time() - int(own_server.call(*script_time)[0]) < 2:  # each outage adds to the lag
         own_server.kill9()
         own_server.start()
         own_server.call("INCR", "restarts")

@@ -27,7 +27,6 @@ class Server:
         self.values: dict[str, bytes] = {}
         """The values of `@name` placeholders."""
         self.fake: Any = FakeServer(maxclients=2 * size + 100)
-        self.fake.engine.node.script_time_offset_ms = None
         self.table: LockTable = self.fake.engine.table
         self._client = self.connect()
 
