@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import fcntl
 import os
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
@@ -22,6 +23,11 @@ from pathlib import Path
 from resplock.errors import CorruptLog, StorageError
 from resplock.server.disk.space import disk_space
 
+F_FULLFSYNC: int = getattr(fcntl, "F_FULLFSYNC", 0)
+"""The fcntl command that syncs a file and then flushes the drive's whole cache, or 0 if there is none.
+
+Only macOS has it, and there fsync leaves the data in that cache.
+"""
 DISK_FULL = (
     "The disk is full: free some space and start again. No acknowledged data is lost. If the data directory "
     "has a file named `ballast`, you can delete it."
@@ -137,13 +143,17 @@ def write_all(fd: int, data: bytes) -> None:
         view = view[os.write(fd, view) :]
 
 
-def sync_data(fd: int) -> None:
-    """Sync a file's contents, and the metadata that is needed to read them.
+def sync_file(fd: int) -> None:
+    """Make a file's contents and metadata survive a power failure."""
+    if F_FULLFSYNC:
+        fcntl.fcntl(fd, F_FULLFSYNC)
+    else:
+        os.fsync(fd)
 
-    macOS has no fdatasync, and its fsync leaves the data in the drive's cache. F_FULLFSYNC here would not
-    make a node survive a power failure, because rocksdict's RocksDB syncs the log without it.
-    """
-    getattr(os, "fdatasync", os.fsync)(fd)
+
+def sync_data(fd: int) -> None:
+    """Sync a file's contents, and the metadata that is needed to read them."""
+    getattr(os, "fdatasync", sync_file)(fd)  # macOS has no fdatasync
 
 
 def sync_directory(path: Path) -> None:
@@ -153,7 +163,7 @@ def sync_directory(path: Path) -> None:
     """
     fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        os.fsync(fd)
+        sync_file(fd)
     except OSError as error:
         if error.errno in (errno.EINVAL, errno.ENOTSUP, errno.ENOSYS):
             raise StorageError(f"{path}: {error.strerror}. {NO_DIRECTORY_SYNC}") from error
@@ -167,7 +177,7 @@ def create_file(path: Path, data: bytes) -> None:
     fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     try:
         write_all(fd, data)
-        os.fsync(fd)
+        sync_file(fd)
     finally:
         os.close(fd)
 

@@ -44,6 +44,7 @@ from resplock.errors import CorruptLog, StorageError, UnsupportedFormat
 from resplock.server.disk import wal
 from resplock.server.disk.files import (
     DISK_FULL_ERRNOS,
+    F_FULLFSYNC,
     FILE_DELETED,
     UNREADABLE_ERRNOS,
     advice,
@@ -52,6 +53,7 @@ from resplock.server.disk.files import (
     find_files,
     is_missing,
     storage_errors,
+    sync_directory,
 )
 from resplock.server.disk.space import disk_space
 
@@ -240,6 +242,8 @@ class Rocks:
         try:
             self.database.put(key, value)
             self.database.flush_wal(True)
+            if F_FULLFSYNC:
+                self._flush_drive_cache()
         except Exception as error:  # rocksdict raises nothing narrower
             raise _translate(self.path, "write to the log", str(error)) from error
 
@@ -248,8 +252,17 @@ class Rocks:
         try:
             self.database.write(batch)
             self.database.flush_wal(True)
+            if F_FULLFSYNC:
+                self._flush_drive_cache()
         except Exception as error:  # rocksdict raises nothing narrower
             raise _translate(self.path, "write to the log", str(error)) from error
+
+    def _flush_drive_cache(self) -> None:
+        """Make RocksDB's completed syncs durable on macOS, where rocksdict's build only calls fsync.
+
+        F_FULLFSYNC on any file of a drive persists everything that was synced to it before (fcntl(2)).
+        """
+        sync_directory(self.path)
 
     def sst_bytes(self) -> int:
         """Return the size of the SST files, including deleted data that they still contain."""
@@ -353,6 +366,8 @@ class Rocks:
                 # An empty memtable would not be flushed, and RocksDB would keep using the deleted file.
                 self.database.delete(_FILLER_KEY)
                 self.database.flush(True)
+                if F_FULLFSYNC:
+                    self._flush_drive_cache()
 
     def get(self, key: bytes) -> bytes | None:
         """Return the value under a key, or None."""

@@ -36,6 +36,7 @@ from resplock.server.disk.files import (
     storage_errors,
     sync_data,
     sync_directory,
+    sync_file,
     write_all,
 )
 
@@ -142,7 +143,7 @@ class SnapshotWriter:
         trailer = _TRAILER.pack(0, self._chunks, self._chunk_bytes, self._crc_of_crcs)
         self._append(trailer + _U32.pack(zlib.crc32(trailer)))
         with self._errors():
-            os.fsync(self._fd)
+            sync_file(self._fd)
             fd, self._fd = self._fd, -1
             os.close(fd)
             os.rename(self._unfinished, self.path)

@@ -46,6 +46,7 @@ from resplock.server.disk.files import (
     storage_errors,
     sync_data,
     sync_directory,
+    sync_file,
     write_all,
 )
 from resplock.server.peers import handshake
@@ -374,7 +375,7 @@ class _IncomingSnapshot:
         with storage_errors(self._path, "sync the received snapshot"):
             fd = os.open(self._path, os.O_RDONLY | os.O_CLOEXEC)
             try:
-                os.fsync(fd)
+                sync_file(fd)
             finally:
                 os.close(fd)
             os.rename(self._path, snapshot_files.snapshot_path(self._final, meta))

@@ -76,7 +76,21 @@ def test_lock_survives_snapshot_and_crash(server: ServerProcess) -> None:
     token = server.call("LOCK.ACQUIRE", "kept", "me", "TTL", 600_000)[b"version"]
     assert server.call("SAVE") == "OK"
     assert server.restart().call("LOCK.CHECK", "kept", token) == 1
-    assert "for development only" in server.log()
+
+
+def test_log_vote_and_snapshot_are_flushed_from_drive_cache(make_server, tmp_path):
+    trace = tmp_path / "full-syncs"
+    server = make_server(settings={**MACOS, "FULL_SYNCS": str(trace)}).start()
+
+    def flushed_by(*command):
+        trace.write_text("")
+        assert server.call(*command) == "OK"
+        return {Path(line) for line in trace.read_text().splitlines()}
+
+    assert server.call("SET", "first", "me") == "OK"
+    assert str(server.data_dir / "log/vote") in trace.read_text().splitlines()
+    assert server.data_dir / "log/rocksdb" in flushed_by("SET", "key", "me")
+    assert server.data_dir / "snapshots" in {path.parent for path in flushed_by("SAVE")}
 
 
 def test_memory_is_reported_in_bytes(server: ServerProcess, metrics_port: int) -> None:
@@ -122,8 +136,9 @@ def test_public_fixtures_start_servers(tmp_path: Path) -> None:
 import resplock
 
 def test_failover(resplock_cluster):
-    with resplock.Lock(resplock_cluster.clients(), "a", ttl=120):
-        assert "for development only" in resplock_cluster.kill_leader().log()
+    with resplock.Lock(resplock_cluster.clients(), "a", ttl=120) as lock:
+        resplock_cluster.kill_leader()
+        assert lock.owned()
 """
     )
     assert_pytest_passes(tmp_path, "-p", "resplock.testing.fixtures")

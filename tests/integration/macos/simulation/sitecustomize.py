@@ -5,6 +5,7 @@ This covers only what Python code sees. The kernel, the extension modules and ot
 
 import ctypes
 import errno
+import fcntl
 import os
 import re
 import resource
@@ -33,6 +34,7 @@ LINUX_PATH = re.compile(r"/(proc|sys|dev/shm|dev/full)(/|$)")
 LINUX_FUNCTIONS = {"prctl", "mallopt", "malloc_trim", "setns", "unshare"}
 LOOPBACK_ALIAS = re.compile(r"127\.(?!0\.0\.1$)")
 OPEN_MAX = 10_240
+F_FULLFSYNC = 51
 
 
 def reject_linux_features(event, arguments):
@@ -60,6 +62,17 @@ def sigpending(real=signal.sigpending):
     return real() if threading.current_thread() is threading.main_thread() else set()
 
 
+def fcntl_with_full_sync(fd, command, *arguments, real=fcntl.fcntl):
+    """Implement F_FULLFSYNC, and append the file's path to the file that FULL_SYNCS names, if any."""
+    if command != F_FULLFSYNC:
+        return real(fd, command, *arguments)
+    os.fsync(fd)
+    if trace := os.environ.get("FULL_SYNCS"):
+        with open(trace, "a") as file:
+            file.write(os.readlink(f"/proc/self/fd/{fd}") + "\n")
+    return 0
+
+
 def simulate_macos():
     sysconfig.get_config_vars()  # loads a module that is named after the platform
     sys.platform = "darwin"
@@ -71,6 +84,7 @@ def simulate_macos():
         os.process_cpu_count = os.cpu_count
     for name in ("selectors", "shutil", "tempfile"):
         sys.modules.pop(name, None)  # it has already detected Linux's features
+    fcntl.F_FULLFSYNC, fcntl.fcntl = F_FULLFSYNC, fcntl_with_full_sync
     resource.getrusage, signal.sigpending = getrusage, sigpending
     resource.setrlimit(resource.RLIMIT_NOFILE, (256, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
     sys.addaudithook(reject_linux_features)
