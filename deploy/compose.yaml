@@ -9,7 +9,6 @@ x-node: &node
   environment: &settings
     RESPLOCK_CLUSTER: n1=n1:7379,n2=n2:7379,n3=n3:7379
     RESPLOCK_REQUIREPASS: ${RESPLOCK_REQUIREPASS:?set a password for clients}
-    RESPLOCK_INITIAL_TOKEN: clock # fencing tokens keep increasing if the volumes are deleted
 
 # Only n1 builds the image, because concurrent builds of one tag race.
 x-built-by-n1: &built-by-n1

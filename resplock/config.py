@@ -48,7 +48,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the leader removes a member that has stopped, and that no running member has in `cluster`."""
     stop_wait: int = 0
     """How long the node keeps running after SIGTERM while the quorum needs it, in seconds."""
-    initial_token: InitialToken = "one"
+    initial_token: InitialToken = "clock"
     """Where the fencing tokens of a new cluster start."""
     alone: bool = False
     """Whether to run as a single-node cluster even though another cluster lists this node as a member."""

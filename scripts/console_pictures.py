@@ -121,7 +121,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as directory, chromium() as browser:
         if browser is None:
             sys.exit(INSTALL_HINT)
-        cluster = Cluster(Path(directory), 3, "--maxmemory=256mb", "--initial-token=clock")
+        cluster = Cluster(Path(directory), 3, "--maxmemory=256mb")
         for node, priority in zip(cluster, (100, 50, 10), strict=True):
             node.options += (f"--leader-priority={priority}",)
         try:

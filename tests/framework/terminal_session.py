@@ -179,6 +179,11 @@ def matches_documented(shown: list[str], printed: str) -> bool:
     return not lines or "..." in shown
 
 
+def _wildcard(found: re.Match[str]) -> str:
+    """Return the pattern for a part that differs between runs. A fencing token keeps its 16 digits."""
+    return r"\d{16}" if re.fullmatch(r"\d{16}", found[0]) else r"\S+"
+
+
 def _pattern(line: str) -> str:
     words = line.split()
     patterns = []
@@ -187,6 +192,6 @@ def _pattern(line: str) -> str:
         if word == "...":
             pattern = ".*"
         elif not _COUNTS.search(" ".join(words[max(number - 3, 0) : number])):
-            pattern = _DIFFERENT.sub(r"\\S+", pattern)
+            pattern = _DIFFERENT.sub(_wildcard, pattern)
         patterns.append(pattern)
     return " ".join(patterns).replace(" .*", ".*")

@@ -30,8 +30,8 @@ from resplock.server.peers.handshake import Hello, is_peer_down
 from resplock.types import NodeId
 
 _CLOCK_SUFFIX = "-clock"
-"""Ends the ID of a cluster that was formed with `--initial-token clock`. Every member knows the ID before it
-can lead, whatever its own settings are.
+"""Ends the ID of a cluster that was restored, or formed with `--initial-token clock`. Every member knows the
+ID before it can lead, whatever its own settings are.
 """
 _LEVEL_PART = re.compile(r"-level([0-9]+)")
 """Follows the digest in the ID of a cluster whose founders all supported a level above 20. A founder with
@@ -87,7 +87,7 @@ def level_floor(cluster_id: str) -> int:
 
 
 def has_clock_tokens(cluster_id: str) -> bool:
-    """Return whether a cluster was formed with `--initial-token clock`."""
+    """Return whether a cluster's fencing tokens started at the clock."""
     return cluster_id.endswith(_CLOCK_SUFFIX)
 
 
@@ -232,10 +232,10 @@ def _mismatch(
             SAME_LIST_ADVICE,
         )
     if clock_tokens != (reply.join is not None and reply.join.clock_tokens):
-        own, other = ("with", "without") if clock_tokens else ("without", "with")
+        own, other = ("clock", "one") if clock_tokens else ("one", "clock")
         return Obstacle(
-            f"{node.id} was started {other} --initial-token clock, and this node {own} it",
-            "restart the nodes that have the wrong value, so that all have the same --initial-token",
+            f"{node.id} has --initial-token {other}, and this node has {own}",
+            "restart the nodes that have 'one', the default before 0.12.0, with --initial-token clock",
         )
     return None
 

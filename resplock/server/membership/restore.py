@@ -398,7 +398,7 @@ def _write(path: Path, node_id: NodeId, table: LockTable, meta: SnapshotMeta) ->
     try:
         directory.allow_level(table.feature_level)
         me = Member(node_id, directory.uuid)
-        write_cluster(path, new_cluster((me,), me))
+        write_cluster(path, new_cluster((me,), me, clock_tokens=True))
         PROVENANCE.write(path, Provenance(directory.uuid, Origin.RESTORED, rivalry=RESTORED))
         if len(table.users):
             UsersMarker(None, partial(USERS.write, path)).record(

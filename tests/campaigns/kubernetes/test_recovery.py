@@ -61,7 +61,8 @@ def test_reinstall_continues_with_higher_tokens(release: Release, workload: Work
 def test_drill_detects_reinstall_without_clock_tokens(release: Release, workload: Workload) -> None:
     """The control. It must be the last test, because the store rejects all writes afterward."""
     release.site.run(
-        "cp -rL deploy/helm/resplock broken; sed -i /INITIAL_TOKEN/d broken/templates/statefulset.yaml"
+        "cp -rL deploy/helm/resplock broken; "
+        "sed -i /INITIAL_TOKEN/s/clock/one/ broken/templates/statefulset.yaml"
     )
     with (
         pytest.raises(AssertionError, match="the fencing token went from"),

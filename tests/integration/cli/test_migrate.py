@@ -617,7 +617,7 @@ def test_rejects_patterns_that_split_a_redisson_lock(pair: Pair) -> None:
 def test_tokens_rise_although_counters_are_reclaimed_during_the_copy(
     start_redis: StartRedis, make_server: MakeServer, stack: ExitStack
 ) -> None:
-    node = make_server("--maxmemory=1mb", "--initial-token=clock").start()
+    node = make_server("--maxmemory=1mb").start()
     source, target = start_redis(), stack.enter_context(Client(node.port))
     target.delete("waits for the initial token")
     source.fill("SET redisson_lock_token:{#} 1#", 3000)

@@ -10,7 +10,7 @@ from tests.framework.cluster import Cluster, ClusterNode
 from tests.framework.waiting import eventually
 from tests.framework.wire import ConnectionClosed, by_field
 
-SETTINGS = {"RESPLOCK_AUTO_JOIN": "true", "RESPLOCK_INITIAL_TOKEN": "clock"}
+SETTINGS = {"RESPLOCK_AUTO_JOIN": "true"}
 
 
 class Site:

@@ -11,14 +11,14 @@ import pytest
 
 from tests.framework import certificates
 from tests.framework.cluster import ClusterNode
-from tests.framework.fixtures import MakeCluster, MakeServer
+from tests.framework.fixtures import MakeCluster
 from tests.framework.monitoring import fetch
 from tests.framework.outage_watch import no_outage
 from tests.framework.ports import Ports
 from tests.framework.process import COMMAND, ProcessResult, run
 from tests.framework.releases import LEVELS, PREVIOUS, check_out
 from tests.framework.waiting import eventually
-from tests.framework.wire import ErrorReply, by_field
+from tests.framework.wire import ErrorReply
 from tests.integration.clusters.sites import SETTINGS, Site, destroy, list_of, spawn
 
 pytestmark = pytest.mark.timeout(240)
@@ -263,21 +263,6 @@ def test_unverified_node_rejects_new_members_and_stays_unverified(
     site.wait_for(n1, "conflict", "n3")  # n2 precedes it, once it has found the old cluster
 
 
-def test_single_node_takes_initial_token_only_when_new(make_server: MakeServer) -> None:
-    def acquire(name: str) -> int:
-        return int(by_field(server.call("LOCK.ACQUIRE", name, "me"))["version"])
-
-    server = make_server().start()
-    server.options = ("--initial-token=clock",)
-    server.restart()
-    assert acquire("a") < 100
-
-    server = make_server("--initial-token=clock").start()
-    first = acquire("a")
-    server.restart()
-    assert CLOCK_TOKEN_MIN < first == acquire("b") - 1
-
-
 def test_nodes_that_disagree_on_initial_token_form_no_cluster(make_cluster: MakeCluster) -> None:
     site = Site(make_cluster(3), listed=3)
     n1, n2, n3 = site.nodes
@@ -285,8 +270,8 @@ def test_nodes_that_disagree_on_initial_token_form_no_cluster(make_cluster: Make
     n2.settings = {**n1.settings, "RESPLOCK_INITIAL_TOKEN": "one"}
     n3.settings = n1.settings
     spawn(n1, n2, n3)
-    site.wait_for(n1, "forming", "n2 was started without --initial-token clock")
-    site.wait_for(n2, "forming", "n1 was started with --initial-token clock")
+    site.wait_for(n1, "forming", "n2 has --initial-token one")
+    site.wait_for(n2, "forming", "n1 has --initial-token clock")
 
 
 @pytest.mark.slow

@@ -256,7 +256,7 @@ def test_column_sort_spans_all_pages(make_server: MakeServer, tmp_path: Path, pa
 def test_lock_list_is_compact_with_production_data(
     make_server: MakeServer, tmp_path: Path, page: Page
 ) -> None:
-    server = make_server("--initial-token=clock").start()
+    server = make_server().start()
     service = "shipping.worker@shipping-worker-7d9f8b6c54-x2lqp"
     page.set_viewport_size({"width": 1360, "height": 800})
     with (

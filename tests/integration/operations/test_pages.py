@@ -110,7 +110,7 @@ BEFORE = {
     "--node-id n1 --data-dir /var/lib/resplock ": """
         for n in 1 2 3; do ip address add 10.0.0.$n dev lo; done
         for id in n2 n3; do
-            resplock serve --node-id $id --data-dir $id --auto-join --initial-token clock 2>>errors \\
+            resplock serve --node-id $id --data-dir $id --auto-join 2>>errors \\
                 --cluster n1=10.0.0.1:7379,n2=10.0.0.2:7379,n3=10.0.0.3:7379 &
         done""",
     "resplock status --host 10.0.0.1": """

@@ -244,8 +244,9 @@ def test_lock_stats_and_clock_survive_restart(make_server: MakeServer) -> None:
     before = by_field(server.call("LOCK.STATS"))
     server.restart()
     after = by_field(server.call("LOCK.STATS"))
-    rates = {"acquisitions_per_s", "releases_per_s"}
+    changing = {"acquisitions_per_s", "releases_per_s", "clock_ms", "last_version"}
     assert after["clock_ms"] >= before["clock_ms"]
-    assert {name: after[name] for name in after.keys() - rates - {"clock_ms"}} == {
-        name: before[name] for name in before.keys() - rates - {"clock_ms"}
+    assert after["last_version"] >= before["last_version"]
+    assert {name: after[name] for name in after.keys() - changing} == {
+        name: before[name] for name in before.keys() - changing
     }

@@ -303,7 +303,7 @@ def test_node_below_floor_is_rejected_with_instructions(
 def test_new_mixed_cluster_starts_at_level_of_older_release(
     make_cluster: MakeCluster, release: Release
 ) -> None:
-    cluster = make_cluster(2)
+    cluster = make_cluster(2, "--initial-token=clock")
     cluster["n1"].settings = release(PREVIOUS)
     cluster["n1"].options += (NO_CAMPAIGNS,)
     assert cluster.start().leader().id == "n2"
@@ -325,7 +325,7 @@ def test_add_rejects_node_below_feature_level(make_cluster: MakeCluster, release
 def test_idle_holders_keep_locks_under_leader_of_either_release(
     make_cluster: MakeCluster, release: Release
 ) -> None:
-    cluster = make_cluster(3)
+    cluster = make_cluster(3, "--initial-token=clock")
     cluster["n1"].settings = release(PREVIOUS)
     cluster.start()
     with ExitStack() as stack:

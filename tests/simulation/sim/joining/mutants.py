@@ -220,13 +220,19 @@ def revived_cluster_serves_beside_ignored_one(patch: Patch) -> None:
 @mutant("J3", seed=1)
 def revived_cluster_keeps_its_tokens(patch: Patch) -> None:
     """As in 0.7.0, tokens continue below those of the ignored cluster."""
-    edit_source(patch, AutoJoin.start, "clock_token(unix_ms)", "1")
+    edit_source(patch, AutoJoin.start, "= clock_token(unix_ms)\n", "= 1\n")
 
 
 @mutant("J3", seed=1)
 def revived_hold_keeps_its_token(patch: Patch) -> None:
     """An owner that acquires a lock of the revived cluster again gets its old token."""
     edit_source(patch, Node.start_turn, "self.is_reviving", "False")
+
+
+@mutant("J3", seed=2)
+def sole_voter_continues_from_old_copy(patch: Patch) -> None:
+    """As in 0.11.0, a single node repeats the tokens that it granted after its volume was copied."""
+    edit_source(patch, AutoJoin.start, "if is_unchecked", "if False")
 
 
 if __name__ == "__main__":

@@ -103,6 +103,7 @@ class Pod:
         )
         table.raise_level(levels.NEWEST)
         me = Member(self.id, self.me.uuid)
+        # The ID that 0.11.0 chose, so that no start raises the tokens and hides a wrong floor of the restore.
         self.cluster = new_cluster((me,), me)
         self.rivalry, self._is_restored = RESTORED, True
         self.server.chunks = image(table)

@@ -19,6 +19,7 @@ import secrets
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterator
+from copy import deepcopy
 
 from msgspec.structs import replace
 
@@ -303,6 +304,8 @@ class Deployment:
         script = [self._reinstall, *(self.rng.choice(tasks) for _ in range(_TASKS)), self._finish]
         if self.world.rng("revival").random() < 0.3:
             script.append(self._revive)
+        elif self.world.rng("old copy").random() < 0.3:
+            script.append(self._start_on_old_copy)
         while script:
             try:
                 yield from script[0]()
@@ -498,6 +501,26 @@ class Deployment:
         yield from self._wait(lambda: checker.cluster_id == earlier_id, "revives the cluster")
         self._is_reviving, self._replaced_id = False, None
         yield from self._finish()
+
+    def _start_on_old_copy(self) -> Script:
+        """Reinstall a single node, and later start it on an earlier copy of its volume."""
+        self._size = 1
+        yield from self._reinstall()
+        checker, (pod,) = self.checker, self._wanted
+
+        def serve() -> Script:
+            token = checker.last_token
+            self._restart(pod, 200 * MS)
+            yield from self._wait(lambda: checker.last_token > token, "serves after a restart")
+            yield S
+            pod.stop()
+
+        yield from serve()
+        copy = deepcopy((pod.server.log, pod.server.chunks, checker.grants))
+        yield from serve()
+        self._note("old copy")
+        pod.server.log, pod.server.chunks, checker.grants = copy
+        yield from serve()
 
     def _add_stray(self) -> Script:
         """Put a single-node cluster on one member's volume, and restart the others beside it."""

@@ -339,6 +339,7 @@ async def starting(*ids: str) -> AsyncIterator[list[Node]]:
         for node in found:
             node.member = replace(node.member, client_address=f"127.0.0.1:{node.port - 1}")
             node.peers.identity = replace(node.identity, member=node.member)
+            node.peers.on_probe = lambda _: JoinReport(clock_tokens=True)
         yield found
 
 
