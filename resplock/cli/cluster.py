@@ -122,6 +122,8 @@ def _check_cluster_size(data_dir: Path, members: list[ClusterNode]) -> None:
         return
     if omits_members:
         advice = f"To remove a node permanently, use RAFT.REMOVE n{last}."
+    elif last == 1:
+        advice = "For a larger cluster, use another --data-dir."
     else:
         advice = _how_to_add(members[last], members[0].address, data_dir)
     raise ConfigError(

@@ -83,5 +83,4 @@ def restore(
         f"fencing tokens continue from {result.last_version + 1:,}"
     )
     click.echo(f"start it:  resplock serve --node-id {node_id} --data-dir {data_dir}")
-    click.echo("add nodes: start each with --join, then RAFT.ADD")
-    click.echo("or:        start all nodes with the same --cluster list and --auto-join")
+    click.echo("add nodes: start all nodes with the same --cluster list and --auto-join")

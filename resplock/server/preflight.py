@@ -31,7 +31,7 @@ from resplock.server.disk.file_contents import ClusterFile
 from resplock.server.disk.files import NOT_PERMITTED, exists, storage_errors, sync_directory
 from resplock.server.disk.small_files import CLUSTER, IDENTITY, verify
 from resplock.server.disk.space import INODES_MIN, disk_space
-from resplock.server.membership import peer_port
+from resplock.server.membership import bootstrap, peer_port
 from resplock.server.peers import Hello, Identity, Peers, Unreachable
 from resplock.server.peers.handshake import ConnectionKind, clock_skew_ms, hello
 from resplock.server.process.memory_limit import configured_limit
@@ -66,6 +66,10 @@ async def check(settings: Settings) -> list[PreflightResult]:
     except StorageError as error:
         directory = PreflightResult(directory.subject, str(error), is_problem=True)
     found += [directory, _check_disk_space(settings)]
+    try:
+        bootstrap.check_rejoin_options(settings, _read_cluster(settings))
+    except ConfigError as error:
+        found.append(PreflightResult("membership", str(error), is_problem=True))
     # A running node occupies its own ports.
     if not is_running:
         found.append(await _check_ports(settings, tls))

@@ -165,6 +165,23 @@ class Cluster:
         node.start()
         return node
 
+    def grow(self, *ids: str) -> None:
+        """Restart all nodes with --auto-join, beside any new ones, and wait until they all vote."""
+        for id in ids:
+            self._make(id)
+        self.list = ",".join(f"{node.id}={node.address}" for node in self)
+        for node in self:
+            if node.running:
+                node.terminate()
+            node.options = (f"--node-id={node.id}", *self.options)
+            node.options += ("--auto-join", f"--cluster={self.list}")
+        self.start_nodes(*self)
+        for node in self:
+            eventually(
+                lambda node=node: (node.status() or {}).get("role") in VOTERS, f"{node.id} votes"
+            )
+        self.wait_until_healthy()
+
     def forget(self, node: ClusterNode) -> None:
         """Kill a node and stop tracking it, so that later waits ignore it."""
         node.discard()

@@ -114,6 +114,7 @@ COMMANDS = (
 
         The command returns once the cluster has committed the new node as a learner (a non-voting member).
         The node is promoted to voter automatically when it has caught up. The command is idempotent.
+        A node whose settings name no other node rejects the command: grow a single node with --auto-join.
         * id: The --node-id of the new node.
         * address: The node's `host:port[@peerport]`, which must be reachable by clients and by the other
           nodes. The peer port is port + 10000 by default.

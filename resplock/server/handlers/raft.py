@@ -27,6 +27,7 @@ from resplock.server.clients.dispatch import REPLIES_LATER
 from resplock.server.clients.topology import NodeView
 from resplock.server.clocks import now_ms
 from resplock.server.handlers.context import Handler, ServerContext
+from resplock.server.membership.bootstrap import names_other_node
 from resplock.server.peers import Unreachable
 from resplock.server.process.memory_limit import effective_limit_bytes, memory_state
 from resplock.types import NodeId, key_of
@@ -184,6 +185,12 @@ async def _probe(context: ServerContext, id: NodeId, address: Address) -> str:
     peers = context.peers
     assert peers is not None, "every server has a transport"
     me = peers.identity.member
+    listed = context.settings.cluster if context.auto_join is None else context.auto_join.listed
+    if not names_other_node(context.settings, listed):
+        raise CommandError(
+            f"the settings of {me.id} name no other node, so it would form a second cluster after losing its "
+            f"disk. To grow it, start {me.id} and the new nodes with --auto-join and the same --cluster list"
+        )
     if split_host(me.client_address)[0] in WILDCARD_HOSTS:
         raise CommandError(
             f"{id} cannot reach {me.id} at the wildcard address {me.client_address}: restart {me.id} with "

@@ -14,6 +14,7 @@ Invariants:
 
 - A node that formed a single-node cluster, and is still its only member, never starts as one of several,
   except under the rules of `auto_join`.
+- The settings of a node with peers name another node, so that it forms no cluster after losing its disk.
 - A node does not vote before its cluster file is durable.
 - A server that has lost data rejoins as a new server. Its new UUID is durable before the data is replaced.
 """
@@ -161,17 +162,26 @@ def check_cluster_option(
         )
 
 
-def check_rejoin_options(settings: Settings, me: Member, members: tuple[Member, ...]) -> None:
-    """Log a warning if, with these settings, the node could not find its peers after losing its disk.
+def names_other_node(settings: Settings, listed: tuple[ClusterNode, ...]) -> bool:
+    """Return whether a node with an empty disk would look for its cluster, instead of forming one alone.
 
-    It would then form its own cluster, and grant locks that the real cluster has already granted.
+    listed: the current --cluster list.
     """
-    others = [member for member in members if member.id != me.id]
-    knows_peers = settings.join is not None or any(node.id != me.id for node in settings.cluster)
-    if others and not knows_peers:
-        logger.warning(
-            "with an empty data directory, this command line would form a new cluster: add --join",
-            join=address_of(others[0]),
+    return settings.join is not None or any(node.id != settings.node_id for node in listed)
+
+
+def check_rejoin_options(settings: Settings, found: ClusterFile) -> None:
+    """Raise ConfigError if this node has peers, but could not find them after losing its disk.
+
+    It would then form its own cluster, and grant locks that the real cluster has already granted. With
+    --auto-join, the list may be ahead of the members, while the cluster shrinks to this node.
+    """
+    has_peers = bool(found.cluster_id) and not found.is_standalone
+    if has_peers and not settings.auto_join and not names_other_node(settings, settings.cluster):
+        raise ConfigError(
+            f"{settings.node_id} is one of several members, but its settings name no other node, so it would "
+            "form a second cluster after losing its disk. Set --cluster to the list of all members, or "
+            "--join to the address of another member."
         )
 
 
@@ -194,9 +204,8 @@ def check_standalone(
     detail = f"also names {', '.join(others)}" if others else f"names another node, {settings.join}"
     raise ConfigError(
         f"{directory}: contains a single-node cluster, which {settings.node_id} formed alone, but {flag} "
-        f"{detail}. To keep its locks, omit {flag}; other nodes join it when they are started with --join "
-        "and added with RAFT.ADD. Alternatively, start all nodes with --cluster and --auto-join. To start "
-        "over, use an empty data directory."
+        f"{detail}. To keep its locks, omit {flag}, or grow it by starting all nodes with --cluster and "
+        "--auto-join. To start over, use an empty data directory."
     )
 
 

@@ -79,7 +79,7 @@ class Membership:
         bootstrap.check_standalone(self._directory.path, cluster, self._settings, configuration)
         members = configuration.voters + configuration.learners
         bootstrap.check_cluster_option(cluster, self._settings.cluster, members)
-        bootstrap.check_rejoin_options(self._settings, self._identity.current.member, members)
+        bootstrap.check_rejoin_options(self._settings, cluster)
 
     async def form_cluster(self) -> None:
         """Form a cluster with the other nodes in --cluster, once all of them respond.

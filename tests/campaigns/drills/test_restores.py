@@ -8,12 +8,11 @@ import re
 import pytest
 
 from tests.campaigns.drills.programs import Load
-from tests.campaigns.drills.site import DOMAIN, PORT, USERS, Site, block, step
+from tests.campaigns.drills.site import USERS, Site, block, step
 from tests.framework.pages import Example
 
 pytestmark = pytest.mark.nightly
 
-ADD = step("cluster.md", "RAFT.ADD n4")
 ASIDE = step("recovery.md", "mv /var/lib/resplock ")
 FROM_NODE = step("recovery.md", "-old --data")
 PASSWORD = step("recovery.md", "RESPLOCK_REQUIREPASS_FILE=")
@@ -43,23 +42,13 @@ def start_alone(site: Site, id: str) -> None:
 
 
 def join(site: Site, first: str, *others: str) -> None:
-    """Let new machines join the first node."""
+    """Start new machines with --auto-join, and restart the first node with the same settings."""
+    site.provision(*others)
+    site.nodes = [first, *others]
+    for id in site.nodes:
+        site.configure(id, auto_join=True)
     for id in others:
-        site.provision(id)
-        host = site[id].host
-        site.configure(id, cluster="", join=f"{first}.{DOMAIN}:{PORT}", announce_host=host)
         site[id].do("systemctl enable --now resplock")
-        site.wait_for_log(id, " ready on ")
-        words = {"n4": id, "10.0.0.4": host, f"n1.{DOMAIN}": f"{first}.{DOMAIN}"}
-        site.type(first, ADD, instead=words)
-        site.nodes.append(id)
-        site.wait_until_healthy()
-
-
-def know_others(site: Site, first: str, other: str) -> None:
-    """Configure the first node to rejoin through `other`, in case it loses its disk."""
-    join = f"{other}.{DOMAIN}:{PORT}"
-    site.configure(first, cluster="", join=join, announce_host=site[first].host)
     site[first].do("systemctl restart resplock")
     site.wait_until_healthy()
 
@@ -97,7 +86,6 @@ def test_cluster_is_rebuilt_from_last_surviving_node(site: Site, rng: random.Ran
         connect(site, load)
         join(site, "n1", "n2", "n3")
         connect(site, load)
-        know_others(site, "n1", "n2")
         load.wait_for_progress()
     assert load.unexpected_errors("Connection") == []
 
@@ -126,6 +114,5 @@ def test_backup_restores_on_new_machine(site: Site, rng: random.Random, is_packa
     with site.load(rng) as load:
         join(site, "n4", "n1", "n2")
         connect(site, load)
-        know_others(site, "n4", "n1")
         load.wait_for_progress()
     assert load.unexpected_errors("Connection") == []

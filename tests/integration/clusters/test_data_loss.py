@@ -59,17 +59,9 @@ def follow_advice(cluster: Cluster, node: ClusterNode) -> None:
     ended = run(*COMMAND, *shlex.split(advised[1].replace("NEW_DIR", str(new))))
     assert ended.status == 0, ended
     node.data_dir = new
-    for each in cluster:
-        kept = [option for option in each.options if not option.startswith("--cluster=")]
-        each.options = (*kept, f"--host={each.host}", f"--peer-port={each.peer_port}")
-    node.start()
     for other in others:
         other.wipe()
-        other.options += (f"--join={node.address}",)
-        other.start()
-        assert node.call("RAFT.ADD", other.id, other.address) == "OK"
-        eventually(lambda other=other: other.status()["role"] == "follower", "a new voter")
-    cluster.wait_until_healthy()
+    cluster.grow()
 
 
 def take_image(cluster: Cluster, node: ClusterNode) -> Path:
@@ -128,10 +120,8 @@ def test_stale_single_node_copy_cannot_rejoin_grown_cluster(make_cluster: MakeCl
     cluster = make_cluster(1).start()
     n1 = cluster["n1"]
     image = take_image(cluster, n1)
-    for id in ("n2", "n3"):
-        joined = cluster.join(id)
-        assert n1.call("RAFT.ADD", id, joined.address) == "OK"
-        eventually(lambda node=joined: node.status()["role"] == "follower", "a new voter")
+    alone = n1.options
+    cluster.grow("n2", "n3")
     highest = grant(cluster, "later")
     for node in cluster.followers():  # reconnecting tells it what n1 has acknowledged
         node.terminate()
@@ -139,6 +129,7 @@ def test_stale_single_node_copy_cannot_rejoin_grown_cluster(make_cluster: MakeCl
     n1.terminate()
     n1.wipe()
     image.rename(n1.data_dir)
+    n1.options = alone
     n1.spawn()
     assert n1.wait() == 1
     n1.spawn()

@@ -312,9 +312,9 @@ def test_new_mixed_cluster_starts_at_level_of_older_release(
 
 
 def test_add_rejects_node_below_feature_level(make_cluster: MakeCluster, release: Release) -> None:
-    cluster = make_cluster(1).start()
+    cluster = make_cluster(2).start()
     wait_for_level(cluster, levels.NEWEST)
-    guest = cluster.join("n2", settings=release(PREVIOUS))
+    guest = cluster.join("n3", settings=release(PREVIOUS))
     rejected = cluster["n1"].call("RAFT.ADD", guest.id, guest.address)
     assert isinstance(rejected, ErrorReply)
     assert f"up to {LEVELS[PREVIOUS]}, but this cluster is at level {levels.NEWEST}" in rejected

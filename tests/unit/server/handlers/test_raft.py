@@ -12,6 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from resplock import levels
+from resplock.addresses import parse_address
 from resplock.errors import CommandError
 from resplock.node.admin_requests import AddServer, RemoveServer, TransferLeadership
 from resplock.node.recovery.consistency_check import CheckResult
@@ -57,6 +58,7 @@ NEW = WireMember(NodeId("n4"), "ab" * 16, "", "")
 def server_with(peers: FakePeers) -> tuple[FakeServer, FakeClient]:
     server = FakeServer(levels.FLOOR)
     server.context.peers = peers
+    server.context.settings = replace(server.context.settings, join=parse_address("10.0.0.2:7379"))
     return server, server.connect()
 
 

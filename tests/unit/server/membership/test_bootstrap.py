@@ -262,17 +262,17 @@ ALONE = Configuration((ME,))
 
 
 @pytest.mark.parametrize("asked", START_OPTIONS)
-def test_grown_standalone_node_is_advised_to_use_join(asked: str) -> None:
+def test_only_node_with_peers_must_name_another_node(asked: str) -> None:
     """With an empty disk, it would bootstrap a new single-node cluster."""
-    with capture_logs() as logs:
-        bootstrap.check_rejoin_options(START_OPTIONS[asked], ME, (ME,))
-        bootstrap.check_rejoin_options(START_OPTIONS[asked], ME, ())
-    assert logs == []
-    with capture_logs() as logs:
-        bootstrap.check_rejoin_options(START_OPTIONS[asked], ME, MEMBERS)
-    assert [line["join"] for line in logs] == ["b:2@12"] * (
-        asked in ("nothing", "a list of itself")
-    )
+    settings = START_OPTIONS[asked]
+    for found in (ClusterFile(""), new_cluster((ME,), ME), ClusterFile("c", MEMBERS, ME, voters=1)):
+        bootstrap.check_rejoin_options(settings, found)
+    for found in (ClusterFile("c", (ME,), ME, voters=2), ClusterFile("c", (), ME)):
+        if asked in ("nothing", "a list of itself"):
+            with pytest.raises(ConfigError, match="second cluster"):
+                bootstrap.check_rejoin_options(settings, found)
+        else:
+            bootstrap.check_rejoin_options(settings, found)
 
 
 @pytest.mark.parametrize(
@@ -280,8 +280,8 @@ def test_grown_standalone_node_is_advised_to_use_join(asked: str) -> None:
     [
         ("nothing", ""),
         ("a list of itself", ""),
-        ("a list", "--cluster also names n2, n3. To keep its locks, omit --cluster;"),
-        ("to join", "--join names another node, b:2@12. To keep its locks, omit --join;"),
+        ("a list", "--cluster also names n2, n3. To keep its locks, omit --cluster,"),
+        ("to join", "--join names another node, b:2@12. To keep its locks, omit --join,"),
     ],
 )
 def test_standalone_data_is_rejected_with_cluster_or_join(
@@ -294,7 +294,7 @@ def test_standalone_data_is_rejected_with_cluster_or_join(
         assert str(error.value).startswith(
             f"{tmp_path}: contains a single-node cluster, which n1 formed"
         )
-        assert "with RAFT.ADD" in str(error.value)
+        assert "--auto-join" in str(error.value)
         assert "an empty data directory" in str(error.value)
 
 
