@@ -28,10 +28,6 @@ _CLOCK_DRIFT_MAX = 0.02
 _DELAY_MAX_S = 86_400.0
 """The longest DELAY that LOCK.ACQUIRE accepts."""
 _WEEK_S = 7 * 86_400.0
-_WAIT_WARNING = (
-    "warning: waiting for the lock, so the command will run again here after --at-least has elapsed; "
-    "use --wait 0 to skip it instead"
-)
 
 _EXIT_STATUSES = """\b
 Exit status:
@@ -82,7 +78,7 @@ def _check_job_id(
     "--wait",
     "wait_s",
     default=None,
-    show_default="no limit",
+    show_default="no limit, or 0 with --at-least",
     type=Seconds(0),
     metavar="SECONDS",
     help="Maximum time to wait for the lock. 0 means try once.",
@@ -104,9 +100,9 @@ def _check_job_id(
     default=0.0,
     type=Seconds(0, 86_400),
     metavar="SECONDS",
-    help="Hold the lock for at least SECONDS, even if the command exits sooner. With --wait 0, this prevents "
-    "a short cron job from running twice on hosts with clock skew. Choose a value greater than the maximum "
-    "skew and less than the job's interval.",
+    help="Hold the lock for at least SECONDS, even if the command exits sooner. Prevents a short cron job "
+    "from running twice on hosts with clock skew. Choose a value greater than the maximum skew and less "
+    "than the job's interval. Implies --wait 0, except with --once.",
 )
 @click.option(
     "--max-hold",
@@ -220,6 +216,8 @@ def run(
         raise click.UsageError(
             f"--max-hold ({max_hold_s:g} s) cannot be less than --at-least ({at_least_s:g} s)."
         )
+    if at_least_s and wait_s is None and not once:
+        wait_s = 0  # a second host would wait out --at-least, and then run the job too
     import redis  # expensive import that other commands do not need
     from redis.backoff import NoBackoff
     from redis.retry import Retry
@@ -255,16 +253,7 @@ def run(
         thread_local=False,
         discover_nodes=True,
     )
-    # Without --wait, a second host waits out --at-least and then runs the job too.
-    may_run_twice = at_least_s and wait_s is None and not once
-    options = RunOptions(
-        grace_s,
-        close,
-        signal_all,
-        conflict_status,
-        _WAIT_WARNING if may_run_twice else "",
-        max_hold_s or math.inf,
-    )
+    options = RunOptions(grace_s, close, signal_all, conflict_status, max_hold_s or math.inf)
     once_marker = OnceMarker(clients, name, once, once_for_s, _RETRY_TIMEOUT_S) if once else None
     cancellations = SyncRuntime(clients).shared(PendingCancellations)
     sys.exit(Runner(lock, command, options, signals, cancellations, once_marker).run())

@@ -553,22 +553,14 @@ class TestLock:
             is_left,
         )
 
-    def test_at_least_keeps_lock_after_exit(self, server: ServerProcess, name: str) -> None:
-        job = words(server, name, "--wait", "0", "--at-least", "600", "true")
-        assert [run_to_its_end(*job).status for _ in range(2)] == [0, 124]
-
-    def test_at_least_warns_before_an_implicit_wait(
+    def test_at_least_runs_job_once_unless_wait_is_given(
         self, server: ServerProcess, name: str, start: Start
     ) -> None:
         job = ("--at-least", "600", "true")
-        first = run_to_its_end(*words(server, name, *job))
-        assert (first.status, first.errors) == (0, "")
-        explicit = run_to_its_end(*words(server, name, "--wait", "0.1", *job))
-        assert (explicit.status, "warning" in explicit.errors) == (124, False)
-        waiting = start(*words(server, name, *job))
-        assert waiting.process.stderr is not None
-        assert "use --wait 0" in waiting.process.stderr.readline()
-        assert by_field(eventually(lambda: server.call("LOCK.GET", name)))["waiter_count"] == 1
+        assert [run_to_its_end(*words(server, name, *job)).status for _ in range(2)] == [0, 124]
+        start(*words(server, name, "--wait", "inf", *job))
+        start(*words(server, name, "--once", "v7", *job))
+        eventually(lambda: by_field(server.call("LOCK.GET", name))["waiter_count"] == 2)
 
     def test_lost_lock_does_not_wait_out_grace_after_command_exits(
         self, server: ServerProcess, name: str, start: Start
