@@ -15,9 +15,10 @@ from typing import Any
 import redis
 
 from resplock.client.lock_base import DEFAULT_DEPENDENCIES
+from resplock.client.protocol.commands import parse_lock_info
 from resplock.client.protocol.retries import send_with_retries
 from resplock.client.runtime.sync_runtime import SyncRuntime
-from resplock.once_markers import marker_key
+from resplock.once_markers import describes_marker, marker_key
 
 
 class OnceMarker:
@@ -38,11 +39,20 @@ class OnceMarker:
         self._retry_timeout_s = retry_timeout_s
 
     def exists(self) -> bool:
-        """Return whether the job has already succeeded. Raises redis-py's errors."""
-        reply = self._execute("EXISTS", self._key)
-        if reply not in (0, 1):
-            raise redis.ConnectionError(f"malformed reply to EXISTS: {reply!r:.100}")
-        return bool(reply)
+        """Return whether the job has already succeeded. Raises redis-py's errors, also for a foreign key."""
+        reply = self._execute("LOCK.GET", self._key)
+        if reply is None:
+            return False
+        try:
+            # A client that waits for the marker's key, as if it were a lock, does not undo the success.
+            is_marker = describes_marker(parse_lock_info(reply) | {"waiter_count": 0})
+        except (KeyError, TypeError, ValueError):
+            raise redis.ConnectionError(f"malformed reply to LOCK.GET: {reply!r:.100}") from None
+        if not is_marker:
+            raise redis.ResponseError(
+                f"the key {self._key!r} is in use, but is not a --once marker; choose another ID or lock name"
+            )
+        return True
 
     def write(self, version: int | None) -> None:
         """Record the job's success, with the lock's fencing token as the value. Raises redis-py's errors."""

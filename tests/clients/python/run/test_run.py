@@ -312,9 +312,35 @@ class TestOnce:
         self, server: ServerProcess, name: str
     ) -> None:
         with redis.Redis(port=server.port) as client:
-            OnceMarker(client, name, "v7", ttl_s=3600, retry_timeout_s=5).write(9)
-            OnceMarker(client, name, "v7", ttl_s=60, retry_timeout_s=5).write(8)
+            OnceMarker(client, name, "v7", ttl_s=3600, retry_timeout_s=5).write(0)
+            OnceMarker(client, name, "v7", ttl_s=60, retry_timeout_s=5).write(0)
             assert client.ttl(f"{name}:once:v7") > 60
+
+    @pytest.mark.parametrize(
+        "command",
+        [
+            ("LOCK.ACQUIRE", "somebody"),
+            ("LOCK.ACQUIRE", "1", "TTL", 0),
+            ("LOCK.ACQUIRE", "1", "SHARED"),
+            ("RPUSH", "1"),
+        ],
+        ids=["lock", "no expiry", "shared", "list"],
+    )
+    def test_foreign_key_is_not_a_success(
+        self, server: ServerProcess, name: str, command: tuple[Any, ...]
+    ) -> None:
+        server.call(command[0], f"{name}:once:v7", *command[1:])
+        done = run_to_its_end(*words(server, name, "--once", "v7", "echo", "ran"))
+        assert (done.status, done.output, "not a --once marker" in done.errors) == (125, "", True)
+
+    def test_success_is_not_recorded_in_foreign_key(
+        self, server: ServerProcess, name: str, start: Start
+    ) -> None:
+        running = start(*words(server, name, "--once", "v7", "cat"), stdin=subprocess.PIPE)
+        running.type("started\n")
+        running.says("started")
+        server.call("LOCK.ACQUIRE", f"{name}:once:v7", "somebody")
+        assert running.end()[2].startswith(f"{NOT_RECORDED}the key")
 
     def test_failed_job_runs_again(self, server: ServerProcess, name: str) -> None:
         once = words(server, name, "--once", "v7", "--", "sh", "-c", "exit 3")
@@ -348,7 +374,7 @@ class TestOnce:
             (CLUSTERDOWN, 3, 0),
             (CLUSTERDOWN, math.inf, 125),
             (b"-NOPERM no\r\n", 1, 125),
-            (b"_\r\n", 1, 0),
+            (b":1\r\n", 1, 0),
         ],
         ids=["outage", "until the lock is lost", "rejected", "malformed"],
     )
@@ -361,13 +387,13 @@ class TestOnce:
         def intercept(request: bytes) -> bytes | None:
             nonlocal failed
             if b"LOCK.ACQUIRE" in request:  # the previous holder succeeds
-                server.call("SET", f"{name}:once:v7", 1)
-            elif b"EXISTS" in request and holder(server, name) and failed < failures:
+                server.call("SET", f"{name}:once:v7", 0, "EX", 600)
+            elif b"LOCK.GET" in request and holder(server, name) and failed < failures:
                 failed += 1
                 if failures == math.inf and failed == 3:
                     server.call("LOCK.BREAK", name)
                 return reply
-            elif failures == math.inf and failed and b"EXISTS" in request:
+            elif failures == math.inf and failed and b"LOCK.GET" in request:
                 return reply
             return None
 
