@@ -4,6 +4,7 @@ command.py           the options
 runner.py            acquiring, renewing and releasing the lock around the command; the guarantees
 once_marker.py       success markers for --once
 process_tree.py      starting and signaling the command and its descendants, with launch.py and procfs.py
+termination.py       the order of SIGTERM and SIGKILL; guard.py applies it if `resplock run` cannot
 signal_forwarder.py  forwarding signals and job-control stops, with signals.py and group_monitor.py
 
 Signals, beyond what docs/run.md says:
@@ -24,8 +25,8 @@ Signals, beyond what docs/run.md says:
 The command inherits the caller's environment, file descriptors, ignored and blocked signals, umask, resource
 limits, process group and terminal. These differences from running it directly remain:
 
-- `$!` and `$_` in the caller, and `$PPID` in the command, refer to `resplock run`. On Linux, it has an idle
-  second child named `pgrp-monitor`.
+- `$!` and `$_` in the caller, and `$PPID` in the command, refer to `resplock run`. On Linux, it has two
+  more children, named `pgrp-monitor` and `job-guard`.
 - If a signal other than SIGINT kills the command, the caller sees a normal exit with status 128 + N, so a
   shell does not print "Segmentation fault".
 - Without --close, the command inherits one extra pipe, at descriptor 10 or above. `resplock run` keeps

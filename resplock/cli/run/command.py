@@ -201,12 +201,11 @@ def run(
 
     If the lock is lost (broken with LOCK.BREAK, or not renewed within its TTL), the command gets SIGTERM
     immediately, and its descendants get SIGTERM halfway through --grace. Any remaining processes get SIGKILL
-    at the end of --grace. The same happens at --max-hold.
+    at the end of --grace. The same happens at --max-hold, and if resplock run is killed.
 
     Without --slots, two commands never run concurrently under one lock, except: briefly after a suspended
-    host or job resumes; if the lock is broken while no server is reachable; if the command runs as another
-    user (sudo); or if resplock run itself gets SIGSTOP or SIGKILL. The fencing token protects writes in these
-    cases too.
+    host resumes; if the lock is broken while no server is reachable; or if the command runs as another user
+    (sudo). The fencing token protects writes in these cases too.
     """
     signals = BlockedSignals()  # first, because threads inherit the signal mask
     open_streams()

@@ -10,8 +10,6 @@ signal would never be forwarded. That requires Linux, so there is no monitor on 
 
 from __future__ import annotations
 
-import ctypes
-import gc
 import os
 import select
 import signal
@@ -21,11 +19,9 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from resplock.cli.common.prctl import set_process_name
 from resplock.cli.run import launch, procfs
 from resplock.cli.run.signals import TERMINATING, take_pending
 
-_TITLE = b"pgrp-monitor"
 _WATCH, _UNWATCH = 254, 255
 """Requests are single bytes: one of these, or a signal number. Only a signal number gets a reply."""
 _REPLY_TIMEOUT_S = 3.0
@@ -47,16 +43,10 @@ class GroupMonitor:
         if sys.platform != "linux":
             return
         with suppress(OSError):  # out of processes or descriptors
-            self._socket, monitor_end = socket.socketpair()
-            with monitor_end:
-                self.pid = launch.fork()
-                if not self.pid:
-                    try:
-                        _serve(monitor_end, command_pid)
-                    finally:
-                        os._exit(0)
+            self.pid, self._socket = launch.start_helper(
+                b"pgrp-monitor", lambda connection: _serve(connection, command_pid)
+            )
             self._socket.settimeout(_REPLY_TIMEOUT_S)
-        self._receive()  # the monitor is ready
 
     def has_received(self, number: int) -> bool | None:
         """Return whether the monitor got this signal too, and consume it. None means unknown."""
@@ -97,14 +87,6 @@ class GroupMonitor:
 
 def _serve(connection: socket.socket, command_pid: int) -> None:
     """Run the monitor process until the connection is closed."""
-    gc.disable()  # finalizers would close descriptors again
-    for descriptor in launch.open_descriptors():
-        if descriptor != connection.fileno():
-            with suppress(OSError):
-                os.close(descriptor)
-    _set_title()
-    # Tell the parent that the monitor is ready.
-    connection.send(b"\1")
     requests = select.poll()
     requests.register(connection, select.POLLIN)
     # The signals that were pending at the last idle check. If no request follows, they are stale.
@@ -124,16 +106,6 @@ def _serve(connection: socket.socket, command_pid: int) -> None:
                 _continue_parent_if_running(command_pid)
         elif request[0] != _UNWATCH:
             connection.send(bytes([_await_signal(request[0])]))
-
-
-def _set_title() -> None:
-    """Replace the process's name and command line, as setproctitle(3) does. Raises OSError."""
-    addresses = procfs.argument_addresses()
-    # The title and its null byte must fit in the memory of the original arguments.
-    if len(addresses) <= len(_TITLE):
-        raise OSError("the command line cannot be replaced")
-    ctypes.memmove(addresses.start, _TITLE.ljust(len(addresses), b"\0"), len(addresses))
-    set_process_name(_TITLE)
 
 
 def _await_signal(number: int) -> bool:

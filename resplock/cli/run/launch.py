@@ -1,15 +1,19 @@
-"""Execute a command as a shell would, without leaking the Python interpreter's own state into it."""
+"""Start processes: helpers, and the command as a shell would, without the Python interpreter's own state."""
 
 from __future__ import annotations
 
+import ctypes
 import errno
+import gc
 import os
 import signal
+import socket
 import warnings
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import NoReturn
 
+from resplock.cli.common.prctl import set_process_name
 from resplock.cli.run import procfs
 
 CANNOT_EXECUTE = 126
@@ -45,7 +49,45 @@ def fork() -> int:
         return os.fork()
 
 
-def open_descriptors() -> list[int]:
+def start_helper(
+    title: bytes, serve: Callable[[socket.socket], None], detach: bool = False
+) -> tuple[int, socket.socket]:
+    """Run `serve` in a child whose only descriptor is a socket. Return its PID and the other end.
+
+    title: its name and command line, so that `pkill -f resplock` does not reach it. Requires Linux.
+    detach: give it a session of its own. Otherwise, it exits unless it can set its title.
+    Raises OSError if no process can be created.
+    """
+    parent_end, helper_end = socket.socketpair()
+    with helper_end:
+        if not (pid := fork()):
+            try:
+                gc.disable()  # finalizers would close descriptors again
+                for descriptor in set(_open_descriptors()) - {helper_end.fileno()}:
+                    with suppress(OSError):
+                        os.close(descriptor)
+                if detach:
+                    os.setsid()
+                if _set_title(title) or detach:
+                    helper_end.send(b"\1")
+                    serve(helper_end)
+            finally:
+                os._exit(0)
+    parent_end.recv(1)  # the helper is ready, or has exited
+    return pid, parent_end
+
+
+def _set_title(title: bytes) -> bool:
+    """Replace the process's name and command line, as setproctitle(3) does. Return whether that worked."""
+    set_process_name(title)
+    addresses = procfs.argument_addresses()
+    # The title and its null byte must fit in the memory of the original arguments.
+    if fits := len(addresses) > len(title):
+        ctypes.memmove(addresses.start, title.ljust(len(addresses), b"\0"), len(addresses))
+    return fits
+
+
+def _open_descriptors() -> list[int]:
     """Return this process's file descriptors, including the closed one that was used to list them."""
     try:
         return [int(name) for name in os.listdir("/dev/fd")]
@@ -59,7 +101,7 @@ def close_inherited_descriptors() -> None:
     Otherwise the other end of a pipe would not notice when the command closes its end.
     """
     with open(os.devnull, "r+b", buffering=0) as null:
-        for descriptor in open_descriptors():
+        for descriptor in _open_descriptors():
             with suppress(OSError):
                 if descriptor < _STDERR:
                     # Keep 0 and 1 occupied, so that a new socket cannot become a standard stream.

@@ -20,7 +20,8 @@ from typing import NoReturn
 from resplock.cli.common.prctl import become_subreaper, set_parent_death_signal
 from resplock.cli.run import launch, procfs
 from resplock.cli.run.group_monitor import GroupMonitor
-from resplock.cli.run.signals import BlockedSignals
+from resplock.cli.run.guard import Guard
+from resplock.cli.run.signals import BlockedSignals, send
 
 _FIRST_PRIVATE_DESCRIPTOR = 10
 """Shell scripts use descriptors 0 to 9 for their own redirections."""
@@ -39,23 +40,26 @@ class ProcessTree:
         environment: Mapping[bytes, bytes],
         signals: BlockedSignals,
         track_background: bool,
+        grace_s: float,
     ) -> None:
         """Start the command. Raises OSError if no process can be created.
 
         track_background: give the command a pipe that its children inherit; see `has_background_processes`.
+        grace_s: the time that the guard allows the job to exit.
         """
         self.returncode: int | None = None
         """The command's exit status, or -N if signal N killed it."""
         self.stop_signal: int | None = None
         """The signal that stopped the command, while it is stopped."""
         self._pid = 0
-        self._signaled: set[int] = set()
-        """The descendants that were already asked to exit, which `terminate_orphans` leaves alone."""
+        self.signaled: set[int] = set()
+        """The descendants that were already asked to exit."""
         self._unrelated: set[int] = set()
-        """Children that are not the command's: the monitor, and any that the caller started before exec."""
+        """Children that are not the command's: the helpers, and any that the caller started before exec."""
         if self.reap():  # this process already has children
-            children = (each for each in procfs.descendants() if each.parent == os.getpid())
+            children = (each for each in self.descendants() if each.parent == os.getpid())
             self._unrelated.update(child.pid for child in children)
+        has_procfs = procfs.read_process(os.getpid()) is not None
         become_subreaper()
         self._background_pipe, background_end = os.pipe()
         os.set_blocking(self._background_pipe, False)
@@ -64,6 +68,8 @@ class ProcessTree:
         self._pid = launch.fork()
         if not self._pid:
             os.close(gate_opener)
+            if not has_procfs:  # so there will be no guard
+                set_parent_death_signal()
             _start(
                 command, environment, signals, gate, background_end if track_background else None
             )
@@ -72,6 +78,11 @@ class ProcessTree:
         self.monitor = GroupMonitor(self._pid)
         if self.monitor.pid:
             self._unrelated.add(self.monitor.pid)
+        self.guard: Guard | None = None
+        if has_procfs:
+            pipe = background_end if track_background else None
+            self.guard = Guard(self._pid, pipe, self._unrelated, grace_s)
+            self._unrelated.add(self.guard.pid)
         os.write(gate_opener, b"\1")
         for descriptor in (gate, gate_opener, background_end):
             os.close(descriptor)
@@ -106,43 +117,48 @@ class ProcessTree:
             return True
 
     def has_descendants(self) -> bool:
-        """Return whether any process of the tree remains."""
-        # Without unrelated children, any child belongs to the tree, and /proc need not be read.
-        return self.reap() and (not self._unrelated or bool(self._descendants()))
+        """Return whether any process of the tree remains. Call this after the command has exited."""
+        if self.reap() and self.descendants():
+            return True
+        # /proc may hide other users' processes. Without unrelated children, any child belongs to the tree.
+        self.stop_helpers()
+        return self.reap() and not self._unrelated
 
-    def stop_monitor(self) -> None:
-        """Kill and reap the monitor. Afterwards, `has_descendants` does not depend on /proc."""
+    def stop_helpers(self) -> None:
+        """Kill and reap the monitor and the guard."""
         self.monitor.disconnect()
-        pid = self.monitor.pid
-        if (
-            pid is not None and pid in self._unrelated
-        ):  # otherwise it is reaped, and its PID is free
-            self._unrelated.remove(pid)
-            _signal(pid, signal.SIGKILL)
+        # A helper that is not among these has been reaped, and its PID is free.
+        for pid in self._unrelated.intersection(
+            each.pid for each in (self.monitor, self.guard) if each
+        ):
+            send(pid, signal.SIGKILL)
             os.waitpid(pid, 0)
+            self._unrelated.remove(pid)
+
+    @property
+    def command(self) -> int | None:
+        """The command's PID, unless it has exited."""
+        return self._pid if self.returncode is None else None
+
+    def descendants(self) -> list[procfs.Process]:
+        """Return the command and all its descendants, parents first."""
+        pid, unrelated = os.getpid(), self._unrelated.copy()
+        return procfs.subtrees(lambda each: each.parent == pid and each.pid not in unrelated)
 
     # --- signals ----------------------------------------------------------------------------------
 
     def signal_command(self, number: int) -> None:
         """Signal the command, but not its descendants."""
         if self.returncode is None:
-            _signal(self._pid, number)
+            send(self._pid, number)
 
-    def signal_all(self, number: int) -> None:
-        """Signal the command and all its descendants.
-
-        Parents are signaled first, so that a parent does not continue to its next step when its child exits.
-        """
-        self.signal_command(number)
-        self.signal_descendants(number)
-
-    def signal_descendants(self, number: int, skipped_groups: Sequence[int] = ()) -> None:
+    def signal_descendants(self, number: int, skipped_groups: Sequence[int]) -> None:
         """Signal the command's descendants, parents first, except those in `skipped_groups`."""
-        found = self._descendants()
-        self._signaled.update(process.pid for process in found)
+        found = self.descendants()
+        self.signaled.update(process.pid for process in found)
         for process in found:
             if process.pid != self._pid and process.group not in skipped_groups:
-                _signal(process.pid, number)
+                send(process.pid, number)
 
     def relay_group_signal(self, number: int) -> list[int]:
         """Relay a signal that this process's group got, if the command has left the group.
@@ -156,23 +172,13 @@ class ProcessTree:
                 if group == self._pid:
                     groups.append(group)
                 # Signal the whole group (a negative PID) only if the command leads it.
-                _signal(-group if group == self._pid else self._pid, number)
+                send(-group if group == self._pid else self._pid, number)
         return groups
 
     def mark_signaled(self, groups: Sequence[int]) -> None:
-        """Record that the latest request to exit reached only these groups. See `terminate_orphans`."""
-        found = self._descendants() if groups else []
-        self._signaled = {process.pid for process in found if process.group in groups}
-
-    def terminate_orphans(self) -> None:
-        """Send SIGTERM to the orphaned descendants that have not been asked to exit yet.
-
-        Other descendants are spared until they are orphaned, because their parents may need them for cleanup.
-        """
-        for process in self._descendants():
-            if process.parent == os.getpid() and process.pid not in self._signaled:
-                self._signaled.add(process.pid)
-                _signal(process.pid, signal.SIGTERM)
+        """Record that the latest request to exit reached only these groups."""
+        found = self.descendants() if groups else []
+        self.signaled = {process.pid for process in found if process.group in groups}
 
     @contextmanager
     def frozen(self) -> Iterator[None]:
@@ -187,19 +193,16 @@ class ProcessTree:
                 break
             stopped |= found
             for pid in found:
-                _signal(pid, signal.SIGSTOP)
+                send(pid, signal.SIGSTOP)
         try:
             yield
         finally:
-            for process in self._descendants():
+            for process in self.descendants():
                 if process.pid in stopped:
-                    _signal(process.pid, signal.SIGCONT)
+                    send(process.pid, signal.SIGCONT)
 
     def _running(self) -> set[int]:
-        return {process.pid for process in self._descendants() if process.is_running}
-
-    def _descendants(self) -> list[procfs.Process]:
-        return procfs.descendants(excluded=self._unrelated)
+        return {process.pid for process in self.descendants() if process.is_running}
 
 
 def _start(
@@ -211,7 +214,6 @@ def _start(
 ) -> NoReturn:
     """In the forked child, wait for a byte on `gate`, and execute the command."""
     try:
-        set_parent_death_signal()
         if background_end is not None:
             try:
                 # Unlike the original, the duplicate survives exec.
@@ -223,12 +225,3 @@ def _start(
             launch.execute(command, environment)
     finally:
         os._exit(launch.CANNOT_EXECUTE)
-
-
-def _signal(pid: int, number: int) -> None:
-    try:
-        os.kill(pid, number)
-    except ProcessLookupError:
-        pass  # the process has exited
-    except PermissionError:
-        pass  # another user's process, as with sudo; it is still waited for

@@ -4,18 +4,25 @@ from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import Collection
+from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 
 class Process(NamedTuple):
-    """A process. `group` is its process group, and `state` is the letter that ps(1) shows."""
+    """A process. `state` is the letter that ps(1) shows, and `started` is in clock ticks since boot."""
 
     pid: int
     parent: int
     group: int
     state: bytes
+    started: int
+
+    @property
+    def identity(self) -> tuple[int, int]:
+        """What distinguishes the process from a later one with the same PID."""
+        return self.pid, self.started
 
     @property
     def is_running(self) -> bool:
@@ -27,26 +34,46 @@ class Process(NamedTuple):
 def read_process(pid: int) -> Process | None:
     """Return a process, or None if it does not exist."""
     try:
-        state, parent, group, *_ = _stat_fields(pid)
+        state, parent, group, *rest = _stat_fields(pid)
     except (OSError, ValueError):
         return None
-    return Process(pid, int(parent), int(group), state)
+    return Process(pid, int(parent), int(group), state, int(rest[16]))
 
 
-def descendants(excluded: Collection[int] = ()) -> list[Process]:
-    """Return the descendants of this process, parents first, without the subtrees of `excluded` children."""
-    children = defaultdict(list)
+def subtrees(is_root: Callable[[Process], bool]) -> list[Process]:
+    """Return the processes that satisfy `is_root`, and their descendants, parents first."""
     try:
         names = os.listdir("/proc")
     except OSError:
         names = []
+    by_parent = defaultdict(list)
+    found = []
     for name in names:
         if name.isdigit() and (process := read_process(int(name))):
-            children[process.parent].append(process)
-    found = [process for process in children[os.getpid()] if process.pid not in excluded]
+            (found if is_root(process) else by_parent[process.parent]).append(process)
     for process in found:  # breadth first: the list grows during the loop
-        found += children[process.pid]
-    return found
+        found += by_parent[process.pid]
+    return sorted(found, key=lambda each: each.started)  # one root may descend from another
+
+
+def children(pid: int) -> set[int]:
+    """Return the children of a process's main thread, which adopts the orphans, without scanning /proc."""
+    try:
+        return set(map(int, Path(f"/proc/{pid}/task/{pid}/children").read_bytes().split()))
+    except OSError:
+        return set()
+
+
+def has_open(pid: int, target: str) -> bool | None:
+    """Return whether a descriptor of a process links to `target`, or None without permission to see that."""
+    try:
+        for name in os.listdir(f"/proc/{pid}/fd"):
+            with suppress(FileNotFoundError):  # it was closed in the meantime
+                if os.readlink(f"/proc/{pid}/fd/{name}") == target:
+                    return True
+    except OSError as error:
+        return None if isinstance(error, PermissionError) else False
+    return False
 
 
 def argument_addresses() -> range:

@@ -10,12 +10,13 @@ Invariant: no signal other than SIGKILL and SIGSTOP stops or kills this process,
 
 from __future__ import annotations
 
+import os
 import signal
 import sys
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 CATCHABLE = frozenset(signal.valid_signals()) - {signal.SIGKILL, signal.SIGSTOP}
 TERMINATING = frozenset({signal.SIGTERM, signal.SIGHUP, signal.SIGINT, signal.SIGQUIT})
@@ -106,6 +107,12 @@ class BlockedSignals:
             # a signal is pending for the main thread alone, so this thread cannot see it.
             if not self._is_interruptible or signal.sigpending() or sys.platform != "linux":
                 signal.pthread_kill(main_thread, signal.SIGCHLD)
+
+
+def send(pid: int, number: int) -> None:
+    """Signal a process, unless it has exited, or belongs to another user, as with sudo."""
+    with suppress(ProcessLookupError, PermissionError):
+        os.kill(pid, number)
 
 
 def take_pending(number: int) -> bool:

@@ -586,7 +586,7 @@ class TestLock:
         assert [run_to_its_end(*words(server, name, *job)).status for _ in range(2)] == [0, 124]
         start(*words(server, name, "--wait", "inf", *job))
         start(*words(server, name, "--once", "v7", *job))
-        eventually(lambda: by_field(server.call("LOCK.GET", name))["waiter_count"] == 2)
+        eventually(lambda: by_field(server.call("LOCK.GET", name) or {}).get("waiter_count") == 2)
 
     def test_lost_lock_does_not_wait_out_grace_after_command_exits(
         self, server: ServerProcess, name: str, start: Start
@@ -864,18 +864,6 @@ class TestSignals:
         running.signal(signal.SIGHUP)
         running.signal(signal.SIGTERM)
         assert running.end()[0] == 128 + signal.SIGTERM
-
-    def test_sigkill_of_wrapper_kills_command(
-        self, server: ServerProcess, name: str, start: Start
-    ) -> None:
-        """The lock would no longer be renewed. On Linux, the kernel signals the command."""
-        code = "import os; print(os.getpid(), flush=True); import time; time.sleep(1000)"
-        running = start(*words(server, name, "--", *PYTHON, code))
-        assert running.process.stdout is not None
-        command = int(running.process.stdout.readline())
-        running.signal(signal.SIGKILL)
-        running.end()
-        eventually(lambda: not _runs(command))
 
     def test_command_reads_terminal_and_gets_ctrl_c_once(
         self, server: ServerProcess, name: str, start: Start, fifo: Path

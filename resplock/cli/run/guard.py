@@ -1,0 +1,104 @@
+"""Terminate the job if `resplock run` cannot, because it was killed or is stopped. Requires Linux's /proc.
+
+The guard is a child process with its own session and name, so that a SIGKILL for the process group, or from
+`pkill resplock`, does not reach it. The lock is not tied to a connection, so after `resplock run` dies, it
+lasts until its deadline, and the lock-delay then covers the grace period.
+
+The guard is not the command's parent, which would change the job's process tree and job control. So it adopts
+no orphans, and has to find the processes that `resplock run` would have waited for: the command, the holders
+of the background pipe, and their descendants. Orphans without that pipe are daemons, and are left alone.
+"""
+
+from __future__ import annotations
+
+import math
+import mmap
+import os
+import select
+import socket
+import time
+from collections.abc import Collection
+
+from resplock.cli.run import launch, procfs
+from resplock.cli.run.termination import Termination
+from resplock.client.protocol.effects import clock
+
+_POLL_INTERVAL_S = 0.1
+_OVERDUE_S = 0.5
+"""How late a living parent may be with SIGKILL before the guard takes over. The lock-delay allows 1 s."""
+_KILL_ROUNDS_MAX = 10
+"""Bounds the guard's life if a process cannot be killed."""
+_KILL_AT, _IS_TERMINATING = range(2)
+"""The indexes of the shared values."""
+
+
+class Guard:
+    """The handle of the guard process."""
+
+    def __init__(
+        self, command_pid: int, pipe: int | None, unrelated: Collection[int], grace_s: float
+    ) -> None:
+        """Start the guard. All signals must be blocked. Raises OSError.
+
+        pipe: the descriptor of the background pipe, unless background processes do not count.
+        unrelated: the children of this process that are not part of the job.
+        """
+        # Shared memory, because a message could be stale by the time a suspended guard reads it.
+        self._shared = memoryview(mmap.mmap(-1, 16)).cast("d")
+        self.update(math.inf, is_terminating=False)
+        self._parent = os.getpid()
+        self._command = procfs.read_process(command_pid)
+        self._pipe = None if pipe is None else os.readlink(f"/proc/self/fd/{pipe}")
+        self._unrelated = unrelated
+        self._grace_s = grace_s
+        self.pid, self._lifeline = launch.start_helper(b"job-guard", self._serve, detach=True)
+
+    def update(self, kill_at: float, is_terminating: bool) -> None:
+        """Publish the `clock` time by which the job must be killed, and whether it is being terminated."""
+        self._shared[_KILL_AT] = kill_at
+        self._shared[_IS_TERMINATING] = is_terminating
+
+    def _serve(self, lifeline: socket.socket) -> None:
+        """Run the guard process. The parent kills it once the job has ended."""
+        closed = select.poll()
+        closed.register(lifeline, select.POLLIN)
+        children: set[int] = set()
+        while clock() < self._shared[_KILL_AT] + _OVERDUE_S:
+            latest = procfs.children(self._parent)
+            if closed.poll(0):  # the parent has died, so `latest` may be incomplete
+                break
+            children = latest - {os.getpid(), *self._unrelated}
+            closed.poll(_POLL_INTERVAL_S * 1000)
+        self._terminate(children)
+
+    def _terminate(self, children: set[int]) -> None:
+        """Terminate the job, given the parent's last known children: the command, and adopted orphans."""
+        command, is_terminating = self._command, self._shared[_IS_TERMINATING]
+        assert command is not None
+        # During a termination, the parent waits for daemons too. Hidden descriptors may include the pipe.
+        orphans = [pid for pid in children if is_terminating or self._has_pipe(pid) is not False]
+        job = self._find([command, *filter(None, map(procfs.read_process, orphans))], command)
+        termination = Termination(self._grace_s, [each.pid for each in job if is_terminating])
+        termination.kill_at = min(termination.kill_at, self._shared[_KILL_AT])
+        kill_rounds = 0
+        while any(each.state != b"Z" for each in job) and kill_rounds < _KILL_ROUNDS_MAX:
+            is_running = any(
+                each.identity == command.identity and each.state != b"Z" for each in job
+            )
+            termination.advance(command.pid if is_running else None, job)
+            kill_rounds += clock() >= termination.kill_at
+            time.sleep(_POLL_INTERVAL_S)
+            job = self._find(job, command)
+
+    def _find(self, known: list[procfs.Process], command: procfs.Process) -> list[procfs.Process]:
+        """Return the `known` processes that remain, the holders of the pipe, and all their descendants."""
+        identities = {each.identity for each in known}
+        return procfs.subtrees(
+            lambda each: (
+                each.identity in identities
+                or (each.started >= command.started and bool(self._has_pipe(each.pid)))
+            )
+        )
+
+    def _has_pipe(self, pid: int) -> bool | None:
+        return self._pipe is not None and procfs.has_open(pid, self._pipe)

@@ -1,0 +1,173 @@
+"""`resplock run` ends its job before the next holder starts, however the job is wrapped and `run` ends."""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from resplock.cli.run import procfs
+from tests.clients.python.run.shells import Job, is_stopped, processes
+from tests.framework.process import COMMAND, ServerProcess
+from tests.framework.waiting import eventually
+
+pytestmark = [pytest.mark.e2e, pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
+
+Start = Callable[..., tuple[Job, int]]
+Words = tuple[str, ...]
+
+PYTHON = (sys.executable, "-I", "-S", "-c")
+WORKER_CODE = """
+import os, signal
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+print(os.getpid(), flush=True)
+while True:
+    print(signal.sigwait([signal.SIGTERM]).name, flush=True)
+"""
+WORKER = (*PYTHON, WORKER_CODE)
+"""Prints its PID, and then each SIGTERM, which it survives."""
+HIDDEN_WORKER = (
+    *PYTHON,
+    "import ctypes, os\n"
+    "ctypes.CDLL(None).prctl(4, 0)\n"  # PR_SET_DUMPABLE, as a change of user does
+    "if not os.getuid(): os.setuid(65534)\n" + WORKER_CODE,
+)
+"""Drops its privileges if it has any. Only root can see its descriptors."""
+SHELL = ("sh", "-c", '"$@"; echo next', "shell")
+ORPHANING = ("sh", "-c", '("$@" &); exec sleep 1000', "orphaning")
+EXITING = ("sh", "-c", '"$@" &', "exiting")
+CLOSING = (*PYTHON, "import subprocess, sys; subprocess.run(sys.argv[1:])")
+"""Starts a child without the inherited descriptors."""
+JOBS = {
+    "command": WORKER,
+    "nested shells": (*SHELL, *SHELL, *WORKER),
+    "closed descriptors": (*CLOSING, *WORKER),
+    "own session": (*SHELL, "setsid", *WORKER),
+    "no privileges": HIDDEN_WORKER,
+    "orphan": (*ORPHANING, "setsid", *WORKER),
+    "background": (*EXITING, *WORKER),
+}
+
+
+def is_alive(pid: int) -> bool:
+    process = procfs.read_process(pid)
+    return process is not None and process.state != b"Z"
+
+
+@pytest.fixture
+def start(server: ServerProcess, name: str, tmp_path: Path) -> Iterator[Start]:
+    """Return a function that starts `resplock run`, and returns it with the PID that its job prints."""
+    started: list[tuple[Job, procfs.Process | None]] = []
+
+    def start_job(*words: str) -> tuple[Job, int]:
+        run = (*COMMAND, "run", "--url", f"redis://127.0.0.1:{server.port}", "--lock", name)
+        job = Job((*run, *words), tmp_path)
+        pid = int(job.output.line())
+        started.append((job, procfs.read_process(pid)))
+        return job, pid
+
+    yield start_job
+    for job, worker in started:
+        job.close()
+        if worker and (now := procfs.read_process(worker.pid)) and now.identity == worker.identity:
+            with suppress(ProcessLookupError):
+                os.kill(worker.pid, signal.SIGKILL)
+
+
+class TestKilledWrapper:
+    @pytest.mark.parametrize("words", JOBS.values(), ids=JOBS)
+    def test_job_gets_one_sigterm_and_then_sigkill(self, start: Start, words: Words) -> None:
+        job, _ = start("--grace", "1", *words)
+        os.kill(job.pid, signal.SIGKILL)
+        assert job.output.rest() == "SIGTERM\n"
+
+    def test_orphan_with_hidden_descriptors_is_terminated(self, start: Start) -> None:
+        job, _ = start("--grace", "1", *EXITING, *HIDDEN_WORKER)
+        eventually(lambda: "background processes" in job.errors)
+        os.kill(job.pid, signal.SIGKILL)
+        assert job.output.rest() == "SIGTERM\n"
+
+    def test_job_outside_killed_process_group_is_terminated(self, start: Start) -> None:
+        job, _ = start("--grace", "1", *JOBS["own session"])
+        os.killpg(job.pid, signal.SIGKILL)
+        assert job.output.rest() == "SIGTERM\n"
+
+    def test_guard_exits_as_soon_as_job_has(self, start: Start) -> None:
+        job, _ = start("--grace", "600", "sh", "-c", "echo $$; sleep 1000; echo next")
+        children = [each.pid for each in processes() if each.parent == job.pid]
+        os.kill(job.pid, signal.SIGKILL)
+        eventually(lambda: not any(map(is_alive, children)))
+
+    def test_termination_in_progress_is_completed_without_second_sigterm(
+        self, start: Start
+    ) -> None:
+        """A supervisor sends SIGTERM, and then SIGKILL. The orphan lacks the pipe, but is not a daemon."""
+        job, _ = start("--grace", "2", *CLOSING, *WORKER)
+        os.kill(job.pid, signal.SIGTERM)
+        assert job.output.line() == "SIGTERM"
+        os.kill(job.pid, signal.SIGKILL)
+        assert job.output.rest() == ""
+
+    @pytest.mark.parametrize(
+        "words",
+        [
+            ("--close", *ORPHANING, *WORKER),
+            (*ORPHANING, "bash", "-c", 'exec 10>&- "$@"', "daemon", *WORKER),
+        ],
+        ids=["--close", "daemon"],
+    )
+    def test_process_that_does_not_keep_lock_survives(self, start: Start, words: Words) -> None:
+        job, worker = start("--grace", "0", *words)
+        eventually(lambda: worker in procfs.children(job.pid))
+        others = procfs.children(job.pid) - {worker}
+        os.kill(job.pid, signal.SIGKILL)
+        eventually(lambda: not any(map(is_alive, others)))
+        assert is_alive(worker)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("kill", "number"),
+    [(os.kill, signal.SIGKILL), (os.kill, signal.SIGSTOP), (os.killpg, signal.SIGTSTP)],
+    ids=["killed", "stopped", "suspended job"],
+)
+def test_job_is_dead_before_next_grant(
+    start: Start, server: ServerProcess, name: str, kill: Callable[[int, int], None], number: int
+) -> None:
+    job, worker = start("--ttl", "2", "--grace", "1", *SHELL, *WORKER)
+    kill(job.pid, number)
+    server.call("LOCK.ACQUIRE", name, "next", "WAIT", 20_000)
+    assert not is_alive(worker)
+    os.kill(job.pid, signal.SIGCONT)
+    assert job.wait() == (128 + number if number == signal.SIGKILL else 123)
+
+
+class TestGracePeriod:
+    @pytest.mark.parametrize("words", JOBS.values(), ids=JOBS)
+    def test_job_gets_one_sigterm_after_loss(
+        self, start: Start, server: ServerProcess, name: str, words: Words
+    ) -> None:
+        job, _ = start("--grace", "1", *words)
+        server.call("LOCK.BREAK", name)
+        assert (job.output.rest(), job.wait()) == ("SIGTERM\n", 123)
+
+    def test_process_started_for_cleanup_is_not_terminated_halfway(
+        self, start: Start, server: ServerProcess, name: str
+    ) -> None:
+        script = """trap '"$@"' TERM; echo $$; read line"""
+        job, _ = start("--grace", "2", "sh", "-c", script, "cleanup", *WORKER)
+        server.call("LOCK.BREAK", name)
+        assert job.output.line().isdigit()
+        assert (job.output.rest(), job.wait()) == ("", 123)
+
+    @pytest.mark.parametrize("words", [WORKER, (*SHELL, *WORKER)], ids=["command", "descendant"])
+    def test_stopped_process_can_clean_up_at_max_hold(self, start: Start, words: Words) -> None:
+        job, worker = start("--max-hold", "2", "--grace", "600", *words)
+        os.kill(worker, signal.SIGSTOP)
+        eventually(lambda: is_stopped(worker))
+        assert job.output.line() == "SIGTERM"
