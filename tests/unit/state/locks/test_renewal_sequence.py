@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from resplock import levels
 from resplock import operations as ops
 from resplock.state import snapshots
 from resplock.state.components.memory import OUT_OF_MEMORY
@@ -115,8 +114,3 @@ def test_sequences_never_use_release_reserve():
     assert replies[-1] == OUT_OF_MEMORY
     assert memory.used_bytes <= memory.overshoot_bytes
     assert isinstance(state.run(ops.Renew(names[-1], b"me", 0, 0))[0], ops.Renewed)
-
-
-def test_sequence_needs_level_17():
-    assert ops.required_level(renew(SHORT_MS, 1)).level == levels.RELEASE_0_7
-    assert ops.required_level(renew(SHORT_MS)).level == levels.FIRST

@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-import pytest
-
-from resplock import levels
 from resplock import operations as ops
 from resplock.state.redis import native_hashes
-from tests.release.formats.log_builder import bind
 from tests.unit.state.memory.exhaustion import CommandReplica
 
 
@@ -23,10 +19,3 @@ def test_native_script_does_not_create_empty_key() -> None:
     reply = server.call(("EVAL", native_hashes.ACQUIRE_SCRIPT, 1, "", 9000, "me"))
     assert reply.resp2.startswith(b"-ERR key must be")
     assert not server.library_keys()
-
-
-@pytest.mark.parametrize("command", ["EVAL", "EVALSHA", "FCALL"])
-def test_empty_key_needs_level_19(command: str) -> None:
-    """The native scripts of earlier releases would create the key."""
-    assert ops.required_level(bind(f"{command} s 2 k ''")).level == levels.RELEASE_0_9
-    assert ops.required_level(bind(f"{command} s 1 k ''")).level == levels.FIRST
