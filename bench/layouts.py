@@ -79,7 +79,11 @@ def measure(parent: Path, name: str, cycles: int) -> None:
     with (
         SlowLinks(3, 0, delays_s) as links,
         Cluster(
-            parent, 3, timeout, kind=lambda path, id: NamespacedNode(path, id, links)
+            parent,
+            3,
+            timeout,
+            "--no-protected-mode",
+            kind=lambda path, id: NamespacedNode(path, id, links),
         ) as cluster,
     ):
         print(f"\n{report_header(parent, cluster.version())}; {name}")

@@ -5,7 +5,7 @@
 # kubectl create secret generic resplock --from-literal=password=...
 # Clients connect to resplock:7379, or to resplock.NAMESPACE:7379 from another namespace. For TLS, see
 # kubernetes-tls.yaml.
-# The peer port has no password, so only the nodes may connect to it. This policy also applies when TLS is enabled.
+# Only the nodes need the peer port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

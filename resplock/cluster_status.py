@@ -173,6 +173,13 @@ class ClusterStatus:
         return self.memory if is_over else ""
 
     @property
+    def peer_port_warning(self) -> str:
+        """Why the password does not protect some node's peer port; otherwise empty."""
+        # 0.11.0 lacks the field. Its peers report it.
+        warnings = (status.get("peer_port_warning") for status in self._up)
+        return next(filter(None, warnings), "")
+
+    @property
     def divergence(self) -> str:
         """A description of the diverged nodes that the leader has found; empty if there are none."""
         leader = self._statuses.get(self.leader_id or "")

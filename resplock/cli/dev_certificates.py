@@ -1,7 +1,4 @@
-"""Create a CA and certificates for trying out TLS. Production deployments should use their own CA.
-
-This module uses `cryptography`, which the server never imports.
-"""
+"""Create a CA and certificates for trying out TLS. Production deployments should use their own CA."""
 
 from __future__ import annotations
 

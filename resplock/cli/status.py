@@ -140,6 +140,8 @@ def _print_table(cluster: ClusterStatus) -> None:
         click.echo(cluster.memory)
     if cluster.quorum_warning:
         click.secho(f"\n{cluster.quorum_warning}", fg="yellow")
+    if cluster.peer_port_warning:
+        click.secho(f"\n{cluster.peer_port_warning}", fg="yellow")
     for line in (*cluster.broken_links(), *cluster.advice()):
         click.echo(f"\n{line}")
     if cluster.divergence:

@@ -195,6 +195,7 @@ class Observer:
                 cluster.upgrade,
                 cluster.handover,
                 cluster.memory_warning,
+                cluster.peer_port_warning,
             )
             if line
         ]

@@ -399,6 +399,8 @@ PEER_PENDING_HANDSHAKES_MAX: Final = 32
 """Accepted peer connections that await their handshake. The oldest is closed to admit a new one."""
 PEER_NON_MEMBERS_MAX = 16
 """Connected servers that are not cluster members, such as nodes that are about to be added."""
+PEER_PASSWORDS_MAX: Final = 16
+"""Administrators' passwords that admit a node to the cluster. Each costs a key derivation at startup."""
 PEERS_QUERIED_MAX: Final = 64
 """Nodes that are queried to identify an unknown server; enough for the largest expected cluster."""
 PEER_QUERY_INTERVAL_MS: Final = 1_000

@@ -21,6 +21,7 @@ from resplock.config import Settings
 from resplock.errors import ConfigError, DirectoryInUse, ResplockError, StorageError
 from resplock.node.messages import decode, encode
 from resplock.raft.entries import Member
+from resplock.server import peer_protection
 from resplock.server.clients.access_control.access import DEFAULT_USER
 from resplock.server.clients.access_control.auth import requirepass_warning
 from resplock.server.clients.ports import bind_ports
@@ -29,11 +30,12 @@ from resplock.server.disk import datadir
 from resplock.server.disk.budget import DiskBudget, format_size, reserve_bytes, size_warnings
 from resplock.server.disk.file_contents import ClusterFile
 from resplock.server.disk.files import NOT_PERMITTED, exists, storage_errors, sync_directory
-from resplock.server.disk.small_files import CLUSTER, IDENTITY, verify
+from resplock.server.disk.small_files import CLUSTER, IDENTITY, USERS, verify
 from resplock.server.disk.space import INODES_MIN, disk_space
 from resplock.server.membership import bootstrap, peer_port
-from resplock.server.peers import Hello, Identity, Peers, Unreachable
-from resplock.server.peers.handshake import ConnectionKind, clock_skew_ms, hello
+from resplock.server.peers import HandshakeRejected, Hello, Identity, Peers, Unreachable
+from resplock.server.peers.handshake import ConnectionKind, RejectionCode, clock_skew_ms, hello
+from resplock.server.peers.keyring import Keyring
 from resplock.server.process.memory_limit import configured_limit
 from resplock.server.tls import TlsReloader
 from resplock.types import NodeId
@@ -70,11 +72,22 @@ async def check(settings: Settings) -> list[PreflightResult]:
         bootstrap.check_rejoin_options(settings, _read_cluster(settings))
     except ConfigError as error:
         found.append(PreflightResult("membership", str(error), is_problem=True))
+    keyring, risk = Keyring(), ""
+    try:
+        if not directory.is_problem:
+            # In a running node's container, its data directory may be the only writable one.
+            scratch = settings.data_dir if is_running else None
+            keyring = await peer_protection.load_keyring(settings, scratch)
+            peer_protection.check_protected(settings, _read_cluster(settings), keyring)
+            risk = _peer_port_risk(settings, keyring)
+    except (ConfigError, StorageError) as error:
+        return [*found, PreflightResult("peer port", str(error), is_problem=True)]
     # A running node occupies its own ports.
     if not is_running:
         found.append(await _check_ports(settings, tls))
-    found += await _check_peers(settings, tls)
+    found += await _check_peers(settings, tls, keyring)
     warnings = [
+        risk,
         tls.strict_warning,
         await peer_port.loopback_warning(settings),
         *size_warnings(settings, DiskBudget.of(settings)),
@@ -164,6 +177,17 @@ def _check_disk_space(settings: Settings) -> PreflightResult:
     return PreflightResult("disk space", text, is_problem=is_full or space.lacks_inodes)
 
 
+def _peer_port_risk(settings: Settings, keyring: Keyring) -> str:
+    """Return why the peer port of an existing node is open. Raises StorageError."""
+    identity = IDENTITY.read(settings.data_dir)
+    if identity is None or not _read_cluster(settings).cluster_id:
+        return ""
+    has_users = USERS.read(settings.data_dir) is not None
+    return peer_protection.describe_risk(
+        settings, keyring, identity.newest_level, (), has_users=has_users
+    )
+
+
 async def _check_ports(settings: Settings, tls: TlsReloader) -> PreflightResult:
     """Check that the ports are free, by briefly binding all of them at once."""
     cluster = _read_cluster(settings)
@@ -184,9 +208,13 @@ async def _check_ports(settings: Settings, tls: TlsReloader) -> PreflightResult:
     return PreflightResult("ports", "free")
 
 
-async def _check_peers(settings: Settings, tls: TlsReloader) -> list[PreflightResult]:
+async def _check_peers(
+    settings: Settings, tls: TlsReloader, keyring: Keyring
+) -> list[PreflightResult]:
     """Probe the nodes named in the settings and the data directory, and the members that they report."""
     peers = _peers(settings, tls)
+    peers.security.keyring = keyring
+    peers.security.is_newcomer = not _read_cluster(settings).cluster_id
     found: list[PreflightResult] = []
     probed = {settings.node_id}
     waiting = dict(_known_nodes(settings))
@@ -232,6 +260,8 @@ async def _probe(peers: Peers, id: str, address: str) -> tuple[PreflightResult, 
     try:
         reply = await peers.probe(host, port, None if id == address else id)
     except Unreachable as error:
+        if isinstance(error, HandshakeRejected) and error.rejection.code == RejectionCode.PASSWORD:
+            return PreflightResult(subject, str(error), is_problem=True), None
         return PreflightResult(subject, f"unreachable: {error}"), None
     ahead_ms = clock_skew_ms(own_hello, reply)
     if abs(ahead_ms) < limits.CLOCK_SKEW_WARNING_MS:

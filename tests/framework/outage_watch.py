@@ -100,8 +100,10 @@ def _release_after_failure(lock: resplock.Lock) -> None:
 
 
 def no_outage(
-    nodes: Iterable[ServerProcess], password: str | None = None
+    nodes: Iterable[ServerProcess], password: str | None = None, username: str | None = None
 ) -> AbstractContextManager[Contender]:
     """Return `watch_for_outage` for local nodes."""
     addresses = [(node.host, node.port) for node in nodes]
-    return watch_for_outage(lambda: [redis.Redis(*each, password=password) for each in addresses])
+    return watch_for_outage(
+        lambda: [redis.Redis(*each, username=username, password=password) for each in addresses]
+    )

@@ -3,7 +3,7 @@
 
 replicas: 3
 
-# Mutual TLS between the nodes, and TLS for clients. Without it, the peer port has no authentication.
+# Certificates for the nodes, and TLS for clients.
 tls:
   enabled: true
 

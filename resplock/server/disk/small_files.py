@@ -26,6 +26,7 @@ from resplock.server.disk.file_contents import (
     ClusterFile,
     Identity,
     MembershipClaim,
+    PeerKeys,
     Provenance,
     Watermarks,
 )
@@ -149,6 +150,11 @@ MARKS = SmallFile[Watermarks](
     _checked_json(Watermarks, 1),
     "Delete it once the other nodes have a leader, or if none of them was restored from a disk image.",
 )
+PEER_KEYS = SmallFile[PeerKeys](
+    "peer-keys",
+    _checked_json(PeerKeys, 1),
+    "Delete it, and start the node with an administrator's password in --requirepass or --users-file.",
+)
 CLAIMED = SmallFile[MembershipClaim](
     "claimed",
     (_line, msgspec.json.Decoder(MembershipClaim).decode),
@@ -192,7 +198,7 @@ DAMAGE = SmallFile[str](
 )
 
 FILES: tuple[SmallFile[Any], ...] = (
-    *(IDENTITY, CLUSTER, PROVENANCE, MARKS, CLAIMED, STALE),
+    *(IDENTITY, CLUSTER, PROVENANCE, MARKS, PEER_KEYS, CLAIMED, STALE),
     *(PROMISE, UNAPPLIED, USERS, DISCARD, COPIED, DAMAGE),
 )
 

@@ -131,6 +131,8 @@ class ServerContext:
     disk_budget: DiskBudget = field(default_factory=DiskBudget)
     auto_join: AutoJoin | None = None
     departures: Departures | None = None
+    peer_port_warning: str = ""
+    """Why the peer port is open, or admits no new node; see `peer_protection`."""
     rate: Rate = field(init=False)
     """The command rate of this node's clients."""
     topology: Topology = field(init=False)

@@ -11,6 +11,7 @@ from collections.abc import Callable
 import structlog
 from msgspec.structs import replace
 
+from resplock import levels
 from resplock.addresses import Address
 from resplock.config import Settings
 from resplock.errors import ConfigError, StorageError
@@ -18,7 +19,7 @@ from resplock.raft.entries import Member
 from resplock.server.disk.datadir import DataDirectory
 from resplock.server.disk.file_contents import ClusterFile
 from resplock.server.membership import bootstrap, peer_port
-from resplock.server.membership.formation import Obstacle
+from resplock.server.membership.formation import Obstacle, level_floor
 from resplock.server.peers import Identity, Peers
 from resplock.types import NodeId
 
@@ -54,13 +55,14 @@ class OwnIdentity:
     async def open_peer_port(self, *, is_empty: bool) -> None:
         """Open the peer port. is_empty: whether this node has never stored an entry or a vote.
 
-        The port requires no password, so it accepts peers on other machines only if the settings or the
+        The port may have no password, so it accepts peers on other machines only if the settings or the
         cluster file call for peers. A standalone node still inspects incoming handshakes, to detect a
         cluster that lists it as a member.
         """
         settings, peers = self._settings, self._peers
         wants_peers = peer_port.expects_peers(settings, self.cluster)
         peers.is_local_only = not wants_peers
+        peers.security.is_newcomer = not self.cluster.cluster_id
         known_port = peer_port.advertised_port(settings, self.cluster)
         port = settings.peer_port_for(known_port)
         try:
@@ -72,12 +74,6 @@ class OwnIdentity:
             port = await peers.listen("127.0.0.1", 0)
             logger.info(
                 "the peer port is not available, using another one", port=port, reason=str(error)
-            )
-        if wants_peers and settings.tls_cluster != "yes" and settings.host not in LOOPBACK_HOSTS:
-            logger.warning(
-                "anyone who can reach the peer port can change any lock without a password: use "
-                "--tls-cluster yes, or a network that only the nodes can reach",
-                port=port,
             )
         announced = settings.announce_host or settings.host
         reached_at = settings.announce_port or known_port
@@ -110,6 +106,11 @@ class OwnIdentity:
             self.current.empty,
             report_waiting,
         )
+        if cluster.cluster_id and not self.cluster.cluster_id:
+            supports_keys = level_floor(cluster.cluster_id) >= levels.RELEASE_0_12
+            self._peers.security.enter_cluster(
+                all_have_keys=supports_keys and bool(cluster.initial)
+            )
         self.cluster = cluster
         self.current = replace(
             self.current, cluster_id=cluster.cluster_id, initial=cluster.initial, empty=False
@@ -120,6 +121,7 @@ class OwnIdentity:
         """Persist the ID of the cluster that has added this node."""
         self.persist_cluster(ClusterFile(cluster_id, (), self.current.member))
         self.current = replace(self.current, cluster_id=cluster_id)
+        self._peers.security.enter_cluster(all_have_keys=False)
 
     def persist_voter_count(self, voters: int) -> None:
         """Persist the number of voters, so that the next start knows whether the data is replicated."""

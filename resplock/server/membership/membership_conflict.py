@@ -8,7 +8,8 @@ restarts. For this detection, a standalone node listens on its peer port, but it
 processes on its own machine and with nodes that it has added.
 
 With TLS, the probed server must present the same certificate as the sender. A client, whose certificate is
-not valid for servers, therefore cannot halt a node, even by pointing it to another cluster.
+not valid for servers, therefore cannot halt a node, even by pointing it to another cluster. A node with a
+password hears claims only from a cluster that shares it.
 
 Two kinds of node are exempt: a restored node, whose old cluster may still exist, and a node that was started
 with --alone. A claim by the cluster that --ignore-cluster names is dropped at startup, and counts again only
@@ -30,7 +31,8 @@ from resplock.raft.entries import Member
 from resplock.server.disk.file_contents import MembershipClaim, Origin
 from resplock.server.disk.small_files import CLAIMED
 from resplock.server.membership.rivals import RivalCheck
-from resplock.server.peers import Hello, Peers, Unreachable
+from resplock.server.peers import HandshakeRejected, Hello, Peers, Unreachable
+from resplock.server.peers.handshake import RejectionCode
 from resplock.server.process.tasks import raise_task_error
 from resplock.server.tls.certificates import Certificate
 
@@ -131,6 +133,12 @@ class MembershipConflictDetector:
         try:
             host, port = split_host(claim.peer_address)
             reply = await self._peers.probe(host, port, claim.node, certificate)
+        except HandshakeRejected as error:
+            # A closed port confirms nothing. If this one is open, anyone could forge the confirmation anyway.
+            is_open = not self._peers.security.keyring.is_closed
+            if error.rejection.code == RejectionCode.PASSWORD and is_open:
+                self._accept(claim)
+            return
         except (Unreachable, ValueError):
             return  # no evidence either way; the claimant's next handshake starts another check
         if reply.cluster_id != claim.cluster_id or self._rivals.ignores_claim(reply):

@@ -8,6 +8,8 @@ I/O layer.
     listener       the peer port
     stream         one TCP connection
     security       TLS between nodes
+    keyring        the keys that protect the peer port if there are no certificates
+    password_tls   builds TLS contexts from those keys
     known_nodes    decides whether a certificate belongs to a node
     framing        splits the byte stream into frames
     handshake      the handshake, which identifies a peer and accepts or rejects it
@@ -15,8 +17,8 @@ I/O layer.
     snapshots      sends and receives snapshot files
 
 This package does not decide membership, or which of two servers with the same ID is the member. It only
-reports which server has connected. Without TLS, any process that can reach the peer port is trusted as a
-node, so the port must be on a network that only the nodes can reach.
+reports which server has connected. While the peer port is open (see `keyring`), any process that can
+reach it is trusted as a node.
 """
 
 from resplock.server.peers.handshake import HandshakeRejected, Hello, Identity, Unreachable

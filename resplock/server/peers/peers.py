@@ -224,6 +224,8 @@ class Peers:
         for id, member in sorted(found.items()):
             self._ensure_dialer(id, member)
         self._members = found
+        if members:  # a node that has lost its log still knows its peers
+            self.security.keyring.keep_pins(found)
 
     def retire(self, reason: str) -> None:
         """Close all links permanently. Peers that connect later are rejected with `reason`."""
@@ -327,7 +329,7 @@ class Peers:
             since_ms=link.since_ms,
             last_error=link.last_error,
             unsent_bytes=link.unsent_bytes,
-            is_tls=session is not None and session.streams[ConnectionKind.RAFT].is_tls,
+            is_tls=session is not None and session.streams[ConnectionKind.RAFT].tls is not None,
             level=session.peer_hello.level if session else 0,
         )
 
@@ -383,12 +385,17 @@ class Peers:
                 stream, peer_hello, destination.host, id, certificate
             )
 
-        return await self.security.dial(destination, own_hello, check_certificate)
+        stream, peer_hello = await self.security.dial(destination, own_hello, check_certificate)
+        if peer_hello.server.id == id:
+            self._pin(stream, peer_hello)
+        return stream, peer_hello
 
     def hello(self, kind: ConnectionKind, meant_for: str = "", session: int = 0) -> Hello:
         """Return this node's current handshake message."""
         log = self.events.log_report() if self.is_open else None
-        return handshake.hello(self.identity, kind, meant_for, session, log)
+        return handshake.hello(
+            self.identity, kind, meant_for, session, log, self.security.keyring.is_closed
+        )
 
     def link(self, id: NodeId) -> Link:
         """Return the link to a peer, creating it if necessary. The link may be down."""
@@ -434,15 +441,11 @@ class Peers:
         A server that is not recognized as a node can still probe, and is told why it is rejected, for example
         because it was removed.
         """
+        rejection = self.security.admit(stream, peer_hello)
+        if rejection is not None:
+            return rejection
         if peer_hello.kind is ConnectionKind.PROBE:
-            self._warn_if_duplicate(stream, peer_hello)
-            report = self.on_probe(peer_hello)
-            if isinstance(report, Rejection):
-                return report
-            reply = msgspec.structs.replace(self.hello(ConnectionKind.PROBE), join=report)
-            stream.send(handshake.encode(reply))
-            stream.close("probed")
-            return None
+            return self._reply_to_probe(stream, peer_hello)
         if self._retired:
             return Rejection(RejectionCode.NOT_READY, self._retired)
         if not self.is_open:
@@ -456,6 +459,10 @@ class Peers:
                 # Another cluster takes this node for its member, so this node may have lost its disk.
                 self.on_foreign_cluster(peer_hello, stream.certificate)
             return rejection
+        if peer_hello.is_closed and stream.tls is None:
+            return handshake.NO_SHARED_PASSWORD
+        if self.security.is_deciding and stream.tls is None:
+            return Rejection(RejectionCode.NOT_READY, f"{self.identity.member.id} is starting")
         if self._withholds_links:
             return Rejection(
                 RejectionCode.NOT_READY,
@@ -480,6 +487,16 @@ class Peers:
         if peer_hello.kind is ConnectionKind.SNAPSHOT:
             return self.on_snapshot_stream(stream, peer_hello)
         return self._accept(stream, peer_hello)
+
+    def _reply_to_probe(self, stream: Stream, peer_hello: Hello) -> Rejection | None:
+        self._warn_if_duplicate(stream, peer_hello)
+        report = self.on_probe(peer_hello)
+        if isinstance(report, Rejection):
+            return report
+        reply = msgspec.structs.replace(self.hello(ConnectionKind.PROBE), join=report)
+        stream.send(handshake.encode(reply))
+        stream.close("probed")
+        return None
 
     def _warn_if_duplicate(self, stream: Stream, peer_hello: Hello) -> None:
         me = self.identity
@@ -540,11 +557,20 @@ class Peers:
             if session is not None:
                 session.end("the peer reconnected")
             session = fresh
+        if link.dialed is None:  # otherwise the process at the member's address has the say
+            self._pin(stream, peer_hello)
         stream.send(handshake.encode(self.hello(peer_hello.kind)))
         session.attach(peer_hello.kind, stream)
         return None
 
     # --- internals -------------------------------------------------------------------------------
+
+    def _pin(self, stream: Stream, peer_hello: Hello) -> None:
+        """Remember an authenticated member's own key, so that its links outlive every password."""
+        id = peer_hello.server.id
+        is_member = id in self._members and peer_hello.cluster_id == self.identity.cluster_id
+        if is_member and stream.peer_key:
+            self.security.keyring.pin(id, stream.peer_key)
 
     def _queue(self, stream: Stream, payload: bytes) -> None:
         queue = stream.queue

@@ -43,6 +43,10 @@ class Stream(asyncio.Protocol):
         self.host = ""
         self.certificate: Certificate | None = None
         """The peer's certificate, which remains available after the connection closes. None without TLS."""
+        self.tls: ssl.SSLObject | None = None
+        """The TLS session, which also remains available. None for plaintext."""
+        self.peer_key = ""
+        """The peer's own public key, if it has authenticated with the keys of a `Keyring`."""
         self.close_reason = ""
         """Why the stream was closed, or an empty string while it is open."""
         self._on_connected = on_connected
@@ -61,6 +65,7 @@ class Stream(asyncio.Protocol):
         self.host = name[0]
         self.address = join_host(*name[:2])
         self.certificate = transport.get_extra_info("peercert")
+        self.tls = transport.get_extra_info("ssl_object")
         _enable_keepalive(transport.get_extra_info("socket"))
         self._on_connected(self)
 
@@ -95,13 +100,6 @@ class Stream(asyncio.Protocol):
         self.on_frame, self.on_lost = _reject_frame, _ignore_loss  # breaks reference cycles
 
     # --- for the owner ---------------------------------------------------------------------------
-
-    @property
-    def is_tls(self) -> bool:
-        """Whether the connection is encrypted."""
-        return (
-            self.transport is not None and self.transport.get_extra_info("ssl_object") is not None
-        )
 
     @property
     def unsent_bytes(self) -> int:

@@ -22,6 +22,8 @@ from resplock.addresses import join_host
 HANDSHAKE_ABANDONED = "the peer closed the connection during the TLS handshake"
 _HANDSHAKE_RECORD = 22
 """The content type of a handshake record, which is the first byte of every TLS connection."""
+_PREFACE = b"K"
+"""Precedes the handshake to select a port's second context. No peer frame starts with this byte."""
 _RECORD_BYTES_MAX = 16 * 1024
 """The maximum plaintext size of a TLS record, and so of one read or write call."""
 _PEER_CLOSED = getattr(select, "POLLRDHUP", select.POLLHUP)
@@ -52,14 +54,19 @@ class TlsLayer(asyncio.Protocol):
         *,
         is_server: bool = True,
         allows_plaintext: bool = False,
+        prefaced: ssl.SSLContext | None = None,
     ) -> None:
         """is_server: whether this is an inbound connection.
         allows_plaintext: connect `inner` directly to the socket if the peer does not start a TLS handshake.
+        prefaced: the context for a connection that starts with `_PREFACE`. An outbound layer sends that byte.
         """
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=is_server)
         self._records: Any = getattr(self._tls, "_sslobj", self._tls)
         """The C object to which `SSLObject.read`, `write` and `pending` forward. This saves their frames."""
+        self._prefaced = prefaced
+        if prefaced is not None and not is_server:
+            self._outgoing.write(_PREFACE)
         self._inner = inner
         self._scheduler = scheduler
         self._allows_plaintext = allows_plaintext
@@ -92,6 +99,10 @@ class TlsLayer(asyncio.Protocol):
                 self._incoming.write(data)
                 self._read()
             return
+        if not self._has_started and self._prefaced is not None and data.startswith(_PREFACE):
+            self._tls = self._prefaced.wrap_bio(self._incoming, self._outgoing, server_side=True)
+            self._records = getattr(self._tls, "_sslobj", self._tls)
+            self._allows_plaintext, data = False, data[len(_PREFACE) :]
         self._has_started = True
         if self._allows_plaintext and data[0] != _HANDSHAKE_RECORD:
             self._switch_to_plaintext(data)

@@ -111,11 +111,12 @@ BEFORE = {
         for n in 1 2 3; do ip address add 10.0.0.$n dev lo; done
         for id in n2 n3; do
             resplock serve --node-id $id --data-dir $id --auto-join 2>>errors \\
-                --cluster n1=10.0.0.1:7379,n2=10.0.0.2:7379,n3=10.0.0.3:7379 &
+                --requirepass a-long-password --cluster n1=10.0.0.1:7379,n2=10.0.0.2:7379,n3=10.0.0.3:7379 &
         done""",
     "resplock status --host 10.0.0.1": """
         for n in 1 2 3; do
-            until redis-cli -h 10.0.0.$n -p 7379 RAFT.HEALTH | grep -x SERVING; do sleep 0.02; done
+            until REDISCLI_AUTH=a-long-password redis-cli -h 10.0.0.$n -p 7379 RAFT.HEALTH | grep -x SERVING
+            do sleep 0.02; done
         done""",
     "resplock status --host n1": """
         echo 127.0.0.1 n1.example.com > hosts; mount --bind hosts /etc/hosts""",

@@ -1,6 +1,6 @@
 {{- if .Values.networkPolicy.enabled -}}
 {{- $name := include "resplock.name" . -}}
-# The peer port has no password, so only the nodes may connect to it. This policy also applies when TLS is enabled.
+# Only the nodes need the peer port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

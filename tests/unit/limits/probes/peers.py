@@ -8,6 +8,9 @@ from itertools import count
 from typing import Any
 from unittest.mock import AsyncMock, Mock, patch
 
+from resplock.acl.rules import FULL_ACCESS
+from resplock.operations import User
+from resplock.server import peer_protection
 from resplock.server.membership.membership_conflict import MembershipConflictDetector
 from resplock.server.monitoring.http import HttpConnections
 from resplock.server.peers import snapshots
@@ -62,6 +65,13 @@ async def non_members(n: int) -> bool:
     for id in each("guest@", n - 1):
         peers.link(id)
     return peers._check_admission(Mock()) is None
+
+
+@probe("PEER_PASSWORDS_MAX")
+def administrator_passwords(n: int) -> bool:
+    user = User(b"ops", True, False, tuple(each("hash@", n)), (FULL_ACCESS,))
+    with patch.object(peer_protection, "_derive_key", str):
+        return len(peer_protection._keys_of([user])) == n
 
 
 @probe("PEERS_QUERIED_MAX")

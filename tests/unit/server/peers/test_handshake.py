@@ -169,7 +169,7 @@ def test_handshake_matches_released_version_1_bytes() -> None:
     assert handshake.decode(bytes.fromhex(of_0_3_0)) == hello
     of_0_5_0 = of_0_3_0.replace("019c", "019f") + "a000c0"
     assert handshake.decode(bytes.fromhex(of_0_5_0)) == hello
-    assert handshake.encode(hello).hex() == of_0_5_0.replace("019f", "01dc0010") + "c0"
+    assert handshake.encode(hello).hex() == of_0_5_0.replace("019f", "01dc0011") + "c0c2"
     assert handshake.encode(Rejection(5, "gone")).hex() == "524c504c01930205a4676f6e65"
 
 
