@@ -281,6 +281,9 @@ class World:
             call = Call(connection, command, pending.call.request)
             self.reader.replied(self.now_ms, call, _as_reply(answer))
         elif not is_copy and not isinstance(answer, ops.Rejected):
+            if self.level >= levels.RELEASE_0_12:
+                # On other keys, this is a request of its own. The oracles know a request only by its ID.
+                plain = (*plain, "REQUEST", f"{words[-1]}/{command.keys[0]}")
             self._tell(connection, plain, _as_reply(answer))
         self._end_waits()
 
