@@ -46,8 +46,8 @@ def subtrees(is_root: Callable[[Process], bool]) -> list[Process]:
         names = os.listdir("/proc")
     except OSError:
         names = []
-    by_parent = defaultdict(list)
-    found = []
+    by_parent: defaultdict[int, list[Process]] = defaultdict(list)
+    found: list[Process] = []
     for name in names:
         if name.isdigit() and (process := read_process(int(name))):
             (found if is_root(process) else by_parent[process.parent]).append(process)
