@@ -104,6 +104,8 @@ COMMANDS = (
         - mode (bulk string): `standalone`, or `cluster` with --announce-cluster.
         - role (bulk string): `master` on the leader, otherwise `replica`.
         - modules (array): Always empty.
+        - db (integer): The connection's database. Specific to resplock.
+        - user (bulk string): The connection's user. Specific to resplock.
     """),
     _command(flags=_NO_AUTH_FLAGS, errors=("WRONGPASS",), excess="syntax error")("""
         AUTH [username] password

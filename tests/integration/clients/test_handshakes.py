@@ -48,6 +48,8 @@ def hello(protocol: int) -> Check:
         assert isinstance(reply, Map if protocol == 3 else list), reply
         fields = by_field(reply)
         assert fields.pop("id") > 0
+        assert fields.pop("db") >= 0
+        assert fields.pop("user")
         major, minor, _ = fields.pop("version").split(b".")
         assert (int(major), int(minor)) == (7, 2), "rueidis asks an 8 for CLUSTER SHARDS"
         assert fields == {
