@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import re
 from typing import Any
 
@@ -301,6 +302,15 @@ async def test_fencing_token_is_version(program: Program, r: Any, name: str, kin
     async with lock:
         assert lock.fencing_token == lock.version > 0
     assert lock.fencing_token is None
+
+
+def test_dataclass_subclass_can_declare_fencing_token_before_required_field() -> None:
+    @dataclasses.dataclass
+    class Job(resplock.Lock):
+        fencing_token: int
+        label: str
+
+    assert dataclasses.astuple(Job(7, "export")) == (7, "export")
 
 
 def test_subclass_can_assign_fencing_token(server: ServerProcess, name: str) -> None:
