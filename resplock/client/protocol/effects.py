@@ -83,7 +83,7 @@ class Send(NamedTuple):
 
     timeout_s: how long to wait for the reply. The runtime extends it on a slow link.
     waits: whether the command waits in the server's queue. If so, the client's socket timeout does not apply,
-        and the reply must not be nil. The runtime may raise `CannotWait`.
+        and the reply must not be nil.
     deadline: the local time at which to give up, however slow the link or busy the client is.
     attempts: shared by all retries of the command. Without it, a late reply is dropped.
     try_for: for an acquire that would otherwise wait, its keys. The runtime raises `Skipped` instead of
@@ -107,15 +107,10 @@ class Send(NamedTuple):
         return min(self.timeout_s, socket_timeout_s)
 
 
-class WaitCommand(Protocol):
-    def __call__(self, now: float, wait_max_s: float = ..., /) -> Send:
-        """Return the acquire to write at `now`. If `wait_max_s` cuts its WAIT short, the rule waits again."""
-
-
 class SharedWait(NamedTuple):
     """Effect: wait in a lock's queue, on the connection that all waiters of the client share.
 
-    Returns and raises like `Send`. Raises `Skipped` if the wait must borrow connections, in slices.
+    Returns and raises like `Send`.
 
     command: returns the acquire, given the time at which it is written. It is repeated after its timeout.
     deadline: the local time at which to give up.
@@ -125,7 +120,7 @@ class SharedWait(NamedTuple):
     names: tuple[str | bytes, ...]
     owner: bytes
     request: str
-    command: WaitCommand
+    command: Callable[[float], Send]
     deadline: float
     patience_s: float = PATIENCE_S
 

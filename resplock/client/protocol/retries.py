@@ -45,10 +45,6 @@ class Skipped(Exception):
     """The runtime has declined an optional effect, and sent nothing."""
 
 
-class CannotWait(Exception):
-    """The runtime has no connection that a wait may block, and sent nothing."""
-
-
 COMMAND_ERRORS = (Unsent, exceptions.RedisError)
 """The exceptions that sending a command can raise. Any other is an interrupt, as from a signal handler."""
 

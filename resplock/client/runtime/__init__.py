@@ -6,7 +6,7 @@ loss notifications. redis-py opens each connection, and a driver then reads and 
     sync_runtime.py    running rules in threads
     async_runtime.py   running rules in tasks
     clients.py         finding a client's session, and closing it with the client
-    borrowing/         the compatibility path: using the pool's connections, as after SELECT or AUTH
+    pool_checks.py     rejecting calls after SELECT or AUTH on a pooled connection
 
 Shared by both runtimes, without I/O:
 
@@ -26,6 +26,8 @@ I/O:
     async_driver.py    transports, for asyncio
     threads.py         the timer and worker threads
     dialing.py         opening a connection with redis-py
+    checkouts.py       asking a pooled connection, for `pool_checks`
+    pools.py           the private state of redis-py's pools
     cluster_pools.py   finding a node's pool in a RedisCluster
     hooks.py           detecting overrides of redis-py's methods, and wrapping them
     tls.py             reusing TLS contexts and sessions

@@ -59,8 +59,6 @@ class AsyncSignal:
 class AsyncDriver:
     """Implements `driver.Driver`."""
 
-    may_use_pools = True
-
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop = loop
         self.process = process_key()
@@ -81,12 +79,6 @@ class AsyncDriver:
 
     def call_later(self, delay_s: float, action: Callable[[], None]) -> object:
         return self.loop.call_later(delay_s, action)
-
-    def start_borrowing(self, work: Work, socket: Any) -> Callable[[], None]:
-        return partial(self.cancel, self.start_task(work()))
-
-    def block_until_readable(self, socket: Any, until: float) -> None:
-        raise AssertionError("an asyncio pool has a sync connection")
 
     def getaddrinfo(self, host: str, port: int, family: int) -> Any:
         return self.loop.getaddrinfo(host, port, family=family, type=socket.SOCK_STREAM)

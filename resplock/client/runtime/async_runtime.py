@@ -28,8 +28,8 @@ from resplock.client.protocol.effects import (
 from resplock.client.protocol.hold import Hold, LostBase
 from resplock.client.protocol.loss_listener import LossListener
 from resplock.client.protocol.options import Duration, to_seconds_or_none
+from resplock.client.runtime import cluster_pools, pools
 from resplock.client.runtime.async_driver import AsyncDriver, current_driver
-from resplock.client.runtime.borrowing import detach_inherited_streams
 from resplock.client.runtime.clients import PoolState, RuntimeBase
 from resplock.client.runtime.driver import Driver, resolved
 from resplock.client.runtime.session import Session
@@ -68,9 +68,7 @@ class AsyncRuntime(RuntimeBase):
         return current_driver()
 
     @staticmethod
-    async def close_pool(
-        sessions: list[Session], copies: list[Any], close: Callable[[], Any]
-    ) -> Any:
+    async def close_pool(sessions: list[Session], close: Callable[[], Any]) -> Any:
         driver = current_driver()
         for session in (each for each in sessions if each.driver is driver):
             session.close()
@@ -80,8 +78,6 @@ class AsyncRuntime(RuntimeBase):
                 del session.instances[LossListener]
                 listener.job.cancel()
         try:
-            for pool in copies:
-                await pool.disconnect()
             return await resolved(close())
         finally:
             await driver.finish_closing()
@@ -90,7 +86,8 @@ class AsyncRuntime(RuntimeBase):
         for state in states:
             if state.process != driver.process:
                 state.process = driver.process
-                detach_inherited_streams(state)
+                for pool in cluster_pools.all_pools(state) if state.is_cluster else [state.pool()]:
+                    pools.detach_inherited_streams(pool)
         return super().new_session(driver, states)
 
     async def run(self, steps: Steps[Result]) -> Result:

@@ -25,11 +25,11 @@ import redis.asyncio
 from resplock.client.process import process_key
 from resplock.client.protocol.effects import Args, Send, SharedWait, clock
 from resplock.client.protocol.named_owners import NamedOwners
-from resplock.client.runtime.borrowing import BorrowingSession, Lender, observe_client, observe_pool
 from resplock.client.runtime.dialing import ONE_CLIENT_PER_URL
 from resplock.client.runtime.driver import Driver
 from resplock.client.runtime.hooks import overrides, weak_method
 from resplock.client.runtime.nodes import pool_of
+from resplock.client.runtime.pool_checks import CheckedEndpoint, CheckedSession
 from resplock.client.runtime.pushes import PushConnection
 from resplock.client.runtime.session import Session
 
@@ -40,7 +40,7 @@ ORPHANS_MAX = 8
 _POOL_STATE, _LAST_POOL_STATE = "_resplock_pool", "_resplock_last_pool"
 
 
-class PoolState(Lender):
+class PoolState(CheckedEndpoint):
     """The locks' attribute of a pool."""
 
     def __init__(self, pool: Any) -> None:
@@ -61,16 +61,11 @@ class PoolState(Lender):
         ]
 
     def reconnect(self) -> None:
-        """Make later calls use new connections, with the pool's current settings and name."""
-        self.client_name = ""
+        """Make later calls use new connections, with the pool's current settings."""
+        self.own = None
         for session in self.own_sessions():
             for pipeline in session.connections.pipelines.copy():
                 pipeline.retire()
-
-    def close_command_connections(self) -> None:
-        for session in self.own_sessions():
-            session.connections.close_probe()
-            session.connections.commands.close_when_unused()
 
 
 class RuntimeBase:
@@ -91,8 +86,8 @@ class RuntimeBase:
         raise NotImplementedError
 
     @staticmethod
-    def close_pool(sessions: list[Session], copies: list[Any], close: Callable[[], Any]) -> Any:
-        """Close the sessions and copies of a pool, and return the result of redis-py's own `close`."""
+    def close_pool(sessions: list[Session], close: Callable[[], Any]) -> Any:
+        """Close the sessions of a pool, and return the result of redis-py's own `close`."""
         raise NotImplementedError
 
     def session(self) -> Session:
@@ -120,7 +115,7 @@ class RuntimeBase:
         orphans = [it for it in others if it.connections.pipelines and it.connections.is_orphaned]
         for each in orphans[:-ORPHANS_MAX]:
             each.close()
-        session: Session = BorrowingSession(driver, states)
+        session: Session = CheckedSession(driver, states)
         # A release that is in doubt still matters after a pool was replaced.
         for each in (*states[0].own_sessions(), *states[0].predecessors):
             if each.driver is driver:
@@ -153,7 +148,6 @@ class RuntimeBase:
                 setattr(pool, each, partial(_on_close, self.close_pool, state, close))
             if hasattr(pool, "reset"):
                 pool.reset = partial(_on_reset, state, weak_method(pool, "reset"))
-            observe_pool(state, make_room=state.close_command_connections)
         return state
 
     def for_background(self: RuntimeT) -> RuntimeT:
@@ -199,7 +193,6 @@ def _add_client(state: PoolState, client: Any) -> None:
         state.prefers_leader |= previous.prefers_leader
         if previous.members is not None:
             state.enable_discovery()
-    observe_client(state, client, on_rename=state.reconnect)
 
 
 def _on_reset(state: PoolState, reset: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
@@ -208,7 +201,6 @@ def _on_reset(state: PoolState, reset: Callable[..., Any], /, *args: Any, **opti
     is_inherited = getattr(state.pool(), "pid", os.getpid()) != os.getpid()
     result = reset(*args, **options)
     if not is_inherited:
-        state.reset()
         state.reconnect()
     return result
 
@@ -224,8 +216,7 @@ def _on_close(
     # Sentinel closes only the idle connections, whenever it finds a new leader.
     closes_all = args[0] if args else options.get("inuse_connections", True)
     sessions = state.own_sessions() if closes_all and not sys.is_finalizing() else []
-    copies = list(state.copies.values()) if closes_all else []
-    return close_pool(sessions, copies, partial(close, *args, **options))
+    return close_pool(sessions, partial(close, *args, **options))
 
 
 def _flatten(client: Any) -> Iterator[Any]:

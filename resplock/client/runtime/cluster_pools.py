@@ -67,10 +67,8 @@ class _AsyncNodePool:
         self._node = cluster_node
         self.connection_class = cluster_node.connection_class
         self.connection_kwargs = cluster_node.connection_kwargs
-        self.max_connections = cluster_node.max_connections
         self.get_encoder = client.get_encoder
         self.release = cluster_node.release
-        self._connections = cluster_node._connections
 
     @property
     def _available_connections(self) -> list[Any]:
@@ -79,8 +77,6 @@ class _AsyncNodePool:
     async def get_connection(self) -> Any:
         connection = self._node.acquire_connection()
         try:
-            if connection.is_connected and connection._reader.at_eof():
-                await connection.disconnect()
             await connection.connect()
         except BaseException:
             self.release(connection)

@@ -129,7 +129,7 @@ class Connections:
                     timeout = reply_timeout_error("HELLO", round(patience_s, 2), dialing.node.name)
                     error = copy_of(dialing.error or timeout)
                     if is_connection_limit(error):
-                        await self.make_room(channel, dialing, command, error)
+                        self._make_room(channel, dialing, command, error)
                     else:
                         self.failed(channel, dialing, error)
                     raise Unsent(error)
@@ -236,7 +236,7 @@ class Connections:
         if not isinstance(error, MovedError):
             logs.failover.warn(clock(), node.name, error)
 
-    async def make_room(
+    def _make_room(
         self, channel: Channel, rejected: Pipeline, command: Send, error: Exception
     ) -> None:
         """Use fewer connections, because the server has rejected one. Holders go before waiters."""

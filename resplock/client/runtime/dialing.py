@@ -249,9 +249,7 @@ async def _say_hello(pipeline: Pipeline, for_waits: bool) -> None:
     """Name the connection, and enable shared waits. The reply also shows that the node is responsive."""
     connection = pipeline.connection
     hello: Args = ("HELLO", connection.protocol or 2)
-    if name := pipeline.node.endpoint.client_name:
-        hello += ("SETNAME", name)
-    elif not await _has_name(connection):
+    if not await _has_name(connection):
         hello += ("SETNAME", naming.default_name())
     sent_at = clock()
     reply = await _call(connection, *hello, *["ASYNCWAIT"] * for_waits)

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any, Protocol
 from weakref import WeakValueDictionary
 
-from resplock.client.runtime.pipeline import Pipeline, Signal, Transport, Work
+from resplock.client.runtime.pipeline import Pipeline, Signal, Transport
 
 
 class Driver(Protocol):
@@ -29,19 +29,6 @@ class Driver(Protocol):
     def transport(self, pipeline: Pipeline) -> Transport: ...
 
     def call_later(self, delay_s: float, action: Callable[[], None]) -> object: ...
-
-    @property
-    def may_use_pools(self) -> bool:
-        """Whether the caller can use the sockets of the application's pools."""
-
-    def start_borrowing(self, work: Work, socket: Any) -> Callable[[], None]:
-        """Start `work` in the caller's context, and return a function that cancels it, if possible.
-
-        `socket` is that of the pooled connection which `work` will get, or None if it may have to wait.
-        """
-
-    def block_until_readable(self, socket: Any, until: float) -> None:
-        """Wait until a sync connection's socket has data or is closed, but not beyond the time `until`."""
 
     def getaddrinfo(self, host: str, port: int, family: int) -> Any:
         """Return the result of `socket.getaddrinfo`, or an awaitable of it."""

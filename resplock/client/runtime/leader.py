@@ -9,7 +9,7 @@ Invariants:
 
 - There is at most one search, and one probe.
 - A failed probe affects nothing but the time of the next search.
-- A move does not change the failover order, which waits, watches and borrowed connections follow.
+- A move does not change the failover order, which waits and watches follow.
 - A move does not change the database or the user.
 """
 

@@ -3,8 +3,8 @@
 The server records a connection's name with each hold. The format is the same as in the Go and TypeScript
 clients. It has no PID, so the workers of a service share one name, and a fork does not change it.
 
-The name is set with HELLO, which unlike CLIENT SETNAME needs no permission. A name from
-`client_setname()` or a connect callback is adopted if the user may run CLIENT INFO or CLIENT GETNAME.
+The name is set with HELLO, which unlike CLIENT SETNAME needs no permission. A name from a connect callback is
+kept if the user may run CLIENT GETNAME.
 """
 
 from __future__ import annotations

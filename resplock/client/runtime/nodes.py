@@ -41,8 +41,6 @@ class Endpoint:
         """The discovered members of the cluster, or None if discovery is off."""
         self.prefers_leader = False
         self.is_slot_map_stale = False
-        self.client_name: str | bytes = ""
-        """The name that the application has set with CLIENT SETNAME, if any."""
         self.make_connection: Callable[[], Any] | None = None
         """The application's override of that method of the pool, if any."""
         self._failures: dict[Address | None, int] = {}

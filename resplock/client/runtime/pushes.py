@@ -6,8 +6,6 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from redis.exceptions import RedisError
-
 from resplock.client.protocol.effects import PATIENCE_S, Args, Send
 from resplock.client.protocol.retries import is_throttled
 from resplock.client.runtime.calls import Call
@@ -41,12 +39,9 @@ class PushConnection:
         elif not pipeline.error and pipeline not in session.connections.pipelines:
             raise Closed("the client's connection pool was replaced")
         if args:
-            reply = await session.exchange(
+            return await session.exchange(
                 channel, pipeline, Call(self._signal), Send(args, timeout_s)
             )
-            if args[0] == "LOCK.CHECK" and not (reply or session.sees_all_holds):
-                raise RedisError("this connection may have looked for the hold in another database")
-            return reply
         if not (self._inbox or pipeline.error):
             await self._signal.wait(timeout_s)
         if self._inbox:

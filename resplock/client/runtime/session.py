@@ -66,11 +66,6 @@ class Session:
         found: Value | None = self.instances.get(kind)
         return self.instances.setdefault(kind, kind()) if found is None else found
 
-    @property
-    def sees_all_holds(self) -> bool:
-        """Whether all holds are known to be in the database of these connections."""
-        return True
-
     def close(self) -> None:
         """Stop retrying releases, and close the connections once they are unused. Safe in a finalizer.
 
@@ -82,7 +77,7 @@ class Session:
             self.connections.close_when_unused()
 
     async def send(self, command: Send) -> Any:
-        """Execute a `Send` that does not wait."""
+        """Execute a `Send`."""
         self._skip_if_contended(command)
         call = self._call_of(command.attempts)
         # The server overlaps a connection's writes only if no read is between them. On a slow disk, each

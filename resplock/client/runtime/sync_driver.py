@@ -35,7 +35,7 @@ from resplock.client.protocol.retries import is_interrupt
 from resplock.client.runtime.hooks import has_custom_io
 from resplock.client.runtime.pipeline import Pipeline, Request, Work
 from resplock.client.runtime.session import Session
-from resplock.client.runtime.threads import Threads, current_threads, raise_if_exiting, start_daemon
+from resplock.client.runtime.threads import Threads, current_threads, raise_if_exiting
 
 Result = TypeVar("Result")
 
@@ -48,8 +48,6 @@ _WRITE_RETRY_S = 0.005
 _WRITE_CHECK_S = 0.02
 """How often a caller that awaits its reply writes the requests of other threads, which cannot wake it."""
 _BLOCK_MAX_S = 60.0
-_CLOSE_CHECK_S = 4.0
-"""A poll misses another thread's close if the descriptor is reused. A waiter has 10 s to reconnect."""
 _EXIT_WAIT_S = 0.3
 
 
@@ -63,7 +61,7 @@ def run_blocking(function: Callable[..., Coroutine[Any, Any, Result]], *args: An
     raise AssertionError("a blocking coroutine was suspended")
 
 
-def _run_in_background(work: Work) -> None:
+def run_in_background(work: Work) -> None:
     with suppress(BaseException):  # `work` has reported it to its caller
         run_blocking(work)
 
@@ -118,24 +116,6 @@ class SyncDriver:
     def call_later(self, delay_s: float, action: Callable[[], None]) -> None:
         if not uwsgi.is_master():  # which must not wake up for housekeeping
             self._threads.timers.add(clock() + delay_s, action)
-
-    @property
-    def may_use_pools(self) -> bool:
-        return self._new_lock is threading.Lock
-
-    def start_borrowing(self, work: Work, socket: Any) -> Callable[[], None]:
-        # redis-py replaces a readable connection, and that could block for longer than the caller may wait.
-        descriptor = -1 if socket is None else socket.fileno()
-        if uwsgi.is_master() or (descriptor >= 0 and not self.readable([descriptor], 0)):
-            run_blocking(work)
-        else:
-            start_daemon("resplock-io", partial(copy_context().run, _run_in_background, work))
-        return lambda: None
-
-    def block_until_readable(self, socket: Any, until: float) -> None:
-        while (descriptor := socket.fileno()) >= 0 and clock() < until:
-            if self.readable([descriptor], min(until - clock(), _CLOSE_CHECK_S)):
-                return
 
     def getaddrinfo(self, host: str, port: int, family: int) -> Any:
         return socket.getaddrinfo(host, port, family, socket.SOCK_STREAM)
@@ -355,7 +335,7 @@ class SyncTransport:
 
     def _connect(self, dial: Work) -> None:
         pipeline = self._pipeline
-        _run_in_background(dial)
+        run_in_background(dial)
         if pipeline.error is None and self._driver.process == process_key():
             own = pipeline.connection._sock
             self._is_custom = has_custom_io(pipeline.connection)

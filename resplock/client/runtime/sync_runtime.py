@@ -75,11 +75,9 @@ class SyncRuntime(RuntimeBase):
         return current_driver()
 
     @staticmethod
-    def close_pool(sessions: list[Session], copies: list[Any], close: Callable[[], Any]) -> Any:
+    def close_pool(sessions: list[Session], close: Callable[[], Any]) -> Any:
         for session in sessions:
             session.close()
-        for pool in copies:
-            pool.disconnect()
         return close()
 
     def run(self, steps: Steps[Result]) -> Result:

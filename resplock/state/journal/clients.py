@@ -17,7 +17,7 @@ def service_of(sender: bytes) -> bytes:
 def may_share_pool(one: bytes, other: bytes) -> bool:
     """Return whether two connections have the same user, host and client name.
 
-    Our clients name only the pooled connections that they borrow, as `PROGRAM@HOST`, so such a name also
+    Our clients name only the connections that their locks use, as `PROGRAM@HOST`, so such a name also
     matches no name.
     """
     if not one or not other:

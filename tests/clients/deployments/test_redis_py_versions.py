@@ -30,8 +30,7 @@ TESTS = (
     "runtime/test_connections.py",
     "runtime/test_cluster.py::test_renewal_and_acquire_fail_over_from_hung_leader",
     "runtime/test_cluster.py::test_holder_and_waiter_survive_two_failovers",
-    "borrowing/test_borrowing.py",
-    "borrowing/test_observation.py",
+    "pooled",
     "protocol/test_discovery.py",
 )
 

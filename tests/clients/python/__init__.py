@@ -4,7 +4,7 @@
     decorator     `locked` and its keys
     protocol      the rules for acquiring, renewing, losing and releasing a lock
     runtime       connections, failover, threads and tasks
-    borrowing     the application's connection pool
+    pooled        the application's connection pool
     applications  whole programs: imports, forks, frameworks and test suites
     run           `resplock run`
 

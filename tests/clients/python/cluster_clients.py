@@ -10,7 +10,7 @@ import redis.asyncio.sentinel
 import redis.cluster
 import redis.sentinel
 
-from tests.clients.python.pools import selecting_pool
+from tests.clients.python.pools import wrapping_pool
 from tests.clients.python.programs import Program
 from tests.framework.cluster import Cluster
 
@@ -28,10 +28,10 @@ def every_node(program: Program, cluster: Cluster) -> Any:
     return [program.client(node.port) for node in nodes]
 
 
-def every_node_borrowing(program: Program, cluster: Cluster) -> Any:
-    """Like `every_node`, with pools that locks must borrow from."""
+def every_node_wrapped(program: Program, cluster: Cluster) -> Any:
+    """Like `every_node`, with pools that override `get_connection`."""
     nodes = [cluster.leader(), *cluster.followers()]
-    pools = [selecting_pool(program, host=node.host, port=node.port) for node in nodes]
+    pools = [wrapping_pool(program, host=node.host, port=node.port) for node in nodes]
     return [program.keep(program.module.Redis.from_pool(pool)) for pool in pools]
 
 
@@ -50,4 +50,4 @@ def sentinel_client(program: Program, cluster: Cluster) -> Any:
     return program.keep(sentinel.master_for("resplock"))
 
 
-CONNECT = [follower, every_node, cluster_client, sentinel_client, every_node_borrowing]
+CONNECT = [follower, every_node, cluster_client, sentinel_client, every_node_wrapped]

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import AsyncIterator, Iterator
-from functools import partialmethod
 from typing import Any
 
 import pytest
 
 from resplock.client.protocol import logs
 from resplock.client.protocol.hold import Hold
-from resplock.client.runtime.borrowing import notices
 from tests.clients.python.programs import Program
 from tests.framework.fixtures import (
     cluster,
@@ -47,16 +45,6 @@ async def program(request: pytest.FixtureRequest) -> AsyncIterator[Program]:
     await made.close()
 
 
-@pytest.fixture(params=["own", "borrowed"])
-def both_paths(
-    request: pytest.FixtureRequest, program: Program, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Run the test on the locks' own connections, and again with an override that makes them borrow."""
-    if request.param == "borrowed":
-        pool = program.module.ConnectionPool
-        monkeypatch.setattr(pool, "get_connection", partialmethod(pool.get_connection))
-
-
 @pytest.fixture
 def r(program: Program, server: ServerProcess) -> Any:
     """The program's client of the shared server."""
@@ -71,7 +59,6 @@ def name(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture(autouse=True)
 def _reset_log_limits() -> None:
-    notices.logged.clear()
     logs.failover.reset()
     logs.failed_renewal.reset()
 

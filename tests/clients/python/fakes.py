@@ -142,11 +142,11 @@ class FakeRuntime:
     """Runs rules in virtual time. Commands get the scripted `answers` in order, and then `otherwise`.
 
     An answer is a reply, an exception to raise, or a function that computes either from the command.
-    Unless the runtime `shares_waits`, a blocking acquire skips its first try, and blocks a connection.
+    Unless the runtime `tries_first`, a blocking acquire skips its first try, as behind another waiter.
     """
 
-    def __init__(self, *answers: Any, otherwise: Any = None, shares_waits: bool = False) -> None:
-        self.shares_waits = shares_waits
+    def __init__(self, *answers: Any, otherwise: Any = None, tries_first: bool = False) -> None:
+        self.tries_first = tries_first
         self.nodes = 1
         self.wait_resets = 0
         self.now = 1000.0
@@ -221,11 +221,11 @@ class FakeRuntime:
                     error = raised
 
     def _accept(self, effect: Send | SharedWait) -> Send:
-        if isinstance(effect, Send) and not effect.try_for:
-            return effect
-        if not self.shares_waits:
+        if isinstance(effect, SharedWait):
+            return effect.command(self.now)
+        if effect.try_for and not self.tries_first:
             raise Skipped
-        return effect if isinstance(effect, Send) else effect.command(self.now)
+        return effect
 
     def _answer(self, call: Send) -> Any:
         self.calls.append((self.now, call))

@@ -1,4 +1,4 @@
-"""Connection pools for the tests of borrowed connections."""
+"""Connection pools that override `get_connection`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ DATABASE = contextvars.ContextVar("DATABASE", default=0)
 
 
 def selecting_pool(program: Program, **settings: Any) -> Any:
-    """Return a pool that selects `DATABASE` at each checkout, so that locks must borrow from it."""
+    """Return a pool that selects `DATABASE` at each checkout."""
 
     class SyncPool(redis.ConnectionPool):
         def get_connection(self) -> Any:
@@ -32,6 +32,19 @@ def selecting_pool(program: Program, **settings: Any) -> Any:
             return connection
 
     return (AsyncPool if program.is_async else SyncPool)(**settings)
+
+
+def wrapping_pool(program: Program, **settings: Any) -> Any:
+    """Return a pool whose override only counts its checkouts."""
+
+    class Pool(program.module.ConnectionPool):
+        checkouts = 0
+
+        def get_connection(self) -> Any:
+            self.checkouts += 1
+            return super().get_connection()
+
+    return Pool(**settings)
 
 
 async def fill_pool(pool: Any, count: int) -> None:

@@ -55,17 +55,6 @@ def test_seeds_pass_under_faults() -> None:
     assert sum(coverage[kind] for kind in KEYS) >= 20
 
 
-def test_held_lock_may_leave_borrowed_connection_open_in_closed_pool() -> None:
-    violation, _ = simulate(85909790)
-    assert violation == ""
-
-
-def test_connection_borrowed_from_pool_copy_ends_at_second_close() -> None:
-    """After the first close, a held lock polls for waiters through a fallback node."""
-    violation, _ = simulate(9705000073)
-    assert violation == ""
-
-
 def test_finished_run_is_freed() -> None:
     cluster = weakref.ref(simulate(8)[1])
     gc.collect()

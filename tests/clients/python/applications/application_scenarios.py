@@ -187,8 +187,6 @@ def interrupts_do_not_crash_or_mix_up_replies() -> None:
 
 
 def timeout_error_of_signal_handler_propagates() -> None:
-    """The waiter uses its own connection in database 0, and borrows one in database 3."""
-
     def time_out(*_: Any) -> None:
         raise TimeoutError("from the handler")
 
@@ -198,15 +196,17 @@ def timeout_error_of_signal_handler_propagates() -> None:
 
     signal.signal(signal.SIGALRM, time_out)
     logging.getLogger("resplock.client").setLevel(logging.ERROR)
-    for db in (0, 3):
-        with redis.Redis(db=db, **settings) as other, redis.Redis(**settings) as client:
-            client.select(db)
-            with resplock.Lock(other, name) as holder, ThreadPoolExecutor(1) as threads:
-                threads.submit(signal_waiter)
-                with suppress(TimeoutError):
-                    resplock.Lock(client, name).acquire(blocking_timeout=10)
-                    raise AssertionError(f"the error was swallowed in database {db}")
-                assert db or not holder.info()["waiter_count"]
+    with (
+        redis.Redis(**settings) as other,
+        redis.Redis(**settings) as client,
+        resplock.Lock(other, name) as holder,
+        ThreadPoolExecutor(1) as threads,
+    ):
+        threads.submit(signal_waiter)
+        with suppress(TimeoutError):
+            resplock.Lock(client, name).acquire(blocking_timeout=10)
+            raise AssertionError("the error was swallowed")
+        assert not holder.info()["waiter_count"]
 
 
 if __name__ == "__main__":

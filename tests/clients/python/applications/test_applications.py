@@ -47,9 +47,6 @@ class Job:
         self.lock.release()
 
 client = redis.Redis(port=int(sys.argv[1]))
-if sys.argv[3] == "borrowed":
-    client.acl_setuser("exiting", True, nopass=True, keys="*", categories=["+@all"])
-    client.auth("any", "exiting")
 job = Job()
 job.lock = resplock.Lock(client, sys.argv[2], 600)
 assert job.lock.acquire()
@@ -57,11 +54,8 @@ client.close()
 """
 
 
-@pytest.mark.parametrize("path", ["own", "borrowed"])
-def test_release_in_finalizer_does_not_block_exit(
-    server: ServerProcess, name: str, path: str
-) -> None:
-    result = run(sys.executable, "-c", RELEASE_AT_EXIT, str(server.port), name, path)
+def test_release_in_finalizer_does_not_block_exit(server: ServerProcess, name: str) -> None:
+    result = run(sys.executable, "-c", RELEASE_AT_EXIT, str(server.port), name)
     assert result.status == 0, result.errors
     assert "at interpreter shutdown" in result.errors
 

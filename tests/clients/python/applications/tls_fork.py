@@ -78,7 +78,7 @@ def loss_listener(port: int, secure: dict[str, Any]) -> None:
         fork()
 
 
-def borrowed_connection(port: int, secure: dict[str, Any]) -> None:
+def checked_connection(port: int, secure: dict[str, Any]) -> None:
     class Pool(redis.ConnectionPool):
         def get_connection(self, *arguments: Any, **options: Any) -> Any:
             return super().get_connection(*arguments, **options)
@@ -132,7 +132,7 @@ SCENARIOS = (
     probe,
     asyncio_probe,
     loss_listener,
-    borrowed_connection,
+    checked_connection,
     hung_handshake,
     unreachable_node,
 )

@@ -100,7 +100,6 @@ async def test_quota_is_named(program: Program, own_server: ServerProcess) -> No
 
 
 @pytest.mark.e2e
-@pytest.mark.usefixtures("both_paths")
 @pytest.mark.parametrize("login", ["S3cret", "S3cret:wrong"])
 async def test_failed_login_without_password_mentions_missing_colon(
     program: Program, server: ServerProcess, login: str, caplog: pytest.LogCaptureFixture

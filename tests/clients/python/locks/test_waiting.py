@@ -9,6 +9,7 @@ import socket
 import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 from unittest.mock import patch
 
 import pytest
@@ -19,7 +20,6 @@ import resplock
 from resplock.client.protocol import acquisition
 from resplock.client.runtime import pipeline, session
 from resplock.client.runtime.sync_driver import SyncSignal
-from tests.clients.python.pools import selecting_pool
 from tests.clients.python.programs import Program, maybe_await
 from tests.clients.python.waiters import acquire_in_background, until_waiting, waiter_count
 from tests.framework.fixtures import MakeServer
@@ -33,7 +33,7 @@ pytestmark = pytest.mark.e2e
 async def until_waits_repeat(waiters: int) -> None:
     """Wait until this many waiters have each repeated their request three times."""
     kind = acquisition.Acquisition
-    with patch.object(kind, "_wait_command", autospec=True, side_effect=kind._wait_command) as spy:
+    with patch.object(kind, "_args", autospec=True, side_effect=kind._args) as spy:
 
         def have_repeated() -> bool:
             requests = Counter(call.args[0] for call in spy.call_args_list)
@@ -69,21 +69,12 @@ async def test_wait_outlasts_socket_timeout_of_client(
     await second.release()
 
 
-@pytest.mark.parametrize("is_shared", [True, False], ids=["shared", "sliced"])
 async def test_repeated_wait_keeps_queue_position(
-    server: ServerProcess,
-    program: Program,
-    name: str,
-    monkeypatch: pytest.MonkeyPatch,
-    is_shared: bool,
+    server: ServerProcess, program: Program, r: Any, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Later waiters stay behind it, although it repeats its request."""
-    for interval in ("REPEAT_INTERVAL_S", "SLICE_S"):
-        monkeypatch.setattr(acquisition, interval, 0.1)
+    monkeypatch.setattr(acquisition, "REPEAT_INTERVAL_S", 0.1)
     monkeypatch.setattr(pipeline, "HEARTBEAT_INTERVAL_S", 0.05)
-    # The pool selects database 0, so with db=1, the locks cannot use their own connections.
-    pool = selecting_pool(program, port=server.port, db=0 if is_shared else 1)
-    r = program.keep(program.module.Redis.from_pool(pool))
     holder, early, late = (program.lock(r, name, thread_local=False) for _ in range(3))
     await holder.acquire()
     tasks = [asyncio.create_task(acquire_in_background(program, early))]

@@ -127,20 +127,13 @@ class TestQueue:
         runtime, _ = attempt(granted())
         assert runtime.sent == [f"{WAIT} 600000 REQUEST r1"]
 
-    def test_wait_is_resent_in_slices_with_same_request_id(self) -> None:
-        """Each slice uses a new connection and the remaining wait."""
-        runtime, got = attempt(
-            NO_REPLY, NO_REPLY, After(4.0, granted()), renewed(), blocking_timeout=60.0
-        )
+    def test_unanswered_wait_is_resent_with_same_request_id_and_remaining_time(self) -> None:
+        runtime, got = attempt(NO_REPLY, granted(), renewed(), blocking_timeout=300.0)
         assert got
-        assert runtime.sent[:3] == [
-            f"{WAIT} 60000 REQUEST r1",
-            f"{WAIT} 52000 REQUEST r1",
-            f"{WAIT} 44000 REQUEST r1",
-        ]
-        assert runtime.slept == []
+        assert [words.split()[-1] for words in runtime.sent[:2]] == ["r1"] * 2
+        assert [round(int(words.split()[6]), -3) for words in runtime.sent[:2]] == [300000, 120000]
 
-    def test_wait_survives_50_slices_without_reply(self) -> None:
+    def test_wait_survives_50_missing_replies(self) -> None:
         runtime, got = attempt(*[NO_REPLY] * 50, granted(), renewed())
         assert got
         assert {words.split()[-1] for words in runtime.sent[:51]} == {"r1"}

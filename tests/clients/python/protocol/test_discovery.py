@@ -12,9 +12,8 @@ import resplock
 from resplock.client.protocol.discovery import REFRESH_INTERVAL_S, MemberList
 from resplock.client.runtime.nodes import Endpoint
 from tests.clients.python.endpoints import UNUSED_POOL, fail_over
-from tests.clients.python.identities import connections_named, holder_identities, observer_of
-from tests.clients.python.pools import DATABASE, selecting_pool
-from tests.clients.python.programs import Program, maybe_await
+from tests.clients.python.pools import DATABASE, selecting_pool, wrapping_pool
+from tests.clients.python.programs import Program
 from tests.framework.cluster import Cluster
 from tests.framework.process import ServerProcess
 from tests.framework.proxy import Proxy
@@ -84,57 +83,38 @@ async def test_lock_survives_death_of_only_configured_node(
 
 
 @pytest.mark.e2e
-@pytest.mark.parametrize(
-    ("rules", "first_db"),
-    [(["+@all"], 0), (["+@all"], 3), (["+@lock", "+cluster", "+client|setname", "+select|3"], 3)],
-    ids=["selected_later", "selected", "no_client_info"],
-)
-async def test_get_connection_override_applies_on_discovered_node(
-    cluster: Cluster, program: Program, name: str, rules: list[str], first_db: int
+async def test_selecting_override_fails_closed_on_discovered_node(
+    cluster: Cluster, program: Program, name: str
 ) -> None:
-    leader = cluster.leader()
-    leader.call("ACL", "SETUSER", "tenant", "reset", "on", ">secret", "~*", *rules)
-    settings = {"username": "tenant", "password": "secret", "client_name": "billing"}
-    with Proxy([leader.port]) as link:
-        pool = selecting_pool(program, host="127.0.0.1", port=link.port, **settings)
+    DATABASE.set(0)
+    with Proxy([cluster.leader().port]) as link:
+        pool = selecting_pool(program, host="127.0.0.1", port=link.port)
         client = program.keep(program.module.Redis.from_pool(pool))
-        DATABASE.set(first_db)
-        assert not await program.lock(client, name, discover_nodes=True).locked()
+        lock = program.lock(client, name, discover_nodes=True, retry_timeout=0.5)
+        assert not await lock.locked()
     DATABASE.set(3)
-    assert (
-        await holder_identities(program, client, name, observer_of(leader, 3))
-        == [("tenant", "billing")] * 2
-    )
-    await maybe_await(pool.disconnect())
-    await asyncio.to_thread(
-        eventually, lambda: not any(connections_named(node, "billing") for node in cluster)
-    )
+    with pytest.raises(redis.ConnectionError):
+        await lock.acquire(blocking=False)
+    assert cluster.leader().call("LOCK.GET", name) is None
 
 
 @pytest.mark.e2e
-def test_copy_of_pool_follows_its_attributes(cluster: Cluster, name: str) -> None:
-    class TenantPool(redis.BlockingConnectionPool):
-        def __init__(self, port: int, tenant: int) -> None:
-            super().__init__(host="127.0.0.1", port=port)
-            self.tenant = tenant
-
-        def get_connection(self) -> Any:
-            connection = super().get_connection()
-            connection.send_command("SELECT", self.tenant)
-            connection.read_response()
-            return connection
-
+@pytest.mark.parametrize("is_hung", [False, True], ids=["closed", "hung"])
+async def test_wrapping_pool_acquires_on_discovered_node(
+    cluster: Cluster, program: Program, name: str, is_hung: bool
+) -> None:
     with Proxy([cluster.leader().port]) as link:
-        pool = TenantPool(link.port, 1)
-        client = redis.Redis.from_pool(pool)
-        assert not resplock.Lock(client, name, discover_nodes=True).locked()
-    with client:
-        for pool.tenant in (1, 3):
-            with (
-                resplock.Lock(client, name),
-                observer_of(cluster.leader(), pool.tenant) as observer,
-            ):
-                assert observer.exists(name)
+        pool = wrapping_pool(program, host="127.0.0.1", port=link.port, socket_timeout=0.5)
+        client = program.keep(program.module.Redis.from_pool(pool))
+        lock = program.lock(client, name, discover_nodes=True)
+        assert not await lock.locked()
+        if is_hung:
+            link.freeze()
+            async with lock:
+                assert await lock.owned()
+    for _ in range(2):
+        async with lock:
+            assert await lock.owned()
 
 
 @pytest.mark.e2e
@@ -156,25 +136,9 @@ def test_lock_survives_although_override_is_bound_to_failed_node(
     with client:
         assert lock.reacquire()
         lock.release()
+        assert lock.acquire()
+        lock.release()
     assert cluster.leader().call("LOCK.GET", name) is None
-
-
-@pytest.mark.e2e
-async def test_pool_with_override_does_not_lock_on_unrelated_server(
-    server: ServerProcess, program: Program, name: str
-) -> None:
-    def advertise_server(chunk: bytes) -> bytes | None:
-        nodes = f"a 127.0.0.1:{link.port}@0 myself\nb 127.0.0.1:{server.port}@0 slave\n".encode()
-        return b"$%d\r\n%s\r\n" % (len(nodes), nodes) if b"NODES" in chunk else None
-
-    with Proxy([server.port], intercept=advertise_server) as link:
-        pool = selecting_pool(program, host="127.0.0.1", port=link.port)
-        client = program.keep(program.module.Redis.from_pool(pool))
-        lock = program.lock(client, name, discover_nodes=True, retry_timeout=0.5)
-        assert not await lock.locked()
-    with pytest.raises(redis.ConnectionError):
-        await lock.acquire(blocking=False)
-    assert pool._resplock_pool.copies, "the advertised address was not tried"
 
 
 @pytest.mark.e2e

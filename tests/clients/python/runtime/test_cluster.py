@@ -16,7 +16,7 @@ from tests.clients.python.cluster_clients import (
     Connect,
     cluster_client,
     every_node,
-    every_node_borrowing,
+    every_node_wrapped,
     follower,
     sentinel_client,
 )
@@ -76,7 +76,7 @@ async def test_holder_and_waiter_survive_leader_exit(
 
 
 @pytest.mark.parametrize(
-    "connect", [every_node, cluster_client, sentinel_client, every_node_borrowing]
+    "connect", [every_node, cluster_client, sentinel_client, every_node_wrapped]
 )
 async def test_renewal_and_acquire_fail_over_from_hung_leader(
     cluster: Cluster, program: Program, name: str, connect: Connect
@@ -95,7 +95,7 @@ async def test_renewal_and_acquire_fail_over_from_hung_leader(
 @pytest.mark.slow
 @pytest.mark.timeout(120)
 @pytest.mark.parametrize(
-    "connect", [every_node, cluster_client, sentinel_client, every_node_borrowing]
+    "connect", [every_node, cluster_client, sentinel_client, every_node_wrapped]
 )
 async def test_holder_and_waiter_survive_two_failovers(
     cluster: Cluster, program: Program, name: str, connect: Connect
@@ -123,16 +123,13 @@ async def test_holder_and_waiter_survive_two_failovers(
 
 
 @pytest.mark.parametrize("fault", ["killed", pytest.param("paused", marks=pytest.mark.slow)])
-async def test_cluster_client_that_borrows_connections_fails_over(
+async def test_used_cluster_client_fails_over(
     cluster: Cluster, program: Program, name: str, fault: str
 ) -> None:
-    """After `auth()`, locks use the pool of whichever node they currently send to."""
     leader, witness = cluster.leader(), cluster.followers()[0]
-    leader.call("ACL", "SETUSER", "borrower", "on", ">secret", "~*", "+@all")
     client = cluster_client(program, cluster)
-    await maybe_await(client.auth("secret", "borrower"))
+    await maybe_await(client.ping())
     async with program.lock(client, name, TTL_S, thread_local=False) as holder:
-        assert by_field(witness.call("LOCK.GET", name))["user"] == b"borrower"
         with paused(leader) if fault == "paused" else nullcontext(leader.kill9()):
             await asyncio.to_thread(witness.call_when_available, "LOCK.GET", name)
             await until_renewed(witness, name)

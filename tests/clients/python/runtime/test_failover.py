@@ -14,7 +14,6 @@ import pytest
 import redis
 
 import resplock
-from resplock.client.runtime.borrowing import routing
 from tests.clients.python.host_names import HOST, host_name
 from tests.clients.python.identities import login_without_client_info
 from tests.clients.python.pools import fill_pool
@@ -40,7 +39,6 @@ async def until_renewed(lock: Any) -> None:
     assert not lock.lost
 
 
-@pytest.mark.usefixtures("both_paths")
 async def test_silent_connections_are_replaced_after_first_timeout(
     server: ServerProcess, program: Program, name: str
 ) -> None:
@@ -61,7 +59,6 @@ async def test_silent_connections_are_replaced_after_first_timeout(
             await until_renewed(lock)
 
 
-@pytest.mark.usefixtures("both_paths")
 async def test_holder_keeps_lock_while_other_calls_hang(
     server: ServerProcess, program: Program, name: str
 ) -> None:
@@ -83,7 +80,6 @@ async def test_holder_keeps_lock_while_other_calls_hang(
 
 
 @pytest.mark.parametrize("is_queued", [False, True])
-@pytest.mark.usefixtures("both_paths")
 async def test_short_wait_fails_over_from_hung_node(
     server: ServerProcess, program: Program, name: str, is_queued: bool
 ) -> None:
@@ -103,7 +99,6 @@ async def test_short_wait_fails_over_from_hung_node(
 
 
 @pytest.mark.parametrize("has_tls", [False, pytest.param(True, marks=pytest.mark.slow)])
-@pytest.mark.usefixtures("both_paths")
 async def test_each_address_of_host_name_is_a_node(
     server: ServerProcess,
     program: Program,
@@ -151,33 +146,14 @@ async def test_used_pool_does_not_keep_locks_on_hung_address(
         async with program.lock(client, name, TTL_S) as lock:
             host.nodes[0].freeze()
             assert await lock.reacquire()
-        if setup == "once_full":
-            assert await lock.acquire(blocking_timeout=1)
-            await lock.release()
+        assert await lock.acquire(blocking_timeout=1)
+        await lock.release()
     assert server.call("LOCK.GET", name) is None
-
-
-async def test_borrowed_wait_fails_over_from_hung_node(
-    server: ServerProcess, program: Program, name: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A lock in its minimum hold time has no holder, by which the waiter could identify the database."""
-    monkeypatch.setattr(routing, "UNCERTAIN_WAIT_S", 0.5)
-    with Proxy([server.port]) as first:
-        ports = (first.port, server.port, server.port)
-        clients = [program.client(port, **login_without_client_info(server)) for port in ports]
-        for each in clients:
-            await maybe_await(each.ping())
-        async with program.lock(clients, name, at_least=2):
-            pass
-        rule = first.inject("LOCK.ACQUIRE TTL WAIT REQUEST ...", Fault.DELAY_REPLY, freezes=True)
-        async with program.lock(clients, name, blocking_timeout=DEADLINE_S):
-            assert rule.fired.is_set()
 
 
 @pytest.mark.parametrize(
     "error", [KeyError("secret"), asyncio.CancelledError()], ids=["error", "canceled"]
 )
-@pytest.mark.usefixtures("both_paths")
 async def test_renewal_outlasts_failing_credential_provider(
     server: ServerProcess,
     program: Program,
@@ -209,7 +185,6 @@ async def test_renewal_outlasts_failing_credential_provider(
     assert "secret" not in caplog.text
 
 
-@pytest.mark.usefixtures("both_paths")
 async def test_credential_provider_runs_in_context_of_acquire(
     server: ServerProcess, program: Program, name: str
 ) -> None:
@@ -230,7 +205,6 @@ async def test_credential_provider_runs_in_context_of_acquire(
         await until_renewed(lock)
 
 
-@pytest.mark.usefixtures("both_paths")
 async def test_failover_is_logged_once(
     server: ServerProcess, program: Program, name: str, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -242,7 +216,6 @@ async def test_failover_is_logged_once(
     assert caplog.text.count("failing over from 127.0.0.1:") == 1
 
 
-@pytest.mark.usefixtures("both_paths")
 async def test_holder_and_waiter_continue_after_client_is_closed(
     server: ServerProcess, program: Program, r: Any, name: str
 ) -> None:

@@ -113,26 +113,17 @@ async def test_configured_name_is_kept(
         assert holder_name(server, name) == holder_name(server, f"{name}/awaited") == "billing"
 
 
-async def test_client_setname_wins_before_and_after_first_lock(
-    program: Program, r: Any, server: ServerProcess, name: str
-) -> None:
-    for chosen in ("before", "after"):
-        await maybe_await(r.client_setname(chosen))
-        async with program.lock(r, name):
-            assert holder_name(server, name) == chosen
-
-
-async def test_user_without_client_commands_is_named_and_denied_once(
+async def test_user_without_client_commands_is_named_without_denial(
     program: Program, own_server: ServerProcess, name: str
 ) -> None:
-    user = f"locks-{program.is_async}"  # the process remembers denied users
+    user = "locks"
     own_server.call("ACL", "SETUSER", user, "on", ">secret", "~*", "+@lock")
     for _ in range(3):
         client = program.client(own_server.port, username=user, password="secret")
         await maybe_await(client.execute_command("LOCK.GET", name))  # opens a pooled connection
         async with program.lock(client, name):
             assert holder_name(own_server, name) == DEFAULT
-    assert denials(own_server, user) == {"client|getname": 1}
+    assert denials(own_server, user) == {}
 
 
 async def test_connection_is_named_once(program: Program, server: ServerProcess, name: str) -> None:
@@ -146,35 +137,12 @@ async def test_connection_is_named_once(program: Program, server: ServerProcess,
     assert [sent.count(each) for each in (b"GETNAME", b"SETNAME", b"LOCK.ACQUIRE")] == [0, 1, 5]
 
 
-@pytest.mark.parametrize("rejected", [b"\nINFO", b"SETNAME"], ids=["get", "set"])
 async def test_error_reply_to_naming_does_not_fail_lock(
-    program: Program, server: ServerProcess, name: str, rejected: bytes
-) -> None:
-    with proxy(
-        server.port, lambda request: b"-ERR no\r\n" if rejected in request else None
-    ) as port:
-        client = program.client(port)
-        await maybe_await(client.ping())
-        async with program.lock(client, name):
-            assert holder_name(server, name) == (None if rejected == b"SETNAME" else DEFAULT)
-
-
-async def test_timeout_while_naming_is_retried_without_sending_command(
     program: Program, server: ServerProcess, name: str
 ) -> None:
-    requests: list[bytes] = []
-
-    def drop_first_info(request: bytes) -> bytes | None:
-        requests.append(request)
-        return b"" if b"\nINFO" in request and requests.count(request) == 1 else None
-
-    with proxy(server.port, drop_first_info) as port:
-        client = program.client(port)
-        await maybe_await(client.ping())
-        async with program.lock(client, name):
-            assert holder_name(server, name) == DEFAULT
-    assert b"".join(requests).count(b"\nINFO") == 1
-    assert b"".join(requests).count(b"LOCK.ACQUIRE") == 1
+    with proxy(server.port, lambda sent: b"-ERR no\r\n" if b"SETNAME" in sent else None) as port:
+        async with program.lock(program.client(port), name):
+            assert holder_name(server, name) is None
 
 
 @pytest.mark.parametrize(

@@ -21,7 +21,6 @@ from tests import ROOT
 from tests.clients.python.cluster_clients import (
     Connect,
     cluster_client,
-    every_node_borrowing,
     sentinel_client,
 )
 from tests.clients.python.host_names import HOST, host_name
@@ -222,8 +221,8 @@ async def test_addresses_of_host_name_are_probed(
         await cycle_until(lock, lambda: [len(it.connections) for it in host.nodes] == [0, 0, 1])
 
 
-@pytest.mark.parametrize("connect", [sentinel_client, cluster_client, every_node_borrowing])
-async def test_sentinel_cluster_and_borrowing_clients_do_not_search(
+@pytest.mark.parametrize("connect", [sentinel_client, cluster_client])
+async def test_sentinel_and_cluster_clients_do_not_search(
     cluster: Cluster, program: Program, name: str, connect: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     clients = [connect(program, cluster), connect(program, cluster)]

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from tests.clients.python.host_names import HOST, host_name
-from tests.clients.python.pools import selecting_pool
+from tests.clients.python.pools import wrapping_pool
 from tests.clients.python.programs import Program
 from tests.framework.process import ServerProcess
 from tests.framework.proxy import Proxy
@@ -28,7 +28,6 @@ async def test_lookup_is_neither_repeated_nor_part_of_connect_timeout(
         assert host.lookups == 1
 
 
-@pytest.mark.usefixtures("both_paths")
 @pytest.mark.parametrize("is_hung", [False, True], ids=["closed", "hung"])
 @pytest.mark.parametrize(
     ("ttl_s", "lookup_s"), [(6, 1.2), pytest.param(30, 5, marks=pytest.mark.slow)]
@@ -53,13 +52,12 @@ async def test_slow_pooled_connection_attempt_is_not_discarded(
     with host_name(server.port, 1) as host:
         host.lookup_s = 0.7
         timeouts = {"socket_timeout": 0.5, "socket_connect_timeout": 5}
-        pool = selecting_pool(program, host=HOST, port=host.port, **timeouts)
+        pool = wrapping_pool(program, host=HOST, port=host.port, **timeouts)
         assert not await program.lock(
             program.keep(program.module.Redis.from_pool(pool)), name
         ).locked()
 
 
-@pytest.mark.usefixtures("both_paths")
 async def test_reply_may_take_longer_than_timeouts_while_it_arrives(
     server: ServerProcess, program: Program, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -14,7 +14,6 @@ from redis.exceptions import LockNotOwnedError
 
 from resplock import client as sdk
 from resplock.client.protocol.retries import is_node_error
-from resplock.client.runtime.clients import _POOL_STATE
 from tests.framework.beliefs import Asked, Hold, Mode, Terms
 from tests.simulation.sim.client.loop import VirtualLoop
 from tests.simulation.sim.client.plans import Fault, Plan
@@ -138,15 +137,15 @@ class Application:
         self._first_asked: dict[str, Asked] = {}
         cluster.apps[self.loop] = self
 
-    def use_nodes(self, ids: Sequence[str], *, borrows: bool = False, **settings: Any) -> None:
-        """Create a redis-py client for each node. With `borrows`, locks must use the pools' connections."""
+    def use_nodes(self, ids: Sequence[str], *, wraps: bool = False, **settings: Any) -> None:
+        """Create a redis-py client for each node. With `wraps`, the pools override `get_connection`."""
         module: Any = redis if self.has_threads else redis.asyncio
 
         class Overriding(module.ConnectionPool):
             def get_connection(self) -> Any:
                 return super().get_connection()
 
-        kind = Overriding if borrows else module.ConnectionPool
+        kind = Overriding if wraps else module.ConnectionPool
         self.clients = [module.Redis.from_pool(kind(host=id, port=PORT, **settings)) for id in ids]
 
     def close_clients(self) -> None:
@@ -154,13 +153,11 @@ class Application:
             self.loop.create_task(in_thread(each.close) if self.has_threads else each.aclose())
 
     def close_pooled_connections(self) -> None:
-        """Close only the connections of the pools and of their copies for fallback nodes.
+        """Close only the pools' connections.
 
         This bypasses the wrapper of `disconnect`, which also closes the locks' own connections.
         """
-        pools = [each.connection_pool for each in self.clients]
-        states = [vars(pool)[_POOL_STATE] for pool in pools if _POOL_STATE in vars(pool)]
-        for pool in (*pools, *(copy for state in states for copy in state.copies.values())):
+        for pool in (each.connection_pool for each in self.clients):
             close = partial(type(pool).disconnect, pool)
             self.loop.create_task(in_thread(close) if self.has_threads else close())
 

@@ -186,7 +186,7 @@ class Cluster(Simulation):
             return not is_holding and all(each.client.is_closing() for each in self.sockets)
 
         if not self._run_until(is_closed, _CLEANUP_MAX):
-            # A connection that such a lock has borrowed stays open in its pool.
+            # A check of a pool that outlasts the close leaves its connection open.
             for app in apps:
                 app.close_pooled_connections()
         if not self._run_until(is_closed, _STEP):

@@ -85,7 +85,7 @@ def _new_application(cluster: Cluster, name: str, rng: random.Random) -> Applica
     rng.shuffle(ids)
     app.use_nodes(
         ids[: rng.choice((1, 3, 3))],
-        borrows=rng.random() < 0.15,
+        wraps=rng.random() < 0.15,
         protocol=rng.choice((2, 3)),
         decode_responses=rng.random() < 0.3,
         socket_timeout=rng.choice((None, 0.5, 5.0)),

@@ -1,1 +1,0 @@
-"""How locks follow and borrow from the application's connection pool."""

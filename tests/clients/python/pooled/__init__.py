@@ -1,0 +1,1 @@
+"""How locks follow and check the application's connection pool."""
