@@ -185,18 +185,6 @@ async def _probe(context: ServerContext, id: NodeId, address: Address) -> str:
     """Return the UUID of the node to add as `id`. Raises CommandError if the node cannot be added."""
     peers = context.peers
     assert peers is not None, "every server has a transport"
-    me = peers.identity.member
-    listed = context.settings.cluster if context.auto_join is None else context.auto_join.listed
-    if not names_other_node(context.settings, listed):
-        raise CommandError(
-            f"the settings of {me.id} name no other node, so it would form a second cluster after losing its "
-            f"disk. To grow it, start {me.id} and the new nodes with --auto-join and the same --cluster list"
-        )
-    if split_host(me.client_address)[0] in WILDCARD_HOSTS:
-        raise CommandError(
-            f"{id} cannot reach {me.id} at the wildcard address {me.client_address}: restart {me.id} with "
-            "--announce-host set to a host that other nodes can reach"
-        )
     try:
         peer_hello = await peers.probe(address.host, address.peer_port, id)
     except Unreachable as error:
@@ -219,6 +207,18 @@ async def _probe(context: ServerContext, id: NodeId, address: Address) -> str:
     ):
         raise CommandError(
             f"{id} is not in its own --cluster list: add it to the list of all nodes"
+        )
+    me = peers.identity.member
+    listed = context.settings.cluster if context.auto_join is None else context.auto_join.listed
+    if not names_other_node(context.settings, listed):
+        raise CommandError(
+            f"the settings of {me.id} name no other node, so it would form a second cluster after losing its "
+            f"disk. To grow it, start {me.id} and the new nodes with --auto-join and the same --cluster list"
+        )
+    if split_host(me.client_address)[0] in WILDCARD_HOSTS:
+        raise CommandError(
+            f"{id} cannot reach {me.id} at the wildcard address {me.client_address}: restart {me.id} with "
+            "--announce-host set to a host that other nodes can reach"
         )
     node = context.engine.node
     level = node.required_peer_level
