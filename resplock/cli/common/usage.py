@@ -68,6 +68,7 @@ def check_options(command: click.Command, args: list[str]) -> list[str]:
         flag
         for option in command.params
         if isinstance(option, click.Option) and not option.is_flag
+        if not isinstance(option.flag_value, str)  # otherwise the value is optional
         for flag in option.opts
     }
     wraps_command = not command.context_settings.get("allow_interspersed_args", True)

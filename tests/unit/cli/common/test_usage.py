@@ -11,6 +11,7 @@ from click.testing import CliRunner, Result
 from resplock import build
 from resplock.cli import main
 from resplock.cli.common.usage import check_options
+from resplock.cli.history import history
 from resplock.cli.run import run
 from resplock.cli.serve import serve
 from resplock.cli.status import status
@@ -59,6 +60,7 @@ def test_dash_h_as_a_value_or_in_a_wrapped_command_is_left_alone() -> None:
     for command, line in (
         (status, "--password=-h"),
         (status, "-h n1"),
+        (history, "--open -h n1 --open --limit=7"),
         (run, "--lock -x df -h"),
         (run, "--lock a -- df -h"),
     ):
