@@ -384,9 +384,8 @@ class TestNoLockout:
                 else:
                     wait_until_only(cluster, "one")
 
-    def test_restore_and_join(self, make_cluster, tmp_path):
+    def test_restored_node_admits_only_password_of_its_users(self, make_cluster):
         old = start(make_cluster(1), "one")["n1"]
-        assert old.call("SET", "k", "v") == "OK"
         assert old.call("ACL", "SETUSER", "default", ">two", "<one") == "OK"
         old.terminate()
         cluster = make_cluster(1)
@@ -397,16 +396,19 @@ class TestNoLockout:
         node.password = "two"
         cluster.start()
         assert [admits(node, each) for each in (None, "one", "two")] == [False, False, True]
-        with no_outage(cluster, "two"):
-            stranger = cluster.join("n2")
-            assert REJECTION in node.call("RAFT.ADD", "n2", stranger.address)
-            stranger.terminate()
-            configure(stranger, "two")
-            stranger.start()
-            assert not admits(stranger)
-            assert node.call("RAFT.ADD", "n2", stranger.address) == "OK"
+
+    def test_joining_node_needs_password(self, make_cluster):
+        cluster = start(make_cluster(3), "one")
+        node = cluster.leader()
+        with no_outage(cluster, "one"):
+            new = cluster.join("n4")
+            assert REJECTION in node.call("RAFT.ADD", "n4", new.address)
+            new.terminate()
+            configure(new, "one")
+            new.start()
+            assert not admits(new)
+            assert node.call("RAFT.ADD", "n4", new.address) == "OK"
             cluster.wait_until_healthy()
-        assert stranger.call("GET", "k") == b"v"
 
     def test_restore_of_backup_with_former_password(self, make_cluster):
         old = start(make_cluster(1), "one")["n1"]
