@@ -167,8 +167,8 @@ func (a *acquisition) request(ctx context.Context, send func(context.Context, *r
 		}
 		// A repeated REQUEST does not restart the TTL, so it counts from the first send. If that was long ago,
 		// as after a wait, only a renewal gives a useful deadline.
-		lock.ttlStart = r.firstSentAt
-		if time.Since(lock.ttlStart) > a.TTL/10 {
+		lock.ttlStart = r.firstSentAt.Add(r.suspended)
+		if time.Since(lock.afterStart(0)) > a.TTL/10 {
 			err = lock.renew(ctx, lock.newCall())
 		}
 		if isGone(err) {

@@ -30,6 +30,7 @@ type Lock struct {
 }
 
 // hold is the state that copies of a Lock share. It is nil in the zero Lock, which applications use as a fake.
+// Its times include suspends: each is a monotonic time plus the result of suspended at that time.
 type hold struct {
 	client    *Client
 	ttl       time.Duration
@@ -69,12 +70,12 @@ func (l *Lock) Context() context.Context { return l.ctx }
 
 // Err returns nil while the lock is held, and then an error that matches [ErrLost] or [ErrReleased].
 //
-// It reads the clock, so a process that was paused sees the loss even before the context has ended.
+// It reads the clock, so a process that was paused or suspended sees the loss even before the context has ended.
 func (l *Lock) Err() error {
 	if l.ctx.Err() == nil {
 		if time.Until(l.deadline()) <= 0 {
 			l.end(l.lossError(errNotRenewed))
-		} else if !l.holdUntil.IsZero() && time.Until(l.holdUntil) <= 0 {
+		} else if !l.holdUntil.IsZero() && time.Until(l.holdUntil) <= suspended() {
 			l.exceedMaxHold()
 		}
 	}
@@ -101,7 +102,7 @@ func (l *Lock) start(ctx context.Context) {
 	l.ctx, l.end = context.WithCancelCause(context.WithoutCancel(ctx))
 	l.stopped = make(chan struct{})
 	if limit := l.client.maxHold; limit != nil {
-		l.holdUntil = time.Now().Add(*limit)
+		l.holdUntil = time.Now().Add(suspended()).Add(*limit)
 		timer := time.AfterFunc(*limit, l.exceedMaxHold)
 		context.AfterFunc(l.ctx, func() { timer.Stop() })
 	}
@@ -213,7 +214,7 @@ func (l *Lock) renew(ctx context.Context, call *call) error {
 	if err == nil {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.ttlStart = call.last.sentAt // the copy that was answered, which may not be the latest
+		l.ttlStart = call.last.sentAt.Add(call.suspended) // the copy that was answered, which may not be the latest
 	}
 	return err
 }
@@ -305,7 +306,7 @@ func (l *Lock) renewAt() time.Time { return l.afterStart(l.ttl / 3) }
 func (l *Lock) afterStart(d time.Duration) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.ttlStart.Add(d)
+	return l.ttlStart.Add(d - suspended())
 }
 
 func (l *Lock) version() string { return strconv.FormatInt(l.token, 10) }

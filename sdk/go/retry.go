@@ -49,6 +49,7 @@ type call struct {
 	onFailure    func(error)
 	isWellFormed func(reply any) bool // nil if no lock depends on the reply
 
+	suspended    time.Duration // read before the first send, so that a suspend during the call counts against a TTL
 	firstSentAt  time.Time
 	last         outcome // of the copy that ended last
 	inDoubt      bool    // a copy without a definite reply may have taken effect
@@ -58,7 +59,7 @@ type call struct {
 }
 
 func (c *Client) newCall() *call {
-	return &call{patience: replyTimeout, retryTimeout: c.retryTimeout, nodes: c.nodes, backoff: newBackoff()}
+	return &call{patience: replyTimeout, retryTimeout: c.retryTimeout, nodes: c.nodes, backoff: newBackoff(), suspended: suspended()}
 }
 
 func (c *call) recordSend(cn *conn, sentAt time.Time) {

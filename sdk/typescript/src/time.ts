@@ -1,13 +1,44 @@
 /** The clock, and waits that can be interrupted. */
 
+import { uptime } from "node:os";
 import { performance } from "node:perf_hooks";
 import * as timers from "node:timers";
 
 /** The real timers. An application's tests may fake the global ones, but the server's clock keeps running. */
 export const { setTimeout, clearTimeout, setInterval, clearInterval, setImmediate } = timers;
 
-/** Return the monotonic time in milliseconds. */
-export const now = (): number => performance.now();
+/** Exceeds the resolution of the uptime, so that a step of the wall clock never looks like a suspend. */
+const MIN_SUSPEND_MS = 1_000;
+
+let suspendedMs = 0;
+// How far each clock was ahead of the monotonic one at the last check.
+let wallLeadMs = Infinity;
+let uptimeLeadMs = Number.NaN;
+
+/**
+ * Return the monotonic time in milliseconds, including suspends of the machine, during which the server's clock
+ * keeps running. A suspend also moves the wall clock, which is cheap to read. Only the uptime tells it from a step.
+ */
+export function now(): number {
+  const monotonic = performance.now();
+  const leadMs = Date.now() - monotonic;
+  if (Math.abs(leadMs - wallLeadMs) > MIN_SUSPEND_MS) {
+    const uptimeMs = readUptimeMs();
+    // With a monotonic reading on each side, a pause of this process cannot widen the gap.
+    const gapMs = uptimeMs - performance.now() - uptimeLeadMs;
+    if (gapMs > MIN_SUSPEND_MS) suspendedMs += gapMs;
+    [wallLeadMs, uptimeLeadMs] = [leadMs, uptimeMs - monotonic];
+  }
+  return monotonic + suspendedMs;
+}
+
+function readUptimeMs(): number {
+  try {
+    return uptime() * 1_000;
+  } catch {
+    return Number.NaN; // a sandbox may deny it
+  }
+}
 
 /**
  * Cancels one task, which waits for one thing at a time. An AbortController would do, but is too
