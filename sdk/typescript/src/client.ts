@@ -8,12 +8,11 @@ import { HeldLock, type Lock } from "./lock.js";
 import { warnOnce } from "./log.js";
 import { Nodes } from "./nodes.js";
 import {
-  CLIENT_OPTIONS,
   type ClientOptions,
   callbacksOf,
+  checkClientOptions,
   checkDuration,
-  checkOptions,
-  LOCK_OPTIONS,
+  checkLockOptions,
   type LockOptions,
   parseEndpoint,
 } from "./options.js";
@@ -46,9 +45,12 @@ export class Client implements AsyncDisposable {
 
   /** Each URL names a node, in the form `redis[s]://[[USER]:PASSWORD@]HOST[:PORT][/DB]`. */
   constructor(urls: string | readonly string[], options: ClientOptions = {}) {
-    checkOptions(options, CLIENT_OPTIONS);
+    checkClientOptions(options);
     const endpoints = [urls].flat().map((url) => parseEndpoint(url, options));
     if (endpoints.length === 0) throw new TypeError("at least one URL is required");
+    if (new Set(endpoints.map((each) => each.database)).size > 1) {
+      throw new TypeError("all URLs must have the same database");
+    }
     const retryTimeoutMs = checkDuration("retryTimeoutMs", options.retryTimeoutMs ?? 10_000, 0);
     this.#nodes = new Nodes(endpoints, retryTimeoutMs, callbacksOf(options), options.preferLeader);
     this.#watcher = new Watcher(this.#nodes);
@@ -109,7 +111,7 @@ export class Client implements AsyncDisposable {
 
   /** Like `acquire`, but return null instead of waiting. */
   async tryAcquire(name: string, options: Omit<LockOptions, "waitMs"> = {}): Promise<Lock | null> {
-    checkOptions(options, LOCK_OPTIONS);
+    checkLockOptions(options);
     try {
       return await this.acquire(name, { ...options, waitMs: 0 });
     } catch (error) {
@@ -150,7 +152,7 @@ export class Client implements AsyncDisposable {
 
   async #acquire(name: string, options: LockOptions): Promise<HeldLock> {
     if (this.#closed) throw new ClientClosedError();
-    checkOptions(options, LOCK_OPTIONS);
+    checkLockOptions(options);
     const acquisition = new Acquisition(this.#nodes, this.#waits, this.#cleanups, name, options);
     const stopListening = forwardAbort(options.signal, acquisition);
     this.#active.add(acquisition);

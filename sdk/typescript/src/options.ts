@@ -60,7 +60,7 @@ export interface LockOptions {
   metadata?: Readonly<Record<string, string>> | undefined;
 }
 
-export const CLIENT_OPTIONS = {
+const CLIENT_OPTIONS = {
   tls: true,
   name: true,
   retryTimeoutMs: true,
@@ -68,7 +68,7 @@ export const CLIENT_OPTIONS = {
   logger: true,
   preferLeader: true,
 } as const;
-export const LOCK_OPTIONS = {
+const LOCK_OPTIONS = {
   ttlMs: true,
   waitMs: true,
   signal: true,
@@ -137,26 +137,62 @@ function defaultName(): string {
   return `${basename(process.argv[1] ?? process.argv0)}@${hostname()}`;
 }
 
+/** Options of other clients that would be unsafe to ignore, and what to use instead. */
+type Foreign = [names: RegExp, advice: string][];
+
+const NAMESPACE: Foreign = [
+  [/^(db|database)$/i, "put the database in the URL, as in redis://HOST:PORT/3"],
+  [/^((key_?)?prefix|namespace)$/i, "put the prefix in the lock's name"],
+];
+const FOREIGN_CLIENT_OPTIONS: Foreign = [
+  ...NAMESPACE,
+  [
+    /^(urls?|host(name)?|port|path|socket|natMap|nodeAddressMap|rootNodes|sentinel.*|redisOptions|defaults)$/i,
+    "list the nodes as URLs in the first argument",
+  ],
+  [
+    /^(user(name)?|password|auth_pass|credentialsProvider)$/i,
+    'put the login in the URL, or use the option "credentials"',
+  ],
+  [/^ssl$/i, "use rediss:// URLs"],
+];
+const FOREIGN_LOCK_OPTIONS: Foreign = [
+  ...NAMESPACE,
+  [/^(at_?least|min_?hold|lockAtLeastFor)_?(ms)?$/i, 'use "atLeastMs"'],
+  [/^(lock_?)?delay_?(ms)?$/i, 'use "delayMs"'],
+];
+
+export const checkClientOptions = (options: ClientOptions): void =>
+  checkOptions(options, CLIENT_OPTIONS, FOREIGN_CLIENT_OPTIONS);
+export const checkLockOptions = (options: LockOptions): void =>
+  checkOptions(options, LOCK_OPTIONS, FOREIGN_LOCK_OPTIONS);
+
 /**
- * Throw unless `options` is an object, and warn of unknown keys. They may be misspelled, but are no error:
- * TypeScript lets a caller pass an object that has further properties.
+ * Throw unless `options` is an object without foreign options. Other unknown keys get a warning. They may be
+ * misspelled, but are no error: TypeScript lets a caller pass an object that has further properties.
  */
-export function checkOptions<T extends object>(options: T, known: Record<keyof T, true>): void {
+export function checkOptions<T extends object>(
+  options: T,
+  known: Record<keyof T, true>,
+  foreign: Foreign = [],
+): void {
   if (typeof options !== "object" || options === null) {
     throw new TypeError(`the options must be an object, but their type is ${typeof options}`);
   }
   for (const name of Object.keys(options)) {
-    if (!Object.hasOwn(known, name)) {
-      warnOnce(`ignoring the unknown option "${name}"; the options are ${Object.keys(known).join(", ")}`);
-    }
+    if (Object.hasOwn(known, name) || options[name as keyof T] === undefined) continue;
+    const advice = foreign.find(([names]) => names.test(name))?.[1];
+    if (advice) throw new TypeError(`the option "${name}" is not supported; ${advice}`);
+    warnOnce(`ignoring the unknown option "${name}"; the options are ${Object.keys(known).join(", ")}`);
   }
 }
 
-/** Return the callbacks. A configuration object may have unrelated properties with their names. */
+/** Return the callbacks. A configuration object may have an unrelated `logger`. */
 export function callbacksOf({ credentials, logger }: ClientOptions): Callbacks {
   const callbacks: Callbacks = {};
   if (typeof credentials === "function") callbacks.credentials = credentials;
-  else if (credentials) warnOnce('ignoring the option "credentials", which must be a function');
+  else if (credentials)
+    throw new TypeError('the option "credentials" must be a function that returns the login');
   if (typeof logger?.warn === "function") callbacks.logger = logger;
   else if (logger) warnOnce('ignoring the option "logger", which must have a warn method');
   return callbacks;

@@ -71,7 +71,7 @@ test("invalid lock options are rejected before connecting", async () => {
 
 test("unknown options are ignored, with one warning each", async (t) => {
   const warn = t.mock.method(process, "emitWarning", () => {});
-  const { node, client } = await setUp(t, { region: "secret", credentials: "secret", logger: true } as never);
+  const { node, client } = await setUp(t, { region: "secret", db: undefined, logger: true } as never);
   const job = { name: "a", ttlMs: 50_000 };
   await client.withLock(job.name, job, () => {});
   await (await client.tryAcquire(job.name, job))?.release();
@@ -82,9 +82,29 @@ test("unknown options are ignored, with one warning each", async (t) => {
   const warnings = warn.mock.calls.map((call) => `${call.arguments[0]}`);
   assert.deepEqual(
     warnings.map((text) => text.split('"')[1]),
-    ["region", "credentials", "logger", "name"],
+    ["region", "logger", "name"],
   );
   assert.doesNotMatch(warnings.join(), /secret/);
+});
+
+test("options that would be unsafe to ignore are rejected", async (t) => {
+  const { node, client } = await setUp(t);
+  const names = "db database keyPrefix host port socket url sentinels username password credentials";
+  for (const name of names.split(" ")) {
+    assert.throws(
+      () => new Client(node.url, { [name]: "secret" }),
+      RegExp(`TypeError: .*"${name}"(?!.*secret)`),
+    );
+  }
+  for (const name of ["db", "keyPrefix", "atLeast", "minHoldMs", "lockDelay"]) {
+    await assert.rejects(client.tryAcquire("a", { [name]: 3 }), RegExp(`TypeError: .*"${name}"`));
+  }
+  assert.deepEqual(node.commands(""), []);
+});
+
+test("URLs with different databases are rejected", async () => {
+  assert.throws(() => new Client(["redis://a/3", "redis://b"]), /TypeError: .*same database/);
+  await new Client(["redis://a/0", "redis://b"]).close();
 });
 
 test("errors name the likely mistake", async (t) => {
