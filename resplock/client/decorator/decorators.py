@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import copy
 import inspect
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AsyncExitStack, ExitStack, contextmanager
 from contextvars import ContextVar
 from functools import partial, wraps
 from types import FunctionType, MethodType
@@ -14,7 +15,7 @@ from typing import Any, TypeVar, cast
 from redis.exceptions import LockError
 
 from resplock.client.decorator import client_sources
-from resplock.client.decorator.deferred import ResultCheck, layers
+from resplock.client.decorator.deferred import ResultCheck, layers, when_done
 from resplock.client.decorator.keys import compile_key
 from resplock.client.decorator.references import is_a
 from resplock.client.lock_base import LockBase
@@ -42,7 +43,8 @@ def locked(
 
     A call raises LockTimeoutError if the lock is not granted in time, and LockNotOwnedError if it is lost.
     It raises TypeError if the key would differ between processes, or if the result is a generator, a
-    coroutine or a generator-based context manager, whose code would run after the release.
+    coroutine or a generator-based context manager, whose code would run after the release. If the result is
+    an unfinished future or a running thread, the call returns it, and the lock is held until it ends.
     Locks are not reentrant: a nested call with the same key waits for the outer call.
 
     Below another decorator, a template uses the arguments that that decorator passes on. Above one, it uses
@@ -86,21 +88,33 @@ def locked(
         new_lock = partial(create, ttl=ttl, **options)
         # A class creates a new lock for each call. A factory function may return the same one every time.
         running = partial(_running, may_be_shared=not isinstance(create, type))
-        check_result = ResultCheck(function, is_async=is_async)
+        results = ResultCheck(function, is_async=is_async)
 
         def sync_wrapper(*args: Any, **kwargs: Any) -> Any:
             name = key_for(*args, **kwargs)
-            with new_lock(client_sources.resolve(redis), name) as lock, running(lock):
+            manager = new_lock(client_sources.resolve(redis), name)
+            with ExitStack() as scope, running(scope.enter_context(manager)) as call:
                 result = function(*args, **kwargs)
-                check_result(result)
+                if results.is_running(result) and call.detach(scope):
+                    when_done(result, lambda: call.end(manager).__exit__(None, None, None))
                 return result
 
         async def async_wrapper(*args: Any, **kwargs: Any) -> Any:
             name = key_for(*args, **kwargs)
-            async with new_lock(await client_sources.resolve_async(redis), name) as lock:
-                with running(lock):
+            manager = new_lock(await client_sources.resolve_async(redis), name)
+
+            async def release() -> None:
+                await call.end(manager).__aexit__(None, None, None)
+
+            async with AsyncExitStack() as scope:
+                with running(await scope.enter_async_context(manager)) as call:
                     result = await function(*args, **kwargs)
-                    check_result(result)
+                    if results.is_running(result) and call.detach(scope):
+                        loop = asyncio.get_running_loop()
+                        when_done(
+                            result,
+                            partial(loop.call_soon_threadsafe, lambda: loop.create_task(release())),
+                        )
                     return result
 
         return cast("Function", wraps(function)(async_wrapper if is_async else sync_wrapper))
@@ -113,7 +127,7 @@ def current_lock() -> SyncLock | AsyncLockBase:
 
     Works in every task and thread that has a copy of the call's context, as with `asyncio.to_thread`.
     For a thread pool, submit `contextvars.copy_context().run`, or pass the lock as an argument.
-    Raises LockError outside such a call, and after the call has returned.
+    Raises LockError outside such a call, and after its lock was released.
     """
     call = _current.get(None)
     if call is None:
@@ -136,6 +150,7 @@ class _Call:
         may_be_shared: whether other calls may use the same lock object, which must then stay unchanged.
         """
         self.is_running = True
+        self.is_detached = False
         self._lock = self._pinned = lock
         """`_pinned` attributes every access to this call's thread or task, whichever one makes it. It is the
         lock itself, or a shallow copy if other calls may use the lock too.
@@ -154,15 +169,28 @@ class _Call:
         is_original = self._pinned is self._lock or self._lock._caller is self._caller
         return cast("SyncLock | AsyncLockBase", self._lock if is_original else self._pinned)
 
+    def detach(self, scope: ExitStack | AsyncExitStack) -> bool:
+        """Keep `scope` from releasing the lock and return True, unless its exit has a loss to raise."""
+        self.is_detached = not (isinstance(self._lock, LockBase) and self._lock.lost)
+        if self.is_detached:
+            scope.pop_all()
+        return self.is_detached
+
+    def end(self, manager: Any) -> Any:
+        """End a detached call, and return the context manager whose exit releases its hold from here."""
+        self.is_running = False
+        return self.lock() if manager is self._lock else manager
+
 
 @contextmanager
-def _running(lock: Any, *, may_be_shared: bool) -> Iterator[None]:
+def _running(lock: Any, *, may_be_shared: bool) -> Iterator[_Call]:
     call = _Call(lock, may_be_shared=may_be_shared)
     token = _current.set(call)
     try:
-        yield
+        yield call
     finally:
-        call.is_running = False
+        if not call.is_detached:
+            call.is_running = False
         _current.reset(token)
 
 

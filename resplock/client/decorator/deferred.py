@@ -1,4 +1,7 @@
-"""Reject a result of a `locked` function whose code would run after the lock is released.
+"""Find the work that a `locked` function leaves in its result.
+
+Work that has not started, such as a generator, is rejected. An error would not stop a future or a thread, so
+the lock is held until that ends. The call does not wait for it, because it may depend on the caller.
 
 The check is on the result, not on the function: a decorator can hide a generator function behind a plain one,
 and a decorator that consumes the generator is safe. An `async def` may also return a task that it started, or
@@ -11,7 +14,7 @@ import asyncio
 import concurrent.futures
 import contextlib
 import inspect
-import logging
+import threading
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterator
 from functools import partial
 from types import (
@@ -25,8 +28,6 @@ from types import (
 from typing import Any
 
 from resplock.client.decorator.references import is_a, reachable
-
-logger = logging.getLogger("resplock.client")
 
 _RESUMABLE_FLAGS = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 _PREFIXES = {GeneratorType: "gi", CoroutineType: "cr", AsyncGeneratorType: "ag"}
@@ -47,39 +48,35 @@ class ResultCheck:
 
     def __init__(self, function: Callable[..., Any], *, is_async: bool) -> None:
         self._is_async = is_async
-        self._has_warned = False
         self._name = getattr(function, "__qualname__", "the decorated function")
         self._bodies = _resumable_bodies(function)
         if is_async:  # its own coroutine is awaited under the lock
             self._bodies.discard(getattr(function, "__code__", None))
 
-    def __call__(self, result: Any) -> None:
-        """Raise TypeError if `result` has code left to run, after preventing that code from running."""
+    def is_running(self, result: Any) -> bool:
+        """Return whether `result` is running, and so needs the lock until `when_done`.
+
+        Raises TypeError if it has code that would start later, after preventing that code from running.
+        """
+        if is_a(result, concurrent.futures.Future):
+            return not result.done()
+        if is_a(result, threading.Thread):
+            return result.is_alive() and result is not threading.current_thread()
         deferred = self._find(result)
         if deferred is None:
-            self._warn_if_running(result)
-            return
+            # An `async def` may hand out a background task that it started, as it may start any other.
+            return is_a(result, asyncio.Future) and not (result.done() or self._is_async)
         if is_a(deferred, (Generator, AsyncGenerator)):
             kind, advice = "a generator", _GENERATOR_ADVICE
         else:
             kind, advice = "a coroutine or another awaitable", _COROUTINE_ADVICE
         if deferred is not result:
             kind = f"a {type(result).__name__} that wraps {kind}"
-        if is_a(result, (asyncio.Future, concurrent.futures.Future)):
+        if is_a(result, asyncio.Future):
             result.cancel()
         elif is_a(deferred, (Generator, Coroutine)):
             deferred.close()
         raise TypeError(f"{self._name} returned {kind}, which would run without the lock; {advice}")
-
-    def _warn_if_running(self, result: Any) -> None:
-        """Warn once about a job in an executor. It is not rejected, because it may not need the lock."""
-        if is_a(result, concurrent.futures.Future) and not (self._has_warned or result.done()):
-            self._has_warned = True
-            logger.warning(
-                "%s returned an unfinished Future, whose job continues without the lock; wait for its "
-                "result inside the function, or apply locked to the job",
-                self._name,
-            )
 
     def _find(self, result: Any) -> Any:
         """Return the unfinished generator or awaitable that `result` is or wraps, or None."""
@@ -101,15 +98,25 @@ class ResultCheck:
 
     def _is_pending(self, result: Any) -> bool:
         """Return whether `result` is an awaitable that stands for the function's work."""
-        if not hasattr(type(result), "__await__"):
+        if not hasattr(type(result), "__await__") or is_a(result, asyncio.Future):
             return False
-        if is_a(result, asyncio.Future):
-            # An `async def` may hand out a background task that it started, as it may start any other.
-            return not (result.done() or self._is_async)
         if not self._is_async:
             return True
         # ORM models and connections can be awaitable too. Unlike a deferred call, they have an API.
         return all(name.startswith("_") for name in dir(type(result)))
+
+
+def when_done(work: Any, callback: Callable[[], object]) -> None:
+    """Call `callback` when a future is done or a thread has ended, on any thread."""
+
+    def join() -> None:
+        work.join()
+        callback()
+
+    if is_a(work, threading.Thread):
+        threading.Thread(target=join, name="resplock-join", daemon=work.daemon).start()
+    else:
+        work.add_done_callback(lambda _: callback())
 
 
 def _resumable_bodies(function: Callable[..., Any]) -> set[CodeType | None]:

@@ -1,11 +1,13 @@
 /** The public API. */
 
+import { Socket } from "node:net";
+import { Readable } from "node:stream";
 import { types } from "node:util";
+import { Worker } from "node:worker_threads";
 import { Acquisition } from "./acquisition.js";
 import { Cleanups } from "./cleanups.js";
 import { ClientClosedError, LockHeldError, LockLostError } from "./errors.js";
 import { HeldLock, type Lock } from "./lock.js";
-import { warnOnce } from "./log.js";
 import { Nodes } from "./nodes.js";
 import {
   type ClientOptions,
@@ -63,8 +65,8 @@ export class Client implements AsyncDisposable {
    * Acquire the lock, run `work`, release the lock, and return the result of `work`.
    *
    * Throws like `acquire`, and throws `LockLostError` if the lock was lost before `work` returned.
-   * After a cancellation, the lock is renewed until `work` returns. If `work` returns a generator, which
-   * would run after the release, a `ResplockWarning` says so.
+   * After a cancellation, the lock is renewed until `work` returns. If `work` returns a running `Worker`, the
+   * lock is held until that exits. A generator or a stream would run after the release, so it causes a `TypeError`.
    */
   withLock<T>(name: string, work: Work<T>): Promise<T>;
   withLock<T>(name: string, options: LockOptions, work: Work<T>): Promise<T>;
@@ -76,6 +78,7 @@ export class Client implements AsyncDisposable {
     try {
       lock.throwIfStopped();
       result = await work(lock);
+      await rejectLazy(result);
     } catch (error) {
       // The loss is probably why the work failed. Any other failure to release matters less.
       await lock.release().catch((failure) => {
@@ -87,12 +90,13 @@ export class Client implements AsyncDisposable {
     } finally {
       stopListening?.();
     }
-    if (types.isGeneratorObject(result)) {
-      warnOnce(
-        "the work of withLock returned a generator, which runs after the release. Iterate inside the work, or use acquire in the generator.",
-      );
+    if (result instanceof Worker && result.threadId > 0 && lock.isHeld) {
+      // Waiting here would deadlock a caller that the worker depends on.
+      this.#unscoped.add(lock);
+      result.once("exit", () => lock.release().catch(() => {}));
+    } else {
+      await lock.release();
     }
-    await lock.release();
     return result;
   }
 
@@ -176,6 +180,20 @@ export class Client implements AsyncDisposable {
     this.#active.delete(finished);
     if (this.#active.size === 0) this.#onIdle?.();
   }
+}
+
+/** End a result whose code would run only when it is consumed, and throw. */
+async function rejectLazy(result: unknown): Promise<void> {
+  if (typeof result !== "object" || result === null) return;
+  const tag = (result as Partial<Promise<unknown>>)[Symbol.toStringTag];
+  if (types.isGeneratorObject(result) || tag === "Iterator Helper")
+    await (result as Generator).return(undefined);
+  else if (result instanceof Readable && result.readable && !(result instanceof Socket)) result.destroy();
+  else if (tag === "ReadableStream") await (result as ReadableStream).cancel().catch(() => {});
+  else return;
+  throw new TypeError(
+    "the work of withLock returned a generator or a stream, which would run without the lock; consume it inside the work, or use acquire",
+  );
 }
 
 /** Stop `target` when the signal is aborted. Return a function that removes the listener. */

@@ -172,7 +172,7 @@ export class HeldLock implements Lock {
   /** Renew early, to detect a loss, if the TTL started this long ago. */
   renewIfOlderThan(ageMs: number): void {
     const startedAt = this.#renewAt - this.#grant.ttlMs * RENEW_AFTER_FRACTION;
-    if (!this.#renewal && now() - startedAt >= ageMs && this.#isHeld) void this.#renew();
+    if (!this.#renewal && now() - startedAt >= ageMs && this.isHeld) void this.#renew();
   }
 
   /** Let the process exit between renewals. */
@@ -228,7 +228,7 @@ export class HeldLock implements Lock {
     this.#stopRenewal.trigger(undefined);
   }
 
-  get #isHeld(): boolean {
+  get isHeld(): boolean {
     this.#checkDeadline();
     return !this.#loss && !this.#release;
   }
@@ -245,15 +245,15 @@ export class HeldLock implements Lock {
     const call = renewalCall(this.#grant, this.#stopRenewal);
     this.#renewal = call;
     this.#setTimer(this.#deadline, () => this.#expire());
-    while (this.#isHeld) {
+    while (this.isHeld) {
       try {
         await this.#nodes.send(renewal(this.#grant), call, limits);
-        if (this.#isHeld) this.#startTtl(call.sentAt);
+        if (this.isHeld) this.#startTtl(call.sentAt);
         this.#renewal = undefined;
         return;
       } catch (error) {
         if (isLockGone(error)) return this.lose(error);
-        if (!this.#isHeld) return;
+        if (!this.isHeld) return;
         call.failure = error as Error;
         onFailure(call.failure);
         await this.#stopRenewal.sleep(backoffMs(Infinity, limits.backoffMaxMs)).catch(() => {});

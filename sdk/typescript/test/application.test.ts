@@ -2,10 +2,12 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { Readable } from "node:stream";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
+import { Worker } from "node:worker_threads";
 import { Client, ServerError, type UnavailableError } from "../src/index.js";
 import { Warning } from "../src/log.js";
 import { FakeNode, GRANTED, hangUp, RENEWED, rejection, setUp, skewClock } from "./fake-node.js";
@@ -146,16 +148,34 @@ test("spy on one lock's prototype sees every kind of release", async (t) => {
   assert.deepEqual(Object.keys(first), ["name", "owner", "token", "slot"]);
 });
 
-test("work that returns a generator gets a warning", async (t) => {
-  const warn = t.mock.method(process, "emitWarning", () => {});
-  const { client } = await setUp(t);
-  await client.withLock("a", async () => [1].values());
-  assert.equal(warn.mock.callCount(), 0);
-  const rows = await client.withLock("a", async function* () {
-    yield 1;
-  });
-  assert.match(`${warn.mock.calls[0]?.arguments[0]}`, /generator/);
-  assert.equal((await rows.next()).value, 1);
+test("lazy result is rejected before it runs", async (t) => {
+  const { node, client } = await setUp(t);
+  let runs = 0;
+  function* rows() {
+    yield ++runs;
+  }
+  async function* asyncRows() {
+    yield ++runs;
+  }
+  const lazy: (() => unknown)[] = [
+    rows,
+    asyncRows,
+    () => Readable.from(asyncRows()),
+    () => new ReadableStream({ pull: () => void runs++ }, { highWaterMark: 0 }),
+  ];
+  for (const work of lazy) await assert.rejects(client.withLock("a", work), /TypeError: .*without the lock/);
+  assert.deepEqual([runs, node.commands("LOCK.RELEASE").length], [0, lazy.length]);
+  assert.deepEqual([...(await client.withLock("a", () => [1].values()))], [1]);
+});
+
+test("lock is held until a returned worker exits", async (t) => {
+  const { node, client } = await setUp(t);
+  const program = 'require("node:worker_threads").parentPort.once("message", () => {})';
+  const worker = await client.withLock("a", () => new Worker(program, { eval: true }));
+  t.after(() => worker.terminate());
+  assert.deepEqual(node.commands("LOCK.RELEASE"), []);
+  worker.postMessage("exit");
+  await node.received("LOCK.RELEASE");
 });
 
 test("grant that arrives with the abort is canceled, and starts no work", async (t) => {

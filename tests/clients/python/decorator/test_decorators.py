@@ -9,6 +9,7 @@ import functools
 import inspect
 import itertools
 import sys
+import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from datetime import timedelta
@@ -22,6 +23,7 @@ import redis.asyncio
 import resplock
 from tests.clients.python.programs import Program, maybe_await
 from tests.framework.process import ServerProcess
+from tests.framework.waiting import eventually
 from tests.framework.wire import by_field
 
 
@@ -321,27 +323,58 @@ class TestResults:
             resplock.locked(client, name)(then(lambda items: next(items) or items, body))()
         assert seen[0] > 0
 
-    async def test_sync_function_may_return_only_finished_future(
-        self, client: Any, name: str
+    @pytest.mark.parametrize("kind", ["job", "thread", "promise"])
+    @pytest.mark.parametrize("is_shared", [False, True])
+    async def test_lock_is_held_until_returned_work_ends(
+        self, program: Program, r: Any, name: str, token: Any, kind: str, is_shared: bool
     ) -> None:
-        decorated = resplock.locked(client, name)(lambda future: future)
-        pending, finished = asyncio.Future(), asyncio.Future()
-        finished.set_result(1)
-        assert decorated(finished) is finished
-        with pytest.raises(TypeError, match="awaitable"):
-            decorated(pending)
+        gate, seen = Future(), Future()
 
-    def test_unfinished_pool_job_is_returned_with_one_warning(
-        self, client: Any, name: str, caplog: pytest.LogCaptureFixture
+        def work() -> None:
+            gate.result(30)
+            seen.set_result(resplock.current_lock().fencing_token)
+
+        def start() -> Any:
+            run = functools.partial(contextvars.copy_context().run, work)
+            if kind == "thread":
+                thread = threading.Thread(target=run)
+                thread.start()
+                return thread
+            return pool.submit(run) if kind == "job" else gate
+
+        shared = (resplock.AsyncLock if program.is_async else resplock.Lock)(r, name)
+        lock_class = (lambda *_, **__: shared) if is_shared else None
+        decorate = resplock.locked(r, name, lock_class=lock_class)
+        with ThreadPoolExecutor(1) as pool:
+            await maybe_await(decorate(as_async(start) if program.is_async else start)())
+            held = token(name)
+            gate.set_result(None)
+            assert held
+            assert kind == "promise" or seen.result(30) == held
+        await asyncio.to_thread(eventually, lambda: token(name) is None)
+
+    async def test_sync_function_holds_lock_until_event_loop_future_ends(
+        self, client: Any, name: str, token: Any
     ) -> None:
         decorated = resplock.locked(client, name)(lambda future: future)
-        pending, finished = Future(), Future()
-        finished.set_result(1)
-        assert decorated(finished) is finished
-        assert not caplog.text
-        assert decorated(pending) is decorated(pending) is pending
-        assert not pending.cancelled()
-        assert caplog.text.count("returned an unfinished Future") == 1
+        future = asyncio.Future()
+        assert decorated(future) is future
+        assert token(name)
+        future.set_exception(ZeroDivisionError())
+        await asyncio.sleep(0)
+        assert token(name) is None
+        assert decorated(future).exception()
+        assert token(name) is None
+
+    def test_returned_jobs_do_not_overlap(self, client: Any, name: str, token: Any) -> None:
+        def job(own: int) -> bool:
+            return all(token(name) == own for _ in range(20))
+
+        with ThreadPoolExecutor(4) as pool:
+            submit = resplock.locked(client, name)(
+                lambda: pool.submit(job, resplock.current_lock().fencing_token)
+            )
+            assert [each.result() for each in [submit() for _ in range(4)]] == [True] * 4
 
     async def test_async_function_may_return_awaitable_data(
         self, async_client: Any, name: str

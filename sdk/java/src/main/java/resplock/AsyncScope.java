@@ -20,7 +20,12 @@ final class AsyncScope {
         (lock, notAcquired) -> {
           if (notAcquired == null) {
             start(lock, work)
-                .whenComplete((value, failure) -> release(lock, value, failure, result));
+                .thenAccept(value -> finish(lock, value, result))
+                .exceptionally(
+                    failure -> {
+                      release(lock, null, failure, result);
+                      return null;
+                    });
           } else {
             result.completeExceptionally(notAcquired);
           }
@@ -38,6 +43,14 @@ final class AsyncScope {
               held.ensureHeld();
               return work.apply(held);
             });
+  }
+
+  private static <T> void finish(HeldLock lock, T value, CompletableFuture<T> result) {
+    if (Unfinished.takesOver(lock, value)) {
+      result.complete(value);
+    } else {
+      release(lock, value, null, result);
+    }
   }
 
   private static <T> void release(

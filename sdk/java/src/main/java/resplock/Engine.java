@@ -39,7 +39,6 @@ final class Engine {
   final Warning failedRenewals;
   final Warning losses;
   final Warning leaks;
-  final Warning earlyReleases;
 
   private final WeakReference<LockClient> client;
   private final Set<Acquisition> acquisitions = new LinkedHashSet<>();
@@ -61,7 +60,6 @@ final class Engine {
     failedRenewals = new Warning(settings.logger());
     losses = new Warning(settings.logger());
     leaks = new Warning(settings.logger());
-    earlyReleases = new Warning(settings.logger());
   }
 
   /** Ends all acquisitions. The future completes when their cleanup has ended. Thread-safe. */

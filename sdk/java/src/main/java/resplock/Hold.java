@@ -217,14 +217,6 @@ final class Hold {
     }
   }
 
-  /** Warns that the work under this lock is still running at its release. Thread-safe. */
-  void reportEarlyRelease() {
-    String message =
-        "withLock released %s before the future that its work returned was done;"
-            + " use withLockAsync to hold the lock until then";
-    EventLoop.execute(() -> engine.earlyReleases.log(message.formatted(Failures.quote(name))));
-  }
-
   private void onRenewed(Outcome outcome) {
     if (outcome.failure() == null) {
       recordRenewal(outcome);

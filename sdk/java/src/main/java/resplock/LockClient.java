@@ -177,10 +177,13 @@ public final class LockClient implements AutoCloseable {
    * steps. An interrupt from elsewhere does not end the lock, which is renewed until the work
    * returns.
    *
-   * <p>The work must be finished when it returns. If it returns a future that is not done, the lock
-   * is released anyway, with a warning: use {@link #withLockAsync}. Call this method outside a
-   * database transaction, so that the commit precedes the release.
+   * <p>If the work returns an unfinished future or a running thread, this method returns it
+   * immediately, and the lock is held until it is done or canceled. Only {@link #withLockAsync}
+   * reports a loss during that time. Call this method outside a database transaction, so that the
+   * commit precedes the release.
    *
+   * @throws IllegalStateException if the work returns a stream or a publisher, which would run
+   *     after the release
    * @throws E if the work throws it, and the lock was not lost
    * @throws LockLostException if the lock was lost. An exception thrown by {@code work} is attached
    *     as suppressed.

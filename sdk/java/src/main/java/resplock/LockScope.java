@@ -1,7 +1,5 @@
 package resplock;
 
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Future;
 import java.util.concurrent.locks.ReentrantLock;
 
 /**
@@ -31,8 +29,8 @@ final class LockScope implements AutoCloseable {
       lock.onLost(loss -> scope.interrupt());
       lock.ensureHeld();
       result = work.call(lock);
-      if (isUnfinished(result)) {
-        lock.hold.reportEarlyRelease();
+      if (Unfinished.takesOver(lock, result)) {
+        return result;
       }
     } catch (Throwable failure) {
       scope.releaseAfter(failure, lock);
@@ -40,17 +38,6 @@ final class LockScope implements AutoCloseable {
     }
     lock.close();
     return result;
-  }
-
-  private static boolean isUnfinished(Object result) {
-    try {
-      // A minimal CompletionStage is a CompletableFuture without isDone.
-      return result instanceof CompletableFuture<?> stage
-          ? !stage.toCompletableFuture().isDone()
-          : result instanceof Future<?> future && !future.isDone();
-    } catch (RuntimeException e) {
-      return false; // the check for a warning must not fail the work
-    }
   }
 
   /** Releases the lock, and throws if a loss takes precedence over the work's failure. */

@@ -1,15 +1,20 @@
 package resplock;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.SubmissionPublisher;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** Mistakes that leak a lock or release it too early are logged, and have no other effect. */
+/** A leaked lock is logged, and work that outlives its call keeps its lock or is rejected. */
 class MisuseTest extends Fixture {
   private static final LockOptions OPTIONS = ttl(3000);
 
@@ -51,17 +56,56 @@ class MisuseTest extends Fixture {
   }
 
   @ParameterizedTest
-  @ValueSource(strings = {"future", "stage", "task"})
-  void unfinishedResultOfWithLockIsReported(String kind) throws Exception {
-    LockClient client = client(node());
-    client.withLock("finished", lock -> CompletableFuture.completedStage(1));
+  @ValueSource(strings = {"future", "stage", "task", "thread", "nested"})
+  void lockIsHeldUntilUnfinishedResultEnds(String kind) throws Exception {
+    FakeNode node = node();
+    LockClient client = client(node);
+    var gate = new CompletableFuture<Integer>();
+    var task = new FutureTask<>(gate::join);
+    var thread = new Thread(task);
+    thread.setDaemon(true);
+    thread.start();
     Object unfinished =
         switch (kind) {
-          case "future" -> new CompletableFuture<>();
-          case "stage" -> new CompletableFuture<>().minimalCompletionStage();
-          default -> new FutureTask<>(() -> 1);
+          case "stage" -> gate.minimalCompletionStage();
+          case "task" -> task;
+          case "thread" -> thread;
+          default -> gate;
         };
-    assertEquals(unfinished, client.withLock("job", lock -> unfinished));
-    assertTrue(awaitWarning("withLockAsync").contains("\"job\""), warnings.toString());
+    assertSame(
+        unfinished,
+        kind.equals("nested")
+            ? client
+                .withLockAsync(
+                    "job", OPTIONS, lock -> CompletableFuture.completedFuture(unfinished))
+                .get()
+            : client.withLock("job", OPTIONS, lock -> unfinished));
+    assertEquals(List.of(), node.received("RELEASE"));
+    node.await("RENEW", 1);
+    assertEquals(List.of(), node.received("RELEASE"));
+    gate.completeExceptionally(new IllegalStateException("the job failed"));
+    node.await("RELEASE", 1);
+  }
+
+  @Test
+  void finishedResultIsReleasedBeforeReturn() throws Exception {
+    FakeNode node = node();
+    client(node).withLock("job", lock -> CompletableFuture.completedStage(1));
+    assertEquals(1, node.received("RELEASE").size());
+  }
+
+  @Test
+  void lazyResultIsRejected() throws Exception {
+    FakeNode node = node();
+    LockClient client = client(node);
+    for (Object lazy : List.of(Stream.of(1), new SubmissionPublisher<>())) {
+      assertContains(
+          "without the lock",
+          assertThrows(IllegalStateException.class, () -> client.withLock("job", lock -> lazy)));
+      assertContains(
+          "without the lock",
+          failureOf(client.withLockAsync("job", lock -> CompletableFuture.completedFuture(lazy))));
+    }
+    assertEquals(4, node.received("RELEASE").size());
   }
 }
