@@ -75,6 +75,7 @@ class ResultCheck:
         if is_a(result, asyncio.Future):
             result.cancel()
         elif is_a(deferred, (Generator, Coroutine)):
+            _stop_pool_jobs(deferred)
             deferred.close()
         raise TypeError(f"{self._name} returned {kind}, which would run without the lock; {advice}")
 
@@ -117,6 +118,17 @@ def when_done(work: Any, callback: Callable[[], object]) -> None:
         threading.Thread(target=join, name="resplock-join", daemon=work.daemon).start()
     else:
         work.add_done_callback(lambda _: callback())
+
+
+def _stop_pool_jobs(generator: Any) -> None:
+    """Cancel or wait for the jobs behind a generator such as `Executor.map`'s, which submits them eagerly."""
+    frame = getattr(generator, "gi_frame", None)
+    if frame and frame.f_globals.get("__name__", "").startswith("concurrent.futures."):
+        found = reachable(frame.f_locals.values(), limit=_OBJECTS_MAX, width=_WIDTH_MAX)
+        jobs = [job for each in found if type(each) is list for job in each]
+        concurrent.futures.wait(
+            [job for job in jobs if is_a(job, concurrent.futures.Future) and not job.cancel()]
+        )
 
 
 def _resumable_bodies(function: Callable[..., Any]) -> set[CodeType | None]:

@@ -366,6 +366,24 @@ class TestResults:
         assert decorated(future).exception()
         assert token(name) is None
 
+    def test_jobs_of_rejected_map_end_under_lock(self, client: Any, name: str, token: Any) -> None:
+        started, seen = threading.Event(), []
+
+        def job(_: int) -> None:
+            started.set()
+            seen.extend(token(name) for _ in range(20))
+
+        @resplock.locked(client, name)
+        def run() -> Any:
+            results = pool.map(job, range(100))
+            started.wait(30)
+            return results
+
+        with ThreadPoolExecutor(1) as pool, pytest.raises(TypeError, match="generator"):
+            run()
+        assert seen
+        assert all(seen)
+
     def test_returned_jobs_do_not_overlap(self, client: Any, name: str, token: Any) -> None:
         def job(own: int) -> bool:
             return all(token(name) == own for _ in range(20))
