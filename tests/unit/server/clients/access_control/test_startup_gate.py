@@ -54,7 +54,7 @@ def test_commands_wait_until_current_users_are_known(starting: FakeServer) -> No
 
 
 def test_protected_mode_closes_waiting_remote_client_if_default_needs_no_password() -> None:
-    server = FakeServer(requirepass="secret")
+    server = FakeServer(users_file="users")
     server.engine.node.is_caught_up = False
     server.clients.startup_gate.start()
     local, remote = server.connect(), server.connect(("10.0.0.9", 1))
