@@ -53,7 +53,7 @@ SORT_LOOKUPS_MAX: Final = 20_000
 REPLY_CACHE_TTL_MS = 600_000
 """How long the reply to a REQUEST ID is kept for idempotent retries, on the replicated clock."""
 REQUESTS_PER_OWNER = 128
-"""REQUEST IDs kept per owner below level RELEASE_0_7, and near the memory limit below RELEASE_0_12."""
+"""REQUEST IDs kept per owner near the memory limit, and always below feature level RELEASE_0_7."""
 REQUESTS_PER_LIGHT_USER = 1_024
 """In a full cache, an owner or a connection with more REQUEST IDs than this loses its oldest first."""
 REQUESTS_EVICTED_TOGETHER = 64

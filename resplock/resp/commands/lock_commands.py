@@ -178,8 +178,8 @@ COMMANDS = (
         {limits.REQUESTS_MAX} IDs, an ID is kept until {limits.REQUESTS_PER_LIGHT_USER} newer ones have
         arrived from its owner or its connection, or {limits.REQUESTS_MAX} from all clients. A flood therefore
         displaces its own IDs first, unless each request has a new owner and connection. While the data
-        exceeds 75% of the memory limit, an ID is kept for {limits.REPLY_CACHE_TTL_MS_MIN} ms,
-        unless the first limit applies too.
+        exceeds 75% of the memory limit, an ID is kept for {limits.REPLY_CACHE_TTL_MS_MIN} ms if it is among
+        its owner's latest {limits.REQUESTS_PER_OWNER}, unless the first limit applies too.
 
         With WAIT, the command blocks until the lock is granted or the wait times out. Set your [client's read
         timeout](waiting.md#read-timeouts) higher than WAIT. The queue is fair: a new attempt never overtakes

@@ -456,14 +456,6 @@ def request_ids_span_keys(log: LogBuilder) -> None:
 
 
 @scenario
-def limits_requests_per_owner(log: LogBuilder) -> None:
-    log.limits |= {"REQUESTS_PER_OWNER": 1}
-    log.send(f"SET y {'v' * 8_000}")
-    log.limit_memory(20_000)
-    log.send("LOCK.ACQUIRE x a REQUEST 1", "LOCK.ACQUIRE x a REQUEST 2")
-
-
-@scenario
 def deadlocks_span_users(log: LogBuilder) -> None:
     restricted = user_with("+@all").user
     log.send(ops.AclSetUser(replace(restricted, name=b"default")))

@@ -715,8 +715,7 @@ class Model:
         for name in names if isinstance(outcome, Granted) and (adds or is_current) else ():
             self.hold_of(name, owner).history[-1].request = reply
         mine = [key for key in self.remembered if key[0] == owner]
-        is_limited = self.level < levels.RELEASE_0_12 and (self.reply_lead or not is_current)
-        if is_limited and len(mine) > limits.REQUESTS_PER_OWNER:
+        if len(mine) > limits.REQUESTS_PER_OWNER and (self.reply_lead or not is_current):
             self.evict(mine[0])
         if len(self.remembered) > limits.REQUESTS_MAX:
             heaviest = self.heaviest_replies() if is_current else []

@@ -83,17 +83,20 @@ def test_restored_replica_evicts_same_requests(state):
         assert requests_of(other.table) == requests_of(state.table)
 
 
-@pytest.mark.parametrize(
-    ("level", "kept"), [(levels.RELEASE_0_10, limits.REQUESTS_PER_OWNER), (levels.NEWEST, 201)]
-)
-def test_owner_limit_applies_near_memory_limit_only_at_old_level(level, kept, monkeypatch):
-    monkeypatch.setattr(limits, "REQUESTS_MAX", 1000)
-    state = State(level)
+def test_owner_limit_applies_near_memory_limit(state):
     state.run(ops.SetMemoryLimits((ops.NodeMemoryLimit("n1", 400_000),)))
     state.run(*[ops.SetString(lock_name(2, b"%d" % n), b"v" * 1000) for n in range(195)])
     assert state.table.memory.reply_lead_ms
     state.run(*[request(b"me", 0)] + [ops.Cancel(A, b"me", b"c%d" % n) for n in range(200)])
-    assert len(state.table.reply_cache) == kept
+    assert len(state.table.reply_cache) == limits.REQUESTS_PER_OWNER
+
+
+def test_owner_that_polls_with_new_ids_leaves_memory_for_others():
+    state, key = State(), lock_name(1, b"k" * 1000)
+    state.run(ops.SetMemoryLimits((ops.NodeMemoryLimit("n1", 400_000),)), ops.Acquire(key, b"a", 0))
+    for number in range(1000):
+        state.run(ops.Acquire(key, b"poller", 5000, b"%d" % number))
+    assert isinstance(state.run(ops.Acquire(A, b"other", 5000))[0], ops.Granted)
 
 
 def test_requests_are_found_while_owner_gains_and_loses_replies(state):
