@@ -1,7 +1,7 @@
 """Hide secrets in this process's command line, which every user can read with ps(1).
 
 The rest stays as it was typed, unlike with a new process title, so `pkill -f` and monitors keep matching.
-This does nothing on a system without /proc.
+This does nothing on a system without /proc, or in a Python that was built without ctypes.
 """
 
 from __future__ import annotations
@@ -27,8 +27,10 @@ def hide_secrets() -> None:
         return
     # An emulator such as QEMU reports no address.
     if secrets and (start := int(status.rpartition(b")")[2].split()[_ARG_START])):
-        import ctypes  # slow import
-
+        try:
+            import ctypes  # slow import
+        except ImportError:
+            return
         for found in secrets:
             first, last = found.span(found.lastindex or 0)
             ctypes.memset(start + first, ord("*"), last - first)

@@ -42,6 +42,12 @@ def test_node_without_sqlite_serves_locks_and_reports_missing_history(
     server.assert_clean_log()
 
 
+def test_password_flag_works_without_ctypes(tmp_path: Path) -> None:
+    command = ("serve", "--check", "--port=0", "--requirepass=sesame")
+    done = run(*COMMAND, *command, cwd=tmp_path, settings=without(tmp_path, "_ctypes"))
+    assert done.status == 0, done
+
+
 @pytest.mark.parametrize(
     ("module", "command"),
     [("_ssl", "serve"), ("zlib", "serve"), ("_ssl", "history"), ("_ctypes", "run --lock a true")],
