@@ -34,6 +34,7 @@ from msgspec.structs import replace
 
 from resplock import limits
 from resplock.operations import AcquireOptions, Busy, ClientId
+from resplock.operations.senders import untagged_address_of
 from resplock.state.components.records import (
     DEFAULT_TERMS,
     Hold,
@@ -62,7 +63,10 @@ def connection(sender: bytes) -> int:
 
 def _is_same(known: int, sender: bytes) -> bool:
     """Return whether `sender` is certain to be on the connection `known`."""
-    return known != _UNKNOWN_CONNECTION and known == connection(sender)
+    if known == _UNKNOWN_CONNECTION:
+        return False
+    # An open connection gets its tag once its node has applied the feature level, so `known` may predate it.
+    return known == connection(sender) or known == connection(untagged_address_of(sender))
 
 
 def _is_relied_on_elsewhere(hold: Hold, sender: bytes) -> bool:

@@ -219,6 +219,19 @@ def test_tie_applies_on_same_connection_or_without_request(state, other, request
     assert state.owner() is None
 
 
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize(
+    ("first_tag", "owner"), [(None, None), (DEAD, b"me")], ids=["same", "other"]
+)
+def test_connection_keeps_its_tie_when_it_gets_its_tag(state, first_tag, owner, order):
+    for tag, operation in zip((first_tag, LIVE), [UNTIED, tied(LIVE)][::order], strict=True):
+        senders = ops.Senders((ops.pack_sender(b"default", b"", "10.0.0.1:5000", tag),))
+        state.table.apply(state.index, state.now, [operation], senders)
+        state.index += 1
+    state.run(close(LIVE))
+    assert state.owner() == owner
+
+
 @pytest.mark.parametrize(
     ("first", "late", "delay_ms"),
     [
