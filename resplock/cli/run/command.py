@@ -231,11 +231,10 @@ def run(
     # Name the connections after the command, so that operators can see which job holds the lock.
     naming.name_after(command[0])
     # The lock has its own retries and failover, so redis-py must report an error immediately.
-    retry = Retry(NoBackoff(), 0)
+    # A URL that is shared with an application may ask for decoded replies.
+    settings = {"retry": Retry(NoBackoff(), 0), "decode_responses": False}
     clients: list[Any] = [
-        redis.Redis.from_pool(
-            redis.ConnectionPool(**{**target.pool_arguments(redis), "retry": retry})
-        )
+        redis.Redis.from_pool(redis.ConnectionPool(**target.pool_arguments(redis) | settings))
         for target in get_targets()
     ]
     make = partial(Semaphore, limit=slots, slot=True) if slots else Lock

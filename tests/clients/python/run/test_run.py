@@ -308,6 +308,14 @@ class TestOnce:
         next_one = words(server, name, "--once", "v8", "--", "echo", "v8")
         assert run_to_its_end(*next_one).output == "v8\n"
 
+    def test_marker_is_recognized_if_url_asks_for_decoded_replies(
+        self, server: ServerProcess, name: str
+    ) -> None:
+        target = f"redis://127.0.0.1:{server.port}?decode_responses=true"
+        once = (*COMMAND, "run", "--url", target, "--lock", name, "--once", "v7", "echo", "ran")
+        runs = [run_to_its_end(*once) for _ in range(2)]
+        assert [(each.status, each.output) for each in runs] == [(0, "ran\n"), (0, "")]
+
     def test_late_marker_does_not_shorten_marker_of_later_run(
         self, server: ServerProcess, name: str
     ) -> None:
