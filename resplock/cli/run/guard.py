@@ -7,17 +7,23 @@ lasts until its deadline, and the lock-delay then covers the grace period.
 The guard is not the command's parent, which would change the job's process tree and job control. So it adopts
 no orphans, and has to find the processes that `resplock run` would have waited for: the command, the holders
 of the background pipe, and their descendants. Orphans without that pipe are daemons, and are left alone.
+
+If the guard is killed too, the kernel sends SIGTERM to the command. The parent-death signal would also
+arrive while the guard lives, and orphan the command's descendants before the guard has seen them.
 """
 
 from __future__ import annotations
 
+import fcntl
 import math
 import mmap
 import os
 import select
+import signal
 import socket
 import time
 from collections.abc import Collection
+from contextlib import suppress
 
 from resplock.cli.run import launch, procfs
 from resplock.cli.run.termination import Termination
@@ -51,7 +57,9 @@ class Guard:
         self._pipe = None if pipe is None else os.readlink(f"/proc/self/fd/{pipe}")
         self._unrelated = unrelated
         self._grace_s = grace_s
-        self.pid, self._lifeline = launch.start_helper(b"job-guard", self._serve, detach=True)
+        self.pid, self._lifeline = launch.start_helper(
+            b"job-guard", self._serve, detach=True, keep=_open_tripwire(command_pid)
+        )
 
     def update(self, kill_at: float, is_terminating: bool) -> None:
         """Publish the `clock` time by which the job must be killed, and whether it is being terminated."""
@@ -102,3 +110,18 @@ class Guard:
 
     def _has_pipe(self, pid: int) -> bool | None:
         return self._pipe is not None and procfs.has_open(pid, self._pipe)
+
+
+def _open_tripwire(pid: int) -> tuple[int, int]:
+    """Return a pipe that sends one SIGTERM to `pid` when the last process that has its ends exits.
+
+    Closing one end is an I/O event for the other, and they close in no defined order. The kernel refers to
+    the process, not to its number, so a later process with the same PID gets no signal. See fcntl(2).
+    """
+    ends = os.pipe()
+    for end in ends:
+        with suppress(OSError):  # an emulated kernel may lack this, and the guard works without it
+            fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
+            fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGTERM)
+            fcntl.fcntl(end, fcntl.F_SETOWN, pid)  # last, so that the setup cannot signal it
+    return ends

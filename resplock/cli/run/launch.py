@@ -50,9 +50,12 @@ def fork() -> int:
 
 
 def start_helper(
-    title: bytes, serve: Callable[[socket.socket], None], detach: bool = False
+    title: bytes,
+    serve: Callable[[socket.socket], None],
+    detach: bool = False,
+    keep: Sequence[int] = (),
 ) -> tuple[int, socket.socket]:
-    """Run `serve` in a child whose only descriptor is a socket. Return its PID and the other end.
+    """Run `serve` in a child that has only a socket and `keep` open. Return its PID and the other end.
 
     title: its name and command line, so that `pkill -f resplock` does not reach it. Requires Linux.
     detach: give it a session of its own. Otherwise, it exits unless it can set its title.
@@ -63,7 +66,7 @@ def start_helper(
         if not (pid := fork()):
             try:
                 gc.disable()  # finalizers would close descriptors again
-                for descriptor in set(_open_descriptors()) - {helper_end.fileno()}:
+                for descriptor in set(_open_descriptors()) - {helper_end.fileno(), *keep}:
                     with suppress(OSError):
                         os.close(descriptor)
                 if detach:

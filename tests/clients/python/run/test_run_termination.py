@@ -97,6 +97,18 @@ class TestKilledWrapper:
         os.killpg(job.pid, signal.SIGKILL)
         assert job.output.rest() == "SIGTERM\n"
 
+    @pytest.mark.parametrize("options", [(), ("--close",)], ids=["default", "--close"])
+    def test_command_gets_sigterm_if_guard_is_killed_too(
+        self, start: Start, options: Words
+    ) -> None:
+        job, worker = start(*options, *WORKER)
+        helpers = procfs.children(job.pid) - {worker}
+        for pid in helpers:
+            os.kill(pid, signal.SIGKILL)
+        eventually(lambda: not any(map(is_alive, helpers)))
+        os.kill(job.pid, signal.SIGKILL)
+        assert job.output.line() == "SIGTERM"
+
     def test_guard_exits_as_soon_as_job_has(self, start: Start) -> None:
         job, _ = start("--grace", "600", "sh", "-c", "echo $$; sleep 1000; echo next")
         children = [each.pid for each in processes() if each.parent == job.pid]
