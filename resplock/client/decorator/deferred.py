@@ -1,7 +1,8 @@
 """Find the work that a `locked` function leaves in its result.
 
 Work that has not started, such as a generator, is rejected. An error would not stop a future or a thread, so
-the lock is held until that ends. The call does not wait for it, because it may depend on the caller.
+the lock is held until that ends. The call does not wait for it, because it may depend on the caller. An
+asyncio future from a sync function is rejected too, because the next call would block the loop that it needs.
 
 The check is on the result, not on the function: a decorator can hide a generator function behind a plain one,
 and a decorator that consumes the generator is safe. An `async def` may also return a task that it started, or
@@ -64,8 +65,7 @@ class ResultCheck:
             return result.is_alive() and result is not threading.current_thread()
         deferred = self._find(result)
         if deferred is None:
-            # An `async def` may hand out a background task that it started, as it may start any other.
-            return is_a(result, asyncio.Future) and not (result.done() or self._is_async)
+            return False
         if is_a(deferred, (Generator, AsyncGenerator)):
             kind, advice = "a generator", _GENERATOR_ADVICE
         else:
@@ -73,7 +73,9 @@ class ResultCheck:
         if deferred is not result:
             kind = f"a {type(result).__name__} that wraps {kind}"
         if is_a(result, asyncio.Future):
+            jobs = _executor_jobs(result)  # first, because canceling clears the callbacks
             result.cancel()
+            _stop_jobs(jobs)
         elif is_a(deferred, (Generator, Coroutine)):
             _stop_pool_jobs(deferred)
             deferred.close()
@@ -99,8 +101,11 @@ class ResultCheck:
 
     def _is_pending(self, result: Any) -> bool:
         """Return whether `result` is an awaitable that stands for the function's work."""
-        if not hasattr(type(result), "__await__") or is_a(result, asyncio.Future):
+        if not hasattr(type(result), "__await__"):
             return False
+        if is_a(result, asyncio.Future):
+            # An `async def` may hand out a background task that it started, as it may start any other.
+            return not (result.done() or self._is_async)
         if not self._is_async:
             return True
         # ORM models and connections can be awaitable too. Unlike a deferred call, they have an API.
@@ -125,10 +130,21 @@ def _stop_pool_jobs(generator: Any) -> None:
     frame = getattr(generator, "gi_frame", None)
     if frame and frame.f_globals.get("__name__", "").startswith("concurrent.futures."):
         found = reachable(frame.f_locals.values(), limit=_OBJECTS_MAX, width=_WIDTH_MAX)
-        jobs = [job for each in found if type(each) is list for job in each]
-        concurrent.futures.wait(
-            [job for job in jobs if is_a(job, concurrent.futures.Future) and not job.cancel()]
-        )
+        _stop_jobs([job for each in found if type(each) is list for job in each])
+
+
+def _executor_jobs(future: Any) -> list[Any]:
+    """Return candidates for the job behind a future of `run_in_executor`. Only its callback refers to it."""
+    callbacks = [each for each, _ in future._callbacks or () if is_a(each, FunctionType)]
+    own = [each for each in callbacks if each.__module__ == "asyncio.futures"]
+    return [cell.cell_contents for each in own for cell in each.__closure__ or ()]
+
+
+def _stop_jobs(candidates: list[Any]) -> None:
+    """Cancel the executor's futures among `candidates`, and wait for those that are running."""
+    concurrent.futures.wait(
+        [job for job in candidates if is_a(job, concurrent.futures.Future) and not job.cancel()]
+    )
 
 
 def _resumable_bodies(function: Callable[..., Any]) -> set[CodeType | None]:

@@ -353,18 +353,39 @@ class TestResults:
             assert kind == "promise" or seen.result(30) == held
         await asyncio.to_thread(eventually, lambda: token(name) is None)
 
-    async def test_sync_function_holds_lock_until_event_loop_future_ends(
+    async def test_sync_function_may_return_only_finished_event_loop_future(
         self, client: Any, name: str, token: Any
     ) -> None:
+        """The next call would block the event loop, which the future needs in order to end."""
         decorated = resplock.locked(client, name)(lambda future: future)
-        future = asyncio.Future()
-        assert decorated(future) is future
-        assert token(name)
-        future.set_exception(ZeroDivisionError())
-        await asyncio.sleep(0)
+        task, finished = asyncio.create_task(asyncio.sleep(0)), asyncio.Future()
+        finished.set_result(1)
+        assert decorated(finished) is finished
+        with pytest.raises(TypeError, match="awaitable"):
+            decorated(task)
         assert token(name) is None
-        assert decorated(future).exception()
-        assert token(name) is None
+        with pytest.raises(asyncio.CancelledError):
+            await task
+
+    async def test_job_of_rejected_event_loop_future_ends_under_lock(
+        self, client: Any, name: str, token: Any
+    ) -> None:
+        started, seen = threading.Event(), []
+
+        def job() -> None:
+            started.set()
+            seen.extend(token(name) for _ in range(20))
+
+        @resplock.locked(client, name)
+        def run() -> Any:
+            future = asyncio.get_running_loop().run_in_executor(None, job)
+            started.wait(30)
+            return future
+
+        with pytest.raises(TypeError, match="awaitable"):
+            run()
+        assert len(seen) == 20
+        assert all(seen)
 
     def test_jobs_of_rejected_map_end_under_lock(self, client: Any, name: str, token: Any) -> None:
         started, seen = threading.Event(), []
