@@ -12,7 +12,8 @@ a query, the check asks the connection that the pool would hand out next. Holder
 |                            | may treat each caller differently      | the pool has never sent SELECT      |
 
 A 0.11.0 server reports the database only to a user who may run CLIENT INFO. For other users, the check
-follows the grant, and tests whether the pooled connection sees the lock.
+follows the grant, and tests whether the pooled connection sees the lock. So it does for a connection to
+another address, which an override may have taken from the pool of another cluster.
 """
 
 from __future__ import annotations
@@ -220,6 +221,8 @@ class CheckedSession(Session):
                 f"a pooled connection is logged in as {found.user!r}, but locks log in as {own.user!r}; "
                 "pass username= and password= to the client, instead of calling auth()"
             )
+        if endpoint.has_override and _has_other_address(connection, endpoint.pool()):
+            found = found._replace(db=None)  # it may be in another cluster
         vars(connection)[_PASSED] = found
         endpoint.is_verified = endpoint.has_passed = True
         return found
@@ -315,6 +318,12 @@ def _has_other_database(found: Identity, own: Identity) -> bool:
     return None not in (found.db, own.db) and found.db != own.db
 
 
+def _has_other_address(connection: Any, pool: Any) -> bool:
+    settings, connection = pool.connection_kwargs, getattr(connection, "_conn", connection)
+    names = settings.keys() & {"host", "port", "path"}
+    return any(str(getattr(connection, name, None)) != str(settings[name]) for name in names)
+
+
 def _is_compatible(found: Identity, own: Identity, connection: Any) -> bool:
     """Return whether a pooled connection has the locks' database, and has not switched to another user."""
     settings = getattr(connection, "_conn", connection)
@@ -325,7 +334,7 @@ def _is_compatible(found: Identity, own: Identity, connection: Any) -> bool:
 
 def _database_error(endpoint: CheckedEndpoint, db: str | None) -> Mismatch:
     endpoint.has_selected = True
-    selected = "another database" if db is None else f"database {db}"
+    selected = "another database or another cluster" if db is None else f"database {db}"
     return Mismatch(
         f"a pooled connection has selected {selected}, which does not apply to locks; "
         f"pass db={db or 'N'} to the client instead, and use one client for each database"

@@ -123,6 +123,35 @@ def test_override_sees_thread_locals_of_caller(server: ServerProcess, name: str)
         resplock.Lock(client, name).acquire()
 
 
+def test_override_may_route_only_within_configured_cluster(
+    server: ServerProcess, name: str
+) -> None:
+    class Router(redis.ConnectionPool):
+        shard: redis.ConnectionPool
+
+        def get_connection(self) -> Any:
+            return self.shard.get_connection()
+
+        def release(self, connection: Any) -> None:
+            self.shard.release(connection)
+
+    def other_cluster(chunk: bytes) -> bytes | None:
+        return b"-NOTHELD the lock is not held\r\n" if b"LOCK.RENEW" in chunk else None
+
+    router = Router(port=server.port)
+    with redis.Redis.from_pool(router) as client:
+        lock = resplock.Lock(client, name)
+        with proxy(server.port, lambda _: None) as port, redis.Redis(port=port) as same:
+            router.shard = same.connection_pool
+            with lock:
+                assert server.call("LOCK.CHECK", name, lock.version)
+        with proxy(server.port, other_cluster) as port, redis.Redis(port=port) as other:
+            router.shard = other.connection_pool
+            with pytest.raises(RuntimeError, match="another cluster"):
+                lock.acquire()
+    assert server.call("LOCK.GET", name) is None
+
+
 @pytest.mark.parametrize("how", ["command", "lower_case", "pipeline"])
 async def test_select_of_another_client_of_wrapped_pool_is_rejected(
     server: ServerProcess, program: Program, r: Any, name: str, how: str
