@@ -443,7 +443,7 @@ class Peers:
         """
         rejection = self.security.admit(stream, peer_hello)
         if rejection is not None:
-            return rejection
+            return self._with_cause(rejection, peer_hello)
         if peer_hello.kind is ConnectionKind.PROBE:
             return self._reply_to_probe(stream, peer_hello)
         if self._retired:
@@ -487,6 +487,14 @@ class Peers:
         if peer_hello.kind is ConnectionKind.SNAPSHOT:
             return self.on_snapshot_stream(stream, peer_hello)
         return self._accept(stream, peer_hello)
+
+    def _with_cause(self, rejection: Rejection, peer_hello: Hello) -> Rejection:
+        """Tell a prober without the password whether this node serves another cluster."""
+        if rejection == handshake.NO_SHARED_PASSWORD and peer_hello.kind is ConnectionKind.PROBE:
+            report = self.on_probe(peer_hello)
+            if isinstance(report, JoinReport):
+                return handshake.probe_rejection(peer_hello, self.identity.cluster_id, report)
+        return rejection
 
     def _reply_to_probe(self, stream: Stream, peer_hello: Hello) -> Rejection | None:
         self._warn_if_duplicate(stream, peer_hello)

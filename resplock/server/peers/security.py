@@ -12,7 +12,8 @@ I/O layer. A port accepts the transports of its mode, and a dialer tries them in
 certificates belong to nodes.
 
 A closed port still exchanges one plaintext handshake, which contains no state, and only to reject it. Both
-sides can then name the cause, and a node that has lost its settings learns that a cluster claims it.
+sides can then name the cause, a node that has lost its settings learns that a cluster claims it, and a node
+of an earlier cluster learns that its successor serves.
 """
 
 from __future__ import annotations
@@ -31,11 +32,13 @@ from resplock.addresses import split_host
 from resplock.config import TlsCluster
 from resplock.server.peers.handshake import (
     NO_SHARED_PASSWORD,
+    SERVES_ANOTHER_CLUSTER,
     ConnectionKind,
     HandshakeRejected,
     Hello,
     Rejection,
     RejectionCode,
+    probe_rejection,
 )
 from resplock.server.peers.keyring import KeyContext, Keyring
 from resplock.server.peers.peer_warnings import PeerWarnings
@@ -103,6 +106,8 @@ class PeerTls:
             or await self._dial_plaintext(destination, own_hello)
         )
         if rejection := self.admit(stream, peer_hello):
+            if rejection == NO_SHARED_PASSWORD:
+                rejection = probe_rejection(own_hello, peer_hello.cluster_id, peer_hello.join)
             stream.abort(rejection.text)
             raise HandshakeRejected(rejection)
         is_same_cluster = own_hello.cluster_id == peer_hello.cluster_id or self.is_newcomer
@@ -155,8 +160,9 @@ class PeerTls:
             own_hello = replace(own_hello, initial=(), members=(), log=None, is_closed=True)
         try:
             return await dial(destination, own_hello)
-        except HandshakeRejected:
-            if self.keyring.is_closed:  # a stranger must not tell this node that it was removed
+        except HandshakeRejected as error:
+            # A stranger must not tell this node that it was removed.
+            if self.keyring.is_closed and error.rejection != SERVES_ANOTHER_CLUSTER:
                 raise HandshakeRejected(NO_SHARED_PASSWORD) from None
             raise
 

@@ -11,6 +11,7 @@ from tests.framework import certificates
 from tests.framework.cluster import ClusterNode
 from tests.framework.fixtures import MakeCluster
 from tests.framework.process import COMMAND, run
+from tests.framework.waiting import eventually
 from tests.integration.clusters.sites import SETTINGS, Site, destroy, list_of, spawn
 
 pytestmark = pytest.mark.timeout(240)
@@ -74,6 +75,34 @@ def test_earlier_volumes_wait_beside_new_cluster(make_cluster: MakeCluster) -> N
     spawn(n1, n2, n3)
     site.wait_for_voters(3)
     assert site.call(n3, "LOCK.CHECK", "held", token) == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("new_password", ["other", ""])
+def test_earlier_volumes_wait_beside_new_cluster_with_another_password(
+    make_cluster: MakeCluster, new_password: str
+) -> None:
+    site = Site(make_cluster(3), listed=3, password="secret")
+    n1, n2, n3 = site.nodes
+    spawn(n1, n2, n3)
+    site.wait_for_voters(3)
+    for node in site.nodes:
+        node.discard()
+    n1.wipe()
+    n1.settings = {**SETTINGS, "RESPLOCK_CLUSTER": list_of([n1])}
+    if new_password:
+        n1.settings["RESPLOCK_REQUIREPASS"] = n1.password = new_password
+    assert n1.start().call_when_available("SET", "held", "me", "NX") == "OK"
+
+    spawn(n2, n3)
+    eventually(lambda: site.health(n2).get("state") not in (None, "verifying"), "n2 has checked")
+    assert site.health(n2)["state"] == "conflict"
+    site.wait_for(n3, "conflict", "another cluster")
+    site.assert_stays(n3, "conflict")
+
+    n1.discard()
+    restart(n2, n3)
+    site.wait_until_serving(n2)
 
 
 @pytest.mark.slow

@@ -131,6 +131,24 @@ class TestRivals:
         rivals.finish_round(LISTED[1:], {each.server.id: each for each in replies})
         return rivals.is_waiting
 
+    @pytest.mark.parametrize(
+        ("prober_cluster", "service", "waits"),
+        [
+            ("c", handshake.ServiceReport(is_serving=True), True),
+            ("c", handshake.ServiceReport(is_serving=True, has_yielded=True), False),
+            ("c", handshake.ServiceReport(), False),
+            ("other", handshake.ServiceReport(is_serving=True), False),
+        ],
+    )
+    def test_node_without_shared_password_is_rival_only_if_it_serves_another_cluster(
+        self, prober_cluster: str, service: handshake.ServiceReport, waits: bool
+    ) -> None:
+        rivals, report = self.restart(), handshake.JoinReport(service=service)
+        rejection = handshake.probe_rejection(reply(N1, prober_cluster), "other", report)
+        rivals.finish_round(LISTED[1:], {"n3": str(handshake.HandshakeRejected(rejection))})
+        assert [self.waits(rivals, reply(N2)) for _ in range(3)][-1] == waits
+        assert not self.waits(rivals, reply(N2), reply(N3)), "n3 has been emptied"
+
     @pytest.mark.parametrize("n3", [(), (replace(reply(N3), empty=False),)])
     def test_silent_or_loading_node_is_probed_three_times(self, n3: tuple[Hello, ...]) -> None:
         rivals = self.restart()
