@@ -198,6 +198,12 @@ class TestRejection:
         path.unlink()
         assert not admits(node.start())
 
+    def test_deleted_key_file_is_written_again(self, make_cluster):
+        node = start(make_cluster(1), "one")["n1"]
+        stored = PEER_KEYS.read(node.data_dir)
+        (node.data_dir / PEER_KEYS.name).unlink()
+        eventually(lambda: PEER_KEYS.read(node.data_dir) == stored, "the same keys")
+
     def test_exposed_node_without_password_refuses_to_start(self, make_cluster):
         node = make_cluster(3, "--host=0.0.0.0")["n1"]
         checked = check(node)
