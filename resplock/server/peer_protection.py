@@ -82,6 +82,11 @@ def may_be_open(settings: Settings) -> bool:
     return is_local or not settings.protected_mode
 
 
+def is_exposed(settings: Settings, cluster: ClusterFile) -> bool:
+    """Return whether the node accepts peers from hosts that the operator has not declared trusted."""
+    return expects_peers(settings, cluster) and not may_be_open(settings)
+
+
 async def load_keyring(
     settings: Settings, scratch: Path | None, fail: Callable[[Exception], None] | None = None
 ) -> Keyring:
@@ -103,8 +108,7 @@ async def load_keyring(
 def check_protected(settings: Settings, cluster: ClusterFile, keyring: Keyring) -> None:
     """Raise ConfigError if other machines could take over this node through its peer port."""
     if (
-        expects_peers(settings, cluster)
-        and not may_be_open(settings)
+        is_exposed(settings, cluster)
         and settings.tls_cluster == "no"
         and not keyring.password_keys
         and USERS.read(settings.data_dir) is None  # the log may contain an administrator
@@ -118,13 +122,18 @@ def check_protected(settings: Settings, cluster: ClusterFile, keyring: Keyring) 
 
 
 def describe_risk(
-    settings: Settings, keyring: Keyring, level: int, lacking: Sequence[str], *, has_users: bool
+    settings: Settings,
+    keyring: Keyring,
+    level: int,
+    lacking: Sequence[str],
+    *,
+    needs_protection: bool,
 ) -> str:
     """Return why the peer port is open, or admits no new node. Empty if there is nothing to report.
 
     level: the cluster's feature level.
     lacking: the members that have not authenticated.
-    has_users: whether clients need a password.
+    needs_protection: whether an open port is a risk even without an administrator's password.
     """
     if settings.tls_cluster == "yes" or (keyring.is_closed and keyring.password_keys):
         return ""
@@ -133,7 +142,7 @@ def describe_risk(
             f"no new node can join, because no administrator has a password: {_ADD_ADMINISTRATOR}"
         )
     if not (keyring.password_keys and keyring.may_close):
-        if has_users:
+        if needs_protection:
             return f"{_OPEN}: no administrator's password is known; {_ADD_ADMINISTRATOR}"
         return ""
     if level < levels.RELEASE_0_12:
@@ -258,7 +267,9 @@ class PeerProtection:
             self._keyring,
             self._node.table.feature_level,
             self._lacking,
-            has_users=not (context.clients.auth.allows_anonymous and may_be_open(context.settings)),
+            needs_protection=not (
+                context.clients.auth.allows_anonymous and may_be_open(context.settings)
+            ),
         )
         if risk != context.peer_port_warning:
             context.peer_port_warning = risk

@@ -178,13 +178,15 @@ def _check_disk_space(settings: Settings) -> PreflightResult:
 
 
 def _peer_port_risk(settings: Settings, keyring: Keyring) -> str:
-    """Return why the peer port of an existing node is open. Raises StorageError."""
-    identity = IDENTITY.read(settings.data_dir)
-    if identity is None or not _read_cluster(settings).cluster_id:
-        return ""
+    """Return why the peer port is open, or will be. Raises StorageError."""
+    identity, cluster = IDENTITY.read(settings.data_dir), _read_cluster(settings)
+    if keyring.password_keys and not cluster.cluster_id:
+        return ""  # the port closes when the node enters its cluster
     has_users = USERS.read(settings.data_dir) is not None
+    is_exposed = peer_protection.is_exposed(settings, cluster)
+    level = identity.newest_level if identity else 0
     return peer_protection.describe_risk(
-        settings, keyring, identity.newest_level, (), has_users=has_users
+        settings, keyring, level, (), needs_protection=has_users or is_exposed
     )
 
 

@@ -204,6 +204,10 @@ class TestRejection:
         (node.data_dir / PEER_KEYS.name).unlink()
         eventually(lambda: PEER_KEYS.read(node.data_dir) == stored, "the same keys")
 
+    def test_check_reports_exposed_node_whose_certificates_are_optional(self, make_cluster):
+        flags = ("--host=0.0.0.0", "--tls-cluster=optional", *certificates.shared().flags)
+        assert "peer port is open" in check(make_cluster(3, *flags)["n1"]).output
+
     def test_exposed_node_without_password_refuses_to_start(self, make_cluster):
         node = make_cluster(3, "--host=0.0.0.0")["n1"]
         checked = check(node)
