@@ -344,6 +344,20 @@ class TestNoLockout:
         cluster["n1"].wait_for_start_line()
         assert not admits(cluster["n1"], "one")
 
+    def test_new_password_introduces_returning_node_to_unknown_leader(self, make_cluster):
+        cluster = start(make_cluster(3), "one")
+        n1, _, n3 = cluster
+        n3.terminate()
+        assert n1.call_when_available("ACL", "SETUSER", "default", ">two", "<one") == "OK"
+        for node in cluster:
+            node.password = "two"
+        n4 = cluster.join("n4", {"RESPLOCK_REQUIREPASS": "two"})
+        n4.password = "two"
+        assert n1.call_when_available("RAFT.ADD", "n4", n4.address) == "OK"
+        eventually(lambda: n1.call("RAFT.TRANSFER", "n4") == "OK", "n4 leads")
+        configure(n3, "two")
+        rejoin(cluster, n3)
+
     def test_users_file_changes_twice_while_node_is_down(self, make_cluster):
         def mount(node, revision):
             return mount_users_file(
