@@ -6,7 +6,7 @@ and so can get every permission. With `--tls-cluster yes`, certificates replace 
 | A node that has an administrator's password closes its peer port when | Decided by |
 | --- | --- |
 | it founds a cluster in which no founder runs a release without keys | `PeerTls.enter_cluster` |
-| an authenticated peer reports that its own port is closed | `PeerTls.dial` |
+| an authenticated peer reports that its own port is closed | `PeerTls.dial`, `Peers._adopt_cluster` |
 | the rollback period is over, and every member has authenticated | `PeerProtection` |
 
 A port reopens only if clients need no password to be administrators, and `may_be_open`.

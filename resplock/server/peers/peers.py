@@ -483,7 +483,7 @@ class Peers:
             return rejection
         # A node that waits to be added joins the cluster of the first member that connects.
         if not self.identity.cluster_id:
-            self._adopt_cluster(peer_hello.cluster_id)
+            self._adopt_cluster(stream, peer_hello)
         if peer_hello.kind is ConnectionKind.SNAPSHOT:
             return self.on_snapshot_stream(stream, peer_hello)
         return self._accept(stream, peer_hello)
@@ -515,7 +515,10 @@ class Peers:
                 duplicate_at=stream.host,
             )
 
-    def _adopt_cluster(self, cluster_id: str) -> None:
+    def _adopt_cluster(self, stream: Stream, peer_hello: Hello) -> None:
+        cluster_id = peer_hello.cluster_id
+        if stream.tls is not None and peer_hello.is_closed:
+            self.security.keyring.close()  # this node may not know a member to dial for a long time
         logger.info("joined a cluster", cluster=cluster_id)
         self.events.adopt_cluster(cluster_id)
         self.identity = msgspec.structs.replace(self.identity, cluster_id=cluster_id)

@@ -16,6 +16,7 @@ from resplock.node.messages import decode, encode
 from resplock.raft.entries import Member
 from resplock.server.disk.small_files import PEER_KEYS
 from resplock.server.peers import Identity, Peers, Unreachable
+from resplock.server.peers.handshake import ConnectionKind
 from resplock.server.peers.keyring import derive_key
 from tests.framework import certificates
 from tests.framework.outage_watch import no_outage
@@ -185,6 +186,30 @@ class TestRejection:
         node.options = ("--node-id=n3", f"--peer-port={node.peer_port}")
         node.start()
         eventually(lambda: node.status()["state"] == "claimed", "the claim")
+
+    def test_joining_node_closes_when_closed_cluster_adopts_it(self, make_cluster):
+        """Its --join node is down, and it knows no member to dial until its snapshot has arrived."""
+        node, contact = make_cluster(2)
+        node.options = (
+            "--node-id=n1",
+            f"--peer-port={node.peer_port}",
+            f"--join={contact.address}",
+        )
+        configure(node, "one")
+        node.start()
+
+        async def connect_as_leader():
+            leader = Identity(Member("n9", "new", "", ""), 1, "cluster")
+            peers = Peers(leader, encode, decode, random.Random())
+            peers.security.keyring.set_passwords([key_of("one")], (), ())
+            peers.security.keyring.close()
+            destination = await peers.resolve(node.host, node.peer_port)
+            stream, _ = await peers.dial(destination, peers.hello(ConnectionKind.RAFT, "n1"), "n1")
+            stream.close("adopted")
+            peers.close()
+
+        asyncio.run(connect_as_leader())
+        assert not admits(node)
 
     def test_corrupt_key_file_prevents_start(self, make_cluster):
         node = start(make_cluster(1), "one")["n1"]
