@@ -268,10 +268,11 @@ class TestNoLockout:
             assert not admits(joiner)
 
     def test_founders_of_two_releases(self, make_cluster, previous):
-        cluster = make_cluster(3)
+        cluster = make_cluster(3, "--initial-token=clock")
         for node in cluster:
             configure(node, "one", **(previous if node.id == "n3" else {}))
-        assert cluster.start()["n3"].call_when_available("SET", "k", "v") == "OK"
+        cluster.start()
+        eventually(lambda: cluster["n3"].call("SET", "k", "v") == "OK", "a write")
 
     def test_upgrade_with_administrator_only_in_log(self, make_cluster, previous):
         cluster = start(make_cluster(3, "--upgrade-after=0"), "", **previous)
