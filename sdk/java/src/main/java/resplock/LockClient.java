@@ -286,6 +286,7 @@ public final class LockClient implements AutoCloseable {
    */
   @Override
   public void close() {
+    Unfinished.releaseFinished();
     Blocking.join(engine.close());
   }
 
@@ -293,6 +294,7 @@ public final class LockClient implements AutoCloseable {
     checkName(name);
     var acquisition =
         new Acquisition(engine, name, requireNonNull(options, "options"), maxWaitNanos);
+    Unfinished.releaseFinished();
     EventLoop.execute(acquisition::start);
     return acquisition;
   }

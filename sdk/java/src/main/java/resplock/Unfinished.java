@@ -1,9 +1,12 @@
 package resplock;
 
+import java.lang.ref.WeakReference;
 import java.util.Arrays;
+import java.util.Map;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.stream.BaseStream;
@@ -25,6 +28,9 @@ final class Unfinished {
           };
         }
       };
+
+  /** The work that keeps each hold. A strong reference would hide the leak of a dropped future. */
+  private static final Map<Hold, WeakReference<Object>> RUNNING = new ConcurrentHashMap<>();
 
   private Unfinished() {}
 
@@ -60,7 +66,32 @@ final class Unfinished {
     } else {
       return false;
     }
+    Hold hold = lock.hold;
+    RUNNING.put(hold, new WeakReference<>(work));
+    // Not at the start of the release, or another thread's acquire could still overtake it.
+    hold.released.thenRun(() -> RUNNING.remove(hold));
     return true;
+  }
+
+  /**
+   * Starts the releases for work that has ended. The application can see that end before we do: a
+   * future runs its newest dependents first, and one that waits for the same lock would deadlock.
+   */
+  static void releaseFinished() {
+    if (RUNNING.isEmpty()) {
+      return; // the map never shrinks, so even an empty one can be slow to iterate
+    }
+    RUNNING.forEach(
+        (hold, reference) -> {
+          Object work = reference.get();
+          if (work == null) {
+            RUNNING.remove(hold);
+          } else if (work instanceof Future<?> future
+              ? future.isDone()
+              : work instanceof Thread thread && !thread.isAlive()) {
+            hold.release();
+          }
+        });
   }
 
   private static void releaseAfter(Object work, HeldLock lock) {

@@ -87,6 +87,28 @@ class MisuseTest extends Fixture {
     node.await("RELEASE", 1);
   }
 
+  @ParameterizedTest
+  @ValueSource(strings = {"acquire", "close"})
+  void releasePrecedesCallFromDependentStage(String call) throws Exception {
+    FakeNode node = node();
+    LockClient client = client(node);
+    var work = new CompletableFuture<Integer>();
+    CompletableFuture<Integer> releases =
+        client
+            .withLock("job", lock -> work)
+            .thenApply(
+                value -> {
+                  if (call.equals("acquire")) {
+                    client.acquireAsync("job").join();
+                  } else {
+                    client.close();
+                  }
+                  return node.received("RELEASE").size();
+                });
+    work.complete(0);
+    assertEquals(1, releases.get());
+  }
+
   @Test
   void finishedResultIsReleasedBeforeReturn() throws Exception {
     FakeNode node = node();
