@@ -249,7 +249,8 @@ public final class LockOptions {
      * Sets the minimum hold time: 0 (the default) to 24 hours. The lock is not granted again until
      * this long after the grant, although an earlier release returns immediately. This keeps a
      * short scheduled job from running twice on hosts with clock skew, even if it failed. Choose a
-     * value greater than the skew, and less than the job's interval.
+     * value greater than the skew, and less than the job's interval. Also set {@link #maxWait} to
+     * zero, because a waiter gets the lock afterward, and would run the job again.
      */
     public Builder minHold(Duration minHold) {
       minHoldNanos = nanosInRange("minHold", minHold, 0);
