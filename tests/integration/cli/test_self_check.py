@@ -113,7 +113,7 @@ def test_implausible_maxmemory_causes_warning(tmp_path: Path, make_cluster: Make
 def test_check_reports_data_directory_and_peer_reachability(make_cluster: MakeCluster) -> None:
     cluster = make_cluster(3).start()
     node, *others = cluster
-    flags = ("--data-dir", node.data_dir, "--port", node.port)
+    flags = ("--data-dir", node.data_dir, "--cluster", cluster.list)
     status, said = check(*flags)
     assert (status, said["data directory"]) == (0, f"{node.data_dir}: used by a running node")
     assert [text for subject, text in said.items() if " at " in subject] == ["reachable"] * 2
