@@ -5,6 +5,7 @@ These modules do no I/O. A rule is a generator that yields effects, which `respl
     acquisition.py    acquiring a lock despite lost replies, failovers and long waits
     abandoned.py      canceling an acquire that its caller has abandoned
     renewal.py        renewing, extending and releasing a hold; the renewal timer
+    all_keys.py       renewing or releasing all keys of a hold in one round trip
     background.py     starting background work; the queue that retries cancellations and releases
     loss_listener.py  server notifications of lost holds
     contention.py     polling for waiters, for `on_contended`

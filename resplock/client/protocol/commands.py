@@ -101,11 +101,12 @@ def parse_acquire(reply: Any) -> Fields:
     raise ConnectionError(f"unexpected reply to LOCK.ACQUIRE: {reply!r:.100}")
 
 
-def check_renewal(reply: Any, version: int) -> None:
-    """Raise ConnectionError (an unknown outcome) unless the reply confirms this fencing token."""
+def renewal_error(reply: Any, version: int) -> ConnectionError | None:
+    """Return a ConnectionError (an unknown outcome) unless the reply confirms this fencing token."""
     found = _fields_or_empty(reply)
     if found.get("version") != version or type(found.get("ttl_ms")) is not int:
-        raise ConnectionError(f"unexpected reply to LOCK.RENEW: {reply!r:.100}")
+        return ConnectionError(f"unexpected reply to LOCK.RENEW: {reply!r:.100}")
+    return None
 
 
 def _fields_or_empty(reply: Any) -> Fields:

@@ -89,6 +89,7 @@ class Send(NamedTuple):
     try_for: for an acquire that would otherwise wait, its keys. The runtime raises `Skipped` instead of
         sending it if this process already waits for one of them.
     is_poll: whether this is a periodic read, which the runtime keeps apart from the renewals if it can.
+    more: further commands for the same write. With any, the result lists all replies, even errors.
     """
 
     args: Args
@@ -99,6 +100,7 @@ class Send(NamedTuple):
     attempts: Attempts | None = None
     try_for: tuple[str | bytes, ...] = ()
     is_poll: bool = False
+    more: tuple[Args, ...] = ()
 
     def reply_timeout_s(self, socket_timeout_s: float | None) -> float:
         """Return the effective reply timeout, given the client's socket timeout."""

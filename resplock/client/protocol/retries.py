@@ -18,7 +18,6 @@ from resplock.client.protocol.effects import (
     Args,
     Attempts,
     Dependencies,
-    Priority,
     Send,
     Sleep,
     Steps,
@@ -251,29 +250,19 @@ class AdvisedBackoff:
 # --- idempotent commands -------------------------------------------------------------------------
 
 
-def send_with_retries(
-    args: Args,
-    dependencies: Dependencies,
-    retry_timeout_s: float,
-    priority: Priority = Priority.OTHER,
-    deadline: float = math.inf,
-) -> Steps[Any]:
+def send_with_retries(args: Args, dependencies: Dependencies, retry_timeout_s: float) -> Steps[Any]:
     """Send an idempotent command and return its reply.
 
-    Retries for `retry_timeout_s` while no server is available, but not beyond the local time `deadline`.
-    Raises redis-py's exception after that, or if the server rejects the command.
+    Retries for `retry_timeout_s` while no server is available. Raises redis-py's exception after that, or if
+    the server rejects the command.
     """
     backoff = RetryBackoff(dependencies.rng, retry_timeout_s=retry_timeout_s)
-    command = Send(
-        args, patience_s(retry_timeout_s), priority=priority, deadline=deadline, attempts=Attempts()
-    )
+    command = Send(args, patience_s(retry_timeout_s), attempts=Attempts())
     while True:
         try:
             return (yield command)
         except COMMAND_ERRORS as error:
-            if classify(error) not in (ErrorKind.NOT_EXECUTED, ErrorKind.IN_DOUBT):
-                raise unwrap(error) from None
             delay_s = backoff.next_s(dependencies.clock())
-            if dependencies.clock() + delay_s >= deadline:
+            if not is_node_error(error) or delay_s == math.inf:
                 raise unwrap(error) from None
             yield Sleep(delay_s)

@@ -34,7 +34,9 @@ class Call:
         """Return whether there is a reply to use. The failure of an earlier copy's node is of no use."""
         while self.replies:
             request, reply = self.replies[0]
-            if request is current or not (isinstance(reply, Exception) and is_node_error(reply)):
+            if request is current or not any(
+                isinstance(it, Exception) and is_node_error(it) for it in request.replies or [reply]
+            ):
                 return True
             self.replies.popleft()
         return False

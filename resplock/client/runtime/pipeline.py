@@ -80,11 +80,22 @@ class Request:
     is_answered = False
     """Whether the immediate reply has arrived. For a wait, that is WAITING."""
 
-    def __init__(self, data: bytes, now: float, on_reply: Callable[[Request, Any], object]) -> None:
+    def __init__(
+        self, data: bytes, now: float, on_reply: Callable[[Request, Any], object], count: int = 1
+    ) -> None:
+        """If `data` has `count` commands instead of one, `on_reply` gets the list of their replies."""
+        self.count = count
+        self.replies: list[Any] = []
         self.sent_at = now
         """No later than the write."""
         self.on_reply = on_reply
         self._unwritten = [data]
+
+    def add_reply(self, reply: Any) -> None:
+        self.replies.append(reply)
+        if len(self.replies) == self.count:
+            self.is_answered = True
+            self.on_reply(self, reply if self.count == 1 else self.replies)
 
     def withdraw(self) -> bytes:
         """Return the command, to either its writer or its caller. Whichever is second gets b""."""
@@ -233,7 +244,7 @@ class Pipeline:
                 request = outbox.popleft()
                 if data := request.withdraw():
                     parts.append(data)
-                    self._due.append(request)
+                    self._due += [request] * request.count
                     if request.wait is not None:
                         self._add_wait(request, request.wait)
         return b"".join(parts)
@@ -260,12 +271,13 @@ class Pipeline:
             raise ConnectionError(f"unexpected reply {message!r:.100}")
         else:
             request = self._due.popleft()
-            request.is_answered = True
             self.round_trip_s = min(self.round_trip_s, now - request.sent_at)
             if request.wait is None:
-                request.on_reply(request, message)
-            elif message != b"WAITING":
-                self._end_wait(_key(request.wait), message, now)
+                request.add_reply(message)
+            else:
+                request.is_answered = True
+                if message != b"WAITING":
+                    self._end_wait(_key(request.wait), message, now)
         if self.is_suspect:
             self.mark_open()
 

@@ -149,7 +149,8 @@ class Session:
         now = clock()
         if wait is not None:
             command = wait.command(now)
-        request = Request(pipeline.encode(command.args), now, call.on_reply)
+        data = b"".join(map(pipeline.encode, (command.args, *command.more)))
+        request = Request(data, now, call.on_reply, 1 + len(command.more))
         timeout_s = command.reply_timeout_s(pipeline.connection.socket_timeout)
         timeout_s = max(timeout_s, 2 * pipeline.round_trip_s)
         # A caller that reads the socket itself would miss the reply to an earlier copy.
@@ -196,15 +197,17 @@ class Session:
         (request, reply), pipeline = call.replies.popleft(), call.pipeline
         if command.attempts is not None:
             command.attempts.sent_at = request.sent_at
-        if not isinstance(reply, Exception):
-            is_shown = command.args[0] == "LOCK.GET"  # the only reply that applications see
-            return decode_strings(reply, pipeline.connection.encoder) if is_shown else reply
-        explain(reply, command, pipeline.node.name)
-        if isinstance(reply, AuthenticationError):  # the next connection logs in again
-            pipeline.retire()
-        elif not (command.waits and is_about_one_request(reply)):
-            self.connections.failed(channel, pipeline, reply)
-        raise reply
+        for error in request.replies or [reply]:
+            if isinstance(error, Exception):
+                explain(error, command, pipeline.node.name)
+                if isinstance(error, AuthenticationError):  # the next connection logs in again
+                    pipeline.retire()
+                elif not (command.waits and is_about_one_request(error)):
+                    self.connections.failed(channel, pipeline, error)
+        if isinstance(reply, Exception):
+            raise reply
+        is_shown = command.args[0] == "LOCK.GET"  # the only reply that applications see
+        return decode_strings(reply, pipeline.connection.encoder) if is_shown else reply
 
 
 def _timeout_at(pipeline: Pipeline, request: Request, command: Send, timeout_s: float) -> float:

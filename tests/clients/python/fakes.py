@@ -227,7 +227,22 @@ class FakeRuntime:
             raise Skipped
         return effect
 
+    def _answer_all(self, call: Send) -> list[Any]:
+        """Use one scripted answer for each pipelined command. A connection error ends them all."""
+        replies, start, end = [], self.now, self.now
+        for args in (call.args, *call.more):
+            self.now = start  # their delays overlap
+            try:
+                replies.append(self._answer(call._replace(args=args, more=())))
+            except exceptions.ResponseError as error:
+                replies.append(error)
+            finally:
+                self.now = end = max(end, self.now)
+        return replies
+
     def _answer(self, call: Send) -> Any:
+        if call.more:
+            return self._answer_all(call)
         self.calls.append((self.now, call))
         answer = self.answers.pop(0) if self.answers else self.otherwise
         if isinstance(answer, After):

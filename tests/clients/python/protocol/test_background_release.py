@@ -73,7 +73,7 @@ def test_rejected_release_is_not_retried() -> None:
 
 
 def test_only_remaining_keys_of_multi_lock_are_retried() -> None:
-    lock = holding(DISCONNECTED, target=MultiTarget(("a", "b", "c")))
+    lock = holding(NO_LEADER, target=MultiTarget(("a", "b", "c")))
     lock.runtime.answers.append(RELEASED)
     runtime = fail_to_release(lock)
     runtime.otherwise = RELEASED

@@ -12,6 +12,7 @@ from redis import exceptions
 from resplock.client.protocol.commands import MultiTarget
 from resplock.client.protocol.hold import margin_s
 from resplock.client.protocol.retries import Unsent
+from resplock.limits import ACQUIRE_ALL_KEYS_MAX
 from tests.clients.python.fakes import (
     DISCONNECTED,
     IN_DOUBT,
@@ -470,6 +471,42 @@ class TestMultiLock:
         with pytest.raises(exceptions.LockNotOwnedError):
             lock.extend(3.0, replace_ttl=True)
         assert lock.runtime.now - 1000 <= 3.0
+
+    def test_largest_multi_lock_needs_one_round_trip_for_each_step(self) -> None:
+        """A round trip takes 2 s on slow disks. The grant is old enough to need a confirmation."""
+        runtime = FakeRuntime(After(4.0, granted()), otherwise=After(2.0, renewed()))
+        lock = FakeLock(runtime, MultiTarget(tuple(map(str, range(ACQUIRE_ALL_KEYS_MAX)))))
+        assert lock.acquire(blocking=False)
+        assert runtime.now == 1006
+        runtime.advance(95.0)
+        assert not lock.lost
+        runtime.otherwise, released_at = After(2.0, RELEASED), runtime.now
+        lock.release()
+        assert runtime.now == released_at + 2
+
+    def test_loss_of_one_key_outranks_error_of_another(self) -> None:
+        lock = FakeLock(FakeRuntime(granted(), NO_LEADER, NOT_HELD), self.TARGET)
+        lock.acquire()
+        lock.runtime.advance(10.0)
+        assert lock.lost.reason == str(NOT_HELD)
+
+    def test_renewal_that_no_key_got_does_not_limit_later_extension(self) -> None:
+        runtime = FakeRuntime(granted(), NO_LEADER, NO_LEADER, otherwise=renewed())
+        lock = FakeLock(runtime, self.TARGET)
+        lock.acquire()
+        runtime.advance(11.0)
+        lock.extend(100.0, replace_ttl=True)
+        assert lock.remaining > 90
+
+    def test_only_key_in_doubt_may_be_gone_when_release_is_retried(self) -> None:
+        runtime = FakeRuntime(granted(), IN_DOUBT, NO_LEADER, NOT_HELD, RELEASED)
+        lock = FakeLock(runtime, self.TARGET)
+        lock.acquire()
+        lock.release()
+        runtime.answers += [granted(9), IN_DOUBT, NO_LEADER, RELEASED, NOT_HELD]
+        lock.acquire()
+        with pytest.raises(exceptions.LockNotOwnedError):
+            lock.release()
 
     def test_release_continues_after_one_key_is_rejected(self) -> None:
         lock = FakeLock(FakeRuntime(granted(), NOT_HELD, RELEASED), self.TARGET)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from typing import Any
 
 import pytest
@@ -9,6 +10,7 @@ import redis
 
 from resplock.client.protocol.effects import Priority, Send, SharedWait
 from resplock.client.runtime import resp
+from resplock.client.runtime.calls import Call
 from resplock.client.runtime.nodes import Endpoint, Node
 from resplock.client.runtime.pipeline import WINDOW, Pipeline, Request
 
@@ -48,6 +50,22 @@ def test_withdrawn_request_is_unwritten_or_keeps_its_place(pipeline: Harness) ->
     assert not second.withdraw()
     pipeline.feed(b":1\r\n:2\r\n", 0.0)
     assert pipeline.replies == [(b"b", 1), (b"c", 2)]
+
+
+def test_request_with_several_commands_gets_all_replies_together(pipeline: Harness) -> None:
+    call = Call(threading.Event())
+    request = Request(b"ab", 0.0, call.on_reply, count=2)
+    pipeline.submit(request, Priority.RENEWAL)
+    pipeline.add(b"c")
+    assert pipeline.poll(0.0) == b"abc"
+    pipeline.feed(b":1\r\n", 0.0)
+    assert not call.has_reply(request)
+    pipeline.feed(b"-CLUSTERDOWN no leader\r\n:3\r\n", 0.0)
+    [(_, (first, second))] = call.replies
+    assert (first, pipeline.replies) == (1, [(b"c", 3)])
+    assert isinstance(second, redis.ResponseError)
+    assert call.has_reply(request)
+    assert not call.has_reply(), "a later copy must not fail with this one's node"
 
 
 def test_holders_overtake_full_window(pipeline: Harness) -> None:

@@ -13,6 +13,7 @@ from functools import partial
 import pytest
 
 from resplock.client.lock_base import LockBase
+from resplock.client.protocol import all_keys
 from resplock.client.protocol.acquisition import Acquisition
 from resplock.client.protocol.named_owners import NamedOwners
 from resplock.client.protocol.renewal import HoldRules
@@ -81,11 +82,10 @@ def canceled_acquire_is_granted(patch: Patch) -> None:
 # --- late commands --------------------------------------------------------------------------------
 
 
-@mutant("multi", "slow:reply to LOCK.MACQUIRE:4", "cut-late:LOCK.RELEASE:3")
+@mutant("multi", "slow:reply to LOCK.MACQUIRE:4", "cut-late:LOCK.RELEASE:2")
 def lost_grant_is_released_without_token(patch: Patch) -> None:
     """The late release of a MultiLock's lost grant frees the next hold."""
-    old, new = "release(name, self._token, version)", "('LOCK.RELEASE', name, self._token)"
-    edit_source(patch, Acquisition._release, old, new)
+    patch.setattr(all_keys, "release", lambda name, owner, _: ("LOCK.RELEASE", name, owner))
 
 
 @mutant("named", "cut-late:LOCK.RELEASE:1")
@@ -98,7 +98,7 @@ def token_with_unanswered_release_is_used(patch: Patch) -> None:
 def unanswered_renewal_is_forgotten(patch: Patch) -> None:
     """A late renewal shortens an extended hold."""
     _ignore_renewal_order(patch)
-    edit_source(patch, HoldRules._try_to_set_ttl, "kind is not ErrorKind.IN_DOUBT and ", "")
+    edit_source(patch, HoldRules._try_to_set_ttl, "if not may_take_effect:", "if True:")
 
 
 @mutant("lock", "cut-late:LOCK.RENEW:1")
