@@ -3,6 +3,7 @@
 table       parses the table of that page
 clients     the clients whose locks and connections are at stake
 applications   processes that hold many locks, with each of the four official clients
+lock_types  the types and sizes of those locks
 monitor     measures the latency of short commands, and each node's apply lag
 site        one cluster with its clients, and the record of what happened to them
 throttle    limits the nodes' CPU time

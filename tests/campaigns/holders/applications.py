@@ -11,6 +11,7 @@ from functools import cache
 from pathlib import Path
 
 from tests.campaigns.holders.clients import Client, Disturbed
+from tests.campaigns.holders.lock_types import Plan, keys_of
 from tests.campaigns.holders.table import Kind
 from tests.clients.conformance import clients
 from tests.clients.conformance.driver import Driver
@@ -34,14 +35,14 @@ class Application(Client):
     def __init__(
         self,
         language: str,
-        locks: int,
+        plan: Plan,
         nodes: Sequence[ClusterNode],
         name: str,
         ttl_s: int,
         cleanup: ExitStack,
     ) -> None:
         self._language = language
-        self._keys = [f"{name}:{number}" for number in range(locks)]
+        self._requests = plan(name, clients.Feature.MULTI_LOCK not in _program(language).lacks)
         super().__init__(nodes, name, ttl_s, cleanup)
 
     def _start(self) -> None:
@@ -50,17 +51,19 @@ class Application(Client):
         self._cleanup.enter_context(closing(driver))
         driver.wait_until_ready()
         ttl_ms = self.ttl_s * 1000
-        self._jobs = [driver.request("lock", name=key, ttl_ms=ttl_ms) for key in self._keys]
-        self._tokens = [job.wait_until_started() for job in self._jobs]
+        self._jobs = [driver.request("lock", **it, ttl_ms=ttl_ms) for it in self._requests]
+        self.held = [
+            (key, job.wait_until_started()) for job in self._jobs for key in keys_of(job.request)
+        ]
 
     def poll(self) -> None:
         self._expect_none_lost(sum(job.is_stopping or job.is_done for job in self._jobs))
 
     def verify(self) -> None:
         self.poll()
-        checks = [("LOCK.CHECK", *held) for held in zip(self._keys, self._tokens, strict=True)]
+        checks = [("LOCK.CHECK", *held) for held in self.held]
         self._expect_none_lost(sum(reply != 1 for reply in self._wire().pipeline(*checks)))
 
     def _expect_none_lost(self, lost: int) -> None:
         if lost:
-            raise Disturbed(f"{self.name} lost at least {lost} of its {len(self._keys)} locks")
+            raise Disturbed(f"{self.name} lost at least {lost} of its {len(self.held)} locks")

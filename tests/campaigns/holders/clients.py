@@ -13,7 +13,9 @@ import redis
 from redis.exceptions import LockNotOwnedError
 
 import resplock
+from resplock import limits
 from tests.campaigns.drills.memory import call
+from tests.campaigns.holders.lock_types import longest_key
 from tests.campaigns.holders.table import Kind
 from tests.framework.cluster import ClusterNode
 from tests.framework.waiting import eventually
@@ -85,9 +87,12 @@ class OfficialHolder(Client):
 
     def _start(self) -> None:
         clients = [self._redis(node) for node in self.nodes]
-        self._lock = resplock.Lock(clients, self.name, ttl=self.ttl_s, thread_local=False)
-        _expect(self._lock.acquire(blocking=False), "no grant")
+        _expect(self._acquire(clients), "no grant")
         self._cleanup.callback(self._release)
+
+    def _acquire(self, clients: list[redis.Redis]) -> bool:
+        self._lock = resplock.Lock(clients, self.name, ttl=self.ttl_s, thread_local=False)
+        return self._lock.acquire(blocking=False)
 
     def _release(self) -> None:
         with suppress(redis.RedisError):  # `poll` has reported a lost lock
@@ -98,6 +103,16 @@ class OfficialHolder(Client):
 
     def verify(self) -> None:
         _expect(not self._lock.lost and self._lock.owned(), "lost its lock")
+
+
+class Candidate(OfficialHolder):
+    """Leads an election with the longest owner. The conformance drivers offer neither."""
+
+    def _acquire(self, clients: list[redis.Redis]) -> bool:
+        candidate = self.name.ljust(limits.METADATA_VALUE_BYTES_MAX, ".")
+        self._lock = resplock.Election(clients, longest_key(self.name), candidate, self.ttl_s)
+        owner = self.name.ljust(limits.OWNER_BYTES_MAX, ".")
+        return self._lock.acquire(blocking=False, token=owner)
 
 
 class RedisPyHolder(Client):

@@ -11,7 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 
+from resplock import limits
 from tests.campaigns.drills.memory import call
+from tests.campaigns.holders import lock_types
 from tests.campaigns.holders.applications import LANGUAGES
 from tests.campaigns.holders.clients import TTL_S
 from tests.campaigns.holders.site import Site
@@ -41,8 +43,8 @@ _SCRIPTS_PER_S = 1_200
 _CPU_SHARE_MIN, _CPU_SHARE_MAX = 0.1, 0.25
 
 _LEADER_DISK_LATER_S = 0.7
-_APPLICATIONS = ((10, 100), (4, 20))
-"""(The applications per node, the locks of each)."""
+_APPLICATIONS = len(LANGUAGES) * len(NODES)
+"""One for each language on each node."""
 
 DEFAULT_TTL_S, SYNC_MS_MAX, LOCKS_MAX, CONNECTIONS_MAX = 30, 500, 10_000, 1_000
 """The limits for the default TTL that docs/safety.md states. The connections are per node."""
@@ -225,17 +227,22 @@ def _deep_pipelines(site: Site) -> str:
 
 def _slow_syncs(delay_s: float, site: Site) -> str:
     site.start(has_slow_disks=True)
-    for count, locks in _APPLICATIONS:
-        site.add_applications(count, locks)
+    site.add_applications([partial(lock_types.plain, 100)] * 2 * _APPLICATIONS)
+    site.add_applications([partial(lock_types.every_type, 20)] * _APPLICATIONS)
+    site.add_candidates()
     with site.observed(), _slow_disks(site, delay_s):
         time.sleep(_LOAD_S)
-    locks = call(site.nodes.leader(), "LOCK.STATS")[b"active_locks"]
-    return f"{locks:,} locks were held through syncs of {delay_s * 1000:.0f} ms"
+    return f"{site.application_locks:,} locks were held through syncs of {delay_s * 1000:.0f} ms"
 
 
 def _limits_of_default_ttl(site: Site) -> str:
     nodes = site.start(has_slow_disks=True, ttl_s=DEFAULT_TTL_S)
-    site.add_applications(len(LANGUAGES), math.ceil(LOCKS_MAX / len(LANGUAGES) / len(NODES)))
+    each = math.ceil(LOCKS_MAX / _APPLICATIONS)
+    shares = [len(range(it, limits.HOLDERS_PER_LOCK, _APPLICATIONS)) for it in range(_APPLICATIONS)]
+    site.add_applications([partial(lock_types.full_locks, each, holders) for holders in shares])
+    site.add_candidates()
+    extra = call(nodes.leader(), "LOCK.ACQUIRE", lock_types.READ_LOCK["name"], "extra", "SHARED")
+    assert extra[b"status"] == b"held", f"the read lock is not full: {extra}"
     load = Load("lock", "all", connections=CONNECTIONS_MAX, depth=1, seconds=_LOAD_S)
     with site.observed(), _slow_disks(site, SYNC_MS_MAX / 1000), ExitStack() as sending:
         leader = nodes.leader()
@@ -249,8 +256,7 @@ def _limits_of_default_ttl(site: Site) -> str:
         time.sleep(DEFAULT_TTL_S + 2)
         leader.start()
     assert connections >= CONNECTIONS_MAX, f"a node had only {connections} connections"
-    locks = call(nodes.leader(), "LOCK.STATS")[b"active_locks"]
-    return f"{locks:,} locks were held, with {connections:,} connections per node"
+    return f"{site.application_locks:,} locks were held, with {connections:,} connections per node"
 
 
 @contextmanager

@@ -6,7 +6,7 @@ import itertools
 import threading
 import time
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from pathlib import Path
@@ -14,7 +14,8 @@ from pathlib import Path
 from bench.systems.slow_syncs import SlowDisk
 from tests.campaigns.drills.memory import call
 from tests.campaigns.holders.applications import LANGUAGES, Application
-from tests.campaigns.holders.clients import CLIENTS, DISTURBANCES, TTL_S, Client
+from tests.campaigns.holders.clients import CLIENTS, DISTURBANCES, TTL_S, Candidate, Client
+from tests.campaigns.holders.lock_types import Plan
 from tests.campaigns.holders.monitor import Monitor
 from tests.campaigns.holders.verdict import NODES, PROBES, Disturbance, Fate, Record
 from tests.framework.cluster import Cluster, ClusterNode
@@ -121,11 +122,22 @@ class Site:
         for kind in others:
             self._add_client(kind, kind.__name__, node)
 
-    def add_applications(self, count: int, locks: int) -> None:
-        """Start `count` applications per node, with `locks` locks each. The official clients take turns."""
-        nodes = [node for node in self.nodes for _ in range(count)]
-        for node, language in zip(nodes, itertools.cycle(LANGUAGES)):
-            self._add_client(partial(Application, language, locks), language, node)
+    def add_applications(self, plans: Sequence[Plan]) -> None:
+        """Start an application for each plan, divided evenly among the nodes. The languages take turns."""
+        nodes = [node for node in self.nodes for _ in range(len(plans) // len(NODES))]
+        for (node, plan), language in zip(
+            zip(nodes, plans, strict=True), itertools.cycle(LANGUAGES)
+        ):
+            self._add_client(partial(Application, language, plan), language, node)
+
+    @property
+    def application_locks(self) -> int:
+        """The number of locks that the applications have acquired. Each key and each holder counts."""
+        return sum(len(it.held) for it, _ in self._clients if isinstance(it, Application))
+
+    def add_candidates(self) -> None:
+        for node in self.nodes:
+            self._add_client(Candidate, Candidate.__name__, node)
 
     def _add_client(self, kind: Callable[..., Client], label: str, node: ClusterNode) -> None:
         nodes = [node, *(each for each in self.nodes if each is not node)]

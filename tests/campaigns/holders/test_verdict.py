@@ -6,8 +6,9 @@ from itertools import product
 
 import pytest
 
+from resplock import limits
 from tests import ROOT
-from tests.campaigns.holders import events, table
+from tests.campaigns.holders import events, lock_types, table
 from tests.campaigns.holders.events import EVENTS
 from tests.campaigns.holders.table import Affected, Election, Kind, Latency
 from tests.campaigns.holders.verdict import (
@@ -49,6 +50,15 @@ def test_manual_states_tested_limits_of_default_ttl() -> None:
         f"{events.SYNC_MS_MAX} ms, the cluster has at most {events.LOCKS_MAX:,} locks, and each node has at "
         f"most {events.CONNECTIONS_MAX:,} connections"
     ) in " ".join((ROOT / "docs" / "safety.md").read_text().split())
+
+
+@pytest.mark.parametrize("has_multi_lock", [False, True])
+def test_application_has_its_share_of_locks_and_holders(has_multi_lock: bool) -> None:
+    requests = lock_types.full_locks(834, 342, "app", has_multi_lock)
+    sizes = [len(lock_types.keys_of(it)) for it in requests]
+    assert (sum(sizes), max(sizes)) == (834, limits.ACQUIRE_ALL_KEYS_MAX if has_multi_lock else 1)
+    for shared in (lock_types.READ_LOCK, lock_types.SEMAPHORE):
+        assert sum(shared.items() <= it.items() for it in requests) == 342
 
 
 def test_cells_belong_to_their_columns() -> None:
