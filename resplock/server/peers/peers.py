@@ -471,7 +471,7 @@ class Peers:
         if self.is_local_only and not self._members and not is_loopback(stream.host):
             return Rejection(
                 RejectionCode.NOT_READY,
-                f"{self.identity.member.id} is standalone, and accepts remote peers only once it has added them",
+                f"{self.identity.member.id} is standalone, and accepts only members from other machines",
             )
         rejection = self.known_nodes.check_inbound(stream, peer_hello) or self._check_admission(
             peer_hello
