@@ -18,7 +18,6 @@ from resplock.client.protocol.retries import (
     RetryBackoff,
     classify,
     is_node_error,
-    unwrap,
 )
 
 
@@ -60,7 +59,7 @@ def release_all(
     """Release the keys, and remove each from `names` once a server has replied for it.
 
     Returns the server's error if a key was already gone, unless an earlier send may have released that key.
-    Raises redis-py's exception after a rejection, or if no server is available in time.
+    Raises one of COMMAND_ERRORS after a rejection, or if no server is available in time.
     """
     gone, attempts = None, Attempts()
     in_doubt: list[Name] = []
@@ -84,5 +83,5 @@ def release_all(
             return gone
         error, delay_s = min(errors, key=_rank), backoff.next_s(clock())
         if not is_node_error(error) or clock() + delay_s >= retry_until:
-            raise unwrap(error) from None
+            raise error
         yield Sleep(delay_s)

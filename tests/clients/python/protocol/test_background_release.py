@@ -12,6 +12,7 @@ import redis
 
 from resplock.client.protocol import background, named_owners
 from resplock.client.protocol.commands import MultiTarget
+from resplock.client.protocol.retries import Unsent
 from tests.clients.python.fakes import (
     DISCONNECTED,
     NO_LEADER,
@@ -188,3 +189,14 @@ def test_retries_end_when_token_is_no_longer_tracked(monkeypatch: pytest.MonkeyP
     fail_to_release(holding(DISCONNECTED))
     runtime.advance(100)
     assert not runtime.sent
+
+
+def test_release_of_lost_lock_reports_loss_despite_failing_credential_provider() -> None:
+    lock = holding(Unsent(ValueError("the vault is down")), ttl=30)
+    lock.runtime.advance(31.0)
+    assert lock.lost
+    fail_to_release(lock, redis.exceptions.LockNotOwnedError)
+
+
+def test_release_of_held_lock_raises_error_of_credential_provider() -> None:
+    fail_to_release(holding(Unsent(ValueError("the vault is down"))), ValueError)
