@@ -166,7 +166,8 @@ def test_missing_file_directory_and_pipe_are_rejected(tmp_path: Path) -> None:
             load_users_file(tmp_path / name)
 
 
-def test_documented_file_has_documented_password(tmp_path: Path) -> None:
+def test_documented_file_has_documented_passwords(tmp_path: Path) -> None:
     page = pages.read((pages.ROOT / "docs" / "users.md").read_text())
     [text] = [each for each in page.others if each.startswith("revision ")]
-    assert load(tmp_path, text).users[1].passwords == (sha256(b"a-password").hexdigest(),)
+    hashes = [each for user in load(tmp_path, text).users for each in user.passwords]
+    assert hashes == [sha256(each).hexdigest() for each in (b"a-long-password", b"a-password")]
