@@ -14,6 +14,8 @@ from typing import Any, Final
 _INFIX: Final = ":once:"
 _INFIX_BYTES: Final = _INFIX.encode()
 _FENCING_TOKEN: Final = re.compile(rb"0|[1-9][0-9]{0,18}")
+_CLOCK_TOKEN_MIN: Final = 10**15
+"""Tokens that started at the clock are at least this high, unlike a process ID or a time in milliseconds."""
 
 
 def marker_key(lock: str, job_id: str) -> str:
@@ -29,7 +31,10 @@ def is_marker(key: bytes, value: bytes, version: int, *, is_renewed: bool) -> bo
     """
     if is_renewed or _INFIX_BYTES not in key:
         return False
-    return _FENCING_TOKEN.fullmatch(value) is not None and int(value) < version
+    if _FENCING_TOKEN.fullmatch(value) is None:
+        return False
+    token = int(value)  # 0 if the job's token was not known
+    return token < version and not 0 < token < _CLOCK_TOKEN_MIN <= version
 
 
 def describes_marker(info: Mapping[str, Any]) -> bool:

@@ -26,8 +26,9 @@ def test_only_locks_are_offered_for_breaking(make_server: MakeServer) -> None:
         def info(key: str) -> dict[bytes, object]:
             return client.execute_command("LOCK.GET", key)
 
-        client.set("job:once:old", 1, px=TTL_MS)  # earlier releases sent no NX
-        client.set("renewed:once:b", 1, nx=True, px=TTL_MS)
+        token = client.get("job:once:a:once:1")
+        client.set("job:once:old", token, px=TTL_MS)  # earlier releases sent no NX
+        client.set("renewed:once:b", token, nx=True, px=TTL_MS)
         eventually(
             lambda: (
                 client.pexpire("renewed:once:b", TTL_MS)
@@ -36,11 +37,11 @@ def test_only_locks_are_offered_for_breaking(make_server: MakeServer) -> None:
             )
         )
         client.set("pid:once:b", 32_400, nx=True, px=TTL_MS)
-        client.set("forever:once:b", 1)
+        client.set("forever:once:b", token)
         client.hset("hash:once:b", "1", 1)
         client.pexpire("hash:once:b", TTL_MS)
-        client.execute_command("LOCK.ACQUIRE", "meta:once:b", 1, "META", 1, "job", 7)
-        client.execute_command("LOCK.ACQUIRE", "shared:once:b", 1, "SHARED")
+        client.execute_command("LOCK.ACQUIRE", "meta:once:b", token, "META", 1, "job", 7)
+        client.execute_command("LOCK.ACQUIRE", "shared:once:b", token, "SHARED")
         markers = ["job:once:a:once:1", "job:once:old"]
         with resplock.Lock(client, "a:once:b"):
             locks = sorted({key.decode() for key in client.scan_iter()} - {*markers})

@@ -60,7 +60,7 @@ def address(cluster: Cluster, tmp_path: Path) -> Iterator[str]:
 @pytest.mark.slow
 def test_once_marker_cannot_be_broken(cluster: Cluster, address: str, page: Page) -> None:
     cluster.leader().call("LOCK.ACQUIRE", "a:once:b", "worker-a", "TTL", 600_000)
-    cluster.leader().call("SET", "a:once:v7", 1, "NX", "PX", 600_000)
+    cluster.leader().call("SET", "a:once:v7", 0, "NX", "PX", 600_000)
     page.goto(address)
     found = page.get_by_role("region", name="Matching locks").get_by_role("link")
     expect(found).to_have_text(["a:once:b"])
