@@ -7,7 +7,7 @@ import pytest
 from resplock import levels
 from resplock.errors import CommandError
 from resplock.node.admin_requests import RaiseLevel, RemoveServer
-from resplock.operations import DbSize, Done
+from resplock.operations import DbSize, Done, Granted
 from resplock.raft.entries import EntryKind
 from resplock.types import NodeId
 from tests.unit.node.servers import Caller, Trio, acquire, lose_leadership
@@ -163,6 +163,21 @@ def test_leader_serves_only_from_floor_on_although_member_is_down(
     assert (len(writer.take()), len(reader.take())) == (1, 1)
     assert leader.kinds()[:3] == [EntryKind.NOOP, EntryKind.CONFIG, EntryKind.BATCH]
     assert levels_of(trio)[:2] == [floor] * 2
+
+
+def test_command_waits_for_floors_although_node_was_long_without_leader() -> None:
+    trio, caller = Trio(level=levels.FIRST), Caller()
+    leader = trio["n1"]
+    leader.node.token_floor = 1
+    trio.isolated = {"n1", "n2", "n3"}
+    trio.pass_time(3_000)
+    assert leader.node.has_no_leader
+    trio.isolated, trio.drops_entries = set(), True
+    trio.elect("n1").node.submit(caller, [acquire("a")])
+    trio.pass_time(100)
+    trio.drops_entries = False
+    trio.pass_time(500)
+    assert [type(each) for each in caller.take()] == [Granted]
 
 
 def test_raise_to_floor_keeps_rollback_period_of_next_level() -> None:
