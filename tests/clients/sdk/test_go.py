@@ -199,7 +199,7 @@ def test_fenced_write_is_rejected_after_higher_token(project: Project, site: Sit
     output(site, f"{program} && {program}")
     assert query("SELECT balance FROM accounts") == "80"
 
-    query("SELECT fence('accounts', 1000000000)")  # as if a later holder had written
+    query("SELECT fence('accounts', 9007199254740991)")  # as if a later holder had written
     stale = site.host(program)
     assert stale.ends() != 0
     assert "the lock accounts has a newer version" in stale.printed()
