@@ -21,6 +21,7 @@ import os
 import select
 import signal
 import socket
+import sys
 import time
 from collections.abc import Collection
 from contextlib import suppress
@@ -119,9 +120,12 @@ def _open_tripwire(pid: int) -> tuple[int, int]:
     the process, not to its number, so a later process with the same PID gets no signal. See fcntl(2).
     """
     ends = os.pipe()
-    for end in ends:
-        with suppress(OSError):  # an emulated kernel may lack this, and the guard works without it
-            fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
-            fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGTERM)
-            fcntl.fcntl(end, fcntl.F_SETOWN, pid)  # last, so that the setup cannot signal it
+    if sys.platform == "linux":
+        for end in ends:
+            with suppress(
+                OSError
+            ):  # an emulated kernel may lack this, and the guard works without it
+                fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
+                fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGTERM)
+                fcntl.fcntl(end, fcntl.F_SETOWN, pid)  # last, so that the setup cannot signal it
     return ends
