@@ -18,6 +18,7 @@ gets its reply, and carries an increasing fencing token. The packages, from the 
     operations/   the request and answer types that resp and state share       pure
 
 All packages share types.py, errors.py, levels.py, limits/, glob.py, key_patterns.py and addresses.py.
+masking.py hides values that may be secrets.
 once_markers.py tells the success markers of `resplock run --once` from locks.
 streams.py writes to stdout and stderr without blocking or raising. cluster_status.py aggregates the nodes'
 status replies. resolver.py looks up host names for the server.

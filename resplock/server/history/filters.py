@@ -7,6 +7,7 @@ from itertools import groupby, takewhile
 from typing import Final
 
 from resplock import glob
+from resplock.masking import mask
 from resplock.server.history.rows import (
     SEPARATOR,
     HoldRow,
@@ -17,7 +18,6 @@ from resplock.server.history.rows import (
     show_client,
     to_text,
 )
-from resplock.state.journal.owners import mask
 
 _RANGES_MAX: Final = 8
 _BOUND_PATTERNS_MAX: Final = 500

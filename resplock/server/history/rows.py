@@ -11,9 +11,10 @@ from typing import Final, Literal
 
 import msgspec
 
+from resplock.masking import mask
 from resplock.operations import pack_sender, unpack_sender
 from resplock.state.components.records import Hold, Mode
-from resplock.state.journal.owners import CLEAR_BYTES_MAX, mask
+from resplock.state.journal.owners import CLEAR_BYTES_MAX
 from resplock.state.journal.records import MINUTE_MS, Contention, EndedHold, EndedWait, Gap, Holder
 from resplock.types import lock_name
 

@@ -10,9 +10,9 @@ from __future__ import annotations
 from typing import Final, final
 
 from resplock.key_patterns import in_fair_order, pattern_hash
+from resplock.masking import mask
 from resplock.state.components.records import Hold, Mode
 from resplock.state.journal.budgets import PatternDrops
-from resplock.state.journal.owners import mask
 from resplock.state.journal.records import LOST, MINUTE_MS, EndedHold, record_bytes
 from resplock.types import LockName
 

@@ -7,7 +7,6 @@ hides it from patterns, so the journal declares a gap for it: see `KnownOwners.u
 
 from __future__ import annotations
 
-import hashlib
 from typing import TYPE_CHECKING, Final, final
 
 from resplock.state.components.records import Hold, Lock, Mode
@@ -19,12 +18,6 @@ if TYPE_CHECKING:
 CLEAR_BYTES_MAX: Final = 128
 """Longer owners are always masked, which bounds the size of a record."""
 _OWNERS_MAX: Final = 20_000
-
-
-def mask(value: bytes) -> bytes:
-    """Return a short prefix and a digest of a value that may be a secret."""
-    digest = hashlib.sha256(value).hexdigest()[:16]
-    return value[: min(4, len(value) // 4)] + b"#" + digest.encode()
 
 
 @final

@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from resplock import operations as ops
+from resplock.masking import mask
 from resplock.server.clocks import unix_ms
 from resplock.server.history.merge import merge
 from resplock.server.history.rows import Query
 from resplock.state.journal.budgets import PATTERN_BURST, PatternLimiter
-from resplock.state.journal.owners import mask
 from resplock.state.journal.sampling import BURST
 from tests.unit.server.history.overlap_search import overlaps
 from tests.unit.server.history.replica import EPOCH, MakeReplica, Replica, cycles, pick

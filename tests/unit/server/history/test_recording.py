@@ -8,10 +8,10 @@ import pytest
 from structlog.testing import capture_logs
 
 from resplock import operations as ops
+from resplock.masking import mask
 from resplock.server.clocks import now_ms, unix_ms
 from resplock.state.dry_run import DryRun
 from resplock.state.journal.budgets import PATTERN_BURST
-from resplock.state.journal.owners import mask
 from resplock.state.journal.sampling import BURST
 from tests.unit.server.history.replica import EPOCH, MakeReplica, Replica, bind, cycles, pick
 from tests.unit.server.history.workloads import REDISSON_ACQUIRE, make_wait, release_script
