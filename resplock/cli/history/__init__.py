@@ -2,6 +2,7 @@
 
 command.py  the options, and the connection to the server
 report.py   building a report from the server's replies
+scope.py    notes on other databases and on permissions
 output.py   formatting the report as text or JSON
 table.py    fitting tables and text to the terminal
 times.py    parsing and formatting times
@@ -16,7 +17,8 @@ is null. If a name is not valid UTF-8, an additional field such as `key_hex` has
                   one at the last attempt as `holder` (both null without evidence); `conflicts` counts the
                   recorded conflicting holds
     locks, waits  the ranking and the individual waits, with the fields of LOCK.WAITS
-    open          current holds, with `expires_at`, `waiter_count` and `break_command`
+    open          current holds, with `expires_at`, `waiter_count` and `break_command` (null if the key may
+                  hold data, unless it is KEY)
     complete      whether nothing is known to be missing, and --limit cut nothing off
     nodes, gaps   each node's status, and what may be missing, as in LOCK.HISTORY
     notes         the notes of the text output

@@ -142,7 +142,9 @@ class Output:
                     **_to_json(each.hold),
                     "expires_at": each.expires_at,
                     "waiter_count": each.waiter_count,
-                    "break_command": break_command(self._target, each.hold),
+                    "break_command": break_command(self._target, each.hold)
+                    if self._offers_break(each)
+                    else None,
                 }
                 for each in report.open
             ]
@@ -163,6 +165,10 @@ class Output:
             "notes": self._notes(),
             "error": error,
         }
+
+    def _offers_break(self, current: OpenHold) -> bool:
+        """Breaking a key deletes it, so it must be a known lock, or the one that the user asked about."""
+        return current.is_lock or self._report.where.key is not None
 
     def _time(self, unix_ms: int | None) -> str:
         return "now" if unix_ms is None else format_time(unix_ms, self._now_ms)
@@ -196,7 +202,7 @@ class Output:
         self, record: Hold | Wait, first: dict[str, str], last: dict[str, str], details: list[str]
     ) -> Row:
         """Return a row with the lock and the client between other cells."""
-        # The owner of a current string lock can be a value of any length.
+        # The owner of a current hold can be longer than the history's.
         owner = show(record.owner[:_OWNER_BYTES_MAX]) + "..." * (
             len(record.owner) > _OWNER_BYTES_MAX
         )
@@ -320,12 +326,18 @@ class Output:
         else:  # of several holds, only the oldest one's renewal is known
             renewal = "" if hold.mode in ("shared", "semaphore") else "never renewed"
         expiry = f"expires {self._time(expires_at)}" if expires_at else "never expires"
-        command = wrap_command(_break_words(self._target, hold), self._width)
+        details = self._details(renewal, expiry)
+        if self._offers_break(current):
+            if not current.is_lock:
+                details += self._details(
+                    "only if this key is a lock, because this deletes any data in it:"
+                )
+            details += wrap_command(_break_words(self._target, hold), self._width)
         row = self._row(
             hold,
             {"SINCE": self._time(hold.acquired_at), "HELD": held},
             {"TOKEN": _token(hold), "WAITERS": f"{waiter_count:,}"},
-            [*self._details(renewal, expiry), *command],
+            details,
         )
         # The owner may have the host and the PID of a process that must be stopped, so show all of it.
         return row._replace(minor=())

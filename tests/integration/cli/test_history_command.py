@@ -102,10 +102,11 @@ def test_printed_break_commands_work_for_any_key(server: ServerProcess) -> None:
     keys += [each * 30 for each in keys]  # these commands need several lines
     with redis.Redis("127.0.0.1", server.port, db=1) as client:
         for key in keys:
-            client.set(key, "token", px=TTL_MS)
+            client.execute_command("LOCK.ACQUIRE", key, "me", "TTL", TTL_MS, "SHARED")
         client.hset("redisson", "uuid:1", 1)
         client.pexpire("redisson", TTL_MS)
         lines = history(server, "--open", db=1).stdout.splitlines()
+        lines += history(server, "--open", "redisson", db=1).stdout.splitlines()
         assert max(map(text_width, lines)) <= 120
         commands = re.findall(r"(?m)^    redis-cli (?:.*\\\n)*.*", "\n".join(lines))
         assert len(commands) == len(keys) + 1
@@ -116,14 +117,59 @@ def test_printed_break_commands_work_for_any_key(server: ServerProcess) -> None:
     assert (bytes.fromhex(hold["key_hex"]), hold["end"]) == (keys[1], "broken")
 
 
+def test_notes_name_the_database_of_a_lock(own_server: ServerProcess) -> None:
+    with redis.Redis("127.0.0.1", own_server.port, db=3) as client:
+        client.set("held", "token", px=TTL_MS)
+        client.set("ended", "token", px=TTL_MS)
+        client.delete("ended")
+    for words in (["held"], ["ended"], ["--open", "held"], ["--open"]):
+        (note,) = report(own_server, *words)["notes"]
+        assert re.search("only database 0.* in database 3", note)
+    assert report(own_server, "missing")["notes"] == ["This covers only database 0."]
+    assert report(own_server, "held", db=3)["notes"] == []
+    own_server.call("LOCK.ACQUIRE", "another", "me", "TTL", TTL_MS)
+    assert "in database 3" in report(own_server, "--open")["notes"][0]
+
+
+@pytest.mark.parametrize("days", ["14", "0"])
+def test_stored_data_is_neither_shown_nor_offered_for_breaking(
+    make_server: MakeServer, days: str
+) -> None:
+    server = make_server("--history-days", days).start()
+    server.call("SET", "session:1", '{"csrf": "SECRET"}', "PX", TTL_MS)
+    server.call("SET", "result:1", "bearer-SECRET")
+    server.call("SADD", "api-keys", "key-of-SECRET")
+    server.call("ZADD", "logins", 2_000_000_000, "cookie-SECRET")
+    server.call("HSET", "counters", "visits", 7)
+    server.call("LOCK.ACQUIRE", "readers", "reader-1", "TTL", TTL_MS, "SHARED")
+    server.call("LOCK.ACQUIRE", "job", "host:42", "TTL", TTL_MS)
+    known = {"readers": "reader-1"} | ({"job": "host:42"} if days == "14" else {})
+    current = report(server, "--open")["open"]
+    assert len(current) == 7
+    assert {each["key"]: each["owner"] for each in current if each["break_command"]} == known
+    assert re.findall(r"LOCK\.BREAK (\S+) VERSION", history(server, "--open").stdout) == list(known)
+    assert "only if this key is a lock" in history(server, "--open", "session:1").stdout
+    for words in (["--open"], ["--open", "session:1"], ["--match", "*"], ["--since", "1h"]):
+        status = int(days == "0" and "--open" not in words)
+        for form in ([], ["--json"]):
+            text = history(server, *words, *form, status=status).stdout
+            assert "session:1" in text
+            assert "SECRET" not in text
+
+
 def test_history_respects_acl_of_user(server: ServerProcess, client: redis.Redis) -> None:
-    client.execute_command("ACL", "SETUSER", "reader", "on", ">pw", "%R~mine/*", "+lock.history")
+    client.execute_command(
+        "ACL", "SETUSER", "reader", "on", ">pw", "%R~mine/*", "+lock.history", "+lock.get"
+    )
     for key in ("mine/1", "theirs/1"):
         acquire(client, key, "me", TTL_MS)
         client.execute_command("LOCK.RELEASE", key, "me")
     login = ("--user", "reader", "--password", "pw")
     assert [each["key"] for each in report(server, *login)["holds"]] == ["mine/1"]
     assert "only the keys that this user may read" in history(server, *login, "theirs/1").stdout
+    assert "may read" in history(server, *login, "--lost").stdout
+    assert "may read" not in history(server, *login, "mine/2").stdout
+    assert "may read" not in history(server, "--lost", "--match", "theirs/*").stdout
     assert "needs +lock.waits" in history(server, *login, "--waits", status=1).stderr
 
 

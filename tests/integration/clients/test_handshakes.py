@@ -50,6 +50,7 @@ def hello(protocol: int) -> Check:
         assert fields.pop("id") > 0
         assert fields.pop("db") >= 0
         assert fields.pop("user")
+        assert fields.pop("all_keys") == 1
         major, minor, _ = fields.pop("version").split(b".")
         assert (int(major), int(minor)) == (7, 2), "rueidis asks an 8 for CLUSTER SHARDS"
         assert fields == {

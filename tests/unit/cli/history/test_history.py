@@ -26,7 +26,7 @@ from resplock.client.protocol.history import Filter, Hold
 DAY_MS = 1_772_323_200_000  # 2026-03-01T00:00Z
 HOSTILE = b"a\x1b]0;x\x07\n\xff\xe2\x80\xae\xc2\x9b\x7f\\ b"
 HOSTILE_SHOWN = r'"a\x1b]0;x\x07\n\xff\xe2\x80\xae\xc2\x9b\x7f\\ b"'
-ONLY_READABLE = "Note: The answer covers only the keys that this user may read."
+ONLY_DATABASE_0 = "Note: This covers only database 0."
 
 
 def at(clock: str) -> int:
@@ -93,14 +93,28 @@ class Server:
         self.replies: list[Any] = []
         self.commands: list[str] = []
         self.ports: list[int] = []
+        self.owners: list[bytes] = []
+        """The owners in the replies of LOCK.LIST and LOCK.GET so far."""
 
     def execute(self, client: redis.Redis, *words: Any) -> Any:
+        # The optional queries: an administrator asks, only database 0 is in use, and every key is a lock.
+        if words[0] in ("HELLO", "INFO"):
+            return {b"all_keys": 1}
+        if client.connection_pool.connection_kwargs.get("db"):
+            raise redis.ResponseError("DB index is out of range")
+        if words[:2] + words[3:] == ("LOCK.HISTORY", "KEY", "COUNT", 1):
+            return page(
+                "holds", *[hold(each, 1, "09:00:00", "09:00:01", "open") for each in self.owners]
+            )
         self.commands.append(
             " ".join(os.fsdecode(w) if type(w) is bytes else str(w) for w in words)
         )
         self.ports.append(client.connection_pool.connection_kwargs["port"])
         if isinstance(reply := self.replies.pop(0), Exception):
             raise reply
+        if words[0] in ("LOCK.LIST", "LOCK.GET") and reply:
+            locks = reply[1] if words[0] == "LOCK.LIST" else [reply]
+            self.owners += [each[each.index(b"owner") + 1] for each in locks]
         return reply
 
     def run(self, line: str, *replies: Any, status: int = 0, charset: str = "utf-8") -> Result:
@@ -184,7 +198,7 @@ def test_empty_pages_are_followed_and_limit_is_noted(server: Server) -> None:
 
 
 def test_empty_result_warns_of_missing_records(server: Server) -> None:
-    assert server.lines("a", page("holds")) == ["None found.", ONLY_READABLE]
+    assert server.lines("a", page("holds")) == ["None found.", ONLY_DATABASE_0]
     gaps = [
         gap("start", 0, at("09:00:00")),
         gap("sampled", at("14:00:00"), at("14:05:00"), threshold_ms=64, count=12_000),
@@ -204,7 +218,7 @@ def test_empty_result_warns_of_missing_records(server: Server) -> None:
         "    12,000 across all locks).",
         "Note: At 14:06:00, too many locks like dedupe/* ended abnormally, so some are missing.",
         "Note: From 14:07:00 to 14:08:00, records may be missing (new-reason).",
-        ONLY_READABLE,
+        ONLY_DATABASE_0,
     ]
 
 
@@ -366,7 +380,7 @@ def test_open_option_shows_host_and_pid_of_owner(server: Server, host: str) -> N
 
 @pytest.mark.parametrize("line", ["--open orders/42", "orders/42 --open", "--open 5m orders/42"])
 def test_open_option_accepts_key_in_any_position(server: Server, line: str) -> None:
-    assert server.lines(line, None) == ["None found.", ONLY_READABLE]
+    assert server.lines(line, None) == ["None found.", ONLY_DATABASE_0]
     assert server.commands == ["LOCK.GET orders/42"]
 
 

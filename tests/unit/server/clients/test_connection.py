@@ -191,7 +191,7 @@ def test_hello_changes_protocol_only_for_later_replies(
 ) -> None:
     client.send(array(b"LOCK.GET", b"a") + array(b"HELLO", b"3") + array(b"LOCK.GET", b"a"))
     server.settle()
-    assert client.received.startswith(b"$-1\r\n%9\r\n")
+    assert client.received.startswith(b"$-1\r\n%10\r\n")
     assert client.received.endswith(b"_\r\n")
 
 

@@ -88,7 +88,7 @@ def test_null_exec_reply_in_resp3_matches_real_redis(redis: RedisProcess) -> Non
     calls = ["HELLO 3", "WATCH a", "SET a 1", "MULTI", "PING", "EXEC", "MULTI", "GET b", "EXEC"]
     expected = redis.exchange(b"".join(array(*line.encode().split(b" ")) for line in calls))
     _, _, after = expected.partition(b"$7\r\nmodules\r\n*0\r\n")
-    assert replies(calls).endswith(b"$4\r\nuser\r\n$7\r\ndefault\r\n" + after)
+    assert replies(calls).endswith(b"$8\r\nall_keys\r\n:1\r\n" + after)
     assert after.endswith(b"*1\r\n_\r\n")
 
 
@@ -247,7 +247,7 @@ def test_hello_in_transaction_changes_protocol_of_later_replies(server: FakeServ
         call(server, client, line)
     client.call(b"EXEC")
     server.settle()
-    assert b"*3\r\n$-1\r\n%9\r\n" in client.received
+    assert b"*3\r\n$-1\r\n%10\r\n" in client.received
     assert client.received.endswith(b"_\r\n")
 
 
