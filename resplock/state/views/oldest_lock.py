@@ -5,8 +5,9 @@ renewals preserve. It is measured in Unix time, like the `acquired_at` of LOCK.G
 not advance on an idle follower, and the elements of a collection do not record it.
 
 The state does not say which command created a key. So a key counts as a lock if LOCK.LIST shows it, and it
-either expires or uses a feature that only the LOCK commands have. Any other key may be a counter. The markers
-of `resplock run --once` do not count either.
+either expires or uses a feature that only the LOCK commands have. Any other key may be a counter, so it
+counts only for the patterns that it matches, which the operator has declared to be locks. The markers of
+`resplock run --once` never count.
 
 Invariant: a pass visits every key that exists from its first step to its last. It keeps no reference into
 the state between steps, so the state may change or be replaced by a snapshot.
@@ -96,7 +97,10 @@ class OldestLockScan:
             keys_left -= len(records)
             for name, lock in records:
                 age_ms = _age_ms(table, name, lock, unix_ms)
-                self._oldest_ms = max(self._oldest_ms, age_ms)
+                if age_ms > self._oldest_ms and (
+                    lock.holds[0].deadline_ms or _uses_lock_features(lock)
+                ):
+                    self._oldest_ms = age_ms
                 if age_ms > 0 and self._patterns:
                     self._unmatched.append((key_of(name), age_ms))
         return False
@@ -134,19 +138,22 @@ class OldestLockScan:
         return [(name, lock) for _, name in pairs if (lock := table.locks.get(name)) is not None]
 
 
+def _uses_lock_features(lock: Lock) -> bool:
+    """Return whether a held key uses a feature that only the LOCK commands have."""
+    return lock.mode < Mode.HASH and (lock.extra is not None or bool(lock.holds[0].metadata))
+
+
 def _age_ms(table: Store, name: LockName, lock: Lock, unix_ms: int) -> int:
-    """Return the age of a held lock, or 0 for any other key. The cost is the same for any holder count."""
-    if not lock.holds:
+    """Return the age of a key that may be a held lock, or else 0, in constant time."""
+    if not lock.holds or is_plain_data(table, name, lock):
         return 0
     hold = lock.holds[0]
-    is_collection = lock.mode >= Mode.HASH
-    uses_lock_features = not is_collection and (lock.extra is not None or bool(hold.metadata))
-    if not (hold.deadline_ms or uses_lock_features) or is_plain_data(table, name, lock):
-        return 0
-    if not is_collection:
+    if lock.mode < Mode.HASH:
         is_renewed = hold.modified_at != hold.acquired_at
-        if not uses_lock_features and is_marker(
-            key_of(name), hold.owner, hold.version, is_renewed=is_renewed
+        if (
+            hold.deadline_ms
+            and not _uses_lock_features(lock)
+            and is_marker(key_of(name), hold.owner, hold.version, is_renewed=is_renewed)
         ):
             return 0
         return unix_ms - hold.acquired_at

@@ -158,3 +158,25 @@ def test_pass_ends_although_numbered_keys_keep_arriving_when_patched(
         state.run(*[ops.Acquire(name, b"me", TTL_MS) for name in numbered(b"{jobs}", 15, first)])
         scan.step(state.table, state.now)
     assert scan.age_ms is not None
+
+
+@pytest.mark.parametrize(
+    "acquire",
+    [ops.SetString(A, b"me", 0, "NX"), ops.Acquire(A, b"me", 0), ops.HIncrBy(A, b"me:1", 1)],
+    ids=["redis-py", "TTL 0", "hash"],
+)
+def test_key_without_expiry_has_age_only_for_its_patterns(
+    state: State, acquire: ops.Operation
+) -> None:
+    state.run(acquire)
+    state.run(after=1_000)
+    scan = OldestLockScan(100, ("*", "other*"))
+    assert scan.step(state.table, state.now)
+    assert (scan.age_ms, scan.pattern_ages_ms) == (0, {"*": 1_000, "other*": 0})
+
+
+def test_new_value_resets_age(state: State) -> None:
+    state.run(ops.SetString(A, b"me:1", TTL_MS, "NX"))
+    state.run(ops.SetString(A, b"me:2", TTL_MS, "XX"), after=700)
+    state.run(after=300)
+    assert age_ms(state) == 300
