@@ -42,8 +42,8 @@ def compare(target: Target, pause_s: int) -> None:
     """Check whether the nodes of a cluster have diverged.
 
     Finds the members through any one node, and takes a snapshot on each while client writes are paused,
-    usually for less than a second. Then compares the keys of all types and databases, users, scripts and
-    waiters, and lists each difference with the nodes that agree on each value.
+    including renewals. With many locks, that takes seconds. Then compares the keys of all types and
+    databases, users, scripts and waiters, and lists each difference with the nodes that agree on each value.
 
     The exit status is 0 if the nodes are consistent, 1 if they have diverged, and 2 if the comparison failed.
     """
