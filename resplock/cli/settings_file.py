@@ -15,7 +15,7 @@ from typing import Any
 
 import msgspec
 
-from resplock.cli.common.usage import did_you_mean
+from resplock.cli.common.usage import did_you_mean, needless_setting
 from resplock.errors import ConfigError
 from resplock.text_files import CURLY_QUOTES, decode
 
@@ -92,7 +92,8 @@ def _unknown_setting(key: str, value: Any, known: Collection[str]) -> str:
             f"unknown setting: {key}. Settings belong at the top level, not in a table like [{key}]"
         )
     names = sorted(name.replace("_", "-") for name in known)
-    hint = did_you_mean(key.replace("_", "-"), names) or "--help lists the settings"
+    word = key.replace("_", "-")
+    hint = needless_setting(word) or did_you_mean(word, names) or "--help lists the settings"
     return f"unknown setting: {key}. {hint}"
 
 

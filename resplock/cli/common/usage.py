@@ -8,8 +8,48 @@ from typing import Any
 
 import click
 
-_REDIS_NAMES = {"bind": "host", "dir": "data-dir", "pass": "password"}
-"""Options of redis-server and redis-cli whose equivalents have names that are not similar."""
+from resplock.limits import DATABASES
+
+_REDIS_NAMES = {
+    "aclfile": "users-file",
+    "bind": "host",
+    "cluster-announce-hostname": "announce-host",
+    "cluster-announce-ip": "announce-host",
+    "cluster-announce-port": "announce-port",
+    "cluster-enabled": "announce-cluster",
+    "dir": "data-dir",
+    "include": "config",
+    "loglevel": "log-level",
+    "pass": "password",
+    "replica-announce-ip": "announce-host",
+    "replica-announce-port": "announce-port",
+    "replicaof": "join",
+    "slaveof": "join",
+    "tls-replication": "tls-cluster",
+    "user": "users-file",
+}
+"""Options of redis-server and redis-cli whose equivalents have other names."""
+_NEEDLESS_REDIS_NAMES = {
+    name: reason
+    for names, reason in (
+        (
+            "save appendonly appendfsync appendfilename appenddirname dbfilename stop-writes-on-bgsave-error",
+            "every write is synced to disk, in data-dir",
+        ),
+        ("min-replicas-to-write min-replicas-max-lag", "every write needs a quorum"),
+        ("masterauth masteruser", "nodes authenticate each other with requirepass or their users"),
+        ("notify-keyspace-events", "keyspace events are always on"),
+        ("databases", f"there are always {DATABASES} databases"),
+        (
+            "daemonize pidfile supervised",
+            "a node runs in the foreground, under your service manager",
+        ),
+        ("logfile syslog-enabled", "a node logs to standard error"),
+        ("tcp-keepalive", "TCP keepalive is always on"),
+    )
+    for name in names.split()
+}
+"""Settings of redis-server that have no equivalent, and why."""
 
 
 class SectionOption(click.Option):
@@ -25,13 +65,20 @@ class SectionedCommand(click.Command):
 
     sections: tuple[str, ...] = ("Options",)
     """The leading sections; the others follow in order of appearance. Plain options go into the first."""
+    is_server = False
+    """Whether the command takes the place of redis-server, whose settings a user may try."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Parse the arguments. For an option of Redis, suggest its equivalent instead of a similar name."""
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
-            name = _REDIS_NAMES.get(error.option_name.removeprefix("--"))
+            word = error.option_name.removeprefix("--")
+            if self.is_server and (advice := needless_setting(word)):
+                raise click.UsageError(
+                    f"No such option {error.option_name!r}. {advice}", ctx
+                ) from error
+            name = _REDIS_NAMES.get(word)
             if name is None or not any(f"--{name}" in each.opts for each in self.params):
                 raise
             message = f"No such option {error.option_name!r}. Did you mean '--{name}'?"
@@ -48,6 +95,12 @@ class SectionedCommand(click.Command):
                     formatter.write_dl(section_rows)
 
 
+def needless_setting(name: str) -> str:
+    """Return why a setting of redis-server is not needed, or "" for any other name."""
+    reason = _NEEDLESS_REDIS_NAMES.get(name.lower())
+    return f"Remove this Redis setting: {reason}." if reason else ""
+
+
 def did_you_mean(word: str, candidates: Collection[str]) -> str:
     """Return a question that suggests the candidate closest to `word`, or "" if none is close."""
     if (name := _REDIS_NAMES.get(word.lower())) and name in candidates:
@@ -61,7 +114,8 @@ def check_options(command: click.Command, args: list[str]) -> list[str]:
 
     `-h HOST` selects a node, as in redis-cli. Raises UsageError if the command has no such option, because
     printing the help would exit with status 0, which a script would take for success. Also raises it if
-    an option would take the next option as its value, as in `--requirepass $EMPTY --auto-join`.
+    an option would take the next option as its value, as in `--requirepass $EMPTY --auto-join`, or if a
+    switch has a value, as in redis-server's `--protected-mode no`.
     """
     flags = {"--", *(flag for each in command.params for flag in each.opts + each.secondary_opts)}
     flags_with_value = {
@@ -69,6 +123,13 @@ def check_options(command: click.Command, args: list[str]) -> list[str]:
         for option in command.params
         if isinstance(option, click.Option) and not option.is_flag
         if not isinstance(option.flag_value, str)  # otherwise the value is optional
+        for flag in option.opts
+    }
+    takes_arguments = any(isinstance(each, click.Argument) for each in command.params)
+    switches = {
+        flag: option
+        for option in command.params
+        if isinstance(option, click.Option) and option.is_bool_flag and not takes_arguments
         for flag in option.opts
     }
     wraps_command = not command.context_settings.get("allow_interspersed_args", True)
@@ -85,6 +146,11 @@ def check_options(command: click.Command, args: list[str]) -> list[str]:
                 raise click.UsageError(
                     f"Unexpected argument {following!r}: for '{command.name}', -h shows the help.{hint}"
                 )
+        flag, has_value, value = word.partition("=")
+        if flag in switches:
+            _check_switch(
+                switches[flag], flag, value if has_value else "".join(args[index + 1 : index + 2])
+            )
         if word in flags_with_value:
             _, value = next(words, (0, ""))
             if value.startswith("-") and (flag := value.partition("=")[0]) in flags:
@@ -93,3 +159,14 @@ def check_options(command: click.Command, args: list[str]) -> list[str]:
                     "To pass that as the value, join the two with `=`."
                 )
     return args
+
+
+def _check_switch(option: click.Option, flag: str, following: str) -> None:
+    """Raise UsageError, with the equivalent, if a yes or no follows a switch."""
+    if following.lower() in ("yes", "true", "on", "1"):
+        advice = f"Write only {flag!r}."
+    elif following.lower() in ("no", "false", "off", "0"):
+        advice = f"Write {option.secondary_opts[0]!r}." if option.secondary_opts else "Omit it."
+    else:
+        return
+    raise click.UsageError(f"Option {flag!r} takes no value. {advice}")

@@ -110,6 +110,8 @@ def test_mistyped_command_gets_a_suggestion(typo: str, name: str) -> None:
     ("command", "option", "equivalent"),
     [
         ("serve", "--bind", "--host"),
+        ("serve", "--aclfile", "--users-file"),
+        ("serve", "--replicaof", "--join"),
         ("serve", "--dir", "--data-dir"),
         ("status", "--pass", "--password"),
     ],
@@ -118,6 +120,31 @@ def test_redis_option_suggests_its_equivalent(command: str, option: str, equival
     result = invoke(f"{command} {option} x")
     assert result.exit_code == 2
     assert f"Did you mean '{equivalent}'?" in result.output
+
+
+@pytest.mark.parametrize(
+    ("options", "advice"),
+    [
+        ("--protected-mode no", "Write '--no-protected-mode'."),
+        ("--protected-mode=no", "Write '--no-protected-mode'."),
+        ("--protected-mode yes", "Write only '--protected-mode'."),
+        ("--enable-debug-command no", "Omit it."),
+        ("--save 60 1", "Remove this Redis setting: every write is synced"),
+        ("--appendonly yes", "Remove this Redis setting: every write is synced"),
+        ("--notify-keyspace-events KEA", "always on"),
+    ],
+)
+def test_redis_server_options_get_advice(options: str, advice: str) -> None:
+    result = invoke(f"serve --check {options}")
+    assert result.exit_code == 2
+    assert advice in result.output
+
+
+def test_needless_redis_setting_in_file_gets_advice(tmp_path: Path) -> None:
+    (tmp_path / "node.toml").write_text('appendonly = "yes"')
+    assert (
+        "Remove this Redis setting" in invoke(f"serve --check --config {tmp_path}/node.toml").output
+    )
 
 
 def test_only_directory_with_git_is_called_a_checkout(tmp_path: Path) -> None:
