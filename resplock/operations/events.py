@@ -38,8 +38,8 @@ class LockEvent(msgspec.Struct, frozen=True, gc=False):
     """A lock event for subscribers.
 
     `kind` is acquired, released, expired, renewed, broken, deleted, queued, cancelled, or del (the key no
-    longer exists). `version` is the hold's fencing token; 0 for the last three kinds. `reason` depends on the
-    kind:
+    longer exists). It can also be Redis's event for a command, such as set. `version` is the hold's fencing
+    token, or 0 without a hold. `reason` depends on the kind:
 
     - broken: the operator's REASON.
     - cancelled: timeout, cancelled, disconnected, unblocked, replaced or deadlock.

@@ -47,12 +47,6 @@ EVENT_TYPES: Final[dict[str, EventType]] = {
             "The lock was revoked by a key command other than the owner's release, such as DEL.",
             "Empty, or `replaced` if SET, INCR or APPEND changed the key's value.",
         ),
-        EventType(
-            "del",
-            "The key was removed for a reason other than expiry. For compatibility with Redis clients, "
-            "this event is published only on `__keyevent@<db>__:del`, and matches only patterns that end "
-            "with `:del`.",
-        ),
         EventType("queued", "An owner joined the queue. The version is 0."),
         EventType(
             "cancelled",
@@ -62,7 +56,19 @@ EVENT_TYPES: Final[dict[str, EventType]] = {
         ),
     )
 }
-"""All event types by name, in the order of the command reference."""
+"""The types of lock events by name, in the order of the command reference."""
+COMMAND_EVENTS: Final = frozenset(
+    {
+        *("copy_to", "expire", "move_from", "move_to", "persist", "rename_from", "rename_to"),
+        *("restore", "sortstore", "append", "incrby", "incrbyfloat", "set", "setrange"),
+        *("hdel", "hincrby", "hincrbyfloat", "hset"),
+        *("linsert", "lpop", "lpush", "lrem", "lset", "ltrim", "rpop", "rpush"),
+        *("sadd", "sdiffstore", "sinterstore", "spop", "srem", "sunionstore"),
+        *("zadd", "zdiffstore", "zincr", "zinterstore", "zpopmax", "zpopmin", "zrangestore"),
+        *("zrem", "zremrangebylex", "zremrangebyrank", "zremrangebyscore", "zunionstore"),
+    }
+)
+"""Redis's events for commands. Like `del`, they concern no hold, so `__lock__:` omits them."""
 
 KEYSPACE_PREFIXES: Final = tuple(b"__keyspace@%d__:" % db for db in range(DATABASES))
 KEYEVENT_PREFIXES: Final = tuple(b"__keyevent@%d__:" % db for db in range(DATABASES))

@@ -403,6 +403,10 @@ Each event's three messages are published in the order of this table. In the val
 `%` and bytes outside `!` to `~` are percent-encoded (`%XX`), as in URLs. The `version` field is the fencing
 token.
 
+The first two channels also carry the events that Redis sends, such as `set`, `expire`, `lpush` and `del`, but
+not `new` or `keymiss`. Unlike in Redis, `del` follows every removal of a key other than its expiry, including
+LOCK.RELEASE, RENAME, MOVE and FLUSHDB.
+
 **Missed events.** Once SUBSCRIBE has returned, a subscriber receives every event for as long as its
 connection stays open. A leader change delays messages, but never loses or duplicates them. After
 reconnecting, subscribe again, call LOCK.GET, and compare fencing tokens.

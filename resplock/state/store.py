@@ -205,6 +205,8 @@ class Store:
         """The old rules that `apply` follows at that level."""
         self.collects_events = False
         """Whether `events` are collected. Local to this node."""
+        self.collects_command_events = False
+        """Whether `events` include those of `notify`, which few subscribers want. Local to this node."""
         self.journal: Journal | None = None
         """The observer for the lock history, or None if there is no history. Local to this node."""
         self.open_entry = 0
@@ -622,6 +624,20 @@ class Store:
         lock = self.locks.get(name)
         if emits_del and (lock is None or not lock.holds):
             self.events.append(LockEvent("del", name, b"", 0))
+
+    def notify(self, kind: str, name: LockName) -> None:
+        """Collect the keyspace event that Redis sends for a command; see `resp.events.COMMAND_EVENTS`.
+
+        Call this before a change that may remove the key, so that `del` or `expired` follows the event.
+        """
+        if self.collects_command_events:
+            self.events.append(LockEvent(kind, name, b"", 0))
+
+    def notify_set(self, name: LockName, has_expiry: bool) -> None:
+        """Collect the keyspace events of SET."""
+        self.notify("set", name)
+        if has_expiry:
+            self.notify("expire", name)
 
     def publish(self, message: PublishedMessage) -> None:
         """Collect a Pub/Sub message if `collects_events` is set."""

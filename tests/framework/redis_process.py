@@ -58,8 +58,10 @@ class RedisProcess(RedisServer):
         # Avoid tmp_path, because Unix socket paths are limited to about 100 bytes.
         self._temporary = tempfile.TemporaryDirectory(prefix="resplock-")
         directory = Path(self._temporary.name)
-        self._path = str(directory / "s")
-        super().__init__(directory, f"unixsocket {self._path}", 'save ""', *settings, port=port)
+        self.socket_path = str(directory / "s")
+        super().__init__(
+            directory, f"unixsocket {self.socket_path}", 'save ""', *settings, port=port
+        )
         self.spawn()
         self.wait_until(lambda: "ready to accept connections" in self.log().lower())
 
@@ -67,7 +69,7 @@ class RedisProcess(RedisServer):
         """Open a connection with a read timeout."""
         link = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         link.settimeout(20)
-        link.connect(self._path)
+        link.connect(self.socket_path)
         return link
 
     def exchange(self, data: bytes) -> bytes:

@@ -163,6 +163,8 @@ def _acquire_free_lock(
     store.totals.renewals += 1  # for the script's PEXPIRE
     if store.collects_events:
         store.add_event("acquired", name, holder, version)
+        store.notify("hincrby", name)
+        store.notify("expire", name)
         store.add_event("renewed", name, holder, version)
     return True
 
@@ -194,6 +196,7 @@ def _release_last_hold(store: Store, operation: Eval, index: int) -> bool:
     store.hold_times.observe(name, store.clock_ms - hold.acquired_ms)
     store.totals.releases += 1
     if store.collects_events:
+        store.notify("hincrby", name)
         store.add_event("deleted", name, holder, hold.version)
         pubsub.publish(
             store, Publish(key_of(channel), message, publish[0] in b"sS")
@@ -211,6 +214,7 @@ def _set_latch(store: Store, slot: Slot, latch: LockName, ttl_ms: int, index: in
     store.add_plain(slot, latch, plain_lock(hold))
     store.totals.acquisitions += 1
     if store.collects_events:
+        store.notify_set(latch, True)
         store.add_event("acquired", latch, b"1", version)
 
 

@@ -99,11 +99,13 @@ class TestRedisPy:
                 *("acquired", "renewed", "queued", "queued", "cancelled"),
                 *("released", "acquired", "broken", "acquired", "expired"),
             ]
-            expected = [kind.encode() for kind in kinds]
-            assert self.messages(keyspace, 10) == [
+            expected = [
+                kind.encode() for kind in (*kinds[:6], "del", *kinds[6:8], "del", *kinds[8:])
+            ]
+            assert self.messages(keyspace, 12) == [
                 ("message", f"__keyspace@0__:{key}".encode(), kind) for kind in expected
             ]
-            assert self.messages(keyevent, 10) == [
+            assert self.messages(keyevent, 12) == [
                 ("pmessage", b"__keyevent@0__:" + kind, key.encode()) for kind in expected
             ]
             lines = [read_line(data) for _, _, data in self.messages(lock, 10)]

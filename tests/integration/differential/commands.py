@@ -45,7 +45,7 @@ def run(seed: int) -> Iterator[object]:
     focus = rng.sample(commands(), FOCUS)
     table = LockTable()
     table.raise_level(rng.choice((levels.FIRST, levels.NEWEST, levels.NEWEST, levels.NEWEST)))
-    table.collects_events = True
+    table.collects_events = table.collects_command_events = True
     index = stamp_ms = 1
     for _ in range(CALLS):
         stamp_ms += rng.choice((0, 1, 5, 40, 700))

@@ -22,7 +22,7 @@ def test_event_types_match_lock_event_docstring() -> None:
     for name, kind in EVENT_TYPES.items():
         assert name == kind.name
         assert name in LockEvent.__doc__
-    assert len(EVENT_TYPES) == 9
+    assert len(EVENT_TYPES) == 8
 
 
 def test_format_event_percent_encodes_fields() -> None:

@@ -34,7 +34,7 @@ def test_results_do_not_depend_on_hash_seed() -> None:
 
 def test_collecting_events_does_not_change_replicated_state() -> None:
     tables = [new_table(), new_table()]
-    tables[1].collects_events = True
+    tables[1].collects_events = tables[1].collects_command_events = True
     rng = random.Random(3)
     chance, index, stamp = Chance(rng), 1, 1
     for _ in range(200):

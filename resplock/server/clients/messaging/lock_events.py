@@ -21,6 +21,7 @@ further limits.
 
 from __future__ import annotations
 
+import re
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple, TypeVar
@@ -31,6 +32,7 @@ from resplock import glob, limits
 from resplock.errors import CommandError
 from resplock.operations import LockEvent, PublishedMessage
 from resplock.resp.events import (
+    COMMAND_EVENTS,
     EVENT_TYPES,
     KEYEVENT_PREFIXES,
     KEYSPACE_PREFIXES,
@@ -55,7 +57,14 @@ _CHANNELS_PER_EVENT = 3
 """The keyspace, keyevent and `__lock__` channels."""
 _PREFIX_BYTES = len(KEYSPACE_PREFIXES[-1])
 """An estimate of how much longer a channel name is than its key."""
-_ALL_KINDS = [(kind, db) for kind in EVENT_TYPES for db in range(limits.DATABASES)]
+_ANY_COMMAND = "command"
+"""Stands for all COMMAND_EVENTS in the `kinds` index, so that their number does not slow PSUBSCRIBE down."""
+_INDEXED_AS = {kind: kind for kind in (*EVENT_TYPES, "del")} | dict.fromkeys(
+    COMMAND_EVENTS, _ANY_COMMAND
+)
+_ALL_KINDS = [(kind, db) for kind in (*EVENT_TYPES, "del") for db in range(limits.DATABASES)]
+_COMMAND_SUFFIXES = tuple(b":" + kind.encode() for kind in COMMAND_EVENTS)
+_GLOB_SYNTAX = re.compile(rb"[*?\[\]\\]")
 
 
 class LockEvents:
@@ -64,10 +73,10 @@ class LockEvents:
     def __init__(
         self,
         pubsub: PubSub,
-        set_event_collection: Callable[[bool], None],
+        set_event_collection: Callable[[bool, bool], None],
         call_soon: Callable[[Callable[[], None]], object],
     ) -> None:
-        """set_event_collection: turns the node's collection of events on or off."""
+        """set_event_collection: turns the node's collection of events, and of COMMAND_EVENTS, on or off."""
         self._pubsub = pubsub
         self._set_event_collection = set_event_collection
         self._call_soon = call_soon
@@ -96,13 +105,13 @@ class LockEvents:
             _set_membership(self._names, LockName(DB_PREFIXES[db] + rest), has_subscribers)
         elif (db := _KEYEVENTS.get(head)) is not None:
             kind = rest.decode("latin-1")
-            if kind in EVENT_TYPES:
-                self._count_kinds([(kind, db)], has_subscribers)
+            if kind in _INDEXED_AS:
+                self._count_kinds([(_INDEXED_AS[kind], db)], has_subscribers)
         elif head == _LOCKS:
             _set_membership(self._keys, rest, has_subscribers)
         elif not channel.startswith(_SENTINEL_PREFIX):
             self._other_subscriptions += 1 if has_subscribers else -1
-        self._set_event_collection(self.has_subscribers)
+        self._update_collection()
 
     def pattern_changed(self, pattern: bytes, has_subscribers: bool) -> None:
         if has_subscribers:
@@ -114,11 +123,18 @@ class LockEvents:
         self._count_kinds(coverage.kinds, has_subscribers)
         if not pattern.startswith(_SENTINEL_PREFIX):
             self._other_subscriptions += 1 if has_subscribers else -1
-        self._set_event_collection(self.has_subscribers)
+        self._update_collection()
+
+    def _update_collection(self) -> None:
+        has_keyspaces = bool(self._names or self._keyspace_prefixes.by_end)
+        wants_commands = has_keyspaces or _ANY_COMMAND in self._kinds_in_any_db
+        self._set_event_collection(self.has_subscribers, wants_commands)
 
     def _count_kinds(self, kinds: Iterable[tuple[str, int]], add: bool) -> None:
         _update_counts(self._kinds, kinds, add)
         self._kinds_in_any_db = frozenset(kind for kind, _ in self._kinds)
+        if _ANY_COMMAND in self._kinds_in_any_db:
+            self._kinds_in_any_db |= COMMAND_EVENTS
 
     @property
     def has_subscribers(self) -> bool:
@@ -158,7 +174,7 @@ class LockEvents:
                 self._watchers.add(owner, subscriber)
         if own:
             self._watched_owners[subscriber] = own
-        self._set_event_collection(self.has_subscribers)
+        self._update_collection()
         return len(own)
 
     def unwatch_owners(self, subscriber: Subscriber, owners: Iterable[bytes]) -> int:
@@ -170,7 +186,7 @@ class LockEvents:
                 self._watchers.remove(owner, subscriber)
         if not own:
             self._watched_owners.pop(subscriber, None)
-        self._set_event_collection(self.has_subscribers)
+        self._update_collection()
         return len(own)
 
     def watched_bytes(self, subscriber: Subscriber) -> int:
@@ -261,17 +277,12 @@ class LockEvents:
         name, kind, pubsub = event.name, event.kind, self._pubsub
         db, key = name[0], key_of(name)
         outbox.required_key = key if self.filters_by_key else None
-        if kind == "del":
-            # Only explicit subscribers get `del`; wildcard subscribers expect only events about holds.
-            if (kind, db) in self._kinds:
-                pubsub.add_server_message(
-                    outbox, KEYEVENT_PREFIXES[db] + b"del", key, suffix=b":del"
-                )
-            return
         if name in self._names or name in self._keyspace_prefixes:
             pubsub.add_server_message(outbox, KEYSPACE_PREFIXES[db] + key, kind.encode())
-        if (kind, db) in self._kinds:
+        if (_INDEXED_AS[kind], db) in self._kinds:
             pubsub.add_server_message(outbox, KEYEVENT_PREFIXES[db] + kind.encode(), key)
+        if kind not in EVENT_TYPES:
+            return  # Redis's events concern no hold
         if key in self._keys or name in self._lock_prefixes:
             pubsub.add_server_message(outbox, LOCK_PREFIX + key, format_event(event))
         if event.owner in self._watchers and is_loss(event):
@@ -318,6 +329,13 @@ def _coverage_of(pattern: bytes) -> _Coverage:
     kinds = [
         (kind, db) for kind, db in _ALL_KINDS if matches(KEYEVENT_PREFIXES[db] + kind.encode())
     ]
+    end = _GLOB_SYNTAX.split(pattern)[-1]
+    if end.endswith(_COMMAND_SUFFIXES) or any(each.endswith(end) for each in _COMMAND_SUFFIXES):
+        kinds += [
+            (_ANY_COMMAND, db)
+            for db, head in enumerate(KEYEVENT_PREFIXES)
+            if _rest_after(head, literal) is not None
+        ]
     return _Coverage(tuple(keyspaces), () if in_locks is None else (in_locks,), tuple(kinds))
 
 

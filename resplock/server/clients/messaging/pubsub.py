@@ -271,16 +271,11 @@ class PubSub:
         self.add_server_message(outbox, channel, message)
         return outbox.send(is_tls)
 
-    def add_server_message(
-        self, outbox: Outbox, channel: bytes, message: bytes, suffix: bytes = b""
-    ) -> None:
-        """Add a server-generated message to an outbox, for a channel's subscribers.
-
-        suffix: only patterns with this suffix can match.
-        """
+    def add_server_message(self, outbox: Outbox, channel: bytes, message: bytes) -> None:
+        """Add a server-generated message to an outbox, for a channel's subscribers."""
         self._add_for_channel(self._channels, b"message", outbox, channel, message)
         self._add_for_channel(self._shard_channels, b"smessage", outbox, channel, message)
-        self._add_for_patterns(outbox, channel, message, suffix)
+        self._add_for_patterns(outbox, channel, message)
 
     def _add_for_channel(
         self, table: SubscribersByName, kind: bytes, outbox: Outbox, channel: bytes, message: bytes
@@ -288,11 +283,9 @@ class PubSub:
         if subscribers := table.of(channel):
             outbox.add(subscribers, Push((kind, channel, message)))
 
-    def _add_for_patterns(
-        self, outbox: Outbox, channel: bytes, message: bytes, suffix: bytes = b""
-    ) -> None:
+    def _add_for_patterns(self, outbox: Outbox, channel: bytes, message: bytes) -> None:
         for pattern, matches in self._matchers.items():
-            if pattern.endswith(suffix) and matches(channel):
+            if matches(channel):
                 push = Push((b"pmessage", pattern, channel, message))
                 outbox.add(self._patterns.of(pattern), push)
 

@@ -216,9 +216,15 @@ def expired_member_stays_in_sorted_set(patch: Patch) -> None:
     real = elements.remove_ranked
 
     def remove_ranked(
-        store: Store, name: LockName, found: Collection, begin: int, end: int, index: int
+        store: Store,
+        name: LockName,
+        found: Collection,
+        begin: int,
+        end: int,
+        event: str,
+        index: int,
     ) -> Any:
-        return real(store, name, found, begin, max(begin, end - 1), index)
+        return real(store, name, found, begin, max(begin, end - 1), event, index)
 
     patch.setattr(elements, "remove_ranked", remove_ranked)
 

@@ -68,13 +68,13 @@ class Node:
     """A LockEvents publisher with a fake node and event loop."""
 
     def __init__(self) -> None:
-        self.keeps = False
+        self.keeps = self.keeps_commands = False
         self.soon: list[Callable[[], None]] = []
         self.pubsub = PubSub()
         self.events = LockEvents(self.pubsub, self._keep, self.soon.append)
 
-    def _keep(self, keep: bool) -> None:
-        self.keeps = keep
+    def _keep(self, keep: bool, commands: bool) -> None:
+        self.keeps, self.keeps_commands = keep, commands
 
     def turn(self) -> None:
         soon = self.soon[:]
@@ -154,7 +154,8 @@ KEYS = st.sampled_from([b"", b"k", b"k:1", b":", b"__:", b"a*", b"abc", b"[", b"
 CHANNELS = st.one_of(
     st.tuples(st.sampled_from([*KEYSPACE_PREFIXES, LOCK_PREFIX]), KEYS).map(b"".join),
     st.tuples(
-        st.sampled_from(KEYEVENT_PREFIXES), st.sampled_from([kind.encode() for kind in EVENT_TYPES])
+        st.sampled_from(KEYEVENT_PREFIXES),
+        st.sampled_from([kind.encode() for kind in (*EVENT_TYPES, "del", "set")]),
     ).map(b"".join),
     st.binary(max_size=20),
 )
@@ -172,7 +173,10 @@ def patterns(draw: st.DrawFn) -> bytes:
 
 
 EVENTS = st.builds(
-    event, st.sampled_from(sorted(EVENT_TYPES)), KEYS.filter(bool), st.sampled_from([0, 1, 10, 15])
+    event,
+    st.sampled_from([*EVENT_TYPES, "del", "set"]),
+    KEYS.filter(bool),
+    st.sampled_from([0, 1, 10, 15]),
 )
 
 
@@ -207,18 +211,16 @@ def test_deliveries_match_naive_publisher_model(
                 (KEYEVENT_PREFIXES[db] + kind, key),
                 (LOCK_PREFIX + key, format_event(each)),
             ]
-            for channel, text in messages[1:2] if kind == b"del" else messages:
+            for channel, text in messages if each.kind in EVENT_TYPES else messages[:2]:
                 said += [[b"message", channel, text]] if channel in own.channels else []
                 said += [[b"smessage", channel, text]] if channel in own.shard_channels else []
                 for pattern in own.patterns:
-                    if kind == b"del" and not pattern.endswith(b":del"):
-                        continue
                     if pattern and glob.compile(pattern)(channel):
                         said.append([b"pmessage", pattern, channel, text])
         return said
 
     while True:
-        node.events.publish(events)
+        node.events.publish([each for each in events if each.kind != "set" or node.keeps_commands])
         said = me.take()
         assert said == expected()
         assert node.keeps == node.events.has_subscribers
@@ -463,14 +465,23 @@ class TestConnections:
         assert ask(server, client, b"CONFIG", b"GET", name) == [[name, b"AKE"]]
 
 
-def test_del_event_goes_only_to_patterns_that_name_it() -> None:
-    """Redisson's DeletedObjectListener subscribes to this pattern."""
-    node, redisson, everything = Node(), Listener(), Listener()
-    node.pubsub.subscribe_pattern(redisson, b"__keyevent@*:del")
-    node.pubsub.subscribe_pattern(everything, b"__key*")
-    node.events.publish([event("released"), event("del")])
-    assert redisson.take() == [[b"pmessage", b"__keyevent@*:del", b"__keyevent@0__:del", b"k"]]
-    assert [each[3] for each in everything.take()] == [b"released", b"k"]
+@pytest.mark.parametrize("end", [b"set", b"*", b"s?t", b"[r-t]et", b"se[t", b"se\\t", b"*t"])
+@pytest.mark.parametrize("start", [b"__keyevent@0__:", b"__keyevent@*__:", b"__keye*"])
+def test_pattern_gets_command_event(start: bytes, end: bytes) -> None:
+    node, me = Node(), Listener()
+    node.pubsub.subscribe_pattern(me, start + end)
+    node.events.publish([event("set")])
+    assert node.keeps_commands
+    assert me.take() == [[b"pmessage", start + end, b"__keyevent@0__:set", b"k"]]
+
+
+def test_command_events_are_recorded_only_for_their_subscribers() -> None:
+    node, me = Node(), Listener()
+    for pattern in (b"__keyevent@*:del", b"__keyevent@*:expired", b"__lock__:*", b"news*"):
+        node.pubsub.subscribe_pattern(me, pattern)
+    assert not node.keeps_commands
+    node.pubsub.subscribe(me, b"__keyevent@2__:lpush")
+    assert node.keeps_commands
 
 
 @pytest.mark.parametrize("protocol", [b"2", b"3"])

@@ -121,7 +121,7 @@ def outcome_of(
 ) -> tuple[list[list[Answer]], list[list[LockEvent]], list[bytes]]:
     """Apply the steps to a new table. Return the replies, the events and the final snapshot."""
     table = new_table(level)
-    table.collects_events = True
+    table.collects_events = table.collects_command_events = True
     index, stamp_ms = 1, 1000
     outcomes, events = [], []
     for later_ms, operations in sequence:
