@@ -23,8 +23,6 @@ ACQUIRE_ALL_KEYS_MAX: Final = 128
 LIMIT_MAX: Final = 1_000_000
 """Permits of a semaphore."""
 LIST_COUNT_MAX: Final = 1000
-HMGET_BYTES_MAX: Final = 4 << 20
-"""Bytes of values that HMGET returns outside the log. Only repeated fields can exceed the size of a hash."""
 CONFIG_PATTERNS_MAX: Final = 64
 """Patterns in one CONFIG GET."""
 CONFIG_PATTERNS_BYTES_MAX: Final = 4096
@@ -329,8 +327,8 @@ connections to the state machine get -BUSY.
 """
 FORWARDED_COMMANDS_MAX = 2048
 """The usual limit on commands per forwarded message. It keeps their answers within `PEER_COMMANDS_BYTES_MAX`:
-an answer has at most a name and an owner, or counts toward `ANSWER_BYTES_PER_ENTRY`. Pops and HMGET can
-exceed that, in which case the follower takes the answers from its own log.
+an answer has at most a name and an owner, or counts toward `ANSWER_BYTES_PER_ENTRY`. Pops, HMGET and
+large values can exceed that, in which case the follower takes the answers from its own log.
 """
 QUERY_WINDOW_BYTES = 8 << 20
 """Estimated reply bytes of the queries that a node has forwarded or started. Further queries wait."""

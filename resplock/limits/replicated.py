@@ -81,8 +81,12 @@ WAITER_GRACE_MS = 10_000
 KEYS_PER_ENTRY = 10_000
 """Keys in all multi-key commands of one entry: about 100 ms of work. Further commands get -BUSY."""
 ANSWER_BYTES_PER_ENTRY: Final = 4 << 20
-"""Bytes of values and script replies in the answers of one entry. Further commands get -BUSY. This ensures
-that the answers to a forwarded batch fit in one message.
+"""Bytes of values and script replies in the answers of one entry. Further commands get -BUSY. This bounds
+the time and the memory that it takes to encode them.
+"""
+LARGE_ANSWER_DIVISOR: Final = 4
+"""From feature level RELEASE_0_12 on, an answer over `ARGUMENT_BYTES_MAX` counts as this fraction of its
+size, but at least as that limit. Otherwise, four of the largest values would give an unlock script -BUSY.
 """
 SLOTS: Final = 16384
 """Hash slots, as in Redis Cluster."""
@@ -165,9 +169,13 @@ SCRIPT_BYTES_MAX: Final = 1 << 20
 SCRIPT_REWRITTEN_BYTES_MAX: Final = 4 << 20
 """Total bytes of the values that one run rewrites with APPEND and SETRANGE: 5 ms."""
 SCRIPT_STRING_BYTES_MAX: Final = 64 * 1024
-"""Length of a string that a script creates. No value or argument is longer."""
+"""Length of a string that a script creates. From feature level RELEASE_0_12 on, its arguments and the values
+that it reads can be longer. Those cost steps instead of memory, because the script only refers to them.
+"""
 SCRIPT_REPLY_BYTES_MAX: Final = 128 * 1024
-"""Size of a script's reply, counting 16 extra bytes per element."""
+"""Size of a script's reply, counting 16 extra bytes per element, below feature level RELEASE_0_12."""
+LONG_SCRIPT_REPLY_BYTES_MAX: Final = SCRIPT_REPLY_BYTES_MAX + (1 << 20)
+"""The same from RELEASE_0_12 on: it has room for the largest value in addition."""
 SCRIPT_ELEMENT_BYTES: Final = 32
 """Bytes charged for storing an element in a Lua table."""
 SCRIPT_VALUES_MAX: Final = 8_000
@@ -211,7 +219,12 @@ MEMORY_LIMIT_BYTES_MAX: Final = 1 << 59
 MEMORY_RESERVE_DIVISOR: Final = 10
 MEMORY_RESERVE_BYTES_MIN = 1 << 20
 """Commands that keep or free a lock may exceed the memory limit by 10%, and at least by this much. Half of
-it must exceed what one LOCK.ACQUIRE, SET or native script can add.
+it must exceed what one LOCK.ACQUIRE, SET or native script can add without a large value.
+"""
+SMALL_WRITE_BYTES_MAX: Final = 4096
+LARGE_WRITES_PERCENT: Final = 85
+"""From feature level RELEASE_0_12 on, writes of data that add more than `SMALL_WRITE_BYTES_MAX` can fill only
+this share of the memory limit. It is above the alert's threshold, so that operators are warned first.
 """
 RELEASE_GROWTH_BYTES_MAX = 2048
 """The most that one command may add in the half of the reserve that is for releases, from feature level
@@ -279,5 +292,8 @@ KEYS_STEPS_MAX = 2 << 20
 """Glob steps (see `resplock.glob`) for one KEYS: about 80 ms."""
 USERS_MAX: Final = 1000
 ARGUMENT_BYTES_MAX = 64 * 1024
+"""Length of an argument, unless it is a value (see `redis.value_arguments`), which may fill its command."""
+HMGET_BYTES_MAX: Final = 4 << 20
+"""Bytes of values that HMGET returns. Only repeated fields can exceed the size of a hash."""
 CHANNEL_BYTES_MAX: Final = KEY_BYTES_MAX + 64
 """Length of a channel name: a lock's key plus a prefix."""

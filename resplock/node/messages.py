@@ -332,7 +332,7 @@ def pack_query_results(results: Sequence[Result]) -> list[_Packed]:
     """Like `pack`, but replace the largest results with errors until the others fit into one message.
 
     Each reply fits, but several of HMGET may not. The peer would repeat its queries indefinitely if they got
-    no reply. Measuring a result takes 0.1 microseconds, or 2 for a value of 64 KiB.
+    no reply. Measuring a result takes 0.1 microseconds, or 2 per 64 KiB of values.
     """
     packed = pack(results)
     sizes = [len(_encoder.encode(each)) for each in packed]

@@ -24,6 +24,7 @@ each other. Each module defines requests together with their answers:
     encoding       the encoding of an entry's payload
     connection_bound  which operations are tied to a connection; not re-exported
     feature_levels the feature level that each type and field needs
+    large_values   which operations have a value over 64 KiB
     events         wait completions, and events for subscribers
     common         shared types and answers
     failures       results for commands that got no answer from the state machine
@@ -51,6 +52,7 @@ from resplock.operations.feature_levels import *
 from resplock.operations.hashes import *
 from resplock.operations.internal import *
 from resplock.operations.keys import *
+from resplock.operations.large_values import *
 from resplock.operations.lists import *
 from resplock.operations.locks import *
 from resplock.operations.pubsub import *

@@ -16,6 +16,7 @@ both. Error messages match Redis exactly, except for limits that Redis does not 
     payloads.py        DUMP and RESTORE payloads: string encodings, RDB version and checksum
     rdb_values.py      the RDB encoding of each data type
     packed.py          listpack, ziplist and intset decoders
+    value_arguments.py which arguments are values, and so may fill a whole command
     key_access.py      which commands read or write their keys, for ACL checks
     unsupported.py     unsupported Redis commands, with the reasons
 """

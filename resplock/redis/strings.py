@@ -15,9 +15,8 @@ from typing import Final, TypeAlias
 
 from resplock import operations as ops
 from resplock.errors import CommandError, LimitExceeded
-from resplock.limits import ARGUMENT_BYTES_MAX, DATABASES, EXPIRY_MS_MAX, INTEGER_MAX, KEY_BYTES_MAX
+from resplock.limits import DATABASES, EXPIRY_MS_MAX, INTEGER_MAX, KEY_BYTES_MAX
 from resplock.operations import Del, SetString
-from resplock.redis.payloads import STRING_TOO_LONG_ERROR
 from resplock.redis.rdb_values import decode_value
 from resplock.types import DB_PREFIXES, LockName
 
@@ -111,13 +110,6 @@ def _parse_keys(argv: list[bytes], db: int) -> tuple[LockName, ...]:
     return tuple([parse_key(key, db) for key in argv[1:]])
 
 
-def _check_value(value: bytes) -> bytes:
-    """Check the length of a value. Clients cannot send an oversized value, but scripts can build one."""
-    if len(value) > ARGUMENT_BYTES_MAX:
-        raise LimitExceeded(STRING_TOO_LONG_ERROR)
-    return value
-
-
 def _printable(word: bytes) -> str:
     text = word[:_PRINTED_BYTES_MAX].decode("ascii", "replace")
     return "".join([letter if letter.isprintable() else "?" for letter in text])
@@ -194,7 +186,7 @@ def _parse_expiry_ms(argv: list[bytes], amount: bytes, unit_ms: int) -> int:
 
 
 def _set(argv: list[bytes], db: int) -> SetString | ops.SetIf:
-    name, value = parse_key(argv[1], db), _check_value(argv[2])
+    name, value = parse_key(argv[1], db), argv[2]
     if len(argv) == 3:
         return SetString(name, value)
     # `__wrapped__` bypasses the cache, so that long option lists are not kept in it.
@@ -235,25 +227,19 @@ def _set_options(*words: bytes) -> tuple[int, str, int, bool]:
 
 
 def _setnx(argv: list[bytes], db: int) -> SetString:
-    return SetString(
-        parse_key(argv[1], db), _check_value(argv[2]), condition="NX", returns_count=True
-    )
+    return SetString(parse_key(argv[1], db), argv[2], condition="NX", returns_count=True)
 
 
 def _setex(argv: list[bytes], db: int) -> SetString:
-    return SetString(
-        parse_key(argv[1], db), _check_value(argv[3]), _parse_expiry_ms(argv, argv[2], 1000)
-    )
+    return SetString(parse_key(argv[1], db), argv[3], _parse_expiry_ms(argv, argv[2], 1000))
 
 
 def _psetex(argv: list[bytes], db: int) -> SetString:
-    return SetString(
-        parse_key(argv[1], db), _check_value(argv[3]), _parse_expiry_ms(argv, argv[2], 1)
-    )
+    return SetString(parse_key(argv[1], db), argv[3], _parse_expiry_ms(argv, argv[2], 1))
 
 
 def _getset(argv: list[bytes], db: int) -> SetString:
-    return SetString(parse_key(argv[1], db), _check_value(argv[2]), returns_old_value=True)
+    return SetString(parse_key(argv[1], db), argv[2], returns_old_value=True)
 
 
 def _getdel(argv: list[bytes], db: int) -> ops.GetDel:
@@ -277,7 +263,7 @@ def _mset(if_absent: bool) -> Parse:
         if len(argv) % 2 == 0:
             raise wrong_arity(argv[0].decode())
         names = tuple([parse_key(key, db) for key in argv[1::2]])
-        return ops.MSet(names, tuple(map(_check_value, argv[2::2])), if_absent)
+        return ops.MSet(names, tuple(argv[2::2]), if_absent)
 
     return parse
 

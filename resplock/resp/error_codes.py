@@ -63,7 +63,8 @@ ERROR_CODES: dict[str, ErrorCode] = {
         ),
         ErrorCode(
             "OOM",
-            "The data has reached the memory limit, and the command would add more. It had no effect.",
+            "The command would add data at the memory limit, or a large write would add it near the limit. "
+            "It had no effect.",
             "Release locks, delete keys or raise `maxmemory`, then retry.",
         ),
         ErrorCode(

@@ -46,6 +46,7 @@ from resplock.limits import (
     INLINE_BYTES_MAX,
     PIPELINE_DEPTH_MAX,
 )
+from resplock.redis.value_arguments import is_value
 from resplock.resp.oversized import Oversized
 
 CRLF: Final = b"\r\n"
@@ -351,7 +352,9 @@ class Parser:
                     if length is None:
                         self._bytes_needed = len(data) - position + 1
                         break
-                    if length > ARGUMENT_BYTES_MAX:
+                    if length > ARGUMENT_BYTES_MAX and not is_value(
+                        self._arguments, len(self._arguments)
+                    ):
                         self._oversize_error = ARGUMENT_TOO_LONG.format(
                             most=ARGUMENT_BYTES_MAX, sent=length
                         )

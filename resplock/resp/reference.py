@@ -116,8 +116,8 @@ This page describes the Redis and RAFT commands, with their arguments, replies a
 **Syntax.** Command names and upper-case keywords are case-insensitive. `...` marks a repeatable argument, `<
 | >` a choice, and `[ ]` an optional argument. Options follow the positional arguments in any order, and can
 appear only once unless stated otherwise. Integers are decimal, without a plus sign, spaces or leading zeros.
-A command can have at most {limits.ARGUMENTS_MAX} arguments of at most {limits.ARGUMENT_BYTES_MAX} bytes each,
-and {limits.COMMAND_BYTES_MAX} bytes in total.
+A command can have at most {limits.ARGUMENTS_MAX} arguments, and {limits.COMMAND_BYTES_MAX} bytes in total.
+Only a [value](limits.md#large-values) can be longer than {limits.ARGUMENT_BYTES_MAX} bytes.
 
 **Keys.** A `key` is the name of a lock, from 1 to {limits.KEY_BYTES_MAX} bytes. SELECT chooses one of
 {limits.DATABASES} databases; the same key in two databases refers to two independent locks.

@@ -36,6 +36,9 @@ class Dialect(NamedTuple):
     """
     source_bytes_max: int = limits.SCRIPT_SOURCE_BYTES_MAX
     tokens_max: int = limits.SCRIPT_TOKENS_MAX
+    reply_bytes_max: int = limits.SCRIPT_REPLY_BYTES_MAX
+    has_large_values: bool = False
+    """Whether arguments and stored values can be longer than the strings that a script may create."""
 
 
 RELEASE_0_1: Final = Dialect(
@@ -53,4 +56,7 @@ RELEASE_0_6: Final = RELEASE_0_3._replace(
     source_bytes_max=limits.LONG_SCRIPT_SOURCE_BYTES_MAX,
     tokens_max=limits.LONG_SCRIPT_TOKENS_MAX,
 )
-NEWEST: Final = RELEASE_0_6
+RELEASE_0_12: Final = RELEASE_0_6._replace(
+    reply_bytes_max=limits.LONG_SCRIPT_REPLY_BYTES_MAX, has_large_values=True
+)
+NEWEST: Final = RELEASE_0_12

@@ -6,6 +6,7 @@ Pure and deterministic. All writes go through `table.LockTable.apply`, and all r
     dry_run.py   read-only execution, to reject an acquire without a log entry
     table.py     `apply`: dispatches operations, with fast paths for plain locks
     oom.py       enforcement of the memory limit
+    large_writes.py  the part of that limit that bulk data may not use
     quota.py     enforcement of `max-locks` for scripts and transactions
     removals.py  what a script or transaction has removed, to recognize an unlock at those limits
     queries.py   evaluation of all queries

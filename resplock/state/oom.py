@@ -22,7 +22,8 @@ Invariants:
 
 - a command that gets -OOM has no effect, except that a new script stays cached;
 - no command grows the data beyond the ceiling, except that a popped item is briefly charged as a `Delivery`;
-- below the limit, a command gets -OOM only if it would exceed the lower half of the reserve;
+- below the limit, a command gets -OOM only if it would exceed the lower half of the reserve, or by the rule
+  of `large_writes`;
 - from RELEASE_0_6 on, no command adds more than limits.RELEASE_GROWTH_BYTES_MAX beyond the lower half.
 """
 
@@ -35,7 +36,7 @@ from resplock import limits
 from resplock import operations as ops
 from resplock.script import script_sha1
 from resplock.script.shebang import ALLOW_OOM
-from resplock.state import removals, undo
+from resplock.state import large_writes, removals, undo
 from resplock.state.components.collections import CollectionUndoLog
 from resplock.state.components.memory import COLLECTION_OVERHEAD, LIST_ITEM_OVERHEAD, OUT_OF_MEMORY
 from resplock.state.components.records import Lock, Mode
@@ -71,13 +72,20 @@ _COUNTER_BYTES_MAX: Final = 20
 
 
 def apply_guarded(
-    store: Store, handler: Callable[[Any, int], ops.Answer], operation: Any, index: int
+    store: Store,
+    handler: Callable[[Any, int], ops.Answer],
+    operation: Any,
+    index: int,
+    is_data: bool = False,
 ) -> ops.Answer:
-    """Apply an operation in `MAY_GROW` while the data is at or near the limit, or reject it with -OOM."""
+    """Apply an operation in `MAY_GROW` while the data is at or near the limit, or reject it with -OOM.
+
+    is_data: whether the lower limit of `large_writes` applies too.
+    """
     memory = store.memory
     fencing_tokens.reclaim_keys(store)
     is_full = memory.is_full
-    if not is_full and type(operation) in _CANNOT_OVERSHOOT:
+    if not is_full and not is_data and type(operation) in _CANNOT_OVERSHOOT:
         return handler(operation, index)
     if type(operation) is ops.BlockingPop and not operation.moves:
         return handler(operation, index)  # deliveries cannot be rolled back, and add no data
@@ -94,6 +102,9 @@ def apply_guarded(
     if after_bytes > max(allowed_bytes, before_bytes):
         undo.roll_back(store, savepoint)
         outcome = OUT_OF_MEMORY
+    elif is_data and large_writes.exceeds_share(store, before_bytes):
+        undo.roll_back(store, savepoint)
+        outcome = large_writes.REJECTED
     undo.release_savepoint(store, savepoint)
     return outcome
 
@@ -157,7 +168,7 @@ def _allowed_for_program(
     may_release = growth_bytes <= _COUNTER_BYTES_MAX or bool(lost_holds or reduced)
     if not (may_release or _removes_item(store, changes.collections)):
         updates_element = any(before is not None for before in elements.values())
-        continues_work = updates_element or _allows_oom(store, operation)
+        continues_work = updates_element or allows_oom(store, operation)
         # 0 allows no growth at all.
         return ceiling_bytes - reserve_bytes if continues_work else 0
     if store.legacy.release_reserve_admits_any_growth:
@@ -228,7 +239,7 @@ def _removes_item(store: Store, changes: CollectionUndoLog) -> bool:
     return False
 
 
-def _allows_oom(store: Store, operation: Any) -> bool:
+def allows_oom(store: Store, operation: Any) -> bool:
     """Return whether a script or function has Redis's `allow-oom` flag."""
     if type(operation) is ops.FCall:
         found = store.libraries.find_function(operation.function)

@@ -597,6 +597,12 @@ class Store:
             self.last_change_number += 1
             self.watched[name] = self.last_change_number
 
+    def charge_answer(self, size: int) -> None:
+        """Charge an answer of `size` bytes to the entry's budget."""
+        if size > limits.ARGUMENT_BYTES_MAX and not self.legacy.large_answers_count_in_full:
+            size = max(size // limits.LARGE_ANSWER_DIVISOR, limits.ARGUMENT_BYTES_MAX)
+        self.reply_bytes_left -= size
+
     def add_event(
         self, kind: str, name: LockName, owner: bytes, version: int, reason: bytes = b""
     ) -> None:
@@ -607,7 +613,8 @@ class Store:
         if self.watched and kind not in _WAITER_EVENTS:
             self.touch_watched(name)
         if self.collects_events:
-            self.events.append(LockEvent(kind, name, owner, version, reason))
+            shown = owner[: limits.ARGUMENT_BYTES_MAX]  # as in `Hold.listed_owner`
+            self.events.append(LockEvent(kind, name, shown, version, reason))
             if kind in _HOLD_END_EVENTS:
                 # Redis emits no `del` when a key expires or is overwritten.
                 self._emit_del_event(name, emits_del=kind != "expired" and reason != b"replaced")

@@ -222,6 +222,7 @@ class UndoLog:
         "change_numbers",
         "collections",
         "flushed_scripts",
+        "has_large_value",
         "hold_times",
         "in_transaction",
         "journal_records",
@@ -237,6 +238,8 @@ class UndoLog:
         self.collections = CollectionUndoLog()
         self.in_transaction = False
         """Whether a transaction is running, in which case scripts share its step budget."""
+        self.has_large_value = False
+        """Whether a script has passed a large value to a command; see `large_writes`."""
         self.waiters: list[tuple[QueueEntry | None, QueueEntry | None]] = []
         """Changes to waiters, as (before, after) pairs."""
         self.change_numbers: list[tuple[LockName, int]] = []

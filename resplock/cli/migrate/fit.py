@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from resplock import limits
+from resplock.cli.migrate import writing
 from resplock.cli.migrate.keys import Key, Keys, Problems, now_ms
 from resplock.cli.migrate.servers import Server
 from resplock.state.components import memory, token_keys
@@ -27,9 +28,27 @@ def oversized(keys: Keys) -> Problems:
     for name, key in keys.items():
         if not 1 <= len(name) <= limits.KEY_BYTES_MAX:
             problems[name] = f"name is not 1 to {limits.KEY_BYTES_MAX:,} bytes long"
-        elif len(key.payload()) > limits.ARGUMENT_BYTES_MAX:
-            problems[name] = f"value larger than {limits.ARGUMENT_BYTES_MAX:,} bytes"
+        elif problem := _size_problem(name, key):
+            problems[name] = problem
     return problems
+
+
+def _size_problem(name: bytes, key: Key) -> str:
+    """Return why the command that creates a key exceeds a limit, or "" if it fits."""
+    if len(key.payload()) + len(name) <= limits.ARGUMENT_BYTES_MAX:
+        return ""
+    command = writing.create_command(name, key, limits.EXPIRY_MS_MAX)
+    argv = [word if isinstance(word, bytes) else str(word).encode() for word in command]
+    size = sum(map(len, argv))
+    if key.type != "string":  # a collection has a limit of its own, which counts an overhead
+        size += ELEMENT_BYTES * len(key.value)
+    if size > limits.COMMAND_BYTES_MAX:
+        return f"too large for one command of {limits.COMMAND_BYTES_MAX:,} bytes"
+    if len(argv) > limits.ARGUMENTS_MAX:
+        return f"larger than {limits.ARGUMENT_BYTES_MAX:,} bytes, with too many elements for one command"
+    if key.type not in ("string", "list") and max(map(len, key.value)) > limits.ARGUMENT_BYTES_MAX:
+        return f"field or member longer than {limits.ARGUMENT_BYTES_MAX:,} bytes"
+    return ""
 
 
 def skewed(keys: Keys, source: Server, target: Server) -> Problems:
@@ -76,10 +95,12 @@ def reclaimable(keys: Keys, target: Server) -> set[bytes]:
     return found
 
 
-def free_bytes(target: Server) -> int | None:
-    """Return the room below the target's memory limit, or None if it has no limit."""
+def free_bytes(target: Server, largest_bytes: int) -> int | None:
+    """Return the target's room for keys of up to `largest_bytes`, or None if it has no memory limit."""
     info = target.info
     limit = int(info.get("maxmemory_effective", info.get("maxmemory", 0)))
+    if target.is_resplock and largest_bytes > limits.SMALL_WRITE_BYTES_MAX:
+        limit = limit * limits.LARGE_WRITES_PERCENT // 100
     used = int(info.get("used_memory_estimate", info.get("used_memory", 0)))
     return max(limit - used, 0) if limit else None
 

@@ -119,8 +119,8 @@ class Migration:
 
     def _check_memory(self, originals: Keys, copies: Keys) -> list[str]:
         names = originals.keys() - copies.keys() - fit.reclaimable(originals, self._target)
-        needed = sum(fit.needed_bytes(name, originals[name], self._target) for name in names)
-        free = fit.free_bytes(self._target)
+        sizes = [fit.needed_bytes(name, originals[name], self._target) for name in names]
+        needed, free = sum(sizes), fit.free_bytes(self._target, max(sizes, default=0))
         room = "no limit" if free is None else f"{free:,} free"
         summary = f"memory: about {needed:,} bytes needed, and the target has {room}"
         if free is not None and needed > free:

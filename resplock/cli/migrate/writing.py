@@ -10,6 +10,7 @@ import math
 from collections.abc import Callable
 from itertools import chain
 
+from resplock import limits
 from resplock.cli.migrate.keys import Key, Keys, now_ms
 from resplock.cli.migrate.servers import Command, Server
 from resplock.state.components import token_keys
@@ -48,8 +49,8 @@ def rehearse(target: Server, keys: Keys) -> None:
     """
     commands: dict[object, Command] = {}
     for name, key in keys.items():
-        kind = (key.type, key.has_ttl, len(key.value) > _SCRIPT_ELEMENTS_MAX)
-        if kind not in commands and (command := _command(name, key, None, now_ms())):
+        command = _command(name, key, None, now_ms())
+        if command and (kind := (key.type, key.has_ttl, command[0])) not in commands:
             commands[kind] = command
             if command[0] == b"EVAL":  # the commands in the script need permissions too
                 verb, *arguments = _add_command(key)
@@ -75,10 +76,17 @@ def _command(name: bytes, key: Key, copy: Key | None, sent_ms: float) -> Command
             return None  # it has expired, and 0 would mean no expiry
     if copy is not None:
         return (b"PEXPIRE", name, ttl_ms, b"GT") if copy.earliest_ms < key.latest_ms else None
+    return create_command(name, key, ttl_ms)
+
+
+def create_command(name: bytes, key: Key, ttl_ms: int) -> Command:
+    """Return the command that creates a key, unless it exists."""
     if key.type == "string":
         return (b"SET", name, key.value, b"NX", *((b"PX", ttl_ms) if ttl_ms else ()))
     if len(key.value) > _SCRIPT_ELEMENTS_MAX:
-        return (b"RESTORE", name, ttl_ms, key.payload())
+        # resplock limits a payload to one ordinary argument, but a script's arguments may fill the command.
+        if len(payload := key.payload()) <= limits.ARGUMENT_BYTES_MAX:
+            return (b"RESTORE", name, ttl_ms, payload)
     return (b"EVAL", _CREATE, 1, name, ttl_ms, *_add_command(key))
 
 

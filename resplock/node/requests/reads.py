@@ -23,6 +23,7 @@ from resplock.operations import HGet, Query, Result, Values, keys_read_by
 from resplock.raft.core import RaftCore
 from resplock.raft.ready import ReadState
 from resplock.state import queries
+from resplock.state.redis.hashes import hmget_error
 from resplock.state.table import LockTable
 from resplock.types import LockName, TimestampMs
 
@@ -178,12 +179,9 @@ def evaluate(table: LockTable, query: Query, stamp_ms: TimestampMs) -> Result:
         answer = queries.evaluate(table, query, stamp_ms)
     except CommandError as error:
         return error
-    # The state machine limits all other replies. It charges a logged HMGET to its entry's budget instead.
-    if type(query) is HGet and type(answer) is Values:
-        if sum([len(value) for value in answer.values if value]) > limits.HMGET_BYTES_MAX:
-            return CommandError(
-                f"the reply would have more than {limits.HMGET_BYTES_MAX} bytes: request each field once"
-            )
+    # The state machine limits this reply only from feature level RELEASE_0_12 on.
+    if type(query) is HGet and type(answer) is Values and (rejection := hmget_error(answer)):
+        return CommandError(rejection.text)
     return answer
 
 

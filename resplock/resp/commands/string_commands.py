@@ -49,12 +49,12 @@ def _expiry(unit: str, *, absolute: bool = False, allow_past: bool = False) -> I
 
 
 _GLOSSARY = Glossary(
-    f"""
+    """
     * key: The lock.
     * key ...: The locks.
     * key1: The first lock.
     * key2: The second lock.
-    * value: The owner: 0 to {ARGUMENT_BYTES_MAX} bytes.
+    * value: The owner, or any other value. It may fill the whole command.
     * IFEQ: Only if the key has this value.
     * EX: The time until the key expires.
     * PX: The time until the key expires.

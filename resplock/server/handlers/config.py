@@ -185,7 +185,7 @@ SETTINGS: dict[str, Setting] = {
     "node-id": Setting(lambda context: context.settings.node_id),
     "notify-keyspace-events": Setting(lambda _: "AKE", _prepare_events),
     "port": Setting(lambda context: 0 if context.settings.is_plain_port_closed else context.port),
-    "proto-max-bulk-len": Setting(lambda _: limits.ARGUMENT_BYTES_MAX),
+    "proto-max-bulk-len": Setting(lambda _: limits.COMMAND_BYTES_MAX),
     "protected-mode": Setting(lambda context: "yes" if context.settings.protected_mode else "no"),
     "replica-read-only": Setting(lambda _: "yes"),
     "requirepass": Setting(lambda context: "********" if context.settings.requirepass else ""),

@@ -165,6 +165,8 @@ class MemoryMeter:
         "bounds_tracked_keys",
         "budgeted_reply_bytes",
         "guard_bytes",
+        "large_write_bytes",
+        "large_write_guard_bytes",
         "limits",
         "overshoot_bytes",
         "threshold_bytes",
@@ -187,6 +189,10 @@ class MemoryMeter:
         """The most that a command may grow the data to if it starts below the limit: half of the reserve."""
         self.guard_bytes = _UNLIMITED
         """The size from which a single command could exceed `overshoot_bytes`; at most the limit."""
+        self.large_write_bytes = _UNLIMITED
+        """The most that a large write may grow the data to; see `large_writes`."""
+        self.large_write_guard_bytes = _UNLIMITED
+        """The size from which a single command could exceed `large_write_bytes`."""
         self.bounds_tracked_keys = False
         """Whether `tracked_key_bytes_max` applies, which depends on the feature level."""
         self._pressure_bytes = _UNLIMITED
@@ -268,6 +274,7 @@ class MemoryMeter:
         self._update_reply_budget()
         if enforced is None:
             self.overshoot_bytes = self.guard_bytes = self._pressure_bytes = _UNLIMITED
+            self.large_write_bytes = self.large_write_guard_bytes = _UNLIMITED
             self._reserve_bytes = 0
             return
         limit_bytes = enforced.limit_bytes
@@ -276,6 +283,8 @@ class MemoryMeter:
         )
         self.overshoot_bytes = limit_bytes + self._reserve_bytes // 2
         self.guard_bytes = min(self.overshoot_bytes - limits.COMMAND_GROWTH_BYTES_MAX, limit_bytes)
+        self.large_write_bytes = limit_bytes // 100 * limits.LARGE_WRITES_PERCENT
+        self.large_write_guard_bytes = self.large_write_bytes - limits.COMMAND_GROWTH_BYTES_MAX
         self._pressure_bytes = limit_bytes // 100 * limits.MEMORY_PRESSURE_PERCENT
 
     def set_limits(self, voters: tuple[NodeMemoryLimit, ...]) -> None:

@@ -142,7 +142,7 @@ class Journal:
             for name in losses.by_lock:
                 lock = store.locks.get(name) or FREE_LOCK
                 for hold in self.open_holds(name, lock):
-                    losses.note_grant(name, hold.owner, hold.sender, hold.version, lock.mode)
+                    losses.note_grant(name, hold.listed_owner, hold.sender, hold.version, lock.mode)
         except Exception as error:
             self.error = error
 

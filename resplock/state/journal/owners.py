@@ -58,4 +58,6 @@ class KnownOwners:
 
     def holder(self, hold: Hold, lock: Lock) -> Holder:
         """Describe one of a lock's holders."""
-        return Holder(hold.owner, self.is_opaque_hold(hold, lock.mode), hold.sender, hold.version)
+        return Holder(
+            hold.listed_owner, self.is_opaque_hold(hold, lock.mode), hold.sender, hold.version
+        )

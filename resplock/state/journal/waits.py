@@ -323,7 +323,7 @@ class WaitTracker:
         """Add `share_ms` to each holder's total."""
         caused = contention.caused_ms
         for hold in lock.holds:
-            label = service_of(hold.sender) or hold.owner
+            label = service_of(hold.sender) or hold.listed_owner
             if label in caused:
                 caused[label] += share_ms
                 continue

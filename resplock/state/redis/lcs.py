@@ -32,6 +32,8 @@ def lcs(store: Store, query: Lcs) -> Bulk | Number | LcsMatches | WrongType:
     one, other = values
     if len(one) * len(other) > LCS_CELLS_MAX:
         raise LimitExceeded(_TOO_LONG)
+    if not (one and other):
+        one = other = b""  # nothing matches, and the other value may be large
     lengths = _length_table(one, other)
     if query.reply_kind == "LEN":
         return Number(lengths[-1][-1])

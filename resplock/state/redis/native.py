@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from resplock import limits
 from resplock.acl.server_channels import SERVER_CHANNEL
 from resplock.operations import Eval
 from resplock.script import dialects, script_sha1
@@ -47,6 +48,14 @@ _COMMANDS: Final[dict[NativeScript, frozenset[bytes]]] = {
 """The commands that a native script stands for. Read locks are missing, because they use undeclared keys."""
 _KEYS_MAX: Final = 3
 """The most keys that any of those scripts uses."""
+
+
+def is_small_call(operation: Eval) -> bool:
+    """Return whether no argument is a large value, which needs the interpreter's checks and its rollback."""
+    for argument in operation.arguments:  # noqa: SIM110 - the compiled build runs a plain loop faster
+        if len(argument) > limits.SCRIPT_STRING_BYTES_MAX:
+            return False
+    return True
 
 
 def is_permitted(store: Store, native: NativeScript, operation: Eval) -> bool:

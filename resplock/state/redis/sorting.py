@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from resplock.errors import CommandError
-from resplock.limits import SORT_LOOKUPS_MAX
+from resplock.limits import ARGUMENT_BYTES_MAX, SORT_LOOKUPS_MAX
 from resplock.operations import Answer, Rejected, Sort, SortRo, Values, WrongType
 from resplock.redis.sorted_sets import parse_decimal_score
 from resplock.redis.sorting import SELF_PATTERN, parse_pattern
@@ -29,7 +29,8 @@ from resplock.types import LockName
 
 _NOT_NUMBERS: Final = Rejected("One or more scores can't be converted into double")
 _TOO_MANY_LOOKUPS: Final = Rejected(f"BY and GET look at more than {SORT_LOOKUPS_MAX} keys")
-LIMIT_ERRORS: Final[tuple[Rejected, ...]] = (_TOO_MANY_LOOKUPS,)
+_WEIGHT_TOO_LONG: Final = Rejected(f"BY cannot compare a value over {ARGUMENT_BYTES_MAX} bytes")
+LIMIT_ERRORS: Final[tuple[Rejected, ...]] = (_TOO_MANY_LOOKUPS, _WEIGHT_TOO_LONG)
 """Errors for limits that Redis does not have."""
 _SORTABLE: Final = (Mode.LIST, Mode.SET, Mode.SORTED_SET)
 
@@ -137,6 +138,10 @@ def _sorted_elements(store: Store, query: SortRo, collection: Collection) -> lis
                 members.sort()
             return members[::-1] if query.is_reversed else members
         values = _lookup_pattern(store, query.name[:1], by_pattern, members)
+        # Every item of a list can refer to the same value, which is then copied or parsed for each.
+        longest = max([len(each) for each in values if each], default=0)
+        if longest > ARGUMENT_BYTES_MAX and not store.legacy.lacks_large_values:
+            return _WEIGHT_TOO_LONG
     keys: list[Any]
     if query.is_alpha:  # missing values sort first
         # The prefix sorts an empty value after a missing one.

@@ -33,7 +33,7 @@ from msgspec.structs import replace
 from resplock import limits
 from resplock import operations as ops
 from resplock.errors import CommandError
-from resplock.state import queries, quota, undo
+from resplock.state import large_writes, queries, quota, undo
 from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.state.legacy import old_transactions
 from resplock.state.locks import releases
@@ -120,6 +120,12 @@ def execute(
     outcome = _run_steps(store, operation.steps, index, apply_step)
     if store.memory.has_overshot(savepoint.used_bytes, changes.reply_cache.buffered_bytes):
         outcome = OUT_OF_MEMORY
+    elif large_writes.exceeds_share(store, savepoint.used_bytes) and (
+        changes.has_large_value
+        or large_writes.is_blind(operation)
+        or ops.has_large_value(operation)
+    ):
+        outcome = large_writes.REJECTED
     elif quota.is_exceeded(store, operation):
         outcome = quota.EXCEEDED
     if isinstance(outcome, ops.Rejected):
@@ -175,7 +181,8 @@ def _run_steps(
     store.transaction_steps_left -= steps_taken
     store.keys_left += keys_left - limits.KEYS_PER_ENTRY
     store.script_steps_left = script_steps_left
-    store.reply_bytes_left = answer_bytes_left - limits.TRANSACTION_REPLY_BYTES_MAX + bytes_left
+    store.reply_bytes_left = answer_bytes_left
+    store.charge_answer(limits.TRANSACTION_REPLY_BYTES_MAX - bytes_left)
     if error:
         return ops.Rejected(f"Transaction discarded because of: {error}", "EXECABORT")
     return OUT_OF_MEMORY if is_too_large else ops.ExecResult(tuple(results))
@@ -265,7 +272,7 @@ def evaluate_logged_query(table: LockTable, operation: ops.LoggedQuery, index: i
         return _BUSY
     table.transaction_steps_left -= step_cost(table, operation)
     answer = evaluate_in_apply(table, operation.query, index)
-    table.reply_bytes_left -= max(0, _reply_size(operation, answer) - limits.OWNER_BYTES_MAX)
+    table.charge_answer(max(0, _reply_size(operation, answer) - limits.OWNER_BYTES_MAX))
     return answer
 
 

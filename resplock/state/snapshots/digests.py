@@ -87,7 +87,8 @@ class TableDigest:
                     yield from self._add_incrementally(name, lock)
                 else:
                     self._add(name, _lock_digest(name, lock))
-                count += holds
+                # A string's value takes about as long to hash as one record per KiB.
+                count += holds + (len(lock.holds[0].owner) >> 10 if lock.holds else 0)
                 if count >= _RECORDS_PER_STEP:
                     count = 0
                     yield True

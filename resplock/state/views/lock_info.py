@@ -48,7 +48,7 @@ def lock_info(
         client = client_details(hold.sender, hides_addresses=hides_addresses)
     return LockInfo(
         name=name,
-        owner=hold.owner if has_single_owner else None,
+        owner=hold.listed_owner if has_single_owner else None,
         mode=mode.name.lower(),
         version=hold.version,
         acquired_at=UnixMs(hold.acquired_at),

@@ -203,8 +203,8 @@ class _Filter:
     def _matches_hold(self, hold: Hold) -> bool:
         query = self._query
         if query.owner:
-            self.steps += self._owner_steps * len(hold.owner)
-            if not self._owner_matches(hold.owner):
+            self.steps += self._owner_steps * len(hold.listed_owner)
+            if not self._owner_matches(hold.listed_owner):
                 return False
         if not self._matches_expiry(hold):
             return False

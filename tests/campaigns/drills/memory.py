@@ -47,7 +47,8 @@ def _collection(number: int) -> tuple[object, ...]:
 
 FLOODS: dict[str, Callable[[int], tuple[object, ...]]] = {
     "small locks": lambda n: ("LOCK.ACQUIRE", f"flood/{n}", f"{n:036}", "TTL", _HOUR_MS),
-    "large values": lambda n: ("SET", f"flood/{n}", f"{n:060000}"),
+    # Without NX, these would stop at the share of large writes.
+    "large values": lambda n: ("SET", f"flood/{n}", f"{n:060000}", "NX"),
     "collections": _collection,
     "waiters": lambda n: (
         *("LOCK.ENQUEUE", f"flood/{n // 10}", f"{n:036}", "TTL", _HOUR_MS),

@@ -193,6 +193,20 @@ def test_copies_values_that_exceed_one_reply(pair: Pair) -> None:
     assert target.dbsize() == 150
 
 
+@both_directions
+def test_copies_large_values(pair: Pair) -> None:
+    source, target = pair
+    large = b"x" * 1_000_000
+    fields = {b"%d" % number: b"v" for number in range(200)} | {b"large": large}
+    source.set("string", large, px=HOUR_MS)
+    source.hset("hash", mapping=fields)
+    source.rpush("list", "first", large)
+    assert_succeeded(migrate(source.url, target.url))
+    assert target.get("string") == large
+    assert target.hgetall("hash") == fields
+    assert target.lrange("list", 0, -1) == [b"first", large]
+
+
 def test_copies_only_matching_keys_and_reports_the_rest(pair: Pair) -> None:
     source, target = pair
     source.mset({"a:1": 1, b"\xff1": 1, "cache": 1, "moved": 1})
@@ -545,11 +559,13 @@ def test_dry_run_reports_types_sizes_and_memory(
     source, target = start_redis(), make_server("--maxmemory=1mb").start()
     source.fill("SET k# me", 2000)
     source.fill("SADD many #", 10_001)
-    source.mset({"n" * 1025: 1, "large": "x" * 65537})
+    source.mset({"n" * 1025: 1, "large": "x" * (1 << 20)})
+    source.sadd("member", "x" * 65537)
     source.xadd("events", {"a": 1})
     assert_failed(
         migrate(source.url, url(target.port), "--dry-run", "*"),
-        *("stream.*events", "elements.*many", "name is not.*nnn", "larger.*large"),
+        *("stream.*events", "elements.*many", "name is not.*nnn", "one command.*large"),
+        "longer than.*member",
         "not enough memory",
     )
 

@@ -107,7 +107,7 @@ async def test_oversized_command_fails_without_closing_connection(
         await resolve(client.delete(*keys))
     with pytest.raises(program.module.ResponseError, match=r"at most 1024 are allowed.* got 1501"):
         await resolve(client.mget(keys))
-    with pytest.raises(program.module.ResponseError, match=r"at most 65536 bytes.* got 5000000"):
+    with pytest.raises(program.module.ResponseError, match=r"at most 1048576 bytes.* got 5000"):
         await resolve(client.set(key, b"x" * 5_000_000))
     assert await call(client, "CLIENT", "ID") == connection
 

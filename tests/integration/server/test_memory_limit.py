@@ -46,9 +46,10 @@ def wait_for_limit(server: ServerProcess, limit_bytes: int) -> None:
 
 
 def fill(server: ServerProcess) -> None:
+    """Reach the limit. A write of this size can do that only as a lock."""
     with server.wire() as wire:
         for number in count():
-            if (reply := wire.call("SET", f"cache/{number}", VALUE)) != "OK":
+            if (reply := wire.call("SET", f"cache/{number}", VALUE, "NX")) not in ("OK", None):
                 assert reply == OOM
                 return
             assert number < 100
@@ -62,6 +63,16 @@ def client(server: ServerProcess) -> Iterator[redis.Redis]:
         opened.config_set("maxmemory", "1mb")
         wait_for_limit(server, LIMIT_BYTES)
         yield opened
+
+
+def test_cached_pages_leave_room_for_locks(client: redis.Redis) -> None:
+    page = bytes(200_000)
+    for number in range(4):
+        client.set(f"page/{number}", page)
+    with pytest.raises(redis.OutOfMemoryError, match="reserved for locks"):
+        client.set("page/4", page)
+    assert all(client.lock(f"lock/{number}", 60).acquire(blocking=False) for number in range(200))
+    assert client.get("page/0") == page
 
 
 def test_held_lock_is_kept_and_new_one_gets_oom(server: ServerProcess, client: redis.Redis) -> None:
@@ -81,8 +92,8 @@ def test_run_once_records_finished_job_but_starts_no_new_job(
 ) -> None:
     script = (
         f"import redis; client = redis.Redis(port={server.port}); "
-        "client.mset({n: bytes(60000) for n in range(15)}); "
-        "client.mset({n: bytes(60000) for n in range(15, 20)})"
+        "client.msetnx({n: bytes(60000) for n in range(15)}); "
+        "client.msetnx({n: bytes(60000) for n in range(15, 20)})"
     )
     job = (*COMMAND, "run", f"--port={server.port}", "--ttl=10m", "--lock=job")
     done = run(*job, "--once=monday", "--", sys.executable, "-c", script)

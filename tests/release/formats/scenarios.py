@@ -463,6 +463,36 @@ def deadlocks_span_users(log: LogBuilder) -> None:
     log.send("LOCK.ACQUIRE x b WAIT 100", connection=2)
 
 
+@scenario
+def lacks_large_values(log: LogBuilder) -> None:
+    # Only the text of a caught error could be longer than 64 KiB.
+    long = "local _, long = pcall(function() error(string.rep('x', 65536)) end) "
+    log.send(script(long + "return redis.call('set', 'x', long)"))
+    log.send(script(long + "return redis.call('mset', 'x', long)"))
+    log.send(script(long + "return redis.call('hset', 'x', 'f', long)"))
+    log.send(script("return #redis.call('hget', 'x', 'f')"))
+    log.send(f"HMGET x {'f ' * 64}")
+    log.send("RPUSH y x", "SORT y BY *->f ALPHA")
+
+
+@scenario
+def hset_counts_replaced_values(log: LogBuilder) -> None:
+    fill = "for n = 1, 15 do redis.call('hset', 'x', n, ARGV[1]) end "
+    log.send(script(fill + "return redis.call('hset', 'x', 1, ARGV[1])", b"v" * 65_536))
+
+
+@scenario
+def large_answers_count_in_full(log: LogBuilder) -> None:
+    log.limits |= {"ANSWER_BYTES_PER_ENTRY": 70_000}
+    log.send(*[script("local v = string.rep('v', 40000) return {v, v}")] * 2)
+
+
+@scenario
+def large_writes_fill_memory(log: LogBuilder) -> None:
+    log.limit_memory(5_000)
+    log.send("SETRANGE x 4096 v")
+
+
 # --- snapshot formats -----------------------------------------------------------------------------
 
 

@@ -127,6 +127,8 @@ class Knobs:
     """The probability that a server starts without leases. If nonzero, election timeouts also vary."""
     leader_priorities: tuple[int, ...] = (1,)
     """The priorities of n1, n2 and so on, repeated as needed."""
+    large_values: float = 0.0
+    """The share of the flood's commands that write a long string. Some strings are over 64 KiB."""
     memory_limits: tuple[int, ...] = ()
     """The `maxmemory` of n1, n2 and so on, repeated as needed. A negative size is a default limit."""
     fenced_locks: float = 0.0
@@ -442,6 +444,7 @@ def draw_commands_at_limits(rng: random.Random, knobs: Knobs) -> Knobs:
     if knobs.has_script_floods:
         return replace(knobs, has_reply_flood=roll < 0.5)
     if knobs.memory_limits:
+        knobs = replace(knobs, large_values=rng.choice((0.0, 0.2)))
         # The reference model does not see the flood's cached replies, so they must not displace anything.
         has_room = knobs.requests_max == Knobs.requests_max and knobs.ends_per_entry > 1
         if has_room and roll < 0.5:  # only bursts reach the upper half of the reserve

@@ -342,6 +342,14 @@ def test_flood_reaches_the_memory_limit_through_failovers_and_limit_changes() ->
     assert report.terms > 1
 
 
+def test_large_writes_are_rejected_first_without_violation() -> None:
+    knobs = replace(draw(World(1).rng("knobs")), **MEMORY | {"large_values": 0.5})
+    report = Simulation(1, knobs=knobs).run()
+    assert report.violation == ""
+    assert report.coverage["large value"] > 0
+    assert report.coverage["large write rejected"] > 10
+
+
 def test_rename_and_copy_occur_without_violation() -> None:
     knobs = replace(draw(World(1).rng("knobs")), **STRINGS, renames=0.8)
     report = Simulation(1, knobs=knobs).run()

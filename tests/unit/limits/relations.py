@@ -38,6 +38,12 @@ RELATIONS = (
     "ARGUMENTS_MAX <= KEYS_PER_ENTRY",
     "SCRIPT_STEPS_MAX <= SCRIPT_TOTAL_STEPS_MAX <= SCRIPT_STEPS_PER_ENTRY",
     "TRANSACTION_STEPS_MAX <= TRANSACTION_STEPS_PER_ENTRY",
+    # Any stored value can be read, and returned by a script together with other elements.
+    "COMMAND_BYTES_MAX <= min(VALUES_BYTES_MAX, COLLECTION_BYTES_MAX, TRANSACTION_REPLY_BYTES_MAX)",
+    "COMMAND_BYTES_MAX + SCRIPT_REPLY_BYTES_MAX <= LONG_SCRIPT_REPLY_BYTES_MAX",
+    "2 * COMMAND_BYTES_MAX // SCRIPT_BYTES_PER_STEP < SCRIPT_STEPS_MAX",
+    # Both names mark the start of large values.
+    "SCRIPT_STRING_BYTES_MAX == ARGUMENT_BYTES_MAX",
     # A connection is paused before it is closed.
     "OUTPUT_PAUSE_BYTES < OUTPUT_BUFFER_BYTES_MAX <= PUBSUB_BUFFER_BYTES_MAX <= CLIENTS_BYTES_MAX",
     # A specific limit is within the general one.

@@ -266,8 +266,8 @@ def test_command_with_too_many_arguments_is_rejected() -> None:
 
 def test_oversized_argument_is_rejected() -> None:
     text = "argument too long: at most 65536 bytes are allowed, got 65537"
-    assert oversize_error_of(array(b"SET", b"a", b"x" * 65_537)) == text
-    assert oversize_error_of(array(b"SET", b"a", b"\r\n" * 32_768 + b"x", b"PX", b"9")) == text
+    assert oversize_error_of(array(b"SADD", b"a", b"x" * 65_537)) == text
+    assert oversize_error_of(array(b"SADD", b"a", b"\r\n" * 32_768 + b"x", b"PX", b"9")) == text
 
 
 def test_command_over_total_size_limit_is_rejected() -> None:
@@ -298,7 +298,7 @@ def test_framing_of_skipped_oversized_command_is_validated() -> None:
 def test_oversized_command_is_skipped_without_buffering() -> None:
     parser = Parser()
     piece = b"x" * 65_536
-    parser.feed(array(b"SET", b"a", piece)[:-2].replace(b"65536", b"%d" % (1600 * 65_536)))
+    parser.feed(array(b"SADD", b"a", piece)[:-2].replace(b"65536", b"%d" % (1600 * 65_536)))
     with allocates_at_most(400_000):
         for _ in range(1599):
             assert parser.commands() == []

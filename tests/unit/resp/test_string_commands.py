@@ -6,7 +6,7 @@ import pytest
 
 from resplock import operations as ops
 from resplock.errors import CommandError
-from resplock.limits import ARGUMENT_BYTES_MAX, INTEGER_MAX, KEY_BYTES_MAX, SCAN_COUNT_MAX
+from resplock.limits import INTEGER_MAX, KEY_BYTES_MAX, SCAN_COUNT_MAX
 from resplock.redis import keyspace
 from resplock.redis.strings import GRAMMARS
 from resplock.resp.command import Group
@@ -334,12 +334,3 @@ def test_empty_or_oversized_key_is_rejected(name: bytes) -> None:
     for key in (b"", b"k" * (KEY_BYTES_MAX + 1)):
         with pytest.raises(CommandError, match=f"key must be 1 to 1024 bytes, got {len(key)}"):
             bind([name, key, *[b"1"] * (arity - 2)])
-
-
-@pytest.mark.parametrize("text", ["SET k v", "SETNX k v", "SETEX k 1 v", "PSETEX k 1 v"])
-def test_oversized_string_value_is_rejected(text: str) -> None:
-    """Only a script can build such a value, because the parser rejects it from clients."""
-    words = text.encode().split()
-    bind([*words[:-1], b"v" * ARGUMENT_BYTES_MAX])
-    with pytest.raises(CommandError, match="string exceeds maximum allowed size"):
-        bind([*words[:-1], b"v" * (ARGUMENT_BYTES_MAX + 1)])

@@ -8,7 +8,7 @@ from typing import Any
 from resplock import limits
 from resplock import operations as ops
 from resplock.node.memory_limits import MemoryLimitTracker
-from resplock.state import oom, removals, undo
+from resplock.state import large_writes, oom, removals, undo
 from resplock.state.components import token_keys
 from resplock.state.components.collections import Collections
 from resplock.state.components.memory import MemoryMeter, waiter_bytes
@@ -39,12 +39,14 @@ MEMORY = QUEUES | {
     "memory_limits": (150_000, 100_000, -200_000),
     "flood_burst": 0,
     "fenced_locks": 0.0,
+    "large_values": 0.0,
     "faults": {"kill": 1500 * MS, "maxmemory": 2 * S},
     "faulty": 10 * S,
 }
 _FLOOD = MEMORY | {"flood_burst": 30, "faults": {"kill": 4 * S}}
 _FENCED = MEMORY | {"fenced_locks": 0.4}
 _ONE_NODE = {"servers": 1, "clients": 2, "memory_limits": (60_000,), "faults": {}}
+_LARGE = MEMORY | {"large_values": 0.5, "faults": {"kill": 4 * S}}
 _REENTRANT = _FLOOD | _ONE_NODE | {"reentrant_locks": 0.3}
 
 
@@ -215,3 +217,21 @@ def transaction_continues_after_oom(patch: Patch) -> None:
 def inner_release_cannot_use_memory_reserve(patch: Patch) -> None:
     """I42: the holder of a reentrant lock cannot release it, because the reply would have to be cached."""
     force_legacy_rule(patch, "inner_release_lacks_reserve", is_set=True)
+
+
+@mutant_with(**_LARGE)
+def large_writes_fill_memory(patch: Patch) -> None:
+    """I72: cached pages use up the memory, and the next lock gets -OOM."""
+    force_legacy_rule(patch, "large_writes_fill_memory", is_set=True)
+
+
+@mutant_with(**_LARGE)
+def lock_with_long_value_counts_as_data(patch: Patch) -> None:
+    """I72: SET NX and lock scripts get -OOM earlier than in 0.11.0."""
+    patch.setattr(large_writes, "is_blind", lambda _: True)
+
+
+@mutant_with(**_LARGE)
+def large_value_with_condition_counts_as_lock(patch: Patch) -> None:
+    """I72: one SET NX can use up the memory that is reserved for locks and releases."""
+    patch.setattr(ops, "has_large_value", lambda _: False)

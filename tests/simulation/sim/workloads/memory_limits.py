@@ -1,4 +1,4 @@
-"""The memory limit: a client that fills and drains the cluster, changing limits, and I40 to I45 and I56.
+"""The memory limit: a client that fills and drains the cluster, changing limits, and I40 to I45, I56 and I72.
 
 The observer reports whole entries, but the rules concern single commands. So the checker replays each entry
 on a state machine of its own, one command at a time.
@@ -15,12 +15,12 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from resplock import limits
+from resplock import levels, limits
 from resplock import operations as ops
 from resplock.node.messages import MemoryLimit
 from resplock.operations.transactions import keys_read_by
 from resplock.script import script_sha1
-from resplock.state import oom
+from resplock.state import large_writes, oom
 from resplock.state.components.memory import OUT_OF_MEMORY, reply_bytes
 from resplock.state.locks.releases import expire_overdue_together
 from resplock.state.redis import fencing_tokens
@@ -57,6 +57,8 @@ _RELEASE_GROWTH_BYTES = 2_048
 """The most that a command may add in the upper half of the reserve."""
 _COUNTER_BYTES = 20
 """What any script may add at the limit, so that a semaphore's counter can gain digits."""
+_SMALL_WRITE_BYTES, _LARGE_WRITES_PERCENT, _OLD_VALUE_BYTES = 4_096, 85, 65_536
+_OOM = (OUT_OF_MEMORY, large_writes.REJECTED)
 
 _PREFIX = lock_name(0, b"filler/")
 _FILLERS = [LockName(b"%b%d" % (_PREFIX, number)) for number in range(60)]
@@ -65,6 +67,8 @@ _REENTRANT = LockName(_PREFIX + b"reentrant")
 _ADD = b"for n = 1, ARGV[1] do redis.call('zadd', KEYS[1], 0, ARGV[2] .. n) end "
 _COUNT_AND_ADD = b"redis.call('hincrby', KEYS[2], 'count', ARGV[3]) " + _ADD
 """Looks like a reentrant acquire or like a release, depending on the sign of the increment."""
+_STORE = b"return redis.call('set', KEYS[1], ARGV[1])"
+_STORE_IF_FREE = b"if redis.call('exists', KEYS[1]) == 0 then " + _STORE + b" end"
 _NEVER_GROW = (
     *(ops.Release, ops.Renew, ops.KeepAlive, ops.Break, ops.Cancel),
     *(ops.Del, ops.DelEx, ops.GetDel, ops.Expire, ops.RemoveElements, ops.ListPop, ops.LoggedQuery),
@@ -96,6 +100,9 @@ class FloodClient(UpgradeClient):
         share = self._simulation.knobs.reentrant_locks
         if share and rng.random() < share:
             return self._draw_reentrant()
+        share = self._simulation.knobs.large_values
+        if share and rng.random() < share:
+            return self._draw_long_string()
         name, roll = rng.choice(_FILLERS), rng.random()
         if self._simulation.world.now // _PHASE % 3 == 2:
             return ops.Exec(tuple(map(ops.Del, rng.sample(_FILLERS, 3))))
@@ -115,6 +122,15 @@ class FloodClient(UpgradeClient):
         return ops.Eval(
             source, (name, _COUNTER), (b"%d" % count, prefix, b"-1" if roll > 0.9 else b"1")
         )
+
+    def _draw_long_string(self) -> ops.Operation:
+        """Return a write that adds over 4 KiB. Unless its value is large, it is data only if it is blind."""
+        rng = self._rng
+        name, is_lock = rng.choice(_FILLERS), rng.random() < 0.5
+        value = bytes(_OLD_VALUE_BYTES + 1 if rng.random() < 0.1 else _SMALL_WRITE_BYTES)
+        write = ops.SetString(name, value, condition="NX" if is_lock else "")
+        script = ops.Eval(_STORE_IF_FREE if is_lock else _STORE, (name,), (value,))
+        return rng.choice((write, ops.Exec((write,)), script))
 
     def _draw_reentrant(self) -> ops.Operation:
         """Return an acquire, or a command whose reply is cached. Most releases are inner ones."""
@@ -215,8 +231,9 @@ class MemoryLimitScenario:
             if type(operation) in oom.MAY_GROW:
                 self._reclaim_token_keys()
             before_bytes = shadow.memory.used_bytes
-            if outcome == OUT_OF_MEMORY:
-                self._check_rejected(operation, index)
+            self._check_large_value(operation)
+            if outcome in _OOM:
+                self._check_rejected(operation, outcome, index)
                 continue
             results = outcome.results if isinstance(outcome, ops.ExecResult) else None
             if results and OUT_OF_MEMORY in results:
@@ -264,7 +281,22 @@ class MemoryLimitScenario:
         after = len(shadow.queues), *map(shadow.locks.get, names)
         return names if after != before else ()
 
-    def _check_rejected(self, operation: ops.Operation, index: int) -> None:
+    def _check_large_value(self, operation: ops.Operation) -> None:
+        if len(_string_of(operation)) > _OLD_VALUE_BYTES:
+            self._coverage["large value"] += 1
+            if (level := self._shadow.feature_level) < levels.RELEASE_0_12:
+                raise Violation(f"I72: a large value was logged at feature level {level}")
+
+    def _exceeds_share(
+        self, operation: ops.Operation, before_bytes: int, growth_bytes: int
+    ) -> bool:
+        """Return whether I72 forbids a command to add this much."""
+        if self._shadow.feature_level < levels.RELEASE_0_12 or not _is_data(operation):
+            return False
+        share_bytes = self._limit_bytes * _LARGE_WRITES_PERCENT // 100
+        return growth_bytes > _SMALL_WRITE_BYTES and before_bytes + growth_bytes > share_bytes > 0
+
+    def _check_rejected(self, operation: ops.Operation, outcome: ops.Answer, index: int) -> None:
         shadow = self._shadow
         used_bytes, before = shadow.memory.used_bytes, _data_of(shadow)
         shadow._apply_operation(operation, index)
@@ -272,6 +304,11 @@ class MemoryLimitScenario:
             raise Violation(f"I43: {operation} got -OOM, but has changed the state")
         self._rejected[repr(operation)] += 1
         self._coverage[f"OOM: {type(operation).__name__}"] += 1
+        if outcome == large_writes.REJECTED:
+            self._coverage["large write rejected"] += 1
+            if not self._exceeds_share(operation, used_bytes, _growth_bytes_max(operation)):
+                raise Violation(f"I72: {operation!r:.200} got -OOM early, with {used_bytes} bytes")
+            return
         source = _source_of(operation)
         if source == library_scripts.RELEASE or _is_inner_release(shadow, operation):
             is_allowed = used_bytes + _SMALL_BYTES > self._limit_bytes + _RESERVE_BYTES
@@ -296,6 +333,12 @@ class MemoryLimitScenario:
     def _check_growth(self, operation: ops.Operation, before_bytes: int, is_new: bool) -> None:
         if isinstance(operation, ops.BlockingPop) and self._shadow.blocked_pops.deliveries:
             return  # a popped item is charged as a delivery until its node reports it
+        growth_bytes = self._shadow.memory.used_bytes - before_bytes
+        if self._exceeds_share(operation, before_bytes, growth_bytes):
+            raise Violation(
+                f"I72: {operation!r:.200} adds {growth_bytes} to {before_bytes} bytes, "
+                f"with a limit of {self._limit_bytes}"
+            )
         allowed_bytes = self._ceiling_bytes
         if before_bytes < self._limit_bytes:
             allowed_bytes = self._limit_bytes + _RESERVE_BYTES // 2
@@ -305,7 +348,6 @@ class MemoryLimitScenario:
             )
         else:
             self._coverage["reserve used"] += 1
-            growth_bytes = self._shadow.memory.used_bytes - before_bytes
             allowed_bytes -= _forbidden_reserve_bytes(operation, growth_bytes)
         if (used_bytes := self._shadow.memory.used_bytes) > allowed_bytes:
             raise Violation(
@@ -392,7 +434,7 @@ class MemoryLimitScenario:
                 f"I44: the log has the limits {self._logged}, but the voters have {wanted}"
             )
         calls = (*simulation.history.calls, *simulation.libraries.made)
-        replies = Counter(repr(call.command) for call in calls if call.result == OUT_OF_MEMORY)
+        replies = Counter(repr(call.command) for call in calls if call.result in _OOM)
         if unlogged := replies - self._rejected:
             raise Violation(f"I43: {next(iter(unlogged))} got -OOM, but the log has another result")
 
@@ -406,7 +448,7 @@ def _as_other_checkers_see(
     """
     first = operation.steps[0] if isinstance(operation, ops.Exec) and operation.steps else operation
     is_flood = any(map(is_filler_key, keys_read_by(first)))
-    if not (outcome == OUT_OF_MEMORY or is_flood or isinstance(operation, ops.SetMemoryLimits)):
+    if not (outcome in _OOM or is_flood or isinstance(operation, ops.SetMemoryLimits)):
         return operation, outcome
     expiry = ops.ExpireOverdue(expired)
     if isinstance(operation, ops.Eval) and not operation.by_sha:
@@ -422,6 +464,28 @@ def _source_of(operation: ops.Operation) -> bytes:
     if not isinstance(operation, ops.Eval):
         return b""
     return strings.SCRIPTS.get(operation.script, operation.script)
+
+
+def _string_of(operation: ops.Operation) -> bytes:
+    """Return the string value that a command writes, if it is a SET or one of the flood's commands."""
+    match operation:
+        case ops.SetString(value=value) | ops.Exec((ops.SetString(value=value),)):
+            return value
+        case ops.Eval(source, _, (value,)) if source in (_STORE, _STORE_IF_FREE):
+            return value
+    return b""
+
+
+def _is_data(operation: ops.Operation) -> bool:
+    """Return whether a command of the flood cannot be a lock operation that 0.11.0 would accept."""
+    if len(_string_of(operation)) > _OLD_VALUE_BYTES:
+        return True
+    match operation:
+        case ops.Exec((only,)):
+            return _is_data(only)
+        case ops.SetString(condition="") | ops.ZAdd():
+            return True
+    return _source_of(operation) in (_ADD, _STORE)
 
 
 def _is_inner_release(table: LockTable, operation: ops.Operation) -> bool:
@@ -456,6 +520,8 @@ def _forbidden_reserve_bytes(operation: ops.Operation, growth_bytes: int) -> int
 
 def _growth_bytes_max(operation: ops.Operation) -> int:
     """Return an upper bound on what a command adds. Only the flood's commands can be large."""
+    if len(value := _string_of(operation)) >= _SMALL_WRITE_BYTES:
+        return _SMALL_BYTES + len(value)
     match operation:
         case ops.Exec((ops.ZAdd() as only,)):
             return _growth_bytes_max(only)

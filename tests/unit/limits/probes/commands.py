@@ -13,7 +13,7 @@ from resplock.acl.users_file import parse_users_file
 from resplock.errors import ConfigError
 from resplock.node import messages
 from resplock.node.requests import reads
-from resplock.operations import Bulk, encode_batch, pack_sender
+from resplock.operations import Bulk, Values, encode_batch, pack_sender
 from resplock.raft.configurations import with_tombstones
 from resplock.raft.messages import PeerError
 from resplock.resp.access import COMMAND_CATALOG, SCRIPT_CALLABLE_COMMANDS
@@ -82,7 +82,7 @@ def hmget_bytes(n: int) -> bool:
     assert session.accepts(f"HSET h f {'x' * 60_000} rest {'x' * rest}")
     argv = [b"HMGET", b"h", b"missing", b"rest", *[b"f"] * repeats]
     result = reads.evaluate(session.server.engine.table, find(argv).bind(argv, 0), 0)
-    return not isinstance(result, Exception)
+    return isinstance(result, Values)
 
 
 def rewritten_bytes(n: int) -> bool:
@@ -205,7 +205,7 @@ BY_LIMIT: dict[str, Callable[[int], bool]] = {
     # the protocol
     "ARGUMENTS_MAX": lambda n: accepts(f"DEL {words(n - 1)}"),
     "ARGUMENTS_UNAUTHENTICATED_MAX": lambda n: reaches_login_check(f"DEL {words(n - 1)}"),
-    "ARGUMENT_BYTES_MAX": lambda n: accepts("SET k " + "v" * n),
+    "ARGUMENT_BYTES_MAX": lambda n: accepts("SADD k " + "v" * n),
     "ARGUMENT_BYTES_UNAUTHENTICATED_MAX": lambda n: reaches_login_check("ECHO " + "x" * n),
     "CLIENTS_MAX": admits_clients,
     "INLINE_BYTES_MAX": inline_bytes,
@@ -295,7 +295,12 @@ BY_LIMIT: dict[str, Callable[[int], bool]] = {
     ),
     "SCRIPT_NESTING_MAX": lambda n: accepts(lua("return" + "(" * (n - 2) + "1" + ")" * (n - 2))),
     "SCRIPT_OTHER_KEYS_MAX": lambda n: accepts(lua(f"for i=1,{n} do redis.call('GET',i) end")),
-    "SCRIPT_REPLY_BYTES_MAX": lambda n: accepts(
+    "LONG_SCRIPT_REPLY_BYTES_MAX": lambda n: accepts(
+        lua(
+            f"local s=string.rep('x',64000) return {{{'s,' * 18}s:sub(1,{n - 18 * 64_000 - 20 * 16})}}"
+        )
+    ),
+    "SCRIPT_REPLY_BYTES_MAX": lambda n: Session(levels.RELEASE_0_9).accepts(
         lua(f"local s=string.rep('x',50000) return {{s,s,string.rep('x',{n - 100_000 - 4 * 16})}}")
     ),
     "SCRIPT_REPLY_DEPTH_MAX": lambda n: accepts(lua("return" + "{" * n + "}" * n)),

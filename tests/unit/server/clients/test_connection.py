@@ -501,7 +501,7 @@ def test_oversized_command_gets_error_and_pipeline_continues(
 def test_oversized_command_aborts_transaction(server: FakeServer, client: FakeClient) -> None:
     client.call(b"MULTI")
     client.call(b"SET", b"a", b"me")
-    client.call(b"SET", b"b", b"x" * 70_000)
+    client.call(b"SADD", b"b", b"x" * 70_000)
     client.call(b"EXEC")
     server.settle()
     _, queued, refused, aborted = client.take()

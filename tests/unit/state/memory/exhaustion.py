@@ -8,6 +8,7 @@ from typing import Any
 from resplock import levels, limits
 from resplock import operations as ops
 from resplock.resp.commands import find
+from resplock.state import large_writes
 from resplock.state.components.memory import OUT_OF_MEMORY
 from resplock.types import LockName, NodeId, lock_name
 from tests.unit.state.harness import Replica, ReplicaWithEvents
@@ -17,6 +18,7 @@ LOCK = lock_name(0, b"l")
 """The first key of the scripts that `leak` runs."""
 RESERVE = limits.MEMORY_RESERVE_BYTES_MIN
 N1 = NodeId("n1")
+_OOM = (OUT_OF_MEMORY, large_writes.REJECTED)
 
 
 def limit_to(replica: Replica, size: int, *, is_default: bool = False) -> None:
@@ -37,7 +39,7 @@ def leak(replica: Replica, prefix: bytes, first: int) -> None:
     """Run a script that adds a key, with ever smaller values, until it cannot add even the smallest."""
     source = prefix + b" redis.call('set', KEYS[2], ARGV[1])"
     for size in (60_000, 4_000, 0):
-        while replica.apply(script(source, (LOCK, key(first)), bytes(size))) != [OUT_OF_MEMORY]:
+        while replica.apply(script(source, (LOCK, key(first)), bytes(size)))[0] not in _OOM:
             first += 1
             assert first % 1_000 < 999, "the script is never rejected"
 

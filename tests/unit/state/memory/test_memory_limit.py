@@ -100,7 +100,8 @@ def test_estimate_of_a_long_list_survives_snapshots_and_rollbacks() -> None:
 def test_one_entry_overshoots_by_at_most_one_command_and_deleting_recovers() -> None:
     replica = ReplicaWithEvents()
     limit_to(replica, 100_000)
-    outcomes = replica.apply(*[ops.SetString(key(number), bytes(10_000)) for number in range(50)])
+    locks = [ops.SetString(key(number), bytes(10_000), condition="NX") for number in range(50)]
+    outcomes = replica.apply(*locks)
     assert outcomes == [ops.Done()] * 10 + [OUT_OF_MEMORY] * 40
     assert replica.apply(ops.Del(key(0)), ops.SetString(OTHER, b"v"))[1] == ops.Done()
 
@@ -270,7 +271,7 @@ def test_default_limit_is_checked_when_first_logged_per_voter() -> None:
     replica.apply(ops.SetString(LOCK, bytes(5000)), ops.SetMemoryLimits((large,), (N2,)))
     replica.apply(ops.SetMemoryLimits((large, small)))
     assert memory.limits.enforced == large
-    replica.apply(ops.SetString(OTHER, bytes(5000)), ops.SetMemoryLimits((large,)))
+    replica.apply(ops.SetString(OTHER, bytes(5000), condition="NX"), ops.SetMemoryLimits((large,)))
     assert memory.is_full
 
 

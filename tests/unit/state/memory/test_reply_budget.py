@@ -76,7 +76,7 @@ def test_long_owners_of_go_clients_cause_no_oom(state):
 
 
 def test_full_cluster_still_rejects_and_cancels(state):
-    state.run(ops.SetString(lock_name(0, b"large"), b"v" * 400_000))
+    state.run(*[ops.SetString(lock_name(0, b"%d" % n), b"v" * 50_000, 0, "NX") for n in range(8)])
     assert state.table.memory.is_full
     assert finish_request(state, 1, "released")[0] == OUT_OF_MEMORY
     assert type(finish_request(state, 2, "rejected")[0]) is ops.Held

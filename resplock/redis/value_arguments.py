@@ -1,0 +1,33 @@
+"""Which arguments of a command are values, and so may be longer than limits.ARGUMENT_BYTES_MAX.
+
+Pure. A value is a string, a list item, a hash value, a published message or a script's argument. Hash fields
+and set members are not values: like keys, they are indexed, sorted and matched against patterns. APPEND,
+SETRANGE and RESTORE take none, because they copy or checksum the whole string.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from resplock.limits import SCRIPT_VALUES_MAX
+
+_END: Final = SCRIPT_VALUES_MAX
+_POSITIONS: Final[dict[bytes, range]] = {
+    name: positions
+    for names, positions in (
+        (b"SETNX GETSET DELIFEQ LPOS PUBLISH SPUBLISH", range(2, 3)),
+        (b"SETEX PSETEX DELEX LSET LREM", range(3, 4)),
+        (b"SET LPUSH LPUSHX RPUSH RPUSHX", range(2, _END)),  # SET can have IFEQ anywhere
+        (b"MSET MSETNX", range(2, _END, 2)),
+        (b"HSET HSETNX HMSET", range(3, _END, 2)),
+        (b"LINSERT", range(3, 5)),
+        # This includes the keys, which have a lower limit of their own.
+        (b"EVAL EVALSHA EVAL_RO EVALSHA_RO FCALL FCALL_RO", range(3, _END)),
+    )
+    for name in names.split()
+}
+
+
+def is_value(argv: list[bytes], position: int) -> bool:
+    """Return whether the argument at `position` is a value. `argv` may end before that argument."""
+    return position > 0 and position in _POSITIONS.get(argv[0].upper(), ())
