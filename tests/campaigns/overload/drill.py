@@ -194,6 +194,12 @@ def _check_nodes(load: Load, nodes: Cluster, outcome: Outcome) -> None:
     verdict = call(nodes.leader(), "RAFT.COMPARE").decode()
     if not re.fullmatch(r"n1\b.*n2\b.*n3 are consistent", verdict):
         outcome.problems.append(f"the replicas are not consistent: {verdict}")
+    if load.kind == "largest":
+        info = call(nodes.leader(), "INFO", "memory")
+        [used] = re.findall(rb"used_memory_estimate:(\d+)", info)
+        # Large values get 85%. The last ones may have been popped, and a few locks come on top.
+        if not 60 <= (percent := 100 * int(used) // (MAXMEMORY_MIB << 20)) <= 86:
+            outcome.problems.append(f"the flood filled {percent}% of the memory limit")
     for node in nodes:
         # A periodic check may already have repaired the replica.
         if "diverged" in node.log():

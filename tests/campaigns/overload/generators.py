@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import re
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+from tests.campaigns.overload import value_flood
 from tests.campaigns.overload.loads import Load
 from tests.framework import certificates
 from tests.framework.tools import find_tool
@@ -67,6 +69,12 @@ def start(load: Load, port: int, directory: Path) -> Iterator[Generator]:
     if load.tls:
         authority = certificates.shared().client_files.authority
         address += ["--tls", "--cacert", str(authority), "-a", PASSWORD]
+    if load.kind == "largest":
+        numbers = (port, load.connections, load.depth, load.value_bytes)
+        words = [sys.executable, value_flood.__file__, *map(str, numbers)]
+        login = [PASSWORD, str(authority)] if load.tls else []
+        yield Generator([*words, *login], directory / str(port))
+        return
     if load.kind == "pipe":
         for number in range(load.connections):
             name = f"{port}-{number}"

@@ -18,6 +18,8 @@ within the server's handshake timeout.
 _COMMAND_BYTES = 100
 """A generous size for a command and its reply, without the value."""
 _DATA_BYTES = 4 << 20
+LARGEST_VALUE_BYTES = (1 << 20) - 128
+"""It leaves room for the rest of a command."""
 _NODES = {"leader": 1, "followers": 2, "all": 3}
 
 
@@ -25,7 +27,7 @@ class Load(NamedTuple):
     """What the clients send, and to which nodes."""
 
     kind: str
-    """A key of `generators.BENCHMARKS`, or `pipe` for `redis-cli --pipe`."""
+    """A key of `generators.BENCHMARKS`, `pipe` for `redis-cli --pipe`, or `largest` for `value_flood`."""
     target: str
     """`leader`, `followers` or `all`."""
     connections: int
@@ -96,6 +98,7 @@ FIXED = (
     Load("default", "all", 50, 4),
     Load("default", "followers", 50, 128, tls=True),
     Load("pipe", "followers", 8, 128, 60_000),
+    Load("largest", "all", 10, 4, LARGEST_VALUE_BYTES, seconds=30),
 )
 """The loads of every full drill, which include both ends of each dimension."""
 
@@ -123,7 +126,7 @@ def sample(seed: int) -> Iterator[Load]:
     """Yield random loads within the caps, without end."""
     rng = random.Random(seed)
     while True:
-        kind = rng.choice(("set", "get", "lock", "wait", "script", "default", "pipe"))
+        kind = rng.choice(("set", "get", "lock", "wait", "script", "default", "pipe", "largest"))
         load = Load(
             kind,
             rng.choice(list(_NODES)),
@@ -133,6 +136,8 @@ def sample(seed: int) -> Iterator[Load]:
             rng.choice((3, 1_000, 60_000)) if kind in ("set", "get", "pipe") else 3,
             tls=rng.random() < 0.5,
         )
+        if kind == "largest":
+            load = load._replace(value_bytes=LARGEST_VALUE_BYTES, seconds=12)
         if load.tls and load.connections > TLS_CONNECTIONS_MAX:
             continue
         commands_max = _INFLIGHT_COMMANDS_MAX.get(kind, 1_000_000)
