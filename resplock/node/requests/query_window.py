@@ -9,6 +9,7 @@ sends the excess queries back (`Node.link_congested`).
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import Final, final
 
 from resplock import limits
@@ -16,6 +17,7 @@ from resplock import operations as ops
 from resplock.node.batches import Client
 from resplock.state.store import lock_bytes
 from resplock.state.table import LockTable
+from resplock.state.views.lock_info import ITEM_BYTES
 
 _QUERY_BYTES: Final = 2048
 """The least that a query counts. It also limits the number of queries in one turn of the leader."""
@@ -63,7 +65,9 @@ class QueryWindow:
 
 def _estimate_bytes(query: ops.Query, table: LockTable) -> int:
     """Estimate the size of a query's keys and reply."""
-    size = 0
+    if isinstance(query, ops.SortRo) and query.get_patterns:
+        return limits.VALUES_BYTES_MAX  # the values of any keys
+    size = _listed_bytes(query, table) if isinstance(query, ops.GetLock) else 0
     for name in ops.keys_read_by(query):
         if type(query) in _NUMERIC_QUERIES or (lock := table.locks.get(name)) is None:
             size += len(name)
@@ -77,6 +81,18 @@ def _estimate_bytes(query: ops.Query, table: LockTable) -> int:
                 if element is not None and isinstance(element.value, bytes):
                     size += len(element.value)
             return min(max(size, _QUERY_BYTES), limits.HMGET_BYTES_MAX)
+        elif isinstance(query, ops.RandomElements) and (count := query.count or 0) < 0:
+            size += -count * collection.size_bytes // len(collection)  # elements can repeat
         else:
             size += collection.size_bytes
     return min(max(size, _QUERY_BYTES), limits.VALUES_BYTES_MAX)
+
+
+def _listed_bytes(query: ops.GetLock, table: LockTable) -> int:
+    """Estimate the part of a LOCK.GET reply that its key's size omits: waiters, and elements as holders."""
+    collection = table.collections.get(query.name)
+    size = 0 if collection is None else ITEM_BYTES * len(collection)
+    if query.waiters:
+        listed = islice(table.queues.waiters(query.name), limits.WAITERS_LISTED_MAX)
+        size += sum([ITEM_BYTES + len(waiter.owner) for waiter in listed])
+    return size

@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Sequence
 
-from resplock import limits
+from resplock import glob, limits
 from resplock.node.requests.backlog import RULES_CHANGED
-from resplock.operations import KeepAlive, Query, Result, keys_read_by
+from resplock.operations import KeepAlive, Query, RandomElements, Result, ScanElements, keys_read_by
 from resplock.server.clients.connection import Connection
 from resplock.server.engine import Engine
 from resplock.state.redis.transactions import step_cost
@@ -77,6 +77,11 @@ def _estimate_steps(table: LockTable, command: KeepAlive | Query) -> int:
     share = max(
         len(collection) / limits.ELEMENTS_MAX, collection.size_bytes / limits.COLLECTION_BYTES_MAX
     )
+    if isinstance(command, RandomElements):  # with a negative count, elements repeat
+        share = max(share, -(command.count or 0) / limits.ELEMENTS_MAX)
+    elif isinstance(command, ScanElements):
+        matching = glob.steps_per_byte(command.pattern) * collection.size_bytes
+        share = max(share, matching / limits.LIST_STEPS_MAX)
     return max(steps, int(min(share, 1.0) * _FULL_COLLECTION_STEPS))
 
 

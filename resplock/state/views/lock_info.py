@@ -20,6 +20,9 @@ from resplock.state.views.holder_client import NO_CLIENT, client_details
 from resplock.state.views.plain_data import is_plain_data
 from resplock.types import LockName, UnixMs
 
+ITEM_BYTES = 250
+"""A holder or a waiter in a reply, without its strings."""
+
 
 def lock_info(
     table: Store,
@@ -112,7 +115,9 @@ def _holders(
     if lock.mode is Mode.EXCLUSIVE:
         return ()
     for hold in lock.holds:
-        bytes_left -= 250 + len(hold.owner) + len(hold.sender) + metadata_bytes(hold.metadata)
+        bytes_left -= (
+            ITEM_BYTES + len(hold.owner) + len(hold.sender) + metadata_bytes(hold.metadata)
+        )
         if bytes_left < 0 and shown:
             break
         terms = hold.terms or DEFAULT_TERMS
@@ -140,7 +145,7 @@ def _waiters(table: Store, name: LockName, bytes_left: int) -> tuple[WaiterInfo,
     """Return the first waiters that fit in `bytes_left` bytes, up to limits.WAITERS_LISTED_MAX."""
     shown: list[WaiterInfo] = []
     for position, waiter in enumerate(table.queues.waiters(name)):
-        bytes_left -= 250 + len(waiter.owner)
+        bytes_left -= ITEM_BYTES + len(waiter.owner)
         if position >= limits.WAITERS_LISTED_MAX or (bytes_left < 0 and shown):
             break
         shown.append(

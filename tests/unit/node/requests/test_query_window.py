@@ -98,3 +98,31 @@ def test_congested_link_gets_no_replies_until_queries_are_repeated(trio: Trio) -
     assert {type(message) for _, message in leader.node_outbox} == {AclOutdated}
     trio.settle()
     assert caller.results == expected * QUERIES
+
+
+@pytest.mark.parametrize(
+    ("writes", "read", "reply_bytes"),
+    [
+        ([f"LOCK.ENQUEUE k owner{n}" for n in range(201)], "LOCK.GET k WAITERS", 200 * 250),
+        ([f"LOCK.ENQUEUE k {n:0500}" for n in range(101)], "LOCK.GET k WAITERS", 100 * 750),
+        ([f"LOCK.ACQUIRE k owner{n} SHARED" for n in range(200)], "LOCK.GET k", 200 * 250),
+        ([f"HSET k owner{n} 1" for n in range(200)], "LOCK.GET k", 200 * 250),
+        ([f"SADD k {'x' * 100}"], "SRANDMEMBER k -1000", 1000 * 100),
+        (["RPUSH k 1", f"SET v1 {VALUE}"], "SORT_RO k GET v*", len(VALUE)),
+    ],
+    ids=["waiters", "long owners", "holders", "hash", "repeated elements", "other keys"],
+)
+def test_window_counts_whole_reply(
+    trio: Trio, writes: list[str], read: str, reply_bytes: int
+) -> None:
+    *operations, query = (
+        find(argv).bind(argv, 0) for argv in (line.encode().split() for line in (*writes, read))
+    )
+    trio["n1"].node.submit(Caller(), operations)
+    trio.pass_time(200)
+    for _ in range(QUERIES):
+        trio["n2"].node.submit_query(Caller(), query)
+    trio["n2"].settle()
+    assert (
+        0 < forwarded(trio) <= limits.QUERY_WINDOW_BYTES // reply_bytes + limits.READS_FORWARDED_MAX
+    )

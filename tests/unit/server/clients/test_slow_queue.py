@@ -82,3 +82,15 @@ def test_keepalive_does_not_wait_for_queued_listings(server: FakeServer) -> None
         server.connect().call(b"LOCK.LIST")
     server.connect().call(b"LOCK.KEEPALIVE", b"me")
     assert in_flight(server) == [ListLocks, KeepAlive]
+
+
+@pytest.mark.parametrize(
+    "argv", [(b"SRANDMEMBER", b"k", b"-10000"), (b"SSCAN", b"k", b"0", b"MATCH", b"?" * 1000)]
+)
+def test_expensive_reads_of_small_collection_are_throttled(
+    server: FakeServer, argv: tuple[bytes, ...]
+) -> None:
+    ask(server, server.connect(), b"SADD", b"k", *(b"%0400d" % number for number in range(100)))
+    for _ in range(40):
+        server.connect().call(*argv)
+    assert len(in_flight(server)) == 16
