@@ -457,7 +457,7 @@ RESTORE_CLOCK_SKEW_MS_MAX: Final = 60_000
 KEEPALIVE_HOLDS_PER_YIELD = 1_000
 """LOCK.KEEPALIVE yields to the event loop after this many holds: 2 to 5 ms."""
 OPERATIONS_PER_YIELD = 256
-"""Applying an entry yields after this many commands. A command that queues takes up to 0.1 ms."""
+"""Applying an entry yields after this many commands, or ended holds and waits. Each takes up to 0.1 ms."""
 SCRIPT_STEPS_PER_YIELD = 10_000
 """Applying an entry also yields after this many script steps: 2 ms."""
 SCRIPT_DRY_RUN_STEPS_PER_TURN = 40_000

@@ -52,7 +52,6 @@ _Applied: TypeAlias = tuple[Batch | None, Sequence[Operation], Sequence[Result]]
 """An applied entry: its batch if this node proposed it, its operations, and their outcomes. A plain tuple,
 because one is created per entry and a named tuple is slower.
 """
-_NO_COMMANDS: _Applied = (None, (), ())
 _SKIPPED_ERROR = CommandError(
     "the command had no effect: it caused an internal error on every node, so it was skipped"
 )
@@ -159,9 +158,8 @@ class Applier:
             if self._long_entry is None:
                 skipped = self.core.skips.offsets_in(entry, self.core.commit_index)
                 record_skips(self.table, entry, skipped)
-        if entry.kind is not _BATCH:
-            self._apply_internal(entry)
-            return _NO_COMMANDS
+        if entry.kind is not _BATCH and self._long_entry is None:
+            self._long_entry = _LongEntry(entry.first, None, (), (), self._apply_internal(entry))
         if self._long_entry is not None:
             return self._apply_pieces(self._long_entry, is_late)
         operations: Sequence[Operation]
@@ -200,12 +198,13 @@ class Applier:
             if is_late():
                 return None
 
-    def _apply_internal(self, entry: Entry) -> None:
+    def _apply_internal(self, entry: Entry) -> Generator[None, None, Sequence[Result]]:
         """Apply an entry without commands: a configuration, a clock, a skip, or a term's first entry."""
         # Even without commands, the timestamp advances the clock and expires holds and waits.
-        self.table.apply(entry.first, entry.stamp_ms, ())
+        yield from self.table.apply_incrementally(entry.first, entry.stamp_ms, ())
         if entry.kind is EntryKind.CONFIG:
             self.table.raise_level(configuration_of(entry).level)
+        return ()
 
     def _after_internal_entry(self, entry: Entry) -> None:
         """Update the node after an entry without commands has been applied."""

@@ -179,6 +179,10 @@ class Store:
         """The log index of the current or most recent command; 0 before an entry's first command."""
         self.expiries_left = 0
         """The current entry's remaining budget for ending holds and waits (limits.EXPIRATIONS_PER_ENTRY)."""
+        self.ended_in_piece = 0
+        """The holds and waits that the current entry has ended since `should_yield` returned True. It decides
+        only where `apply_incrementally` pauses, never a result.
+        """
         self.deferred_handoffs: list[LockName] | None = None
         """The locks to promote when the current command ends, or None if it promotes immediately."""
         self.timers: Timers[LockName] = Timers(self.deadline_of)
@@ -424,6 +428,7 @@ class Store:
         cooldowns: the cooldown holds that the removed holds leave behind.
         end, reason: how the holds end, for the journal.
         """
+        self.ended_in_piece += len(removed)
         if self.journal is not None:
             if lock.has_waiters:
                 self.journal.queue_changing(name)
@@ -539,6 +544,7 @@ class Store:
             if end is not None:
                 self.journal.wait_ended(waiter, end)
         self.queues.remove(waiter)
+        self.ended_in_piece += 1
         if self.undo is not None:
             self.undo.waiters.append((waiter, None))
         for name in waiter.names:
@@ -546,6 +552,13 @@ class Store:
                 lock = self.locks.get(name)
                 assert lock is not None, "lock has a queue but is missing from the table"
                 self.put(name, lock, with_waiters_flag(lock, has_waiters=False))
+
+    def should_yield(self) -> bool:
+        """Return whether enough holds and waits have ended for one piece. If so, the next piece starts."""
+        if self.ended_in_piece < limits.OPERATIONS_PER_YIELD:
+            return False
+        self.ended_in_piece = 0
+        return True
 
     def mark_disconnected(self, clients: Iterable[ClientId]) -> None:
         """Mark clients as disconnected. Their waiters must already be in the queues."""

@@ -8,5 +8,6 @@ Pure.
     timers.py     a timer wheel for expiries and timeouts
     interning.py  interning of integers and owners, to save memory
     run_sort.py   a merge sort in short steps
+    pieces.py     runs a generator of work to its end
     blake2.py     the hash function for digests and scan positions
 """

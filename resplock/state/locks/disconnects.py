@@ -11,7 +11,7 @@ times out every waiter whose deadline is now or earlier.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Generator, Iterable
 
 from msgspec.structs import replace
 
@@ -25,17 +25,16 @@ from resplock.state.store import Store
 from resplock.types import LockName
 
 
-def disconnect(store: Store, clients: Iterable[ClientId], index: int) -> None:
-    """End these clients' waits and tied holds. Work beyond the entry's budget continues in later entries."""
+def mark_clients(store: Store, clients: Iterable[ClientId]) -> None:
+    """Mark these clients for `clean_up_disconnected`."""
     waiting, tied = store.queues.by_client, store.on_close_holds
     store.mark_disconnected([each for each in clients if waiting.count(each) or tied.count(each)])
-    clean_up_disconnected(store, index)
 
 
-def node_gone(store: Store, operation: NodeGone, index: int) -> None:
-    """Disconnect all clients of a node, except those of its current incarnation."""
+def mark_gone_node(store: Store, operation: NodeGone) -> None:
+    """Mark all clients of a node, except those of its current incarnation."""
     attached = {*store.queues.by_client.keys, *store.on_close_holds.keys}
-    disconnect(store, clients_of_gone_node(attached, operation), index)
+    mark_clients(store, clients_of_gone_node(attached, operation))
 
 
 def clients_of_gone_node(clients: Iterable[ClientId], operation: NodeGone) -> list[ClientId]:
@@ -49,8 +48,9 @@ def clients_of_gone_node(clients: Iterable[ClientId], operation: NodeGone) -> li
     )
 
 
-def clean_up_disconnected(store: Store, index: int) -> None:
-    """End the waits and tied holds of disconnected clients, within the `store.expiries_left` budget.
+def clean_up_disconnected(store: Store, index: int) -> Generator[None, None, None]:
+    """End the waits and tied holds of disconnected clients, in pieces. Work beyond the `store.expiries_left`
+    budget continues in later entries.
 
     A lock that one disconnected client frees must not be granted to another. All of their waits therefore end
     first, starting from the tail of the queues, and their holds end afterward.
@@ -67,6 +67,8 @@ def clean_up_disconnected(store: Store, index: int) -> None:
         if (waiter := disconnected_waiter(store, keys.pop())) is not None:
             store.expiries_left -= limits.WAITER_REMOVAL_COST
             detach_waiter(store, waiter, index)
+            if store.should_yield():
+                yield
     for client in list(store.disconnected):
         for name, owner in store.on_close_holds.sorted_members(client):
             if store.expiries_left <= 0:
@@ -76,6 +78,8 @@ def clean_up_disconnected(store: Store, index: int) -> None:
             if store.on_close_holds.has(client, (name, owner)):
                 store.expiries_left -= limits.WAITER_REMOVAL_COST
                 _untie_hold(store, name, owner, client, index)
+            if store.should_yield():
+                yield
         del store.disconnected[client]
 
 

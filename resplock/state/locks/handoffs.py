@@ -17,7 +17,7 @@ deadline is now or earlier.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Generator, Iterable
 
 from resplock.operations import (
     Answer,
@@ -47,24 +47,37 @@ def promote(store: Store, names: Iterable[LockName], index: int, before_ms: int)
     first: bytes | None = None
     pending = deque(names)
     while pending:
-        name = pending.popleft()
-        while (waiter := store.queues.front(name)) is not None:
-            if waiter.ends_ms < before_ms:
-                expire_waiter(store, waiter, index)
-                pending.extend(waiter.names)  # its other queues may have a new head too
-            elif can_be_granted(store, waiter):
-                hand_over(store, waiter, index)
-                first = waiter.owner if first is None else first
-            else:
-                break
+        owner = _promote_next(store, pending, index, before_ms)
+        first = owner if first is None else first
     return first
 
 
-def promote_deferred(store: Store, index: int) -> None:
-    """Stop deferring handoffs, and perform those that were deferred."""
-    names, store.deferred_handoffs = store.deferred_handoffs, None
-    if names:
-        promote(store, names, index, store.clock_ms + 1)
+def _promote_next(
+    store: Store, pending: deque[LockName], index: int, before_ms: int
+) -> bytes | None:
+    """Implement `promote` for the first pending lock."""
+    first: bytes | None = None
+    name = pending.popleft()
+    while (waiter := store.queues.front(name)) is not None:
+        if waiter.ends_ms < before_ms:
+            expire_waiter(store, waiter, index)
+            pending.extend(waiter.names)  # its other queues may have a new head too
+        elif can_be_granted(store, waiter):
+            hand_over(store, waiter, index)
+            first = waiter.owner if first is None else first
+        else:
+            break
+    return first
+
+
+def promote_deferred(store: Store, index: int) -> Generator[None, None, None]:
+    """Stop deferring handoffs, and perform those that were deferred, in pieces."""
+    pending = deque(store.deferred_handoffs or ())
+    store.deferred_handoffs = None
+    while pending:
+        _promote_next(store, pending, index, store.clock_ms + 1)
+        if store.should_yield():
+            yield
 
 
 def hand_over(store: Store, waiter: QueueEntry, index: int) -> None:

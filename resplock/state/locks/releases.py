@@ -17,7 +17,7 @@ waiter that was still waiting at that time gets the lock.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Generator, Sequence
 
 from msgspec.structs import replace
 
@@ -116,8 +116,10 @@ def expire_overdue(store: Store, name: LockName, index: int) -> None:
         promote(store, (name,), index, store.clock_ms + 1)
 
 
-def expire_overdue_together(store: Store, names: Sequence[LockName], index: int) -> None:
-    """Process overdue expiries and timeouts until none is left on any of these locks.
+def expire_overdue_together(
+    store: Store, names: Sequence[LockName], index: int
+) -> Generator[None, None, None]:
+    """Process overdue expiries and timeouts in pieces, until none is left on any of these locks.
 
     A waiter for several locks links them, so an expiry on one lock can grant another one. Such a grant is
     overdue too, so it must precede the command, which would otherwise find the lock free and could take it.
@@ -127,6 +129,8 @@ def expire_overdue_together(store: Store, names: Sequence[LockName], index: int)
         waiting = len(store.queues)
         for name in names:
             expire_overdue(store, name, index)
+            if store.should_yield():
+                yield
 
 
 def expire_until(store: Store, name: LockName, until_ms: int, index: int) -> None:

@@ -23,6 +23,7 @@ from resplock.state.components.records import (
     plain_lock,
     renewed,
 )
+from resplock.state.containers.pieces import run_to_end
 from resplock.state.containers.run_sort import IncrementalSort
 from resplock.state.locks import authorization, releases, ties
 from resplock.state.store import Slot, Store
@@ -141,13 +142,7 @@ def keep_alive(
     store: Store, operation: KeepAlive, index: int
 ) -> ops.KeepAliveResult | ops.Rejected:
     """Apply LOCK.KEEPALIVE without yielding."""
-    steps = keep_alive_incrementally(store, operation, index)
-    while True:
-        try:
-            next(steps)
-        except StopIteration as done:
-            outcome: ops.KeepAliveResult | ops.Rejected = done.value
-            return outcome
+    return run_to_end(keep_alive_incrementally(store, operation, index))
 
 
 def keep_alive_incrementally(
@@ -166,7 +161,7 @@ def keep_alive_incrementally(
         # `user` is set only for a restricted user. Holds on forbidden keys are skipped.
         if not user or authorization.may_keep_alive(store, user, name):
             renewed += _keep_alive_one(store, name, operation, index)
-        if number % limits.KEEPALIVE_HOLDS_PER_YIELD == 0:
+        if number % limits.KEEPALIVE_HOLDS_PER_YIELD == 0 or store.should_yield():
             yield
     return _keep_alive_result(store, operation, renewed, index)
 

@@ -425,10 +425,9 @@ class World:
         if self.lagging_since_ms:
             # A real backlog needs thousands of locks. Instead, the entry starts when nothing was due yet.
             table.set_clock(self.lagging_since_ms)
-            # The cleanup after disconnects uses the same budget, so it has to wait too.
-            disconnected, table.disconnected = table.disconnected, {}
+            # This omits the cleanup after disconnects, which uses the same budget, and so has to wait too.
             table._start_entry(self.index, self.lagging_since_ms)
-            table.disconnected = disconnected
+            table.rates.sample(self.lagging_since_ms)
             table.set_clock(self.now_ms)
             table.expiries_left, table.sender = 0, packed
             answer = table._apply_operation(operation, self.index)

@@ -288,12 +288,12 @@ def grace_period_restarts_at_grant(patch: Patch) -> None:
 @mutant_with(**INTERRUPTED_WAITS)
 def node_gone_ends_holds_of_new_incarnation(patch: Patch) -> None:
     """The death of a node's previous incarnation ends the holds of its current one."""
-    original = disconnects.node_gone
+    original = disconnects.mark_gone_node
 
-    def node_gone(store, operation, index):
-        original(store, replace(operation, incarnation=0), index)
+    def mark_gone_node(store, operation):
+        original(store, replace(operation, incarnation=0))
 
-    patch.setattr(disconnects, "node_gone", node_gone)
+    patch.setattr(disconnects, "mark_gone_node", mark_gone_node)
 
 
 # --- multi-lock acquires and deadlocks ------------------------------------------------------------

@@ -417,7 +417,7 @@ def del_event_is_emitted_while_lock_is_shared(patch: Patch) -> None:
 @mutant_with(**STRINGS | {"ends_per_entry": 1, "faults": {"pause": 1 * S}})
 def script_starts_before_overdue_expiries_of_its_keys(patch: Patch) -> None:
     """A script finds a key free, although an overdue expiry should have granted the key to a waiter."""
-    patch.setattr(releases, "expire_overdue_together", lambda store, names, index: None)
+    patch.setattr(releases, "expire_overdue_together", lambda store, names, index: ())
 
 
 @mutant_with(**STRINGS)
@@ -440,6 +440,4 @@ def lock_command_in_transaction_performs_handoffs(patch: Patch) -> None:
 @mutant_with(**STRINGS)
 def deferred_handoffs_are_dropped(patch: Patch) -> None:
     """I4: a waiter stays queued for a lock that a script has freed."""
-    patch.setattr(
-        table, "promote_deferred", lambda store, index: setattr(store, "deferred_handoffs", None)
-    )
+    patch.setattr(table, "promote_deferred", lambda store, index: (_ for _ in ()))

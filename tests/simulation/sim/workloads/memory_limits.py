@@ -22,6 +22,7 @@ from resplock.operations.transactions import keys_read_by
 from resplock.script import script_sha1
 from resplock.state import large_writes, oom
 from resplock.state.components.memory import OUT_OF_MEMORY, reply_bytes
+from resplock.state.containers.pieces import run_to_end
 from resplock.state.locks.releases import expire_overdue_together
 from resplock.state.redis import fencing_tokens
 from resplock.state.table import LockTable
@@ -277,7 +278,7 @@ class MemoryLimitScenario:
         shadow = self._shadow
         names = tuple(settled_first(operation, shadow.feature_level))
         before = len(shadow.queues), *map(shadow.locks.get, names)
-        expire_overdue_together(shadow, names, index)
+        run_to_end(expire_overdue_together(shadow, names, index))
         after = len(shadow.queues), *map(shadow.locks.get, names)
         return names if after != before else ()
 
