@@ -12,13 +12,14 @@ import msgspec
 from bench import deployed, figures, publish
 from bench.clients.lockbench import parse_points
 from bench.deployed import plan, report
+from bench.deployed.aging import AGING
 from bench.deployed.runner import Site
 from bench.output import dataset
 from bench.output.dataset import ARRIVALS, CONNECTIONS, LIBRARIES, Dataset, part_name
 from bench.systems.security import Security
 from bench.systems.servers import SPARE_FILES, BenchError, benchmark, data_parent, raise_file_limit
 
-SLOW_SYNCS = "slow-syncs"
+SLOW_SYNCS, LOCAL_DISK = "slow-syncs", "local-disk"
 DEFAULTS = {"rounds": 9, "seconds": 0.7, "warmup": 0.2}
 """Nine rounds are the fewest whose confidence interval excludes the highest and the lowest ratio."""
 DELAY_CPU_SHARE_MAX = 0.1
@@ -37,7 +38,9 @@ def measure(options: argparse.Namespace) -> Dataset:
     results = figures.empty_results(options)
     parts: dict[str, Dataset] = {}
     # The slow disk is first, because it has more ways to fail.
-    for is_slow in (False,) if SLOW_SYNCS in options.skip else (True, False):
+    for is_slow in [
+        disk == SLOW_SYNCS for disk in (SLOW_SYNCS, LOCAL_DISK) if disk not in options.skip
+    ]:
         for workload, part in Site(options, security, is_slow).measure():
             if workload == CONNECTIONS and not is_slow:
                 results = part
@@ -53,10 +56,21 @@ def measure(options: argparse.Namespace) -> Dataset:
             results.save(options.json)
             elapsed_s = time.monotonic() - start
             print(f"{elapsed_s:.0f} s: measured {part_name(workload, is_slow)}", flush=True)
-    results.unpublishable = "it is a smoke test" if options.smoke else ""
+    results.unpublishable = unpublishable_reason(options)
     results.save(options.json)
     print(f"Every run is in {options.json}.\n")
     return results
+
+
+def unpublishable_reason(options: argparse.Namespace) -> str:
+    """Return why the results of these options do not belong in the docs, or an empty string."""
+    if options.smoke:
+        return "it is a smoke test"
+    if options.checkout:
+        return "it compares checkouts"
+    return next(
+        (f"it has --skip {part}" for part in options.skip if part in (LOCAL_DISK, AGING)), ""
+    )
 
 
 def arguments_of(options: argparse.Namespace) -> str:
@@ -65,6 +79,7 @@ def arguments_of(options: argparse.Namespace) -> str:
     words = [f"--{name} {getattr(options, name):g}" for name in changed]
     if options.points:
         words.append(f"--points {','.join(map(str, options.points))}")
+    words += [f"--checkout {directory}" for directory in options.checkout]
     return " ".join([*words, *(f"--skip {name}" for name in options.skip)])
 
 
@@ -75,7 +90,7 @@ def problems_of(results: Dataset) -> list[str]:
         problems += [
             f"{name}: {label} failed with {point} connections"
             for label, point in part.failed
-            if label in OUR_LABELS
+            if label in OUR_LABELS or plan.is_resplock(label)
         ]
         problems += [
             f"{name}: delaying the syncs of {label} took {each.cpu_s / each.seconds:.0%} of a core"
@@ -120,8 +135,17 @@ def parse_options() -> argparse.Namespace:
         "--skip",
         action="append",
         default=[],
-        choices=(SLOW_SYNCS, ARRIVALS, LIBRARIES),
+        choices=(SLOW_SYNCS, LOCAL_DISK, ARRIVALS, LIBRARIES, AGING),
         help="leave out this part; may be repeated",
+    )
+    parser.add_argument(
+        "--checkout",
+        action="append",
+        default=[],
+        type=Path,
+        metavar="DIR",
+        help="compare only this checkout, the compiled one in DIR and RedisRaft, in the closed loop with "
+        "clients on the leader; may be repeated",
     )
     parser.add_argument(
         "--smoke",
@@ -141,8 +165,13 @@ def parse_options() -> argparse.Namespace:
     options = parser.parse_args()
     if options.rounds < 1 or options.seconds <= 0 or options.warmup < 0:
         parser.error("--rounds and --seconds must be positive, and --warmup at least 0")
-    if options.smoke and options.publish:
-        parser.error("the results of --smoke cannot be published")
+    if options.publish and (reason := unpublishable_reason(options)):
+        parser.error(f"the results cannot be published: {reason}")
+    if {SLOW_SYNCS, LOCAL_DISK} <= set(options.skip):
+        parser.error(f"--skip may name {SLOW_SYNCS} or {LOCAL_DISK}, but not both")
+    for directory in options.checkout:
+        if not (directory / "resplock" / "server").is_dir():
+            parser.error(f"--checkout must be a checkout of resplock, but is {directory}")
     options.json = options.json or data_parent() / "deployed.json"
     if not options.json.parent.is_dir():
         parser.error(f"--json: {options.json.parent} is not a directory")

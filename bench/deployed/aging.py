@@ -6,12 +6,14 @@ import time
 from collections import defaultdict
 from collections.abc import Callable
 
-from bench.deployed.plan import OURS, Setup
+from bench.deployed.plan import Setup, is_resplock
 from bench.output.report import Point
 from bench.output.terminal import bar, progress
 from bench.systems.servers import BenchError
 from resplock import limits
 
+AGING = "aging"
+"""Its name for --skip."""
 AGING_POINT = Point(32, 32)
 AGING_RUN_S = 5
 AGING_CYCLES = limits.REQUESTS_MAX * 11 // 10
@@ -38,7 +40,7 @@ class Aging:
         label, start = setup.system, self._clock()
         while (cycles := self._recent_cycles(label)) < AGING_CYCLES:
             now = self._clock()
-            if label != OURS and now - start >= OTHERS_AGING_S_MAX:
+            if not is_resplock(label) and now - start >= OTHERS_AGING_S_MAX:
                 return
             if now - start >= RECENT_S:
                 raise BenchError("its cached replies expire before the cache is full")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from bench.clients.lockbench import OFFICIAL_CLIENTS, REDIS_PY, random_arrivals
@@ -64,17 +65,39 @@ LIBRARY_SETUPS = (
 )
 
 
-def workloads(chosen_points: list[Point] | None, is_slow: bool) -> list[Workload]:
+def is_resplock(system: str) -> bool:
+    """Return whether a system is this checkout or another one."""
+    return system == OURS or system.startswith(dataset.CHECKOUT_PREFIX)
+
+
+def on_leader(system: str) -> Setup:
+    """Return the setup of a checkout with clients on its leader."""
+    label = dataset.LEADER_ONLY if system == OURS else system
+    return Setup(label, system, LEADER, OFFICIAL_CLIENTS)
+
+
+def side_by_side(checkouts: Sequence[str]) -> list[Setup]:
+    """Return the setups that compare this checkout with others and with RedisRaft, all on the leader."""
+    redisraft = [setup for setup in SETUPS if setup.system == dataset.REDISRAFT]
+    return [*map(on_leader, (*checkouts, OURS)), *redisraft]
+
+
+def workloads(
+    chosen_points: list[Point] | None, is_slow: bool, checkouts: Sequence[str] = ()
+) -> list[Workload]:
     """Return the workloads of one disk.
 
     chosen_points: the load points for all systems. By default, etcd runs only at those of the README, as
         does Redis with slow syncs, which saves minutes.
+    checkouts: the labels of other checkouts. With any, the only workload is their comparison.
     """
     points = [
         point
         for point in dict.fromkeys(chosen_points or POINTS)
         if not is_slow or (point.pipeline == 1 and point.connections <= SLOW_CONNECTIONS_MAX)
     ]
+    if checkouts:
+        return [Workload(CONNECTIONS, side_by_side(checkouts), points, [])]
     omitted = [
         (system, str(point))
         for system in ((dataset.REDIS, dataset.ETCD) if is_slow else (dataset.ETCD,))

@@ -86,7 +86,7 @@ def headline(results: Dataset, *, with_ratios: bool = True) -> str:
 
 def _command_and_release(results: Dataset) -> str:
     arguments = f' ARGS="{results.arguments}"' if results.arguments else ""
-    version = short_version(results.versions[dataset.COMPILED_CLUSTER])
+    version = short_version(results.versions[dataset.LEADER_ONLY])
     return f"`make bench-deployed{arguments}`, for {version}"
 
 

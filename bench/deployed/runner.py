@@ -14,15 +14,15 @@ from bench import figures
 from bench.clients.go_libraries import GoLibraries
 from bench.compare import SETTLE_S, RunningLoad, schedule
 from bench.deployed import plan
-from bench.deployed.aging import AGING_POINT, AGING_RUN_S, Aging
+from bench.deployed.aging import AGING, AGING_POINT, AGING_RUN_S, Aging
 from bench.deployed.delays import NotDelayedError, SlowSystem
 from bench.deployed.plan import OURS, Setup, Workload
 from bench.output import dataset
 from bench.output.dataset import Dataset, SyncDelays
 from bench.output.report import Point, Run
-from bench.systems.cluster import RaftCluster
+from bench.systems.cluster import RaftCluster, resplock_of
 from bench.systems.security import Security
-from bench.systems.servers import BenchError, data_parent
+from bench.systems.servers import BenchError, Build, data_parent
 
 
 def measure_survivors(
@@ -46,8 +46,8 @@ def measure_survivors(
     for (setup, point), following in itertools.zip_longest(turns, turns[1:]):
         # resplock's deferred work must not slow another system down. Its own next run may inherit that work,
         # as in the steady state.
-        is_followed_by_ours = following is not None and following[0].system == OURS
-        settle_s = SETTLE_S if setup.system == OURS and not is_followed_by_ours else 0.0
+        is_repeated = following is not None and following[0].system == setup.system
+        settle_s = SETTLE_S if plan.is_resplock(setup.system) and not is_repeated else 0.0
         while failures.count((setup.label, str(point))) < 2:
             try:
                 runs.append(run(setup, point, settle_s))
@@ -71,29 +71,47 @@ class Site:
         self._found = figures.empty_results(options)
         ours = dataset.PURE_CLUSTER if options.smoke else OURS
         labels = [dataset.REDIS, ours, dataset.REDISRAFT, dataset.ETCD]
+        if options.checkout:
+            labels = [ours, dataset.REDISRAFT]
         self._systems = figures.find_systems(options, self._found, labels, security)
         if ours not in self._systems:
             raise BenchError(self._found.skipped[ours])
         self._systems[OURS] = self._systems.pop(ours)
         self._found.versions[OURS] = self._found.versions.pop(ours)
-        self._libraries = None if dataset.LIBRARIES in options.skip else GoLibraries(security)
+        self._checkouts = [
+            self._add_checkout(each, security) for each in dict.fromkeys(options.checkout)
+        ]
+        has_libraries = not options.checkout and dataset.LIBRARIES not in options.skip
+        self._libraries = GoLibraries(security) if has_libraries else None
         self._aging = Aging(self._run_aging)
         self._disks: dict[str, SlowSystem] = {}
+
+    def _add_checkout(self, directory: Path, security: Security) -> str:
+        """Add a cluster of another checkout, and return its label."""
+        label, build = f"{dataset.CHECKOUT_PREFIX}{directory}", Build(directory.absolute())
+        if not self._options.smoke and not build.is_compiled():
+            raise BenchError(
+                f"the compiled build of {directory} is missing or outdated; run `make compile` there"
+            )
+        cluster = resplock_of(data_parent(), figures.NODES, build).secured(security)
+        self._systems[label] = self._systems[OURS]._replace(server=cluster)
+        self._found.versions[label] = build.version()
+        return label
 
     def measure(self) -> Iterator[tuple[str, Dataset]]:
         """Start the systems, and yield the name and results of each workload."""
         with ExitStack() as stack:
             directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=data_parent())))
-            for label, (server, _, _) in self._systems.items():
+            for number, (label, (server, _, _)) in enumerate(self._systems.items()):
                 # Even without a delay, slowsync costs time, so the local disk's servers run without it.
                 if self._is_slow:
                     nodes = server.nodes if isinstance(server, RaftCluster) else [server]
-                    self._disks[label] = SlowSystem(nodes, directory / label)
+                    self._disks[label] = SlowSystem(nodes, directory / str(number))
                 stack.enter_context(server)
             for setup in plan.SETUPS:
                 if setup.system in self._systems and setup.system != OURS:
                     self._age(setup)
-            for workload in plan.workloads(self._options.points, self._is_slow):
+            for workload in plan.workloads(self._options.points, self._is_slow, self._checkouts):
                 if workload.points and workload.name not in self._options.skip:
                     yield workload.name, self._measure_workload(workload)
 
@@ -118,8 +136,8 @@ class Site:
         return results
 
     def _run(self, setup: Setup, point: Point, settle_s: float, results: Dataset) -> Run:
-        if setup.system == OURS:
-            self._age(next(each for each in plan.SETUPS if each.label == dataset.LEADER_ONLY))
+        if plan.is_resplock(setup.system):
+            self._age(plan.on_leader(setup.system))
         stretch, start = plan.stretch_at(setup, point), time.monotonic()
         seconds, disks = results.seconds * stretch, self._disks.get(setup.system)
         if disks:
@@ -137,7 +155,7 @@ class Site:
         return run
 
     def _age(self, setup: Setup) -> None:
-        if not self._options.smoke:
+        if not self._options.smoke and AGING not in self._options.skip:
             self._aging.top_up(setup)
 
     def _run_aging(self, setup: Setup) -> float:

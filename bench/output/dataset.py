@@ -23,6 +23,8 @@ REDISRAFT = "RedisRaft, 3 nodes"
 ETCD = "etcd, 3 nodes"
 GO_SDK = "Go SDK on resplock"
 REDSYNC = "redsync on RedisRaft"
+CHECKOUT_PREFIX = "resplock in "
+"""Starts the label of a cluster from another checkout, with clients on the leader. Its directory follows."""
 FAULTS = {"kill": "Leader killed", "pause": "Leader paused"}
 """The failover scenarios, by their name in bench.failover."""
 CONNECTIONS, ARRIVALS, LIBRARIES = "connections", "arrivals", "libraries"

@@ -100,7 +100,10 @@ def workload_tables(results: Dataset) -> str:
     def by_system(cell: Callable[[Dataset, str, str], str]) -> str:
         return table(["System", *columns], (row(cell, system) for system in results.versions))
 
-    ratios = (row(ratio_cell, *pair) for pair in RATIOS if set(pair) <= set(results.versions))
+    checkouts = [label for label in results.versions if label.startswith(dataset.CHECKOUT_PREFIX)]
+    pairs = [*RATIOS, *((dataset.LEADER_ONLY, label) for label in checkouts)]
+    pairs += [(label, dataset.REDISRAFT) for label in checkouts]
+    ratios = (row(ratio_cell, *pair) for pair in pairs if set(pair) <= set(results.versions))
     parts = (
         "Throughput in cycles per second, by number of connections:",
         by_system(throughput_cell),

@@ -17,6 +17,7 @@ from bench.deployed.delays import NotDelayedError
 from bench.deployed.runner import measure_survivors
 from bench.output.dataset import (
     ARRIVALS,
+    CHECKOUT_PREFIX,
     COMPILED_CLUSTER,
     CONNECTIONS,
     ETCD,
@@ -29,6 +30,7 @@ from bench.output.dataset import (
     part_name,
 )
 from bench.output.report import Point, Run
+from bench.output.tables import workload_tables
 from bench.systems.servers import BenchError
 
 
@@ -106,6 +108,22 @@ def test_chosen_points_apply_to_all_systems() -> None:
     assert fast.omitted == slow.omitted == []
 
 
+def test_other_checkouts_are_compared_on_the_leader() -> None:
+    label = f"{CHECKOUT_PREFIX}old"
+    [workload] = plan.workloads([Point(64)], is_slow=True, checkouts=[label])
+    results, settled = empty_results(), set()
+
+    def run(setup: plan.Setup, point: Point, settle_s: float) -> Run:
+        settled.update([setup.label] if settle_s else [])
+        return steady_run(setup, point, settle_s)
+
+    results.versions = {setup.label: "" for setup in workload.setups}
+    measure_survivors(run, workload, results)
+    assert list(results.versions) == [label, LEADER_ONLY, REDISRAFT]
+    assert settled == {label, LEADER_ONLY}
+    assert f"| {LEADER_ONLY} | {label} | **" in workload_tables(results)
+
+
 def test_many_connections_get_fewer_rounds() -> None:
     results = empty_results(rounds=9)
     measure_survivors(steady_run, connections_at(Point(256), Point(1000)), results)
@@ -133,7 +151,7 @@ def test_system_that_fails_twice_has_no_result_at_that_point(failures: int, runs
         return steady_run(setup, point)
 
     measure_survivors(run, connections_at(Point(64)), results)
-    results.versions = {COMPILED_CLUSTER: "resplock 1", ETCD: "etcd 3"}
+    results.versions = {LEADER_ONLY: "resplock 1", ETCD: "etcd 3"}
     assert len(results.runs_of(ETCD, "64")) == runs
     assert ("| etcd, 3 nodes | Failed |" in report.sections(results)) == (runs == 0)
     assert f"discarded: {failures}" in " ".join(report.sections(results).split())
