@@ -23,7 +23,7 @@ _NAMES = {event.lower().replace(" ", "-"): event for event in EVENTS}
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.campaigns.holders", description=__doc__)
     option = parser.add_argument
-    only = f"run only these events: {', '.join(_NAMES)}"
+    only = f"run only these events, each as often as it is named: {', '.join(_NAMES)}"
     option("--only", nargs="+", choices=_NAMES, default=list(_NAMES), metavar="EVENT", help=only)
     option("--checkout", type=Path, metavar="DIR", help="run the nodes of another checkout")
     arguments = parser.parse_args()
@@ -69,8 +69,9 @@ def main() -> int:
     except ValueError as error:
         sys.exit(f"{table.PAGE}: {error}")
     print(f"{'event':26}seconds  disturbed elections latency     lag")
+    start_s = time.monotonic()
     passed = [_run(_NAMES[name], rows[_NAMES[name]], arguments.checkout) for name in arguments.only]
-    print(f"{sum(passed)} of {len(passed)} events passed")
+    print(f"{sum(passed)} of {len(passed)} events passed in {time.monotonic() - start_s:.0f} s")
     return int(not all(passed))
 
 

@@ -10,14 +10,17 @@ from contextlib import ExitStack, closing
 from functools import cache
 from pathlib import Path
 
+from tests.campaigns.holders import security
 from tests.campaigns.holders.clients import Client, Disturbed
 from tests.campaigns.holders.lock_types import Plan, keys_of
 from tests.campaigns.holders.table import Kind
 from tests.clients.conformance import clients
-from tests.clients.conformance.driver import Driver
+from tests.clients.conformance.driver import Driver, Job
 from tests.framework.cluster import ClusterNode
 
 LANGUAGES = ("python", "go", "typescript", "java")
+_CONNECTING_MAX = 50
+"""Separate clients that connect concurrently at the start, so that the storm is left to the event."""
 
 
 @cache
@@ -46,18 +49,26 @@ class Application(Client):
         super().__init__(nodes, name, ttl_s, cleanup)
 
     def _start(self) -> None:
-        urls = [f"redis://{node.host}:{node.port}" for node in self.nodes]
-        driver = Driver(_program(self._language), {"urls": urls})
+        driver = Driver(_program(self._language), security.driver_settings(self.nodes))
         self._cleanup.enter_context(closing(driver))
         driver.wait_until_ready()
         ttl_ms = self.ttl_s * 1000
-        self._jobs = [driver.request("lock", **it, ttl_ms=ttl_ms) for it in self._requests]
+        self._jobs: list[Job] = []
+        for request in self._requests:
+            if "clients" in request and len(self._jobs) >= _CONNECTING_MAX:
+                self._jobs[-_CONNECTING_MAX].wait_until_started()
+            self._jobs.append(driver.request("lock", **request, ttl_ms=ttl_ms))
         self.held = [
             (key, job.wait_until_started()) for job in self._jobs for key in keys_of(job.request)
         ]
 
+    @property
+    def lost(self) -> int:
+        """The number of jobs that have lost their lock so far."""
+        return sum(job.is_stopping or job.is_done for job in self._jobs)
+
     def poll(self) -> None:
-        self._expect_none_lost(sum(job.is_stopping or job.is_done for job in self._jobs))
+        self._expect_none_lost(self.lost)
 
     def verify(self) -> None:
         self.poll()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import select
+import ssl
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
@@ -15,6 +16,7 @@ from redis.exceptions import LockNotOwnedError
 import resplock
 from resplock import limits
 from tests.campaigns.drills.memory import call
+from tests.campaigns.holders import security
 from tests.campaigns.holders.lock_types import longest_key
 from tests.campaigns.holders.table import Kind
 from tests.framework.cluster import ClusterNode
@@ -31,7 +33,14 @@ class Disturbed(Exception):
     """A client has lost its lock, subscription or queue position, or could not get it."""
 
 
-DISTURBANCES = (Disturbed, ConnectionClosed, ConnectionError, TimeoutError, redis.RedisError)
+DISTURBANCES = (
+    Disturbed,
+    ConnectionClosed,
+    ConnectionError,
+    TimeoutError,
+    ssl.SSLError,
+    redis.RedisError,
+)
 """The exceptions with which a client reports that. Any other is a bug in the drill."""
 
 
@@ -60,10 +69,11 @@ class Client(ABC):
         """Confirm with the healthy cluster that nothing was lost silently."""
 
     def _redis(self, node: ClusterNode) -> redis.Redis:
-        return self._cleanup.enter_context(redis.Redis(node.host, node.port))
+        login = security.redis_py_login(node)
+        return self._cleanup.enter_context(redis.Redis(node.host, node.port, **login))
 
     def _wire(self) -> Wire:
-        return self._cleanup.enter_context(self.node.wire(protocol=3))
+        return self._cleanup.enter_context(self.node.wire(protocol=3, **security.APPLICATION_LOGIN))
 
 
 def _expect(condition: object, reason: str) -> None:

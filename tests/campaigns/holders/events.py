@@ -13,10 +13,10 @@ from functools import partial
 
 from resplock import limits
 from tests.campaigns.drills.memory import call
-from tests.campaigns.holders import lock_types
+from tests.campaigns.holders import lock_types, security
 from tests.campaigns.holders.applications import LANGUAGES
 from tests.campaigns.holders.clients import TTL_S
-from tests.campaigns.holders.site import Site
+from tests.campaigns.holders.site import Site, sleep_until
 from tests.campaigns.holders.throttle import cpu_s, throttle
 from tests.campaigns.holders.verdict import NODES
 from tests.campaigns.overload import generators
@@ -49,15 +49,21 @@ _APPLICATIONS = len(LANGUAGES) * len(NODES)
 DEFAULT_TTL_S, SYNC_MS_MAX, LOCKS_MAX, CONNECTIONS_MAX = 30, 500, 10_000, 1_000
 """The limits for the default TTL that docs/safety.md states. The connections are per node."""
 
+_STORM_CLIENTS, _STORM_SYNC_S, _STORM_WRITES_PER_S = 990, 0.49, 1_000
+"""The writes are for each follower."""
+_STORM_SLOW_S = 2
+"""How long all disks have been slow at the crash."""
+
 
 def _transfer(site: Site) -> str:
     nodes = site.start()
     with site.observed():
         targets = [*nodes.followers(), nodes.leader()]
         for target in targets:
+            if target is not targets[0]:
+                time.sleep(TTL_S / 3)  # the holders renew under each leader
             reply = nodes.leader().call("RAFT.TRANSFER", target.id)
             assert nodes.leader() is target, f"{target.id} did not become the leader: {reply}"
-            time.sleep(TTL_S / 3)
     return f"leadership moved to {', '.join(target.id for target in targets)}"
 
 
@@ -78,7 +84,9 @@ def _rolling_restart(site: Site) -> str:
     nodes, longest_s = site.start(), 0.0
     with site.observed():
         # The leader is first, so that the others' restarts meet the clients of a restarted node.
-        for node in [nodes.leader(), *nodes.followers()]:
+        for number, node in enumerate([nodes.leader(), *nodes.followers()]):
+            if number:
+                time.sleep(TTL_S / 3)  # the holders renew between the restarts
             site.mark_failed(node)
             stopped_s = time.monotonic()
             status = node.terminate()
@@ -88,7 +96,6 @@ def _rolling_restart(site: Site) -> str:
             longest_s = max(longest_s, time.monotonic() - stopped_s)
             site.add_clients(node)
             nodes.wait_until_healthy()
-            time.sleep(TTL_S / 3)
     assert longest_s < _RESTART_S_MAX, f"a restart took {longest_s:.1f} s"
     return f"each node served again within {longest_s:.1f} s"
 
@@ -149,7 +156,7 @@ def _expire(site: Site, owners: list[str]) -> float:
             assert ttl_ms > 0, "renewing the locks is too slow to align their deadlines"
             renewed = wire.call("LOCK.KEEPALIVE", owner, "TTL", ttl_ms)
             assert renewed == _LOCKS_PER_OWNER, f"cannot renew the locks: {renewed}"
-    time.sleep(max(0, deadline_s - time.monotonic()))
+    sleep_until(deadline_s)
     while min(_info(node, "expired_keys") for node in site.nodes) < _EXPIRING_LOCKS:
         assert time.monotonic() < deadline_s + _DEADLINE_S, "the locks did not expire"
         time.sleep(0.25)
@@ -211,7 +218,9 @@ def _deep_pipelines(site: Site) -> str:
         tools = [
             sending.enter_context(closing(tool))
             for node in nodes
-            for tool in generators.start(_PIPELINES, node.port, nodes.directory)
+            for tool in generators.start(
+                _PIPELINES, node.port, nodes.directory, *security.tool_flags(node)
+            )
         ]
         used = throttle(list(nodes), share, _LOAD_S)
         counts = {node.id: _info(node, "total_commands_processed") - before[node] for node in nodes}
@@ -244,19 +253,60 @@ def _limits_of_default_ttl(site: Site) -> str:
     extra = call(nodes.leader(), "LOCK.ACQUIRE", lock_types.READ_LOCK["name"], "extra", "SHARED")
     assert extra[b"status"] == b"held", f"the read lock is not full: {extra}"
     load = Load("lock", "all", connections=CONNECTIONS_MAX, depth=1, seconds=_LOAD_S)
-    with site.observed(), _slow_disks(site, SYNC_MS_MAX / 1000), ExitStack() as sending:
-        leader = nodes.leader()
+
+    def fewest_connections() -> int:
+        return min(_info(node, "connected_clients") for node in nodes)
+
+    with site.observed(), ExitStack() as sending:
         for node in nodes:
-            for tool in generators.start(load, node.port, nodes.directory):
+            for tool in generators.start(
+                load, node.port, nodes.directory, *security.tool_flags(node)
+            ):
                 sending.enter_context(closing(tool))
-        time.sleep(DEFAULT_TTL_S / 3)
-        connections = min(_info(node, "connected_clients") for node in nodes)
-        site.mark_failed(leader)
-        leader.kill9()
-        time.sleep(DEFAULT_TTL_S + 2)
-        leader.start()
+        # redis-benchmark completes its handshakes one at a time, which must not depend on the slow disks.
+        eventually(
+            lambda: fewest_connections() >= CONNECTIONS_MAX,
+            "the load connects",
+            deadline_s=_DEADLINE_S,
+        )
+        leader = nodes.leader()
+        with _slow_disks(site, SYNC_MS_MAX / 1000):
+            time.sleep(DEFAULT_TTL_S / 3)
+            connections = fewest_connections()
+            site.mark_failed(leader)
+            leader.kill9()
+            time.sleep(DEFAULT_TTL_S + 2)
+            leader.start()
     assert connections >= CONNECTIONS_MAX, f"a node had only {connections} connections"
     return f"{site.application_locks:,} locks were held, with {connections:,} connections per node"
+
+
+def _reconnect_storm(site: Site) -> str:
+    nodes = site.start(has_slow_disks=True, ttl_s=DEFAULT_TTL_S)
+    with site.observed():
+        leader, followers = nodes.leader(), nodes.followers()
+        # The worst time for the crash is just before the first renewals, when the locks have the least left.
+        crash_s = time.monotonic() + DEFAULT_TTL_S / 3 - 1
+        plan = partial(lock_types.separate_clients, _STORM_CLIENTS)
+        application = site.add_application("go", plan, leader)
+        expiry_s = time.monotonic() + DEFAULT_TTL_S
+        connections = _info(leader, "connected_clients")
+        writers = [site.add_writer(node, _STORM_WRITES_PER_S) for node in followers]
+        sleep_until(crash_s - _STORM_SLOW_S - _LEADER_DISK_LATER_S)
+        with _slow_disks(site, _STORM_SYNC_S):
+            time.sleep(_STORM_SLOW_S)
+            site.mark_failed(leader)
+            leader.kill9()
+            before = [writer.writes for writer in writers]
+            sleep_until(expiry_s + 1)
+            writes = [writer.writes - each for writer, each in zip(writers, before, strict=True)]
+        leader.start()
+    assert connections >= _STORM_CLIENTS, f"{leader.id} had only {connections} connections"
+    assert min(writes) >= _STORM_WRITES_PER_S, f"too few writes succeeded after the crash: {writes}"
+    return (
+        f"{application.lost} of {_STORM_CLIENTS} clients lost their lock; {leader.id} had {connections:,} "
+        f"connections, and {sum(writes):,} writes followed its crash"
+    )
 
 
 @contextmanager
@@ -292,6 +342,7 @@ EVENTS: dict[str, Callable[[Site], str]] = {
     "Syncs of 600 ms": partial(_slow_syncs, 0.6),
     "Syncs of 1 s": partial(_slow_syncs, 1.0),
     "Limits of the default TTL": _limits_of_default_ttl,
+    "Reconnect storm": _reconnect_storm,
     "Partition": _partition,
 }
 """By the name of their row."""

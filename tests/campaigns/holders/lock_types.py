@@ -11,6 +11,7 @@ from itertools import count, cycle
 from typing import Any
 
 from resplock import limits
+from tests.campaigns.holders.security import KEY_PREFIX
 
 Request = dict[str, Any]
 Plan = Callable[[str, bool], list[Request]]
@@ -25,8 +26,12 @@ def longest_key(prefix: str) -> str:
     return prefix.ljust(limits.KEY_BYTES_MAX, ".")
 
 
-READ_LOCK = {"name": longest_key("readers"), "shared": True}
-SEMAPHORE = {"name": longest_key("slots"), "limit": limits.HOLDERS_PER_LOCK, "slot": True}
+READ_LOCK = {"name": longest_key(f"{KEY_PREFIX}readers"), "shared": True}
+SEMAPHORE = {
+    "name": longest_key(f"{KEY_PREFIX}slots"),
+    "limit": limits.HOLDERS_PER_LOCK,
+    "slot": True,
+}
 """All applications share these two."""
 
 
@@ -37,6 +42,11 @@ def keys_of(request: Request) -> list[str]:
 def plain(locks: int, name: str, has_multi_lock: bool) -> list[Request]:
     """Return exclusive locks with short keys."""
     return [{"name": f"{name}:{number}"} for number in range(locks)]
+
+
+def separate_clients(locks: int, name: str, has_multi_lock: bool) -> list[Request]:
+    """Return `plain` locks that each have their own client. Only the Go driver supports that."""
+    return [{**request, "clients": "closed"} for request in plain(locks, name, has_multi_lock)]
 
 
 def every_type(locks: int, name: str, has_multi_lock: bool) -> list[Request]:

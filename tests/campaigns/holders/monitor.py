@@ -1,4 +1,4 @@
-"""Measure the latency of short commands on a node, and how far it has applied the log."""
+"""Measure the latency of short commands on a node and how far it has applied the log, and send it writes."""
 
 from __future__ import annotations
 
@@ -19,6 +19,9 @@ class Monitor:
     def __init__(self, node: ClusterNode, record: Record) -> None:
         self._node, self._record = node, record
         self._wire: Wire | None = None
+        self._written_until_s = time.monotonic()
+        self.writes = 0
+        """The number of acknowledged commands of `write`."""
 
     def probe(self, name: str) -> None:
         """Time one of `verdict.PROBES`."""
@@ -36,14 +39,23 @@ class Monitor:
             indexes = status[b"commit_index"], status[b"last_applied"]
             self._record.progress.append(Progress(time.monotonic(), self._node.id, *indexes))
 
+    def write(self, per_s: int) -> None:
+        """Send the writes that have become due since the last call, in one pipeline."""
+        due = int((time.monotonic() - self._written_until_s) * per_s)
+        self._written_until_s += due / per_s
+        self.writes += self._pipeline(*[_COMMANDS["write"]] * due).count("OK")
+
     def _call(self, *words: object) -> Any:
-        """Return the reply, or an `ErrorReply` that describes the connection's failure."""
+        return self._pipeline(words)[0]
+
+    def _pipeline(self, *commands: tuple[object, ...]) -> list[Any]:
+        """Return the replies, or one `ErrorReply` that describes the connection's failure."""
         try:
             self._wire = self._wire or self._node.wire(protocol=3)
-            return self._wire.call(*words)
+            return self._wire.pipeline(*commands)
         except (OSError, ConnectionClosed) as error:
             self.close()
-            return ErrorReply(repr(error))
+            return [ErrorReply(repr(error))]
 
     def close(self) -> None:
         if self._wire:

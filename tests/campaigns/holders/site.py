@@ -1,4 +1,4 @@
-"""One cluster with default settings, its clients, and the record of what happens to them."""
+"""One cluster with TLS and users, its clients, and the record of what happens to them."""
 
 from __future__ import annotations
 
@@ -10,9 +10,11 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
 from bench.systems.slow_syncs import SlowDisk
 from tests.campaigns.drills.memory import call
+from tests.campaigns.holders import security
 from tests.campaigns.holders.applications import LANGUAGES, Application
 from tests.campaigns.holders.clients import CLIENTS, DISTURBANCES, TTL_S, Candidate, Client
 from tests.campaigns.holders.lock_types import Plan
@@ -26,6 +28,7 @@ _POLL_INTERVAL_S = 0.1
 _AFTERMATH_S = 6
 """Longer than the leader takes to release a failed node's ONCLOSE locks."""
 _RECOVERY_DEADLINE_S = 120
+_ClientT = TypeVar("_ClientT", bound=Client)
 
 
 class Site:
@@ -66,10 +69,12 @@ class Site:
         self.cleanup.callback(self._discard_nodes)
         for node in self.nodes:
             options = [each for each in node.options if not each.startswith("--election-timeout")]
-            node.options = (*options, "--no-protected-mode") if has_network else tuple(options)
+            node.options = tuple(options)
             if self._checkout:
                 node.settings = {"PYTHONPATH": str(self._checkout.resolve())}
-        self.nodes.start().wait_for_newest_level()
+        security.start(self.nodes)
+        self.nodes.wait_until_healthy()
+        self.nodes.wait_for_newest_level()
         return self.nodes
 
     def _discard_nodes(self) -> None:
@@ -86,9 +91,11 @@ class Site:
         """Start the clients before the block. After it, let the cluster recover, and verify them."""
         self.nodes.wait_until_healthy(_RECOVERY_DEADLINE_S)
         try:
-            for node in self.nodes:
+            start_s = time.monotonic()
+            for number, node in enumerate(self.nodes):
+                # Spread the renewals over their interval.
+                sleep_until(start_s + number * self._ttl_s / 3 / len(NODES))
                 self.add_clients(node)
-                time.sleep(self._ttl_s / 3 / len(NODES))  # spreads the renewals over their interval
             for node in self.nodes:
                 self._repeat(self._monitor(node).sample_progress)
                 for name in PROBES:
@@ -128,7 +135,17 @@ class Site:
         for (node, plan), language in zip(
             zip(nodes, plans, strict=True), itertools.cycle(LANGUAGES)
         ):
-            self._add_client(partial(Application, language, plan), language, node)
+            self.add_application(language, plan, node)
+
+    def add_application(self, language: str, plan: Plan, node: ClusterNode) -> Application:
+        """Start an application whose first address is this node's."""
+        return self._add_client(partial(Application, language, plan), language, node)
+
+    def add_writer(self, node: ClusterNode, per_s: int) -> Monitor:
+        """Send writes at this rate, until the end of `observed`. Slow replies make the pipelines deeper."""
+        writer = self._monitor(node)
+        self._repeat(partial(writer.write, per_s))
+        return writer
 
     @property
     def application_locks(self) -> int:
@@ -139,15 +156,17 @@ class Site:
         for node in self.nodes:
             self._add_client(Candidate, Candidate.__name__, node)
 
-    def _add_client(self, kind: Callable[..., Client], label: str, node: ClusterNode) -> None:
+    def _add_client(self, kind: Callable[..., _ClientT], label: str, node: ClusterNode) -> _ClientT:
         nodes = [node, *(each for each in self.nodes if each is not node)]
         with ExitStack() as cleanup:
-            client = kind(nodes, f"{label}:{node.id}:{next(self._serials)}", self._ttl_s, cleanup)
+            name = f"{security.KEY_PREFIX}{label}:{node.id}:{next(self._serials)}"
+            client = kind(nodes, name, self._ttl_s, cleanup)
             self.cleanup.enter_context(cleanup.pop_all())
         fate = Fate(client.kind, node.id)
         self._clients.append((client, fate))
         self.record.fates.append(fate)
         self._repeat(partial(_check, client.poll, fate))
+        return client
 
     def mark_failed(self, node: ClusterNode) -> None:
         """Record that a node is about to stop or be cut off. That never excuses its later clients."""
@@ -173,6 +192,10 @@ class Site:
 
         self._threads.append(threading.Thread(target=run, daemon=True))
         self._threads[-1].start()
+
+
+def sleep_until(deadline_s: float) -> None:
+    time.sleep(max(0, deadline_s - time.monotonic()))
 
 
 def _check(step: Callable[[], None], fate: Fate) -> None:

@@ -63,9 +63,9 @@ class Generator:
         self._process.wait()
 
 
-def start(load: Load, port: int, directory: Path) -> Iterator[Generator]:
-    """Start the processes that send a load to one node."""
-    address = ["-h", "127.0.0.1", "-p", str(port)]
+def start(load: Load, port: int, directory: Path, *flags: str) -> Iterator[Generator]:
+    """Start the processes that send a load to one node. flags: further flags of the tool, such as a login."""
+    address = ["-h", "127.0.0.1", "-p", str(port), *flags]
     if load.tls:
         authority = certificates.shared().client_files.authority
         address += ["--tls", "--cacert", str(authority), "-a", PASSWORD]

@@ -194,6 +194,10 @@ func handle(r request) {
 
 func (j *job) run(r request) error {
 	client := client
+	if r.Clients != "" { // for the holders drill
+		client = connect(os.Args[1])
+		defer client.Close()
+	}
 	if r.MaxHold != 0 {
 		client = client.MaxHold(r.MaxHold * time.Millisecond)
 	}

@@ -1,0 +1,66 @@
+"""TLS and users as in docs/production.md: no plaintext port or default user, and a restricted application."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from tests.framework import certificates
+from tests.framework.cluster import Cluster, ClusterNode
+from tests.framework.process import spawn_all
+from tests.framework.users import log_in, password_hash
+from tests.framework.waiting import eventually
+
+KEY_PREFIX = "app:"
+"""The keys of the application's user, as whom all holders log in. The drill and its loads use `ops`."""
+_PASSWORD = "holders-drill-password"
+_USERS = f"""\
+revision 1
+user default off
+user ops on {password_hash(_PASSWORD)} ~* &* +@all
+user app on {password_hash(_PASSWORD)} ~{KEY_PREFIX}* &* +@all -@dangerous +info +role
+"""
+APPLICATION_LOGIN = {"user": "app", "password": _PASSWORD}
+"""The options of `ClusterNode.wire`."""
+
+
+def start(nodes: Cluster) -> None:
+    """Give new nodes their certificate, users and settings, start them, and wait until they accept logins."""
+    files = certificates.make(_ca_file(nodes["n1"]).parent, *(node.host for node in nodes))
+    users = nodes.directory / "users.acl"
+    users.write_text(_USERS)
+    for node in nodes:
+        node.options += ("--port=0", f"--tls-port={node.port}", "--tls-cluster=yes", *files.flags)
+        node.options += ("--tls-auth-clients=no", f"--users-file={users}", "--auto-join")
+        node.user, node.password, node.tls = "ops", _PASSWORD, files.context(with_certificate=False)
+    spawn_all(*nodes)
+    eventually(
+        lambda: all(log_in(node, "ops", _PASSWORD) == "OK" for node in nodes),
+        "the users are committed",
+    )
+
+
+def _ca_file(node: ClusterNode) -> Path:
+    return node.directory.parent / "certs" / "ca.crt"
+
+
+def redis_py_login(node: ClusterNode) -> dict[str, Any]:
+    """Return the application's options of `redis.Redis`."""
+    return {
+        "ssl": True,
+        "ssl_ca_certs": str(_ca_file(node)),
+        "username": "app",
+        "password": _PASSWORD,
+    }
+
+
+def driver_settings(nodes: Sequence[ClusterNode]) -> dict[str, object]:
+    """Return the application's settings of a conformance driver."""
+    urls = [f"rediss://app:{_PASSWORD}@{node.host}:{node.port}" for node in nodes]
+    return {"urls": urls, "ca_file": str(_ca_file(nodes[0]))}
+
+
+def tool_flags(node: ClusterNode) -> tuple[str, ...]:
+    """Return the flags of redis-benchmark. It needs `ops`: a restricted user cannot pipeline scripts."""
+    return ("--tls", "--cacert", str(_ca_file(node)), "--user", "ops", "-a", _PASSWORD)
