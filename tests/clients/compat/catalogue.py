@@ -299,6 +299,26 @@ REDIS_SEMAPHORE = Suite(
     parse=parsing.json_lines,
 )
 
+# --- applications with one Redis URL --------------------------------------------------------------
+
+
+def _application(name: str, what: str, *packages: str) -> Suite:
+    return Suite(
+        library=name,
+        origin=Pip(packages),
+        what=f"{what} of 200 KB",
+        modes=BOTH_SIZES,
+        command=lambda _: [sys.executable, str(PROGRAMS / "applications.py"), name.lower()],
+        parse=parsing.json_lines,
+    )
+
+
+APPLICATIONS = (
+    _application("arq", "jobs", "arq==0.28.0"),
+    _application("Django", "cached pages", "django==5.2.20", "redis==8.1.0"),
+    _application("huey", "tasks", "huey==3.5.4", "redis==8.1.0"),
+)
+
 _OF_EACH_LIBRARY: Sequence[Suite] = (
     REDIS_PY,
     REDIS_PY_CLIENTS,
@@ -309,6 +329,7 @@ _OF_EACH_LIBRARY: Sequence[Suite] = (
     DJANGO_REDIS,
     *LOCK_LIBRARIES,
     PORTALOCKER,
+    *APPLICATIONS,
     IOREDIS,
     NODE_REDIS,
     NODE_REDLOCK,
