@@ -359,5 +359,8 @@ class DryRun(LockTable):
     def touch_watched(self, name: LockName) -> None:
         raise WouldChange
 
+    def notify(self, kind: str, name: LockName) -> None:
+        raise WouldChange
+
     def publish(self, message: PublishedMessage) -> None:
         raise WouldChange
