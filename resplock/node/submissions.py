@@ -27,15 +27,24 @@ class Source(Protocol):
 class Submission:
     """The node's `Client` for consecutive commands of one connection, which get their results together."""
 
-    __slots__ = ("count", "number", "sender", "source")
+    __slots__ = ("commands", "count", "number", "sender", "source")
 
-    def __init__(self, source: Source, sender: bytes, number: int, count: int) -> None:
+    def __init__(
+        self,
+        source: Source,
+        sender: bytes,
+        number: int,
+        count: int,
+        commands: Sequence[object] = (),
+    ) -> None:
         self.source = source
         self.sender = sender
         self.number = number
         """The position among the connection's submissions, from 0."""
         self.count = count
         """The number of commands."""
+        self.commands = commands
+        """Their operations, queries or arguments, if the log needs them to explain a rejection."""
 
     def deliver(self, results: Sequence[Result]) -> None:
         self.source.deliver(self, results)

@@ -20,6 +20,7 @@ Pure. The modules, in the order in which a command passes through them:
     lock_cycle.py         a fast path that binds the usual acquire and release of the official clients
     replies.py            encodes results and values as RESP2 or RESP3
       quoting.py          quotes client bytes in error messages
+      limit_errors.py     recognizes and explains the errors for resplock's own limits
       error_texts.py      the client-facing wording of the state machine's errors
     events.py             the Pub/Sub messages for lock events
     introspection.py      COMMAND, COMMAND DOCS and HELP

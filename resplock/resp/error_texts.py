@@ -6,6 +6,7 @@ such a text, leave it unchanged in `state`, and add an entry to `REWORDED`. The 
 reply is encoded, at every feature level.
 
 Scripts see the original texts, and their replies are never reworded, because they can contain user data.
+A text for a size limit also needs an entry in `limit_errors`.
 """
 
 import re

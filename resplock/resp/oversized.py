@@ -7,3 +7,8 @@ list.
 
 class Oversized(list[bytes]):
     """A command that was read to its end and discarded. Its only item is the error message."""
+
+    def __init__(self, message: str, head: list[bytes]) -> None:
+        super().__init__([message.encode()])
+        self.head = head
+        """The starts of the command's first arguments, which identify its key in the log."""

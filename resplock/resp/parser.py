@@ -67,6 +67,9 @@ TOO_MANY_ARGUMENTS = (
 )
 ARGUMENT_TOO_LONG = "argument too long: at most {most} bytes are allowed, got {sent}"
 COMMAND_TOO_LARGE = "command too large: at most {most} bytes are allowed, got {sent}"
+_HEAD_ARGUMENTS: Final = 4
+_HEAD_BYTES: Final = 128
+"""How much of an oversized command is kept: enough for the pattern of a script's first key."""
 
 # --- lookup tables, so that the headers of ordinary commands need no parsing ---------------------
 
@@ -379,7 +382,7 @@ class Parser:
         """Discard the rest of an oversized array, and replace it with an `Oversized` once it is complete."""
         data, position = self._data, self._position
         left, bytes_left, skip_bytes = self._arguments_left, self._bytes_left, self._skip_bytes
-        self._arguments = []
+        head = self._arguments = [each[:_HEAD_BYTES] for each in self._arguments[:_HEAD_ARGUMENTS]]
         try:
             while left:
                 if not skip_bytes:
@@ -393,6 +396,8 @@ class Parser:
                     bytes_left -= length
                     skip_bytes = length + 2
                     position = end + 2
+                    if len(head) < _HEAD_ARGUMENTS:
+                        head.append(data[position : position + min(length, _HEAD_BYTES)])
                 # Leave the last two bytes, which must be checked to be CRLF.
                 skipped = min(skip_bytes - 2, len(data) - position)
                 position += skipped
@@ -411,7 +416,7 @@ class Parser:
         if not left:
             sent = COMMAND_BYTES_MAX - bytes_left
             message = self._oversize_error.format(most=COMMAND_BYTES_MAX, sent=sent)
-            self._arguments = Oversized([message.encode()])
+            self._arguments = Oversized(message, head)
             self._oversize_error = ""
 
     def _read_length(self, data: bytes, start: int, end: int) -> int | None:
@@ -457,7 +462,7 @@ class Parser:
                 raise ProtocolError("Protocol error: too big inline request")
         elif len(arguments) > ARGUMENTS_MAX:
             message = TOO_MANY_ARGUMENTS.format(most=ARGUMENTS_MAX, sent=len(arguments))
-            arguments = Oversized([message.encode()])
+            arguments = Oversized(message, arguments[:_HEAD_ARGUMENTS])
         self._position = end + 1
         if arguments:
             found.append(arguments)

@@ -283,11 +283,13 @@ class Connection(asyncio.Protocol):
 
     def propose(self, operations: list[Operation]) -> None:
         """Propose operations together. None of them may block."""
-        self._engine.submit(self.start_submission(_LOG, len(operations)), operations)
+        self._engine.submit(self.start_submission(_LOG, len(operations), operations), operations)
 
-    def start_submission(self, route: Route | None = Route.LOCAL, count: int = 1) -> Submission:
+    def start_submission(
+        self, route: Route | None = Route.LOCAL, count: int = 1, commands: Sequence[object] = ()
+    ) -> Submission:
         """Mark commands as outstanding until `deliver` or `finish`. See `ReplyOrder.start`."""
-        return Submission(self, self.sender, self.replies.start(route, count), count)
+        return Submission(self, self.sender, self.replies.start(route, count), count, commands)
 
     def deliver(self, submission: Submission, results: Sequence[Result]) -> None:
         """Send a submission's results, and resume the commands behind it."""
@@ -298,7 +300,7 @@ class Connection(asyncio.Protocol):
             if is_blocking and results:
                 self.attachment.return_undelivered(results[0])
             return
-        self.output.deliver(results)
+        self.output.deliver(results, submission.commands)
         if type(results[-1]) is NoLeader:
             self.drain_if_node_isolated()
         if self.input.has_more and self.flow.turn_budget.is_spent():

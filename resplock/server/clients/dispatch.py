@@ -133,7 +133,7 @@ class Dispatcher:
             self._run_locally(connection, bound)
         elif command.route is Route.READ:
             if command.is_batchable:
-                submission = connection.start_submission(Route.READ)
+                submission = connection.start_submission(Route.READ, commands=(bound,))
                 self._engine.submit_query(submission, cast(Query, bound))
             else:
                 # The reply may be a 1 MB page, so no other query of this client runs concurrently.
@@ -180,7 +180,9 @@ class Dispatcher:
         self, connection: Connection, operation: Acquire | AcquireAll | BlockingPop
     ) -> None:
         connection.attachment.set_blocking_operation(operation)
-        self._engine.submit_waiting(connection.start_submission(route=None), operation)
+        self._engine.submit_waiting(
+            connection.start_submission(route=None, commands=(operation,)), operation
+        )
 
     def _run_locally(self, connection: Connection, call: LocalCall) -> None:
         """Run a local command, and record its duration unless it is flagged FAST."""

@@ -83,7 +83,7 @@ class Scheduler:
                 batch = _flush(connection, batch)
                 if replies.outstanding:
                     break  # the error must follow their replies, so the command is retried then
-                connection.output.reply(ErrorValue(error.code, error.text))
+                connection.output.reply(ErrorValue(error.code, error.text), argv)
             done += 1
             if connection.is_closed:
                 break

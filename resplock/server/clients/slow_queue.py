@@ -96,7 +96,7 @@ class _SlowCommand:
         is_allowed: Callable[[], bool],
     ) -> None:
         self.connection = connection
-        self.submission = connection.start_submission()
+        self.submission = connection.start_submission(commands=(command,))
         self.is_allowed = is_allowed
         self.command = command
         self.steps = 0

@@ -11,11 +11,21 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable, Sequence
+from itertools import zip_longest
 from typing import Any, final
 
+from resplock.errors import CommandError
 from resplock.limits import OUTPUT_PAUSE_BYTES
 from resplock.operations import Result
-from resplock.resp.replies import PIPELINE_ENCODERS, Encoders, encode, encode_results
+from resplock.resp.replies import (
+    ENCODERS,
+    ERROR_RESULT_TYPES,
+    PIPELINE_ENCODERS,
+    Encoders,
+    encode,
+    encode_error,
+    encode_results,
+)
 from resplock.resp.values import ErrorValue
 from resplock.server.reporting.error_counts import ErrorCounts
 
@@ -40,6 +50,13 @@ def _discard(_: Any) -> bytes:
 
 
 _MUTED = _Muted()
+
+
+def _encode_if_error(result: object) -> bytes:
+    """Encode a result that may be an error, without counting it. Return b"" for any other."""
+    if isinstance(result, CommandError):
+        return encode_error(result)
+    return ENCODERS[2][type(result)](result) if type(result) in ERROR_RESULT_TYPES else b""
 
 
 @final
@@ -74,22 +91,27 @@ class Output:
 
     # --- replies ---------------------------------------------------------------------------------
 
-    def deliver(self, results: Sequence[Result]) -> None:
-        """Encode and write results from the node."""
-        encoders = self._encoders
+    def deliver(self, results: Sequence[Result], commands: Sequence[object] = ()) -> None:
+        """Encode and write results from the node. commands: their operations or queries, if known."""
+        encoders, errors = self._encoders, self.errors
+        limits_exceeded = errors.limits_exceeded
         if len(results) == 1:
             result = results[0]
             self._write(encoders[type(result)](result))
         else:
             self._write(encode_results(results, encoders, self._pipeline_encoders))
+        if errors.limits_exceeded != limits_exceeded:
+            for each, command in zip_longest(results, commands):
+                errors.unsupported.record_limit(_encode_if_error(each), command)
 
-    def reply(self, value: Any) -> None:
-        """Buffer a local command's reply, or an error."""
+    def reply(self, value: Any, argv: list[bytes] | None = None) -> None:
+        """Buffer a local command's reply, or an error. argv: the rejected command, if known."""
         if self._encoders is _MUTED:
             return
         self.reply_unmuted(value)
         if type(value) is ErrorValue:
-            self.errors.record(self._buffered[-1])
+            self._buffered[-1] = self.errors.record(self._buffered[-1])
+            self.errors.unsupported.record_limit(self._buffered[-1], argv)
         # Write a large reply now, so that backpressure can stop the client's next command.
         if len(self._buffered[-1]) > OUTPUT_PAUSE_BYTES:
             self.flush()

@@ -482,7 +482,10 @@ def test_half_closed_client_is_closed_immediately_after_protocol_error(
 # --- oversized commands ---------------------------------------------------------------------------
 
 
-TOO_MANY = "ERR too many arguments: at most 1024 are allowed, including the command name, got 1026"
+TOO_MANY = (
+    "ERR too many arguments: at most 1024 are allowed, including the command name, got 1026 "
+    "(a limit of resplock, see docs/limits.md)"
+)
 
 
 def test_oversized_command_gets_error_and_pipeline_continues(

@@ -323,7 +323,7 @@ def test_watched_keys_are_limited_per_connection(server: FakeServer) -> None:
         assert call(server, client, f"WATCH {names}") == b"OK"
     assert (
         str(call(server, client, "WATCH one-more"))
-        == "ERR a connection can watch at most 1024 keys"
+        == "ERR a connection can watch at most 1024 keys (a limit of resplock, see docs/limits.md)"
     )
     assert call(server, client, "WATCH 0-1") == b"OK"
     assert queued_bytes(client) > limits.WATCHED_PER_CONNECTION
