@@ -411,6 +411,8 @@ SNAPSHOT_DOWNLOAD_IDLE_MS = 60_000
 """How long after the last RAFT.READ of a snapshot its file stays open."""
 FANOUT_TIMEOUT_MS: Final = 500
 """How long a command about the clients of all nodes waits for the other nodes' replies."""
+FANOUT_PROBE_MS: Final = 1_000
+"""A history query does not wait for a node that has left a probe unanswered for this long."""
 HISTORY_SAMPLE_RATE_DEFAULT: Final = 10
 HISTORY_SAMPLE_RATE_MAX: Final = 10_000
 """Normal releases per second that the lock history keeps, and as many waits."""

@@ -24,6 +24,7 @@ from resplock.resp.commands import find
 from resplock.resp.values import ErrorValue
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import NO_REPLY, REPLIES_LATER
+from resplock.server.clocks import now_ms
 from resplock.server.handlers.context import ServerContext
 from resplock.types import NodeId
 
@@ -34,6 +35,8 @@ LocalStep: TypeAlias = Callable[[ServerContext, LocalCall], Any]
 _Responses: TypeAlias = dict[NodeId, msgspec.Raw]
 _AS_USER: Final = b"AS-USER"
 """Precedes a user's name and a command in a request for `FanoutCommand.run_as`."""
+_PROBE: Final = b"FANOUT.PROBE"
+"""Not a command, so a node of any release responds to it immediately, with None."""
 
 
 class FanoutCommand(NamedTuple):
@@ -45,6 +48,14 @@ class FanoutCommand(NamedTuple):
     results."""
     run_as: Callable[[ServerContext, LocalCall, bytes], Any] | None = None
     """Replaces `run_local` if the command can affect keys, and the caller's user may not write all keys."""
+
+
+class _Probe(NamedTuple):
+    """A probe that a peer has not responded to."""
+
+    link_since_ms: int
+    """Identifies the link. A probe on an earlier link may have been lost."""
+    deadline_ms: int
 
 
 class _PendingFanout:
@@ -70,6 +81,8 @@ class Fanout:
         self._pending: dict[int, _PendingFanout] = {}
         self._serial = 0
         """The number of the latest request. Responses repeat it, and `_pending` is keyed by it."""
+        self._probes: dict[NodeId, _Probe] = {}
+        """The first probe to each peer since its last response."""
 
     def run(self, connection: Connection, call: LocalCall) -> Any:
         """Run a command on all nodes. Return the reply value, NO_REPLY or REPLIES_LATER."""
@@ -100,14 +113,40 @@ class Fanout:
         return REPLIES_LATER
 
     async def gather(self, argv: list[bytes], timeout_ms: int) -> _Responses:
-        """Send a request to the other nodes' `responders`, and return the responses that arrive in time."""
+        """Send a request to the other nodes' `responders`, and return the responses that arrive in time.
+
+        A responder may need all of `timeout_ms`, so a probe tells a busy node from a hung or partitioned one.
+        Once a node's probe is overdue, no request waits for that node until it responds again.
+        """
+        self._send([_PROBE])
         recipients = self._send(argv)
         if not recipients:
             return {}
-        done: asyncio.Future[_Responses] = asyncio.get_running_loop().create_future()
+        loop = asyncio.get_running_loop()
+        done: asyncio.Future[_Responses] = loop.create_future()
         self._await_responses(recipients, done.set_result, timeout_ms)
+        for peer_id in recipients:
+            probe = self._note_probe(peer_id)
+            delay_s = (probe.deadline_ms - now_ms()) / 1000
+            loop.call_later(delay_s, self._skip_if_silent, self._serial, peer_id, probe)
         # If the caller is canceled, `done` must still accept the result.
         return await asyncio.shield(done)
+
+    def _note_probe(self, peer_id: NodeId) -> _Probe:
+        """Record the probe that was just sent, and return the oldest unanswered one on the peer's link."""
+        link, probe = self._context.link(peer_id), self._probes.get(peer_id)
+        assert link is not None, "a request was sent without a link"
+        if probe is None or probe.link_since_ms != link.since_ms:
+            probe = _Probe(link.since_ms, now_ms() + limits.FANOUT_PROBE_MS)
+            self._probes[peer_id] = probe
+        return probe
+
+    def _skip_if_silent(self, serial: int, peer_id: NodeId, probe: _Probe) -> None:
+        pending = self._pending.get(serial)
+        if pending is not None and self._probes.get(peer_id) is probe:
+            pending.missing.discard(peer_id)
+            if not pending.missing:
+                self._complete(serial)
 
     def _await_responses(
         self, recipients: set[NodeId], finish: Callable[[_Responses], None], timeout_ms: int
@@ -126,6 +165,7 @@ class Fanout:
             else:
                 self._respond(peer_id, message, self._run_local(message.argv))
             return
+        self._probes.pop(peer_id, None)
         pending = self._pending.get(message.serial)
         if pending is not None and peer_id in pending.missing:
             pending.missing.remove(peer_id)
