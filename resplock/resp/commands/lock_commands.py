@@ -473,10 +473,10 @@ COMMANDS = (
         the wall clock stepped back; `pollers` or `contention` if there were too many polling clients or
         contended locks; and `timeout` if a ranking took too long, and covers only the last hour.
 
-        These go unrecorded without a gap: a single rejected attempt; a late attempt more than an hour after
-        the loss, if the node has restarted or needed the memory since; a LOCK.CHECK or HEXISTS in the last
-        second before its node crashed; and the polling waits of a former leader whose data directory was
-        wiped.
+        These go unrecorded without a gap: the expiry of a `resplock run --once` marker; a single rejected
+        attempt; a late attempt more than an hour after the loss, if the node has restarted or needed the
+        memory since; a LOCK.CHECK or HEXISTS in the last second before its node crashed; and the polling
+        waits of a former leader whose data directory was wiped.
 
         Masked owners are the values of string keys, set members, and owners longer than 128 bytes. Other
         owners can be masked after a restart, or while over 10,000 owners hold locks. The reason `slow-disk`

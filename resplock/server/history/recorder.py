@@ -22,7 +22,7 @@ from resplock.server.history.rows import Answer, HoldRow, Progress, Query
 from resplock.server.history.worker import Batch, Worker
 from resplock.server.reporting.throttled_warnings import ThrottledWarnings
 from resplock.state.components.records import Mode
-from resplock.state.journal.journal import Journal
+from resplock.state.journal.journal import Journal, is_once_marker
 from resplock.state.journal.records import EVERYTHING, EndedHold, Gap
 from resplock.types import lock_name
 
@@ -64,6 +64,8 @@ class Recorder:
         self._lost: Counter[str] = Counter(sampled=0, limit=0)
         self._logged_locks: set[bytes] = set()
         self._next_flush_ms = self._next_minute_ms = 0
+        self._is_overdue = False
+        """Whether a query has timed out, and the worker may not have reached it yet."""
         self._stored, losses = worker.start(node.core.applied_index)
         """How far an earlier run has recorded the log."""
         self._flushed = max(self._progress(), self._stored)
@@ -234,7 +236,9 @@ class Recorder:
 
     async def answer(self, query: Query) -> Answer:
         """Answer a query with everything that this node has applied."""
-        if not self._node.recovery.health.has_valid_state:
+        # While the file hangs, each page of a search would otherwise wait for the whole timeout.
+        self._is_overdue &= self._worker.has_queries
+        if self._is_overdue or not self._node.recovery.health.has_valid_state:
             return Answer("unavailable")
         self.flush()
         progress, (open_holds, gaps) = self._progress(), self._open_holds(query)
@@ -244,6 +248,7 @@ class Recorder:
             async with asyncio.timeout(limits.HISTORY_ANSWER_MS / 1000):
                 answer = await asyncio.wrap_future(self._worker.ask(query, progress))
         except TimeoutError:
+            self._is_overdue = True
             return Answer("unavailable")
         answer.progress, answer.open_holds = progress, open_holds
         answer.gaps += map(rows.gap_row, gaps)
@@ -253,7 +258,7 @@ class Recorder:
 
     def _open_holds(self, query: Query) -> tuple[list[HoldRow], list[Gap]]:
         """Return a page of the current holds of the query's key, newest first, and their gaps."""
-        if query.kind != "holds" or query.key is None or not _selects_key(query, query.key):
+        if query.kind != "holds" or query.key is None or not selects_key(query, query.key):
             return [], []
         table, name = self._node.table, lock_name(query.db, query.key)
         lock = table.locks.get(name)
@@ -262,7 +267,9 @@ class Recorder:
         holds = [
             (-hold.version, at, hold)
             for at, hold in enumerate(self.journal.open_holds(name, lock))
-            if hold.version < query.before and hold.acquired_at <= query.to_ms
+            if hold.version < query.before
+            and hold.acquired_at <= query.to_ms
+            and not is_once_marker(name, hold, lock.mode)
         ]
         heapq.heapify(holds)
         matchers = [glob.compile(each) for each in owner_patterns(query.owner or b"*")]
@@ -286,7 +293,8 @@ class Recorder:
         return found, gaps
 
 
-def _selects_key(query: Query, key: bytes) -> bool:
+def selects_key(query: Query, key: bytes) -> bool:
+    """Return whether a key matches a query's pattern, and its caller may read it."""
     if query.match is not None and not glob.compile(query.match)(key):
         return False
     return query.readable is None or any(

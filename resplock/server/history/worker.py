@@ -177,6 +177,11 @@ class Worker:
         """Delete all records that were submitted so far, because they may be false."""
         self._jobs.put(partial(self._replace_file, "resync"))
 
+    @property
+    def has_queries(self) -> bool:
+        """Whether the thread has yet to answer or skip a query."""
+        return self._queued_queries > 0
+
     def ask(self, query: Query, applied: Progress) -> Future[Answer]:
         """Queue a query, after the batches up to `applied`. Cancel the future to skip it."""
         future: Future[Answer] = Future()

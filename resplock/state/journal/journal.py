@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Final, final
 from resplock import limits
 from resplock import operations as ops
 from resplock.key_patterns import pattern_hash
+from resplock.once_markers import is_marker
 from resplock.state.components.records import FREE_LOCK, Element, Hold, Lock, Mode, QueueEntry
 from resplock.state.journal.budgets import PatternDrops, PatternLimiter
 from resplock.state.journal.clients import may_share_pool
@@ -39,7 +40,7 @@ from resplock.state.journal.records import (
 )
 from resplock.state.journal.sampling import Drops, DurationSampler, GapLog, Histogram
 from resplock.state.journal.waits import WaitTracker
-from resplock.types import LockName
+from resplock.types import LockName, key_of
 
 if TYPE_CHECKING:
     from resplock.state.store import Store
@@ -305,6 +306,9 @@ class Journal:
                 # Redisson's helper keys have the value 0 or 1, and are meant to expire.
                 if len(owner) > _OWNER_BYTES_MAX or (len(owner) == 1 and _is_redisson_helper(name)):
                     return
+                # A marker is meant to expire too. Its deletion is recorded, because its job can run again.
+                if end == "expired" and is_once_marker(name, hold, mode):
+                    return
                 if end == "deleted" and self._is_deleted_by_holder(name, hold, mode, reason):
                     end, is_lost = "released", False
                 # A different deadline means that the hold was renewed again, or the change rolled back.
@@ -543,6 +547,14 @@ class Journal:
                     self.rejected(store, script.names[0], script.arguments[position], lock)
         except Exception as error:
             self.error = error
+
+
+def is_once_marker(name: LockName, hold: Hold, mode: Mode) -> bool:
+    """Return whether a hold is the marker of `resplock run --once`, and so not a lock."""
+    if mode is not Mode.EXCLUSIVE or not hold.deadline_ms or hold.metadata:
+        return False
+    is_renewed = hold.modified_at != hold.acquired_at
+    return is_marker(key_of(name), hold.owner, hold.version, is_renewed=is_renewed)
 
 
 def _is_redisson_helper(name: bytes) -> bool:

@@ -14,6 +14,7 @@ from resplock import limits
 from resplock.server.history.store import DAY_MS, Store
 from resplock.state.journal.journal import RECORDS_BYTES_MAX
 from resplock.state.journal.sampling import DurationSampler
+from tests.framework.waiting import eventually
 from tests.unit.server.history.replica import EPOCH, MakeReplica, Replica, cycles, pick
 
 
@@ -39,8 +40,11 @@ async def test_hung_disk_drops_records_instead_of_blocking(
                 replica.run(*cycles(10), after_ms=1000)
                 replica.recorder.flush()
             assert pick((await replica.ask())["nodes"], "status") == [("unavailable",)]
+            patch.setattr(limits, "HISTORY_ANSWER_MS", 600_000)  # the next query must not wait
+            assert pick((await replica.ask())["nodes"], "status") == [("unavailable",)]
     finally:
         is_back.set()
+    eventually(lambda: not replica.recorder._worker.has_queries)
     reply = await replica.ask(count=1000)
     assert 0 < len(reply["holds"]) <= 40
     assert replica.recorder.lost_records["dropped"] == 200 - len(reply["holds"])
