@@ -111,6 +111,30 @@ HOLDS = Reply(
             ),
             _integer("closed_at", "When that connection closed.", nullable=True),
         ),
+        Field(
+            "may_break",
+            RespType.INTEGER,
+            "1 if the caller may run LOCK.BREAK on the key. This field and the next three are present only "
+            "with a readable KEY and without LOST, and show the current state of the replying node.",
+            optional=True,
+        ),
+        Field("holder_count", RespType.INTEGER, "The number of current holders.", optional=True),
+        Field(
+            "delayed_until",
+            RespType.INTEGER,
+            "The next end of a former holder's DELAY or ATLEAST time, or 0 if there is none.",
+            optional=True,
+        ),
+        Field(
+            "delays",
+            RespType.ARRAY,
+            "The holds that LOCK.GET lists whose DELAY or ATLEAST time would outlast a LOCK.BREAK.",
+            fields=(
+                _integer("version", "The fencing token."),
+                _integer("delay_ms", "How long the hold would still block other owners."),
+            ),
+            optional=True,
+        ),
         *_COVERAGE,
     ),
 )

@@ -15,15 +15,19 @@ import structlog
 from resplock import limits
 from resplock.errors import CommandError
 from resplock.resp.binder import LocalCall
+from resplock.resp.commands import find
 from resplock.resp.replies import encode
 from resplock.resp.values import Encoded, ErrorValue
 from resplock.server.clients.connection import Connection
 from resplock.server.clients.dispatch import REPLIES_LATER
 from resplock.server.handlers.context import Handler, ServerContext
 from resplock.server.handlers.fanout import Fanout
+from resplock.server.history.break_terms import break_terms
 from resplock.server.history.files import sqlite_problem
 from resplock.server.history.merge import merge
+from resplock.server.history.recorder import selects_key
 from resplock.server.history.rows import FOREVER, Answer, Query
+from resplock.types import lock_name
 
 logger = structlog.get_logger()
 
@@ -55,7 +59,8 @@ class HistoryQueries:
             try:
                 answers = await self._ask_all(query)
                 protocol = connection.output.protocol
-                value = await asyncio.to_thread(_encode_reply, query, answers, protocol)
+                terms = self._break_terms(connection, query)
+                value = await asyncio.to_thread(_encode_reply, query, answers, terms, protocol)
             except AssertionError:
                 raise
             except Exception:
@@ -69,6 +74,17 @@ class HistoryQueries:
 
         self._context.run_in_background(reply())
         return REPLIES_LATER
+
+    def _break_terms(self, connection: Connection, query: Query) -> dict[str, Any]:
+        """Return the `break_terms` of the query's lock, from this node's state; empty if there are none."""
+        node, key = self._context.engine.node, query.key
+        if query.kind != "holds" or key is None or not selects_key(query, key):
+            return {}
+        if not node.recovery.health.has_valid_state:
+            return {}
+        argv = [b"LOCK.BREAK", key]
+        may_break = connection.login.access.denial(find(argv), argv) is None
+        return break_terms(node.table, lock_name(query.db, key), may_break=may_break)
 
     async def _ask_all(self, query: Query) -> dict[str, Answer]:
         core = self._context.engine.node.core
@@ -100,9 +116,11 @@ class HistoryQueries:
         return await self._answer(query)
 
 
-def _encode_reply(query: Query, answers: dict[str, Answer], protocol: int) -> Encoded:
+def _encode_reply(
+    query: Query, answers: dict[str, Answer], terms: dict[str, Any], protocol: int
+) -> Encoded:
     """Merge and encode a reply. For a thread, because a page of 1,000 holds takes tens of milliseconds."""
-    return Encoded(encode(merge(query, answers), protocol))
+    return Encoded(encode(merge(query, answers) | terms, protocol))
 
 
 def _query(connection: Connection, call: LocalCall) -> Query:

@@ -27,4 +27,5 @@ Invariants:
     search.py     pages of holds and waits, the gaps, and the losses to remember after a restart
     ranking.py    the most contended locks
     merge.py      one reply from the answers of all nodes
+    break_terms.py  what LOCK.BREAK would do to a lock now
 """
