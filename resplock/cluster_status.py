@@ -293,7 +293,8 @@ def _build_row(
 ) -> NodeRow:
     row = NodeRow(member["id"], "down" if is_down else "?", _format_address(member))
     if peer is not None:
-        row.lag = peer["replication_lag"]
+        # A new leader knows nothing about a node's log until that node replies.
+        row.lag = peer["replication_lag"] if peer["match_index"] else None
         row.link = "up" if peer["connected"] else f"down: {_link_error(peer)}"
         if peer["connected"] and peer["tls"]:
             row.link += ", TLS"

@@ -34,7 +34,7 @@ def status_of(id: str, role: str = "follower", term: int = 4, **changes: Any) ->
 
 def peer(id: str, lag: int = 0, **changes: Any) -> dict[str, Any]:
     link = {"connected": 1, "last_error": "", "snapshot_in_progress": 0, "is_active": 1, "tls": 0}
-    return {"id": id, "replication_lag": lag, **link, **changes}
+    return {"id": id, "replication_lag": lag, "match_index": 1, **link, **changes}
 
 
 def link(id: str, error: str = "") -> dict[str, Any]:
@@ -47,6 +47,13 @@ def cluster_of(answers: NodeStatuses, members: list[dict[str, Any]] = MEMBERS) -
 
 def lines(cluster: ClusterStatus) -> list[str]:
     return [line for line, _ in table(cluster.rows())]
+
+
+def test_lag_is_unknown_until_node_has_replied_to_leader() -> None:
+    peers = [peer("n2", 5), peer("n3", 9_000, match_index=0)]
+    down = StatusUnavailable("connection refused")
+    cluster = cluster_of({"n1": status_of("n1", "leader", peers=peers), "n2": down, "n3": down})
+    assert [row.lag for row in cluster.rows()] == [None, 5, None]
 
 
 class TestHealthy:
