@@ -35,7 +35,7 @@ services:
   console:
     <<: *built-by-n1
     image: resplock
-    command: [console, --url=redis://n1:7379, --url=redis://n2:7379, --url=redis://n3:7379]
+    command: [console, --require-login, --url=redis://n1:7379, --url=redis://n2:7379, --url=redis://n3:7379]
     restart: unless-stopped
     environment: { RESPLOCK_CONSOLE_HOST: 0.0.0.0 }
     ports: ["127.0.0.1:7400:7400"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
@@ -39,13 +40,13 @@ if TYPE_CHECKING:
     "--require-login",
     is_flag=True,
     envvar="RESPLOCK_CONSOLE_REQUIRE_LOGIN",
-    help="Deny all access while the cluster has no password. Set this behind a reverse proxy.",
+    help="Deny all access while the cluster has no password, even with the printed link.",
 )
 def console(targets: Sequence[Target], host: str, port: int, require_login: bool) -> None:
     """Serve a web console for a cluster's locks and nodes.
 
     Visitors log in as users of the cluster and have those users' permissions, so credentials in --url are
-    ignored. If the cluster has no password, no login is required.
+    ignored. If the cluster has no password, access needs the link that this command prints.
     """
     try:
         from resplock.console.listener import bind, serve
@@ -67,14 +68,13 @@ def console(targets: Sequence[Target], host: str, port: int, require_login: bool
     # For '*', the socket reports "::", but it also accepts IPv4, which is the safer guess.
     url_host = connectable_host(host if host == "*" else bound_host)
     ready = f"resplock console ready on http://{join_host(url_host, port)}/"
+    # In the fragment, the token stays out of a reverse proxy's access log.
+    link_token = "" if require_login else secrets.token_hex(24)
+    if link_token:
+        ready += f"#token={link_token}"
     if url_host != bound_host:
         ready += f" (listening on {join_host(host, port)})"
-    serve(
-        listener,
-        nodes,
-        lambda: click.echo(ready),
-        requires_login=require_login,
-    )
+    serve(listener, nodes, lambda: click.echo(ready), link_token)
 
 
 def _nodes(targets: Sequence[Target]) -> dict[Node, dict[str, Any]]:

@@ -1,12 +1,13 @@
 """The console's HTTP API.
 
-    GET  /api/session     the current user; logs in automatically if the cluster has no password. The page
-                          uses POST, because browsers then send the Origin header
+    POST /api/session     the current user. Without a session, {"token": ""} starts one if the cluster has no
+                          password, and the token is that of the console's link
     POST /api/login       {"user": "", "password": ""}
     POST /api/logout
     GET  /api/overview    nodes, counters, the longest queues, and samples after the time `after`
     GET  /api/locks       a page of locks: name, owner, metadata, contested, cursor, count
-    GET  /api/lock        one lock with its queue, and with its events unless `brief` is set: id, brief
+    GET  /api/lock        one lock with its queue: id
+    GET  /api/break-terms whether the user may break a lock, and the delays that follow a break: id
     GET  /api/timeline    the holds, overlaps and waits of one lock: id, and a time range or `fit`
     GET  /api/incidents   the lost holds and overlaps of all locks: name, client, and a time range
     GET  /api/past-locks  the locks in the history that match a search: name
@@ -15,8 +16,9 @@
 
 A time range is `from` and `to` in Unix milliseconds, or `last`, a number of milliseconds that end now.
 
-A request without a session gets only a 401 error. Logging out and breaking a lock also need the session's
-CSRF token; see `sessions.Session`. A reverse proxy may add any path prefix.
+A request gets only a 401 error if it has no session, or if the cluster no longer accepts the session's
+credentials. Logging out and breaking a lock also need the session's CSRF token; see `sessions.Session`. A
+reverse proxy may add any path prefix. No address or header grants access, because a proxy can hide them all.
 """
 
 from __future__ import annotations
@@ -27,6 +29,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
+from typing import Annotated
 
 import msgspec
 from starlette.applications import Starlette
@@ -41,14 +44,13 @@ from resplock import __version__
 from resplock.console import history, locks
 from resplock.console.client import AuthFailed, Credentials, Rejected, Unreachable
 from resplock.console.key_ids import decode_key
-from resplock.console.sessions import Session, SessionStore
+from resplock.console.sessions import Session, SessionStore, UserContext
 from resplock.console.web import (
     AnyPrefix,
     SecurityHeaders,
     handle_http_error,
     int_param,
     json_response,
-    non_local_reason,
     read_body,
 )
 from resplock.resp.quoting import readable
@@ -57,6 +59,12 @@ TOKEN_HEADER = "X-Resplock-Token"
 _STATIC = Path(__file__).with_name("static")
 
 Endpoint = Callable[[Request], Awaitable[Response]]
+
+
+class SessionForm(msgspec.Struct):
+    """The body of /api/session."""
+
+    token: str = ""
 
 
 class LoginForm(msgspec.Struct):
@@ -70,25 +78,26 @@ class BreakForm(msgspec.Struct):
     """The body of /api/break."""
 
     id: str
-    version: int = 0
+    version: Annotated[int, msgspec.Meta(ge=1)]
     reason: str = ""
 
 
-def make_app(store: SessionStore, port: int, *, requires_login: bool = False) -> Starlette:
+def make_app(store: SessionStore, port: int, link_token: str) -> Starlette:
     """Return the console as an ASGI application.
 
     port: the listening port, which is part of the cookie's name.
-    requires_login: whether to deny all access while the cluster has no password.
+    link_token: the secret that grants access while the cluster has no password; empty if nothing does.
     """
-    console = Console(store, port, requires_login)
+    console = Console(store, port, link_token)
     routes = [
         Route("/", console.page),
-        Route("/api/session", console.session, methods=["GET", "POST"]),
+        Route("/api/session", console.session, methods=["POST"]),
         Route("/api/login", console.log_in, methods=["POST"]),
         Route("/api/logout", console.log_out, methods=["POST"]),
         Route("/api/overview", console.overview),
         Route("/api/locks", console.locks),
         Route("/api/lock", console.lock),
+        Route("/api/break-terms", console.break_terms),
         Route("/api/timeline", console.timeline),
         Route("/api/incidents", console.incidents),
         Route("/api/past-locks", console.past_locks),
@@ -112,9 +121,9 @@ def make_app(store: SessionStore, port: int, *, requires_login: bool = False) ->
 class Console:
     """The HTTP request handlers."""
 
-    def __init__(self, store: SessionStore, port: int, requires_login: bool) -> None:
+    def __init__(self, store: SessionStore, port: int, link_token: str) -> None:
         self._store = store
-        self._requires_login = requires_login
+        self._link_token = link_token
         self._cookie = f"resplock_console_{port}"
         """The session cookie's name. It includes the port, because browsers share cookies across ports."""
 
@@ -137,38 +146,44 @@ class Console:
 
     async def session(self, request: Request) -> Response:
         """Return this browser's session, or start one if the cluster has no password."""
+        form = await read_body(request, SessionForm)
         session = await self._store.find(request.cookies.get(self._cookie, ""))
-        if session is not None:
-            return json_response(_session_json(session))
-        return self._with_cookie(request, await self._log_in_without_password(request))
+        if session is None:
+            return self._with_cookie(request, await self._log_in_without_password(form.token))
+        await session.user.client.verify()
+        return json_response(_session_json(session))
 
-    async def _log_in_without_password(self, request: Request) -> Session:
-        """Start a session without a password. Raises HTTPException, AuthFailed or Unreachable."""
-        # Log in first: if the cluster has a password, this raises AuthFailed, and no denial applies.
-        session = await self._store.log_in(None)
-        if reason := self._anonymous_denial(request):
-            await self._store.log_out(session)
-            raise HTTPException(403, f"the cluster has no password, {reason}")
-        return session
+    async def _log_in_without_password(self, token: str) -> Session:
+        """Start a session with the link's token. Raises HTTPException, AuthFailed or Unreachable."""
+        if self._link_token and secrets.compare_digest(token.encode(), self._link_token.encode()):
+            return await self._store.log_in(None)
+        # If the cluster has a password, this raises AuthFailed, and the page shows the login form.
+        await self._store.verify_anonymous()
+        reason = (
+            "so open the link that `resplock console` printed when it started"
+            if self._link_token
+            else "and the console was started with --require-login"
+        )
+        raise HTTPException(403, f"the cluster has no password, {reason}")
 
     async def log_in(self, request: Request) -> Response:
         """Log in as a user of the cluster."""
         form = await read_body(request, LoginForm)
         if not form.password:  # redis-py would skip authentication
             raise HTTPException(401, "password is required")
-        if self._anonymous_denial(request):
+        previous = await self._store.find(request.cookies.get(self._cookie, ""))
+        if previous is None:
             # A cluster without a password accepts any password for its default user.
             with suppress(AuthFailed):
-                await self._log_in_without_password(request)
+                await self._log_in_without_password("")
         session = await self._store.log_in(Credentials(form.user, form.password))
-        previous = await self._store.find(request.cookies.get(self._cookie, ""))
         if previous is not None:
             await self._store.log_out(previous)
         return self._with_cookie(request, session)
 
     async def log_out(self, request: Request) -> Response:
         """End the session of this browser."""
-        await self._store.log_out(await self._require_csrf_session(request))
+        await self._store.log_out(await self._require_session(request))
         response = json_response({})
         response.delete_cookie(self._cookie)
         return response
@@ -180,12 +195,6 @@ class Console:
         if session is not None and not request.url.path.endswith("/api/login"):
             await self._store.log_out_user(session.user)
         return json_response({"error": str(error)}, 401)
-
-    def _anonymous_denial(self, request: Request) -> str:
-        """Return why a request may not log in without a password; empty if it may."""
-        if self._requires_login:
-            return "and the console was started with --require-login"
-        return non_local_reason(request)
 
     def _with_cookie(self, request: Request, session: Session) -> Response:
         response = json_response(_session_json(session))
@@ -199,34 +208,43 @@ class Console:
         return response
 
     async def _require_session(self, request: Request) -> Session:
-        """Return the session of a read-only request, and mark its page as open. Raises HTTPException."""
+        """Return the request's session, and mark its page as open. Raises HTTPException."""
         session = await self._store.find(request.cookies.get(self._cookie, ""))
         if session is None:
             raise HTTPException(401, "login required")
+        if request.method == "POST":
+            token = request.headers.get(TOKEN_HEADER, "")
+            if not secrets.compare_digest(token.encode(), session.csrf_token.encode()):
+                raise HTTPException(
+                    403, f"missing or invalid CSRF token in the {TOKEN_HEADER} header"
+                )
         session.user.observer.note_request()
         return session
 
-    async def _require_csrf_session(self, request: Request) -> Session:
-        """Return the session of a modifying request after checking its CSRF token. Raises HTTPException."""
-        session = await self._require_session(request)
-        token = request.headers.get(TOKEN_HEADER, "")
-        if not secrets.compare_digest(token.encode(), session.csrf_token.encode()):
-            raise HTTPException(403, f"missing or invalid CSRF token in the {TOKEN_HEADER} header")
-        return session
+    async def _require_user(self, request: Request) -> UserContext:
+        """Return the request's user, if the cluster still accepts their credentials.
+
+        Raises HTTPException, AuthFailed or Unreachable.
+        """
+        user = (await self._require_session(request)).user
+        await user.client.verify()
+        return user
 
     # --- the cluster and its locks ---------------------------------------------------------------
 
     async def overview(self, request: Request) -> Response:
         """Return the cluster overview, and the samples taken after the time `after`."""
         after_ms = int_param(request, "after")
-        observer = (await self._require_session(request)).user.observer
+        observer = (await self._require_user(request)).observer
+        await observer.has_polled.wait()
+        samples = observer.samples.after(after_ms)
         return json_response(
-            {"cluster": observer.overview, "samples": observer.samples.after(after_ms)}
+            {"cluster": observer.overview, "samples": samples, "now_ms": observer.now_ms()}
         )
 
     async def locks(self, request: Request) -> Response:
         """Return one page of the locks that match the query."""
-        client = (await self._require_session(request)).user.client
+        client = (await self._require_user(request)).client
         params = request.query_params
         query = locks.Query(
             params.get("name", ""),
@@ -243,51 +261,58 @@ class Console:
         return json_response(page)
 
     async def lock(self, request: Request) -> Response:
-        """Return one lock (None if it is free) and its events."""
-        client = (await self._require_session(request)).user.client
+        """Return one lock; None if it is free."""
+        client = (await self._require_user(request)).client
         key = decode_key(request.query_params.get("id", ""))
-        reply = {"name": readable(key), "lock": await locks.get_lock(client, key)}
-        if request.query_params.get("brief"):
-            return json_response(reply)
-        events = await history.event_log(client, key, time.monotonic)
-        return json_response({**reply, "history": events})
+        return json_response({"name": readable(key), "lock": await locks.get_lock(client, key)})
+
+    async def break_terms(self, request: Request) -> Response:
+        """Return what breaking a lock would do; None if that is unknown."""
+        client = (await self._require_user(request)).client
+        key = decode_key(request.query_params.get("id", ""))
+        return json_response(await locks.break_terms(client, key))
 
     async def timeline(self, request: Request) -> Response:
         """Return the records of one lock in a time range, or with `fit`, in a range that suits them."""
-        client = (await self._require_session(request)).user.client
-        key, period = decode_key(request.query_params.get("id", "")), _time_range(request)
+        user = await self._require_user(request)
+        key, period = decode_key(request.query_params.get("id", "")), _time_range(request, user)
         focus = ""
         if int_param(request, "fit"):
-            period, focus = await history.fit(client, key, _now_ms(), time.monotonic)
-        timeline = await history.timeline(client, key, period, time.monotonic)
-        return _history_response(timeline, period, name=readable(key), focus=focus)
+            period, focus = await history.fit(
+                user.client, key, user.observer.now_ms(), time.monotonic
+            )
+        timeline = await history.timeline(user.client, key, period, time.monotonic)
+        return _history_response(timeline, period, user, name=readable(key), focus=focus)
 
     async def incidents(self, request: Request) -> Response:
         """Return the latest lost holds and overlaps in a time range."""
-        client = (await self._require_session(request)).user.client
-        params, period = request.query_params, _time_range(request)
+        user = await self._require_user(request)
+        params, period = request.query_params, _time_range(request, user)
         where = history.search_filter(period, params.get("name", ""), params.get("client", ""))
-        found = await history.incidents(client, where, time.monotonic)
-        return _history_response(found, period)
+        found = await history.incidents(user.client, where, time.monotonic)
+        return _history_response(found, period, user)
 
     async def past_locks(self, request: Request) -> Response:
         """Return the locks in the history whose names match a search text."""
-        client = (await self._require_session(request)).user.client
+        client = (await self._require_user(request)).client
         name = request.query_params.get("name", "")
         return json_response(await history.past_locks(client, name, time.monotonic))
 
     async def contention(self, request: Request) -> Response:
         """Return the locks with the most waiting time in a time range."""
-        client = (await self._require_session(request)).user.client
-        name, period = request.query_params.get("name", ""), _time_range(request)
-        ranking = await history.ranking(client, name, period, time.monotonic)
-        return _history_response(ranking, period)
+        user = await self._require_user(request)
+        name, period = request.query_params.get("name", ""), _time_range(request, user)
+        ranking = await history.ranking(user.client, name, period, time.monotonic)
+        return _history_response(ranking, period, user)
 
     async def break_lock(self, request: Request) -> Response:
-        """Break a lock as the logged-in user."""
-        client = (await self._require_csrf_session(request)).user.client
+        """Break one hold of a lock as the logged-in user."""
+        client = (await self._require_user(request)).client
         form = await read_body(request, BreakForm)
-        await locks.break_lock(client, decode_key(form.id), form.version, form.reason)
+        try:
+            await locks.break_lock(client, decode_key(form.id), form.version, form.reason)
+        except locks.NotBroken as error:
+            raise HTTPException(409, str(error)) from error
         return json_response({})
 
 
@@ -301,35 +326,40 @@ def _is_https(request: Request) -> bool:
     return "https" in (request.url.scheme, forwarded.lower(), origin)
 
 
-def _time_range(request: Request) -> history.TimeRange:
+def _time_range(request: Request, user: UserContext) -> history.TimeRange:
     """Return the time range of a request; by default, all of the history. Raises HTTPException."""
     from_ms, to_ms, last_ms = (int_param(request, name) for name in ("from", "to", "last"))
     if last_ms and (from_ms or to_ms):
         raise HTTPException(400, "last cannot be combined with from or to")
     if to_ms and from_ms > to_ms:
         raise HTTPException(400, f"from ({from_ms}) must not be later than to ({to_ms})")
-    return history.TimeRange(max(_now_ms() - last_ms, 0) if last_ms else from_ms, to_ms or None)
+    if last_ms:
+        from_ms = max(user.observer.now_ms() - last_ms, 0)
+    return history.TimeRange(from_ms, to_ms or None)
 
 
-def _history_response(answer: msgspec.Struct, period: history.TimeRange, **more: str) -> Response:
+def _history_response(
+    answer: msgspec.Struct, period: history.TimeRange, user: UserContext, **more: str
+) -> Response:
     """Return an answer with its time range and the present time, because the browser's clock may differ."""
-    now_ms = _now_ms()
+    now_ms = user.observer.now_ms()
     times = {"from_ms": period.from_ms, "to_ms": period.to_ms or now_ms, "now_ms": now_ms}
     return json_response({**more, **times, **msgspec.structs.asdict(answer)})
 
 
-def _now_ms() -> int:
-    return time.time_ns() // 1_000_000
-
-
-def _session_json(session: Session) -> dict[str, str]:
+def _session_json(session: Session) -> dict[str, str | int]:
     credentials = session.user.credentials
     name = (credentials.user or "default") if credentials else ""
-    return {"user": name, "token": session.csrf_token, "version": __version__}
+    return {
+        "user": name,
+        "token": session.csrf_token,
+        "version": __version__,
+        "now_ms": session.user.observer.now_ms(),
+    }
 
 
 async def _handle_unreachable(_: Request, error: Exception) -> Response:
-    return json_response({"error": f"no cluster node is reachable: {error}"}, 503)
+    return json_response({"error": str(error)}, 503)
 
 
 async def _handle_rejected(_: Request, error: Exception) -> Response:

@@ -18,6 +18,7 @@ from redis.exceptions import (
     MovedError,
     NoPermissionError,
     RedisError,
+    ResponseError,
 )
 from redis.retry import Retry
 
@@ -45,7 +46,12 @@ class Credentials(NamedTuple):
 
 
 class Unreachable(Exception):
-    """No node responds, or none can serve the command for now. The message is the last node's error."""
+    """No node responds, or none can serve the command for now."""
+
+    def __init__(self, text: str, *, is_in_doubt: bool = False) -> None:
+        """is_in_doubt: whether an attempt got no reply, and may have taken effect."""
+        super().__init__(text)
+        self.is_in_doubt = is_in_doubt
 
 
 class AuthFailed(Exception):
@@ -92,12 +98,14 @@ class ClusterClient:
         self._clients: dict[tuple[Node, float], Connections] = {}
 
     async def verify(self) -> None:
-        """Authenticate on a new connection. Raises AuthFailed or Unreachable."""
-        fresh = ClusterClient(self._nodes, self._credentials)
+        """Authenticate again, with a command that needs no permission. Raises AuthFailed or Unreachable."""
+        if self._credentials is not None:
+            await self.execute("HELLO")
+            return
+        # Without a password for AUTH, only a new connection shows whether the cluster needs one by now.
+        fresh = ClusterClient(self._nodes, None)
         try:
-            await fresh.execute("PING")
-        except Rejected:
-            pass  # authenticated, but not permitted to run PING
+            await fresh.execute("HELLO")
         finally:
             await fresh.close()
 
@@ -105,7 +113,7 @@ class ClusterClient:
         """Try the nodes in turn, and return the first reply. Raises Unreachable, AuthFailed or Rejected."""
         clock = asyncio.get_running_loop().time
         deadline = clock() + _RETRY_TIMEOUT_S
-        was_retried = False
+        was_retried, rejection = False, ""
         while True:
             async with aclosing(self._candidate_nodes()) as nodes:
                 async for node in nodes:
@@ -114,11 +122,18 @@ class ClusterClient:
                     except (RedisError, OSError) as error:
                         was_retried |= self._is_in_doubt(error, was_retried)
                         reason = f"{node.host}:{node.port}: {_describe_error(error)}"
+                        rejection = reason if isinstance(error, ResponseError) else rejection
                     else:
                         self._nodes.prefer(node)
                         return reply
             if clock() > deadline:
-                raise Unreachable(reason)
+                # A node that replies, for example that it has no leader, explains more than a dead one.
+                problem = (
+                    f"the cluster is unavailable: {rejection}"
+                    if rejection
+                    else f"no cluster node is reachable: {reason}"
+                )
+                raise Unreachable(problem, is_in_doubt=was_retried)
             await asyncio.sleep(_RETRY_DELAY_S)
 
     async def _candidate_nodes(self) -> AsyncGenerator[Node]:

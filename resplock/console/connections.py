@@ -1,15 +1,18 @@
-"""One user's connections to one node: redis-py's synchronous client, with a thread for each connection.
+"""One user's connections to one node: redis-py's synchronous client, with a thread for each command.
 
 redis.asyncio allows one timeout for the lookup and all of its addresses together, and one for a whole reply,
 so it would fail every attempt over slow DNS or a slow link. In the synchronous client, the connect timeout
 applies to each address, and a reply times out only if it stops arriving.
+
+Invariant: a command runs only if its node accepts the user's password now. As in Redis, a connection stays
+logged in after its password has changed or its user was turned off, so each command is preceded by AUTH.
 """
 
 from __future__ import annotations
 
 import asyncio
-import time
-from concurrent.futures import ThreadPoolExecutor
+import threading
+from concurrent.futures import Future
 from typing import Any
 
 import redis
@@ -24,26 +27,40 @@ class Connections:
     def __init__(self, arguments: dict[str, Any]) -> None:
         """arguments: those of `redis.ConnectionPool`."""
         self._pool = redis.ConnectionPool(**arguments)
-        self._client: Any = redis.Redis(connection_pool=self._pool)
-        self._threads = ThreadPoolExecutor(_CONNECTIONS_MAX)
+        self._user = arguments.get("username") or "default"
+        self._password = arguments.get("password")
+        self._slots = threading.Semaphore(_CONNECTIONS_MAX)
         self._is_closed = False
 
     async def execute(self, *args: object) -> Any:
         """Return a command's reply. Raises RedisError or OSError."""
-        deadline = time.monotonic() + _QUEUE_TIMEOUT_S
-        return await asyncio.wrap_future(self._threads.submit(self._execute, args, deadline))
+        reply: Future[Any] = Future()
+        # Not an executor, whose threads would delay the process's exit until a hung node has timed out.
+        threading.Thread(target=self._run, args=(args, reply), daemon=True).start()
+        return await asyncio.wrap_future(reply)
 
-    def _execute(self, args: tuple[object, ...], deadline: float) -> Any:
-        if time.monotonic() > deadline:
+    def _run(self, args: tuple[object, ...], reply: Future[Any]) -> None:
+        if reply.set_running_or_notify_cancel():
+            try:
+                reply.set_result(self._execute(args))
+            except Exception as error:  # noqa: BLE001 (the caller gets it)
+                reply.set_exception(error)
+
+    def _execute(self, args: tuple[object, ...]) -> Any:
+        if not self._slots.acquire(timeout=_QUEUE_TIMEOUT_S):
             raise redis.ConnectionError("all connections are busy")
         try:
-            return self._client.execute_command(*args)
+            client: Any = redis.Redis(connection_pool=self._pool, single_connection_client=True)
+            with client:
+                if self._password:
+                    client.execute_command("AUTH", self._user, self._password)
+                return client.execute_command(*args)
         finally:
+            self._slots.release()
             if self._is_closed:
                 self._pool.disconnect(inuse_connections=False)
 
     def close(self) -> None:
         """Close the idle connections now, and each other one when its command ends."""
         self._is_closed = True
-        self._threads.shutdown(wait=False)
         self._pool.disconnect(inuse_connections=False)

@@ -38,14 +38,13 @@ def serve(
     listener: socket.socket,
     seeds: Mapping[Node, Mapping[str, Any]],
     ready: Callable[[], None],
-    *,
-    requires_login: bool,
+    link_token: str,
 ) -> None:
     """Serve the console until SIGINT or SIGTERM.
 
     seeds: the seed nodes, each with its redis-py connection arguments.
     ready: called just before the server starts; the socket is already listening.
-    requires_login: see `make_app`.
+    link_token: see `make_app`.
     """
     nodes = Nodes(seeds)
 
@@ -53,9 +52,7 @@ def serve(
         client = ClusterClient(nodes, credentials)
         return UserContext(credentials, client, Observer(client, nodes))
 
-    app = make_app(
-        SessionStore(make_user), listener.getsockname()[1], requires_login=requires_login
-    )
+    app = make_app(SessionStore(make_user), listener.getsockname()[1], link_token)
     config = uvicorn.Config(
         app,
         log_level="warning",

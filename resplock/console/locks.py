@@ -7,14 +7,16 @@ from __future__ import annotations
 
 import heapq
 import re
-import shlex
 from collections.abc import Callable
 from typing import Any, TypeAlias
 
 import msgspec
 
-from resplock.console.client import Argument, Client, Rejected
+from resplock import glob
+from resplock.client.protocol.history import client_label
+from resplock.console.client import Argument, Client, Rejected, Unreachable
 from resplock.console.key_ids import encode_key
+from resplock.console.search_text import matches_metadata, show, to_glob
 from resplock.once_markers import describes_marker
 from resplock.resp.quoting import readable
 
@@ -22,21 +24,17 @@ PAGE_SIZE = 50
 PAGE_SIZE_MAX = 1000
 """The largest COUNT that LOCK.LIST accepts."""
 CONTENDED_SHOWN = 10
-SHOWN_MAX = 100
-"""The maximum number of holders, and of waiters, that are shown for one lock."""
+WAITERS_SHOWN_MAX = 100
 _CONTESTED_BATCH = 1000
 _SEARCH_S = 0.3
 """How long a search runs before it returns partial results. A filter may match few of many locks."""
 PAUSE_FACTOR = 20
 """The pause before a search is repeated, as a multiple of its duration, to limit the cluster's load."""
 _START_CURSOR = b"0"
-_WILDCARDS = "*?"
-"""The characters that make a search text a glob; any other text is a substring search. Brackets are excluded
-because many names contain them.
-"""
-_ESCAPE = re.compile(r"\\(?:x[0-9a-f]{2}|u[0-9a-f]{4}|U[0-9a-f]{8}|[nrt])")
-"""Matches the escapes that the page shows for unprintable characters; see `readable`."""
-_FIELD = re.compile(r"(?:^|\s+)([^\s=]+)=")
+_SECOND_PASS = "2:"
+"""The prefix of a cursor in the second pass of a search; see `search`."""
+_PLAIN_PAIR = re.compile(r"([\w.:/@-]{1,64})=([\w.:/@-]{0,256})", re.ASCII)
+"""A metadata filter that has only one reading, so the server can apply it."""
 
 Reply: TypeAlias = dict[bytes, Any]
 """A lock as LOCK.GET and LOCK.LIST return it."""
@@ -91,21 +89,56 @@ class Query(msgspec.Struct):
 
     name: str = ""
     owner: str = ""
+    """Matches a holder's owner or its client."""
     metadata: str = ""
     is_contested: bool = False
 
     def args(self) -> list[Argument]:
-        """Return the filter arguments for LOCK.LIST. Raises ValueError for malformed metadata."""
+        """Return the filters that LOCK.LIST can apply, but for OWNER. Raises ValueError."""
+        if self.metadata.strip() and "=" not in self.metadata:
+            raise ValueError(f"invalid metadata filter {self.metadata!r}: expected field=value")
         args: list[Argument] = []
         if self.name:
             args += ["MATCH", to_glob(self.name)]
-        if self.owner:
-            args += ["OWNER", to_glob(self.owner)]
         if self.is_contested:
             args.append("CONTESTED")
-        if pairs := _parse_metadata(self.metadata):
-            args += ["META", len(pairs) // 2, *pairs]
+        if pair := _PLAIN_PAIR.fullmatch(self.metadata.strip()):
+            args += ["META", 1, *pair.groups()]
         return args
+
+    def matches(self, reply: Reply) -> bool:
+        """Return whether one of a lock's holders passes the owner and metadata filters."""
+        if not (self.owner or self.metadata):
+            return True
+        is_wanted = glob.compile(to_glob(self.owner))
+        return any(
+            (not self.owner or any(map(is_wanted, _names(each))))
+            and matches_metadata(self.metadata, _metadata(each))
+            for each in _holders(reply)
+        )
+
+
+class BreakTerms(msgspec.Struct):
+    """What breaking a lock would do. The fields are those of LOCK.HISTORY."""
+
+    may_break: bool
+    holder_count: int
+    delayed_until: int
+    delays: dict[int, int]
+    """The delay in milliseconds, by fencing token."""
+
+
+class NotBroken(Exception):
+    """A hold was not broken, or it is unknown whether it was. The message says which, for the user."""
+
+
+class Queues(msgspec.Struct):
+    """The locks that have waiters."""
+
+    longest: list[Lock]
+    """Those with the most waiters, longest queue first."""
+    count: int
+    waiters: int
 
 
 class Page(msgspec.Struct):
@@ -126,81 +159,128 @@ async def search(
     An empty `cursor` starts the search. A page may be short or empty before the search is complete; the
     caller then continues with the returned cursor. Locks are returned in hash slot order; the browser
     collects the pages and sorts them.
+
+    The server can filter by owner, but not by client. A search for a holder therefore has a quick first pass
+    for owners, and a second pass over all locks, which returns the first one's locks again.
     """
-    args = query.args()
-    position = cursor.encode() or _START_CURSOR
-    found: list[Reply] = []
+    is_second_pass = cursor.startswith(_SECOND_PASS)
+    needs_second_pass = bool(query.owner) and not is_second_pass
+    args = [*query.args(), *(("OWNER", to_glob(query.owner)) if needs_second_pass else ())]
+    position = cursor.removeprefix(_SECOND_PASS).encode() or _START_CURSOR
+    found: list[Lock] = []
     started = clock()
     while True:
         wanted = count - len(found)
         position, locks = await client.execute(
             "LOCK.LIST", "CURSOR", position, *args, "COUNT", wanted
         )
-        found += [each for each in locks if not _is_once_marker(each)]
+        found += [
+            parse_lock(each) for each in locks if not _is_once_marker(each) and query.matches(each)
+        ]
         if position == _START_CURSOR or len(found) >= count or clock() >= started + _SEARCH_S:
             break
     pause_s = (clock() - started) * PAUSE_FACTOR
-    cursor = "" if position == _START_CURSOR else position.decode()
-    return Page([parse_lock(each) for each in found], cursor, round(pause_s * 1000))
+    if position != _START_CURSOR:
+        cursor = _SECOND_PASS * is_second_pass + position.decode()
+    else:
+        cursor = _SECOND_PASS if needs_second_pass else ""
+    return Page(found, cursor, round(pause_s * 1000))
 
 
-async def most_contended(client: Client) -> list[Lock]:
-    """Return the locks with the longest queues, longest first."""
-    position = _START_CURSOR
-    top: list[Reply] = []
+async def queues(client: Client) -> Queues:
+    """Return the queues of the locks that the user may read."""
+    position, found = _START_CURSOR, Queues([], 0, 0)
     while True:
         args = ("LOCK.LIST", "CURSOR", position, "CONTESTED", "COUNT", _CONTESTED_BATCH)
         position, locks = await client.execute(*args)
-        top = heapq.nlargest(
-            CONTENDED_SHOWN, [*top, *locks], key=lambda lock: lock[b"waiter_count"]
+        found.count += len(locks)
+        found.waiters += sum(each[b"waiter_count"] for each in locks)
+        top = heapq.nlargest(CONTENDED_SHOWN, locks, key=lambda lock: lock[b"waiter_count"])
+        found.longest = heapq.nlargest(
+            CONTENDED_SHOWN,
+            [*found.longest, *map(parse_lock, top)],
+            key=lambda lock: lock.waiter_count,
         )
         if position == _START_CURSOR:
-            return [parse_lock(each) for each in top]
+            return found
 
 
 async def get_lock(client: Client, key: bytes) -> Lock | None:
     """Return one lock and its queue with LOCK.GET, or None if it has no holders or waiters."""
     reply = await client.execute("LOCK.GET", key, "WAITERS")
-    return None if reply is None else parse_lock(reply, SHOWN_MAX)
+    return None if reply is None else parse_lock(reply, in_full=True)
+
+
+async def break_terms(client: Client, key: bytes) -> BreakTerms | None:
+    """Return what breaking a lock would do; None if the user may not ask, or the node is too old to tell."""
+    try:
+        reply = await client.execute("LOCK.HISTORY", "KEY", key, "COUNT", 1)
+    except Rejected:
+        return None
+    if b"may_break" not in reply:
+        return None
+    delays = {each[b"version"]: each[b"delay_ms"] for each in reply[b"delays"]}
+    return BreakTerms(
+        bool(reply[b"may_break"]), reply[b"holder_count"], reply[b"delayed_until"], delays
+    )
 
 
 async def break_lock(client: Client, key: bytes, version: int, reason: str) -> None:
-    """End a hold with LOCK.BREAK. Raises Rejected, including when the hold has already ended.
-
-    version: the hold's fencing token; 0 for all holds of the lock.
-    """
-    args: list[Argument] = ["LOCK.BREAK", key]
-    if version:
-        args += ["VERSION", version]
+    """End the hold with a fencing token, which makes a retry harmless. Raises NotBroken or Rejected."""
+    args: list[Argument] = ["LOCK.BREAK", key, "VERSION", version]
     if reason:
         args += ["REASON", reason]
     try:
         await client.execute(*args)
+    except Unreachable as error:
+        outcome = "The outcome is unknown" if error.is_in_doubt else "Nothing was broken"
+        raise NotBroken(f"{outcome}, because {error}") from error
     except Rejected as error:
-        # After a retry, these errors suggest that the first attempt ended the hold and its reply was lost.
-        if not (error.was_retried and error.code in ("NOTHELD", "STALE")):
+        if error.code not in ("NOTHELD", "STALE"):
             raise
+        now = "has changed hands" if error.code == "STALE" else "is no longer held"
+        outcome = (
+            "It is unknown whether this request ended the hold, because a node did not reply; "
+            "the timeline shows how it ended."
+            if error.was_retried
+            else "Nothing was broken."
+        )
+        raise NotBroken(f"The lock {now}. {outcome}") from error
 
 
-def parse_lock(reply: Reply, shown: int = 1) -> Lock:
-    """Convert a reply to a `Lock`, with at most `shown` holders and `shown` waiters."""
+def parse_lock(reply: Reply, *, in_full: bool = False) -> Lock:
+    """Convert a reply to a `Lock`. Unless `in_full` is set, it has only the oldest holder."""
     if _is_once_marker(reply):  # it has no holder to break, which would make its job run again
         reply = reply | {b"owner": None, b"mode": b"marker"}
-    holders = reply.get(b"holders")
-    # Without a `holders` list, the reply itself describes the only hold, if there is one.
-    if holders is None:
-        holders = [reply] if reply[b"owner"] is not None else []
+    holders = _holders(reply)
     return Lock(
         encode_key(reply[b"key"]),
         readable(reply[b"key"]),
-        (reply.get(b"type") or reply[b"mode"]).decode(),
+        (b"data" if reply[b"mode"] == b"data" else reply.get(b"type") or reply[b"mode"]).decode(),
         reply[b"limit"],
         reply[b"version"],
         reply[b"waiter_count"],
         len(holders),
-        [_parse_holder(each) for each in holders[:shown]],
-        [_parse_waiter(each) for each in reply.get(b"waiters", ())[:shown]],
+        [_parse_holder(each) for each in (holders if in_full else holders[:1])],
+        [_parse_waiter(each) for each in reply.get(b"waiters", ())[:WAITERS_SHOWN_MAX]],
     )
+
+
+def _holders(reply: Reply) -> list[Reply]:
+    """Return a lock's holds. Without a `holders` list, the reply itself describes the only one, if any."""
+    holders: list[Reply] = reply.get(b"holders", [] if reply[b"owner"] is None else [reply])
+    return holders
+
+
+def _names(holder: Reply) -> list[bytes]:
+    """Return the names under which any page shows a holder."""
+    owner, name, user, address = map(holder.get, (b"owner", b"client_name", b"user", b"address"))
+    label = client_label(user, name, address)
+    return [each for each in (owner, label, _describe_client(holder)) if each]
+
+
+def _metadata(holder: Reply) -> dict[str, str]:
+    return {readable(name): readable(value) for name, value in holder[b"metadata"].items()}
 
 
 def _is_once_marker(reply: Reply) -> bool:
@@ -208,24 +288,23 @@ def _is_once_marker(reply: Reply) -> bool:
 
 
 def _parse_holder(reply: Reply) -> Holder:
-    metadata = {readable(name): readable(value) for name, value in reply[b"metadata"].items()}
     return Holder(
-        readable(reply[b"owner"]),
+        show(reply[b"owner"]),
         reply[b"version"],
         reply[b"acquired_at"],
         reply[b"ttl_ms"],
         reply.get(b"permits", 1),
-        metadata,
+        _metadata(reply),
         reply.get(b"slot"),
-        _describe_client(reply),
+        readable(_describe_client(reply)),
         readable(reply.get(b"client_name") or b""),
     )
 
 
-def _describe_client(reply: Reply) -> str:
+def _describe_client(reply: Reply) -> bytes:
     name, user, address = (reply.get(each) for each in (b"client_name", b"user", b"address"))
     args = [name or b"", b"user " + user if user else b"", address or b""]
-    return ", ".join([readable(word) for word in args if word])
+    return b", ".join(filter(None, args))
 
 
 def _parse_waiter(reply: Reply) -> Waiter:
@@ -237,31 +316,3 @@ def _parse_waiter(reply: Reply) -> Waiter:
         reply[b"priority"],
         reply[b"mode"].decode(),
     )
-
-
-def to_glob(text: str) -> str:
-    """Convert a search text to a glob: unchanged if it has a wildcard, otherwise a substring match.
-
-    An escape sequence may stand for an unprintable character or for itself, so it becomes a wildcard.
-    """
-    if any(each in text for each in _WILDCARDS):
-        return text
-    parts = [re.sub(r"[\\[]", r"\\\g<0>", part) for part in _ESCAPE.split(text)]
-    return f"*{'*'.join(parts)}*"
-
-
-def _parse_metadata(text: str) -> list[str]:
-    """Parse `host=web-1 "team=a b"` into alternating fields and values. Raises ValueError.
-
-    Without such quoting, a value extends to the next field: `note=it's me team=b`.
-    """
-    try:
-        args = shlex.split(text)
-    except ValueError:  # an unbalanced quote is part of a value
-        args = []
-    if args and all(word.find("=") > 0 for word in args):
-        return [part for word in args for part in word.split("=", 1)]
-    before, *pairs = _FIELD.split(text.strip())
-    if before:
-        raise ValueError(f"invalid metadata filter {before!r}: expected field=value")
-    return pairs

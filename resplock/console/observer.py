@@ -1,9 +1,9 @@
 """Polls the cluster in the background, to keep one user's view of it up to date.
 
-Two tasks run from the user's login until their last session ends. One samples the nodes and counters, and the
-other searches for the longest queues while a page is open. A task that cannot reach any node keeps retrying,
-and so does one that hits an internal error, which it logs and shows on the page. Both stop only when the
-cluster rejects the credentials.
+Three tasks run from the user's login until their last session ends. One samples the nodes and counters, and
+the others search for queues and for overlaps while a page is open. A task that cannot reach any node keeps
+retrying, and so does one that hits an internal error, which it logs and shows on the page. They stop only
+when the cluster rejects the credentials.
 """
 
 from __future__ import annotations
@@ -25,14 +25,16 @@ from resplock.cluster_status import (
     StatusUnavailable,
 )
 from resplock.console.client import AuthFailed, Client, Rejected, Unreachable
-from resplock.console.locks import PAUSE_FACTOR, Lock, most_contended
+from resplock.console.history import last_overlap_at
+from resplock.console.locks import PAUSE_FACTOR, Queues, queues
 from resplock.console.nodes import Node, Nodes
 from resplock.console.samples import Sample, Samples
 
 _SAMPLE_EVERY_S = 2.0
-_VERIFY_EVERY = 15
-"""The number of samples between checks that the credentials are still valid."""
-_CONTENDED_EVERY_S = 2.0
+_RETRY_DENIED_EVERY = 15
+"""The number of samples after which denied commands are tried again."""
+_SEARCH_EVERY_S = 2.0
+_OLDEST_RELEASE = (0, 11)
 _PAGE_OPEN_S = 10.0
 """How long a page counts as open after its last request."""
 _OVERLAP_NOTICE_MS = 86_400_000
@@ -41,6 +43,10 @@ ERROR_RETRY_S = 5.0
 """The delay before a task runs again after an internal error."""
 
 _logger = logging.getLogger(__name__)
+
+
+class _Unsupported(Exception):
+    """A node's release is too old for this console."""
 
 
 class NodeView(msgspec.Struct):
@@ -61,14 +67,15 @@ class Overview(msgspec.Struct):
     advice: list[str] = []
     nodes: list[NodeView] = []
     stats: dict[str, int] = {}
-    """The reply to LOCK.STATS; empty if there is none."""
+    """The reply to LOCK.STATS, which covers all users and databases; empty if there is none."""
     locks_held: int | None = None
     """The leader's `active_locks` without Redisson's token keys; None if its INFO does not report them."""
-    contended: list[Lock] = []
-    is_contended_known: bool = False
-    """Whether `contended` was loaded since a page was opened."""
+    is_degraded: bool = False
+    """Whether a node is missing or needs attention."""
+    queues: Queues | None = None
+    """None unless they were loaded since a page was opened."""
     last_overlap_at: int = 0
-    """The latest overlap that any node has counted in the last day; 0 if there was none."""
+    """The latest overlap of the last day on a lock that this user may read; 0 if none is known."""
     refusals: dict[str, str] = {}
     """The commands that the cluster denies this user, with their error messages."""
 
@@ -87,6 +94,16 @@ class Observer:
         """
         self._last_request_at = 0.0
         self._page_open = asyncio.Event()
+        self.has_polled = asyncio.Event()
+        """Set once the first attempt to take a sample has succeeded or failed."""
+        self._clock_offset_ms = 0
+        self._counted_overlap_at = self._searched_overlap_at = 0
+        """The latest overlap that any node has counted, and its value at the last search."""
+        self._search_again_at = 0.0
+
+    def now_ms(self) -> int:
+        """Return the leader's Unix time, or this machine's until the leader has reported it."""
+        return _now_ms() + self._clock_offset_ms
 
     def note_request(self) -> None:
         """Record that a page is open."""
@@ -94,8 +111,8 @@ class Observer:
         self._page_open.set()
 
     async def run(self) -> None:
-        """Run both tasks until the cluster rejects the credentials."""
-        steps = (self._sample, self._find_contended)
+        """Run the tasks until the cluster rejects the credentials."""
+        steps = (self._sample, self._find_queues, self._find_overlap)
         tasks = [asyncio.create_task(self._repeat(step)) for step in steps]
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -128,16 +145,22 @@ class Observer:
     # --- samples ---------------------------------------------------------------------------------
 
     async def _sample(self) -> None:
-        """Verify the credentials, then take `_VERIFY_EVERY` samples."""
+        """Verify the credentials, then take `_RETRY_DENIED_EVERY` samples."""
         try:
             await self._client.verify()
             self._denials = {}
-            for _ in range(_VERIFY_EVERY):
+            for _ in range(_RETRY_DENIED_EVERY):
                 await self._take_sample()
+                self.has_polled.set()
                 await asyncio.sleep(_SAMPLE_EVERY_S)
         except Unreachable as error:
             self.overview.problem = str(error)
             raise
+        except _Unsupported as error:
+            self.overview.problem = str(error)
+            await asyncio.sleep(_SAMPLE_EVERY_S)
+        finally:
+            self.has_polled.set()
 
     async def _take_sample(self) -> None:
         now_ms = _now_ms()
@@ -150,9 +173,8 @@ class Observer:
         sample.waiters = view.stats.get("waiters")
         view.refusals = self._denials
         self.samples.add(sample, view.stats)
-        # Copied last, because the other task may have updated them meanwhile.
-        view.contended = self.overview.contended
-        view.is_contended_known = self.overview.is_contended_known
+        # Copied last, because the other tasks may have updated them meanwhile.
+        view.queues, view.last_overlap_at = self.overview.queues, self.overview.last_overlap_at
         self.overview = view
 
     async def _stats(self) -> dict[str, int]:
@@ -177,10 +199,13 @@ class Observer:
 
     async def _poll_nodes(self, entry: NodeStatus, view: Overview, sample: Sample) -> bool:
         """Poll all nodes to fill in `view` and `sample`. Return whether any node knows a leader."""
+        _require_supported(entry)
         members = {each["id"]: Node(*split_host(each["address"])) for each in entry["members"]}
         self._nodes.set_members(members.values())
         polled = await asyncio.gather(*(self._poll_node(node) for node in members.values()))
         answers: NodeStatuses = dict(zip(members, (status for status, _ in polled), strict=True))
+        for status in answers.values():
+            _require_supported(status)
         if isinstance(answers.get(entry["id"]), StatusUnavailable):
             answers[entry["id"]] = entry  # it replied, though not at its advertised address
         cluster = ClusterStatus(entry, answers)
@@ -205,12 +230,13 @@ class Observer:
             view.nodes.append(NodeView(row, info.get("connected_clients"), _memory_text(info)))
             if "instantaneous_ops_per_sec" in info:
                 sample.commands[row.id] = info["instantaneous_ops_per_sec"]
-            if (overlap_at := info.get("last_overlap_at", 0)) > sample.at_ms - _OVERLAP_NOTICE_MS:
-                view.last_overlap_at = max(view.last_overlap_at, overlap_at)
+            self._counted_overlap_at = max(self._counted_overlap_at, info.get("last_overlap_at", 0))
             if row.id == cluster.leader_id and info:
                 view.locks_held = info["active_locks"] - info["token_keys"]
             if row.lag is not None:
                 sample.lags[row.id] = row.lag
+        is_missing = any(isinstance(each, StatusUnavailable) for each in answers.values())
+        view.is_degraded = is_missing or bool(view.advice)
         return cluster.leader_id is not None
 
     async def _poll_node(self, node: Node) -> tuple[NodeStatus | StatusUnavailable, dict[str, Any]]:
@@ -220,25 +246,65 @@ class Observer:
             info = await self._execute_if_permitted("INFO", node)
         except Unreachable as error:
             return StatusUnavailable(str(error)), {}
-        return _decode(status) or StatusUnavailable("RAFT.STATUS was rejected"), info or {}
+        if status is None:
+            return StatusUnavailable("RAFT.STATUS was rejected"), info or {}
+        if status[b"role"] == b"leader" and "server_time_usec" in (info or {}):
+            self._clock_offset_ms = info["server_time_usec"] // 1000 - _now_ms()
+        return _decode(status), info or {}
 
-    # --- contention ------------------------------------------------------------------------------
+    # --- searches --------------------------------------------------------------------------------
 
-    async def _find_contended(self) -> None:
-        """Wait until a page is open, refresh the locks with the longest queues, then pause."""
+    async def _wait_for_open_page(self) -> None:
         if time.monotonic() - self._last_request_at > _PAGE_OPEN_S:
-            self.overview.is_contended_known = False
+            self.overview.queues = None
             self._page_open.clear()
             await self._page_open.wait()
+
+    async def _find_queues(self) -> None:
+        """Wait until a page is open, refresh the queues, then pause."""
+        await self._wait_for_open_page()
         started = time.monotonic()
         try:
-            self.overview.contended = await most_contended(self._client)
-            self.overview.is_contended_known = True
+            found = await queues(self._client)
         except Rejected as error:
             self._denials["LOCK.LIST"] = str(error)
-            await asyncio.sleep(_SAMPLE_EVERY_S * _VERIFY_EVERY)
-        elapsed_s = time.monotonic() - started
-        await asyncio.sleep(max(_CONTENDED_EVERY_S, elapsed_s * PAUSE_FACTOR))
+            await asyncio.sleep(_SAMPLE_EVERY_S * _RETRY_DENIED_EVERY)
+        else:
+            self.overview.queues = found
+        await _pause_after(started)
+
+    async def _find_overlap(self) -> None:
+        """Wait until a page is open, search for an overlap if a node has counted one, then pause.
+
+        INFO counts the overlaps of all users and databases, so only the history can tell whose it was.
+        """
+        await self._wait_for_open_page()
+        started, counted_at = time.monotonic(), self._counted_overlap_at
+        from_ms = self.now_ms() - _OVERLAP_NOTICE_MS
+        if counted_at < from_ms:
+            self.overview.last_overlap_at = 0
+        elif counted_at != self._searched_overlap_at or started > self._search_again_at:
+            found_at = await last_overlap_at(self._client, from_ms, time.monotonic)
+            self.overview.last_overlap_at = found_at
+            self._searched_overlap_at = counted_at
+            self._search_again_at = started + _SAMPLE_EVERY_S * _RETRY_DENIED_EVERY
+        await _pause_after(started)
+
+
+async def _pause_after(started: float) -> None:
+    """Pause after a search, for longer if it was slow."""
+    await asyncio.sleep(max(_SEARCH_EVERY_S, (time.monotonic() - started) * PAUSE_FACTOR))
+
+
+def _require_supported(status: NodeStatus | StatusUnavailable) -> None:
+    """Raise _Unsupported for a node whose RAFT.STATUS and INFO lack fields that the console needs."""
+    if isinstance(status, dict):
+        release = status.get("version", "0.0.0")
+        if tuple(map(int, release.split(".")[:2])) < _OLDEST_RELEASE:
+            raise _Unsupported(
+                f"node {status['id']} is older than {'.'.join(map(str, _OLDEST_RELEASE))}; "
+                "upgrade it, or use the console of its own release"
+            )
 
 
 def _now_ms() -> int:

@@ -76,6 +76,10 @@ class SessionStore:
             await self.log_out(next(iter(self._sessions.values())))
         return session
 
+    async def verify_anonymous(self) -> None:
+        """Check that the cluster needs no password. Raises AuthFailed or Unreachable."""
+        await self._users[None].client.verify()
+
     def observe_anonymous(self) -> None:
         """Start observing without credentials before the first visit, so that the charts start now."""
         self.observe(self._users.get(None) or self._make_user(None))

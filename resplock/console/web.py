@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from typing import Any, TypeVar
-from urllib.parse import urlsplit
 
 import msgspec
 from starlette.datastructures import MutableHeaders
@@ -13,8 +12,6 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
-
-from resplock.addresses import is_loopback
 
 Body = TypeVar("Body", bound=msgspec.Struct)
 
@@ -66,31 +63,6 @@ class AnyPrefix:
         if scope["type"] == "http" and (match := self._PAGE.fullmatch(scope["path"])):
             scope = {**scope, "root_path": match[1]}
         await self._app(scope, receive, send)
-
-
-def non_local_reason(request: Request) -> str:
-    """Return why a request may come from another machine or origin; empty if it is local.
-
-    A local reverse proxy may hide the client's address and the host name that the browser used. That host
-    name may also belong to a hostile site that has pointed it here to read the responses (DNS rebinding).
-    """
-    headers = request.headers
-    if request.client is not None and not is_loopback(request.client.host):
-        return "so the console accepts only local connections"
-    hosts = [request.url.hostname]
-    if "Origin" in headers:
-        hosts.append(urlsplit(headers["Origin"]).hostname)
-    for host in hosts:
-        if host != "localhost" and not is_loopback(host or ""):
-            return f"so the console must be opened at localhost, not at {host}"
-    is_proxied = request.scope["http_version"] == "1.0" or any(map(headers.get, _PROXY_HEADERS))
-    if is_proxied and "X-Forwarded-For" not in headers:
-        return "and the reverse proxy does not send the client's address in X-Forwarded-For"
-    return ""
-
-
-_PROXY_HEADERS = ("Via", "Forwarded", "X-Real-IP", "X-Forwarded-Proto", "X-Forwarded-Host")
-"""Headers that only reverse proxies add. HTTP 1.0 is another sign: nginx uses it, and browsers do not."""
 
 
 def json_response(value: Any, status: int = 200) -> Response:

@@ -1,5 +1,7 @@
 // Requests to the console's JSON API, polling, and connection error reporting.
 
+import { capitalize } from "./dom.js";
+
 /** The console rejected the request. The message gives the reason. */
 export class RequestError extends Error {}
 
@@ -8,6 +10,9 @@ export class AuthError extends Error {}
 
 /** The console or the cluster is unreachable. The request should be retried. */
 export class ConnectionError extends Error {}
+
+/** The console itself did not reply, so the request may have taken effect. */
+export class NoReplyError extends ConnectionError {}
 
 const REQUEST_TIMEOUT_MS = 15_000; // longer than the console's own retries across nodes
 
@@ -30,14 +35,14 @@ async function request(path, { signal, ...options } = {}) {
     body = await response.json();
   } catch (error) {
     if (signal?.aborted) throw error;
-    throw new ConnectionError("The console is not responding");
+    throw new NoReplyError("The console is not responding");
   } finally {
     clearTimeout(timer);
     signal?.removeEventListener("abort", abort);
   }
   if (response.ok) return body;
   if (response.status === 401) throw new AuthError(body.error);
-  if (response.status >= 500) throw new ConnectionError(`Connection lost: ${body.error}`);
+  if (response.status >= 500) throw new ConnectionError(capitalize(body.error));
   throw new RequestError(body.error);
 }
 
@@ -51,8 +56,9 @@ export function post(path, body) {
   return request(path, { method: "POST", headers, body: JSON.stringify(body) });
 }
 
-export async function session() {
-  return storeToken(await post("api/session", {}));
+/** Resume the browser's session, or start one with the token of the link that the console printed. */
+export async function session(linkToken) {
+  return storeToken(await post("api/session", { token: linkToken }));
 }
 
 export async function logIn(user, password) {

@@ -39,6 +39,7 @@ export function showCluster(main, { signal }) {
         rows,
       ),
     ),
+    el("p", { class: "hint" }, "The counters and charts cover the keys of all users and databases."),
     totals,
     el("div", { class: "charts" }, ...charts.map(({ element }) => element)),
   );
@@ -50,7 +51,11 @@ export function showCluster(main, { signal }) {
       adviceItem(`${command}: ${reason}`),
     );
     const { stats } = cluster;
-    const shown = Object.entries(RATES).map(([name, label]) => [`Locks ${label}`, stats[name]]);
+    const shown = [
+      ["Locks and data keys", cluster.locks_held ?? stats.active_locks],
+      ["Average hold time", `${formatCount(stats.average_hold_ms)} ms`],
+      ...Object.entries(RATES).map(([name, label]) => [`Locks ${label}`, stats[name]]),
+    ];
     renderList(totals, stats.acquisitions === undefined ? [] : shown, ([name]) => name, tile);
     for (const each of charts) each.show(samples);
   };

@@ -77,6 +77,10 @@ const numberFormat = new Intl.NumberFormat("en");
 const timeFormat = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
 const dateFormat = new Intl.DateTimeFormat("en", { month: "short", day: "numeric" });
 
+export function capitalize(text) {
+  return text.charAt(0).toUpperCase() + text.slice(1);
+}
+
 export function formatCount(number) {
   return number === null || number === undefined ? "–" : numberFormat.format(number);
 }
@@ -90,7 +94,9 @@ export function formatDuration(ms) {
   const seconds = Math.max(Math.ceil(ms / 1000), 0);
   if (seconds < 60) return `${seconds} s`;
   if (seconds < 3600) return `${Math.floor(seconds / 60)} min ${seconds % 60} s`;
-  return `${formatCount(Math.floor(seconds / 3600))} h ${Math.floor((seconds % 3600) / 60)} min`;
+  const hours = Math.floor(seconds / 3600);
+  if (hours < 48) return `${hours} h ${Math.floor((seconds % 3600) / 60)} min`;
+  return `${formatCount(Math.floor(hours / 24))} d ${hours % 24} h`;
 }
 
 /** Like formatDuration, but with fractions of a second for short durations. */
@@ -109,8 +115,21 @@ export function formatDate(ms) {
 
 /** Format a time, with its date unless that is today. */
 export function formatMoment(ms) {
-  const isToday = new Date(ms).toDateString() === new Date().toDateString();
+  const isToday = new Date(ms).toDateString() === new Date(now()).toDateString();
   return isToday ? formatTime(ms) : `${formatDate(ms)} ${formatTime(ms)}`;
+}
+
+// --- the cluster's clock -----------------------------------------------------------------------------
+
+let clockOffset = 0;
+
+/** Return the cluster's Unix time in milliseconds. Its times must not be compared with the browser's clock. */
+export function now() {
+  return Date.now() + clockOffset;
+}
+
+export function setClock(now_ms) {
+  clockOffset = now_ms - Date.now();
 }
 
 // --- countdowns --------------------------------------------------------------------------------------

@@ -1,11 +1,14 @@
-// The lock details view: holders, queue, timeline, and the dialog that breaks a lock.
+// The lock details view: holders, queue and timeline.
 
-import { get, poll, post, RequestError } from "./api.js";
+import { get, poll, RequestError } from "./api.js";
+import { breakDialog } from "./break_dialog.js";
 import {
+  capitalize,
   el,
   formatCount,
   formatDuration,
-  formatTime,
+  formatMoment,
+  now,
   pluralize,
   renderList,
   setText,
@@ -15,6 +18,8 @@ import {
 import { lockHistory } from "./lock_history.js";
 import { holderName } from "./lock_table.js";
 import { lastSearch } from "./locks.js";
+
+const LISTED_MIN = 30; // a reply has room for this many holders, even of the largest size
 
 export function showLock(main, { argument, query, signal }) {
   const id = argument;
@@ -40,43 +45,68 @@ export function showLock(main, { argument, query, signal }) {
     ...past.elements,
   );
 
-  const refresh = poll(async () => {
-    let response;
+  let latest = null; // the last answer about the lock
+  let terms; // what breaking the lock would do: undefined while it is loading, and null if it is unknown
+
+  // This is a separate request, because it waits for all nodes.
+  const refreshTerms = poll(async () => {
     try {
-      response = await get("api/lock", { id, brief: 1 }, signal);
+      terms = await get("api/break-terms", { id }, signal);
+    } finally {
+      terms ??= null; // a busy history must not keep an operator from breaking a lock
+      if (latest) render();
+    }
+    return terms ? 2000 : 30_000; // the cluster logs every denial
+  }, signal);
+
+  const refresh = poll(async () => {
+    try {
+      latest = await get("api/lock", { id }, signal);
     } catch (error) {
       if (!(error instanceof RequestError)) throw error;
       setText(state, error.message);
       return 2000;
     }
-    const { lock } = response;
-    setText(name, response.name);
-    setText(state, lock ? describeLock(lock) : "This lock is not held.");
+    render();
+    return 1000;
+  }, signal);
+
+  function render() {
+    const { lock } = latest;
+    const listed = lock?.holder_count ?? 0;
+    // The server lists only as many holders as fit in a reply. With few, any difference is from the requests' timing.
+    const total = listed >= LISTED_MIN ? Math.max(listed, terms?.holder_count ?? 0) : listed;
+    setText(name, latest.name);
+    setText(state, describeLock(lock, total, (terms?.delayed_until ?? 0) - now()));
     if (lock) current.hidden = false; // never hidden again, so that the timeline does not jump
     const held = lock?.holders ?? [];
-    renderList(
-      holders,
-      held,
-      (holder) => `${holder.owner} ${holder.version}`,
-      (holder) => holderItem(holder, response.name, () => refresh()),
-    );
-    const others = (lock?.holder_count ?? 0) - held.length;
-    setText(moreHolders, held.length === 0 ? "No holders." : others > 0 ? `and ${formatCount(others)} more` : "");
+    renderList(holders, held, (holder) => `${holder.owner} ${holder.version}`, holderItem);
+    const others = total > listed ? `and ${formatCount(total - listed)} more, which are newer` : "";
+    setText(moreHolders, held.length === 0 ? "No holders." : others);
     const waiters = lock?.waiters ?? [];
     renderList(queue, waiters, (waiter) => waiter.owner, waiterItem);
     const more = (lock?.waiter_count ?? 0) - waiters.length;
     setText(noQueue, waiters.length === 0 ? "No waiters." : more > 0 ? `and ${formatCount(more)} more` : "");
     past.setQueue(waiters, more);
-    return 1000;
-  }, signal);
+  }
 
-  function holderItem(holder, lockName, done) {
+  function done() {
+    refresh();
+    refreshTerms();
+  }
+
+  function holderItem(holder) {
     const label = el("span");
     const remaining = el("span");
-    const open = () => breakLock({ id, lockName, holder, done });
+    const onclick = () => breakDialog({ id, lockName: latest.name, holder, done, signal });
+    const button = el(
+      "button",
+      { type: "button", class: "danger", onclick, "aria-label": `Break the lock held by ${holder.owner}` },
+      "Break…",
+    );
     const details = [
       `fencing token ${holder.version}`,
-      holder.acquired_at ? `since ${formatTime(holder.acquired_at)}` : "",
+      holder.acquired_at ? `since ${formatMoment(holder.acquired_at)}` : "",
       holder.permits > 1 ? pluralize(holder.permits, "permit") : "",
       holder.slot === null ? "" : `slot ${holder.slot}`,
       holder.client_name && `owner ${holder.owner}`,
@@ -88,25 +118,32 @@ export function showLock(main, { argument, query, signal }) {
       {},
       el("div", { class: "name scroll" }, holderName(holder)),
       el("span", { class: "number" }, label, remaining),
-      el(
-        "button",
-        { type: "button", class: "danger", onclick: open, "aria-label": `Break the lock held by ${holder.owner}` },
-        "Break…",
-      ),
+      button,
       el("small", { class: "scroll" }, details.filter(Boolean).join(" · ")),
     );
-    const update = ({ ttl_ms }) => {
-      setText(label, ttl_ms ? "expires in " : ""); // otherwise, the countdown reads "no expiry"
-      startCountdown(remaining, ttl_ms);
+    let counted = null;
+    const update = (current) => {
+      // The button keeps its space, so that the page does not jump when the terms arrive.
+      button.style.visibility = terms === null || terms?.may_break ? "" : "hidden";
+      if (current === counted) return; // only the terms have changed
+      counted = current;
+      setText(label, current.ttl_ms ? "expires in " : ""); // otherwise, the countdown reads "no expiry"
+      startCountdown(remaining, current.ttl_ms);
     };
     return [item, update];
   }
 }
 
-function describeLock({ mode, limit, holder_count, waiter_count }) {
+function describeLock(lock, holderCount, delayMs) {
+  const delay =
+    delayMs > 0 ? ` A former holder's lock-delay or minimum hold time ends in ${formatDuration(delayMs)}.` : "";
+  if (!lock) return `This lock is not held.${delay}`;
+  const { mode, limit, waiter_count } = lock;
   if (mode === "marker") return "This key is not a lock. It records a success of resplock run --once.";
+  if (mode === "data") return "This key is not a lock. It holds data.";
   const kind = mode === "semaphore" ? `semaphore with ${pluralize(limit, "permit")}` : `${mode} lock`;
-  return `${kind}, ${holder_count ? pluralize(holder_count, "holder") : "free"}, ${formatCount(waiter_count)} waiting`;
+  const holders = holderCount ? pluralize(holderCount, "holder") : "no holder";
+  return `${capitalize(kind)}, ${holders}, ${formatCount(waiter_count)} waiting.${delay}`;
 }
 
 function waiterItem(waiter) {
@@ -118,59 +155,5 @@ function waiterItem(waiter) {
     el("div", {}, truncated("span", waiter.owner, "name"), truncated("small", details.filter(Boolean).join(" · "))),
     waited,
   );
-  return [item, ({ enqueued_at }) => setText(waited, `for ${formatDuration(Date.now() - enqueued_at)}`)];
-}
-
-// --- break dialog ----------------------------------------------------------------------------------
-
-function breakLock({ id, lockName, holder, done }) {
-  const reason = el("input", {
-    id: "reason",
-    maxlength: "250",
-    autocomplete: "off",
-    placeholder: "Host was decommissioned",
-  });
-  const errorText = el("p", { class: "error", role: "alert" });
-  const confirm = el("button", { class: "danger" }, "Break lock");
-  const submit = async (event) => {
-    event.preventDefault();
-    confirm.disabled = true;
-    setText(errorText, "");
-    try {
-      await post("api/break", { id, version: holder.version, reason: reason.value });
-      dialog.close();
-      done();
-    } catch (error) {
-      setText(errorText, error.message);
-      confirm.disabled = false;
-    }
-  };
-  const dialog = el(
-    "dialog",
-    { "aria-labelledby": "break-title", onclose: () => dialog.remove() },
-    el(
-      "form",
-      { onsubmit: submit },
-      el("h2", { id: "break-title" }, "Break ", truncated("span", lockName, "name"), "?"),
-      el(
-        "p",
-        {},
-        truncated("span", holder.client_name ? `${holder.client_name} (owner ${holder.owner})` : holder.owner, "name"),
-        " will lose the lock, and the next waiter will acquire it. ",
-        "The application may keep working until it detects the loss.",
-      ),
-      el("label", { for: "reason" }, "Reason (recorded in the audit log and the history)"),
-      reason,
-      errorText,
-      el(
-        "div",
-        { class: "buttons" },
-        el("button", { type: "button", onclick: () => dialog.close() }, "Cancel"),
-        confirm,
-      ),
-    ),
-  );
-  document.body.append(dialog);
-  dialog.showModal();
-  reason.focus();
+  return [item, ({ enqueued_at }) => setText(waited, `for ${formatDuration(now() - enqueued_at)}`)];
 }

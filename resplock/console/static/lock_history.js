@@ -23,8 +23,8 @@ export function lockHistory(id, query, signal, onName) {
 
   const url = (times) => `#/lock/${id}?${new URLSearchParams([...Object.entries(times), ...linked])}`;
   const saveToUrl = () => {
-    // A fitted range changes with the records, so the URL has its times, which show others the same view.
-    history.replaceState(null, "", url(range.value().last ? range.value() : range.shown()));
+    // The URL has only what the user chose, so that the view keeps following the present after a reload.
+    history.replaceState(null, "", url(range.value()));
     link.href = url(range.shown());
   };
   const onRange = () => {

@@ -1,6 +1,6 @@
 // A sortable, paginated table of locks. It sorts the whole list, so that all pages follow one order.
 
-import { el, formatCount, formatDuration, formatRemaining, renderList, setText } from "./dom.js";
+import { el, formatCount, formatDuration, formatRemaining, now, renderList, setText } from "./dom.js";
 
 const PAGE_SIZE = 50;
 const TICK_MS = 500;
@@ -141,7 +141,7 @@ function lockRow(lock) {
     setText(others, holder_count > 1 ? `and ${formatCount(holder_count - 1)} more` : "");
     setText(metadata, pairs.join(" "));
     holder.title = oldest ? [oldest.client, `owner ${oldest.owner}`, ...pairs].filter(Boolean).join("\n") : "";
-    setText(held, oldest?.acquired_at ? formatDuration(Date.now() - oldest.acquired_at) : "–");
+    setText(held, oldest?.acquired_at ? formatDuration(now() - oldest.acquired_at) : "–");
     setText(expires, oldest ? formatRemaining(deadline) : "–");
     setText(token, version || "–");
     setText(waiters, waiter_count || "–");

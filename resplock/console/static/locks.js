@@ -10,6 +10,7 @@ import {
   formatMoment,
   formatTime,
   labeled,
+  now,
   pluralize,
   readSearch,
   renderList,
@@ -23,7 +24,7 @@ import { pastLocks } from "./past_locks.js";
 
 const FIELDS = [
   NAME_FIELD,
-  { name: "owner", label: "Owner", hint: "worker or worker-*" },
+  { name: "owner", label: "Owner or client", hint: "worker or worker-*" },
   { name: "metadata", label: "Metadata", hint: "host=web-1" },
   { name: "contested", label: "Only locks with waiters" },
 ];
@@ -42,9 +43,13 @@ export function showLocks(main, { query, signal }) {
   // The current search. It is replaced, never modified, so that a load in progress can tell that it is obsolete.
   let search = { filter: readFilter(), limit: query.has("all") ? Infinity : LOAD_MAX };
   let loadedSearch = null; // the search whose complete results are in the table
-  // The cluster's own count includes plain data, so a complete, unfiltered list takes precedence.
-  let listedCount = null;
-  let isListPartial = false;
+  // The tiles count what this user may list. The cluster's own counters include the keys of all users.
+  let heldTile = ["Locks held", null];
+  let queueTotals = null;
+  const showTiles = () => {
+    const numbers = [heldTile, ["Locks with waiters", queueTotals?.count], ["Waiters", queueTotals?.waiters]];
+    renderList(tiles, numbers, ([name]) => name, tile);
+  };
 
   const saveToUrl = () => {
     const all = search.limit === Infinity ? [["all", "1"]] : [];
@@ -77,7 +82,7 @@ export function showLocks(main, { query, signal }) {
     el("button", { type: "button", onclick: () => startSearch(Infinity) }, "Load all"),
   );
   const past = pastLocks(signal);
-  const queues = el("ol", { class: "queues" });
+  const queueList = el("ol", { class: "queues" });
   const noQueues = el("p", { class: "hint" }, "Loading…");
   const tiles = el("dl", { class: "tiles compact" });
   const overlapTime = el("span");
@@ -119,23 +124,25 @@ export function showLocks(main, { query, signal }) {
         ),
         past.element,
       ),
-      el("section", { class: "card" }, el("h2", {}, "Longest queues"), queues, noQueues),
+      el("section", { class: "card" }, el("h2", {}, "Longest queues"), queueList, noQueues),
     ),
   );
 
   /** Load and show the matches of the current search. Return the delay before the next refresh. */
   const load = async () => {
     const current = search;
-    const locks = [];
+    const found = new Map(); // a search can return a lock twice
+    let locks = [];
     let cursor = "";
     let delay = 0;
     do {
-      const count = Math.min(BATCH_SIZE, current.limit - locks.length);
+      const count = Math.min(BATCH_SIZE, current.limit - found.size);
       const page = await get("api/locks", { ...Object.fromEntries(current.filter), cursor, count }, signal);
       if (current !== search) return 0;
       for (const lock of page.locks) {
-        locks.push({ ...lock, deadline: lock.holders[0] && deadlineOf(lock.holders[0].ttl_ms) });
+        found.set(lock.id, { ...lock, deadline: lock.holders[0] && deadlineOf(lock.holders[0].ttl_ms) });
       }
+      locks = [...found.values()];
       cursor = page.cursor;
       delay += page.pause_ms;
       // A new search shows partial results. A refresh keeps the previous results until it is complete.
@@ -145,13 +152,14 @@ export function showLocks(main, { query, signal }) {
       }
     } while (cursor && locks.length < current.limit);
     loadedSearch = current;
-    listedCount = locks.filter((lock) => lock.holder_count).length;
-    isListPartial = Boolean(cursor || String(current.filter));
+    const held = formatCount(locks.filter((lock) => lock.holder_count).length);
+    heldTile = [String(current.filter) ? "Matching locks held" : "Locks held", cursor ? `${held}+` : held];
+    showTiles();
     table.show(locks);
     past.setHeld(locks);
     incomplete.hidden = !cursor;
     const total = locks.length ? pluralize(locks.length, "lock") : "No matching locks are held now";
-    setText(summary, delay > STALE_MS ? `${total} as of ${formatTime(Date.now())}` : total);
+    setText(summary, delay > STALE_MS ? `${total} as of ${formatTime(now())}` : total);
     return Math.max(delay, REFRESH_MS);
   };
   const refresh = poll(async () => {
@@ -160,26 +168,22 @@ export function showLocks(main, { query, signal }) {
     } catch (error) {
       if (!(error instanceof RequestError)) throw error;
       table.show([]);
-      isListPartial = true;
+      heldTile = [heldTile[0], null];
+      showTiles();
       incomplete.hidden = true;
       setText(summary, error.message);
       return REFRESH_MS;
     }
   }, signal);
 
-  const showOverview = ({ contended, is_contended_known, refusals, stats, locks_held, last_overlap_at }) => {
+  const showOverview = ({ queues, refusals, last_overlap_at }) => {
     overlapNotice.hidden = !last_overlap_at;
     setText(overlapTime, formatMoment(last_overlap_at));
-    renderList(queues, contended, (lock) => lock.id, queueRow);
-    setText(noQueues, refusals["LOCK.LIST"] ?? (is_contended_known ? "No waiters." : "Loading…"));
-    noQueues.hidden = contended.length > 0;
-    const numbers = [
-      isListPartial ? ["Locks and data keys", locks_held ?? stats.active_locks] : ["Locks held", listedCount],
-      ["Waiters", stats.waiters],
-      ["Grants per second", stats.acquisitions_per_s],
-      ["Average hold time", stats.average_hold_ms === undefined ? null : `${formatCount(stats.average_hold_ms)} ms`],
-    ];
-    renderList(tiles, numbers, ([name]) => name, tile);
+    renderList(queueList, queues?.longest ?? [], (lock) => lock.id, queueRow);
+    setText(noQueues, refusals["LOCK.LIST"] ?? (queues ? "No waiters." : "Loading…"));
+    noQueues.hidden = queues?.count > 0;
+    queueTotals = queues;
+    showTiles();
   };
   subscribe(showOverview, signal);
 }

@@ -3,7 +3,7 @@
 import { AuthError, ConnectionError, connection, logIn, post, session } from "./api.js";
 import { showCluster } from "./cluster.js";
 import { showContention } from "./contention.js";
-import { el, setText } from "./dom.js";
+import { capitalize, el, setClock, setText } from "./dom.js";
 import { showIncidents } from "./incidents.js";
 import { showLock } from "./lock.js";
 import { showLocks } from "./locks.js";
@@ -13,6 +13,7 @@ const main = document.getElementById("main");
 const header = document.getElementById("header");
 const health = document.getElementById("health");
 const banner = document.getElementById("banner");
+const logoutError = document.getElementById("logout-error");
 const account = document.getElementById("account");
 
 const views = {
@@ -26,7 +27,6 @@ let viewController = new AbortController();
 
 /** Show the view for the URL fragment, which has the form #/view/argument?query. */
 function route() {
-  if (location.hash === "#main") return main.focus();
   const [path, query = ""] = location.hash.slice(2).split("?");
   const [name, argument = ""] = path.split("/");
   const view = Object.hasOwn(views, name) ? name : "locks";
@@ -36,7 +36,7 @@ function route() {
     else link.removeAttribute("aria-current");
   }
   clearView();
-  document.title = `${view[0].toUpperCase()}${view.slice(1)} – resplock`;
+  document.title = `${capitalize(view)} – resplock`;
   views[view](main, { argument, query: new URLSearchParams(query), signal: viewController.signal });
 }
 
@@ -60,13 +60,24 @@ connection.loggedOut = () => startSession();
 let sessionController = new AbortController();
 let user = ""; // empty in an anonymous session, which can still log in as a named user
 
+let linkToken = "";
+
+/** Take the token out of a URL fragment such as #token=...#/cluster. Return whether there was one. */
+function takeLinkToken() {
+  const match = location.hash.match(/^#token=(\w*)(.*)/);
+  if (!match) return false;
+  linkToken = match[1];
+  history.replaceState(null, "", match[2].startsWith("#") ? match[2] : "#/locks");
+  return true;
+}
+
 /** Resume this browser's session, or show the login form. */
 async function startSession() {
   clearView();
   sessionController.abort();
-  header.hidden = true;
+  header.hidden = logoutError.hidden = true;
   try {
-    showSession(await session());
+    showSession(await session(linkToken));
     connection.changed("");
   } catch (error) {
     if (error instanceof AuthError) {
@@ -76,7 +87,8 @@ async function startSession() {
       connection.changed(error.message);
       setTimeout(startSession, 1000);
     } else {
-      main.replaceChildren(el("p", { class: "notice", role: "alert" }, error.message));
+      connection.changed("");
+      main.replaceChildren(el("p", { class: "notice", role: "alert" }, `${capitalize(error.message)}.`));
     }
   }
 }
@@ -86,6 +98,7 @@ function showSession(info) {
   sessionController = new AbortController();
   header.hidden = false;
   user = info.user;
+  setClock(info.now_ms);
   setText(account.querySelector("span"), user);
   setText(account.querySelector("button"), user ? "Log out" : "Log in");
   watchOverview(sessionController.signal, () => {
@@ -96,9 +109,9 @@ function showSession(info) {
 }
 
 function showHealth(cluster) {
-  health.hidden = false;
+  health.hidden = !cluster.headline; // the user may not run RAFT.STATUS
   setText(health, cluster.headline);
-  health.className = cluster.can_decide ? "good" : "bad";
+  health.className = !cluster.can_decide ? "bad" : cluster.is_degraded ? "degraded" : "good";
 }
 
 function showLogin() {
@@ -144,13 +157,29 @@ function showLogin() {
 
 account.querySelector("button").addEventListener("click", async () => {
   if (!user) return showLogin();
-  await post("api/logout", {}).catch(() => {});
+  try {
+    await post("api/logout", {});
+  } catch (error) {
+    if (!(error instanceof AuthError)) {
+      setText(logoutError, `Logging out failed, so you may still be logged in. ${capitalize(error.message)}.`);
+      logoutError.hidden = false;
+      return;
+    }
+  }
   startSession();
 });
 
+// The URL fragment names the view, so this link must not change it.
+document.querySelector(".skip").addEventListener("click", (event) => {
+  event.preventDefault();
+  main.focus();
+});
+
 addEventListener("hashchange", () => {
+  if (takeLinkToken()) return startSession();
   if (header.hidden) return;
   route();
   main.focus({ preventScroll: true }); // the clicked link may have been removed
 });
+takeLinkToken();
 startSession();

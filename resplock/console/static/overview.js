@@ -1,6 +1,7 @@
 // Polls the cluster overview, and shares it among all parts of the page.
 
 import { ConnectionError, get, poll } from "./api.js";
+import { setClock } from "./dom.js";
 
 const POLL_INTERVAL_MS = 1500;
 const SAMPLES_MAX = 450;
@@ -15,6 +16,7 @@ export function watchOverview(signal, onError) {
   samples = [];
   const fetchOverview = async () => {
     const response = await get("api/overview", { after: samples.at(-1)?.at_ms ?? 0 }, signal);
+    setClock(response.now_ms);
     if (response.cluster.problem)
       throw new ConnectionError(`Cannot update the cluster status: ${response.cluster.problem}`);
     return response;

@@ -1,6 +1,6 @@
 // A control for choosing a time range. The range is kept in the URL, so that a view can be shared as a link.
 
-import { el, labeled } from "./dom.js";
+import { el, labeled, now } from "./dom.js";
 
 const MINUTE_MS = 60_000;
 const PRESETS = new Map([
@@ -29,7 +29,7 @@ const TIME_MAX = Date.UTC(9999, 0); // date inputs have four digits for the year
  */
 export function timeRange(query, onChange, unbounded = "") {
   let range = parseRange(query) ?? (unbounded ? {} : { last: DEFAULT_MS });
-  let shown = range.from ? range : { from: Date.now() - (range.last ?? DEFAULT_MS), to: Date.now() };
+  let shown = range.from ? range : { from: now() - (range.last ?? DEFAULT_MS), to: now() };
 
   const change = (next) => {
     range = next;
@@ -44,7 +44,7 @@ export function timeRange(query, onChange, unbounded = "") {
   // Moves each end by a fraction of the range, and stops at the present.
   const move = (fromStep, toStep) => {
     const span = shown.to - shown.from;
-    const excess = Math.max(shown.to + span * toStep - Date.now(), 0);
+    const excess = Math.max(shown.to + span * toStep - now(), 0);
     set(shown.from + span * fromStep - excess, shown.to + span * toStep - excess);
   };
 

@@ -12,12 +12,11 @@ from urllib.parse import quote, urlencode
 import httpx
 import pytest
 import redis
-from playwright.sync_api import Browser, Locator, Page, expect
+from playwright.sync_api import Locator, Page, expect
 
 import resplock
 from tests.campaigns.safety import clocks
 from tests.framework import certificates
-from tests.framework.browser import INSTALL_HINT, chromium
 from tests.framework.cluster import Cluster
 from tests.framework.console import console
 from tests.framework.fixtures import MakeServer
@@ -26,28 +25,6 @@ from tests.framework.ports import Ports
 from tests.framework.process import ServerProcess
 from tests.framework.waiting import DEADLINE_S, eventually
 from tests.framework.wire import by_field
-
-expect.set_options(timeout=DEADLINE_S * 1000)
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    """A browser that the tests share, because it is slow to start."""
-    with chromium() as started:
-        if started is None:
-            pytest.skip(INSTALL_HINT)
-        yield started
-
-
-@pytest.fixture
-def page(browser: Browser) -> Iterator[Page]:
-    """A page with its own cookies. An error in its scripts fails the test."""
-    with browser.new_context(timezone_id="Asia/Kolkata") as context:
-        opened = context.new_page()
-        errors: list[str] = []
-        opened.on("pageerror", lambda error: errors.append(str(error)))
-        yield opened
-    assert errors == []
 
 
 @pytest.fixture
@@ -142,7 +119,7 @@ def test_cluster_page_shows_outage_and_recovers_without_reload(
     expect(banner).to_be_hidden()
 
     one.kill9()
-    expect(banner).to_contain_text("Cannot update the cluster status")
+    expect(banner).to_contain_text("No cluster node is reachable")
     expect(page.get_by_text("3 nodes, ")).to_be_hidden()
     cluster.start()
     expect(banner).to_be_hidden()
@@ -281,7 +258,7 @@ def test_lock_list_is_compact_with_production_data(
         expect(row).to_be_in_viewport(ratio=1)
 
         page.get_by_label("Name").fill("orders")
-        expect(page.locator(".tiles > div").first).to_have_text("Locks and data keys2")
+        expect(page.locator(".tiles > div").first).to_have_text("Matching locks held1")
 
 
 def _wait_for_a_later_timestamp(server: ServerProcess, key: str) -> None:
@@ -574,6 +551,8 @@ def test_link_to_day_old_overlap_survives_login_over_tls(
         log_in()
         _assert_overlap_is_drawn(page)
         page.get_by_role("toolbar", name="Holders").get_by_role("button").last.click()
+        expect(page).to_have_url(re.compile(r"\?hold=\d+$"))
+        page.get_by_role("link", name="Link to this view").click()
         expect(page).to_have_url(re.compile(r"\?from=\d+&to=\d+&hold=\d+$"))
         link = page.url
 
@@ -615,7 +594,7 @@ def test_login_over_tls_applies_acl_of_user(make_server: MakeServer, tmp_path: P
         console(_tls_url(port), tmp_path) as address,
         httpx.Client(base_url=address, trust_env=False, timeout=DEADLINE_S) as http,
     ):
-        assert http.get("api/session").status_code == 401
+        assert http.post("api/session", json={}).status_code == 401
         for route in ("locks", "incidents", "past-locks"):
             assert http.get(f"api/{route}").status_code == 401
         form = {"user": "viewer", "password": "wrong"}
@@ -625,13 +604,6 @@ def test_login_over_tls_applies_acl_of_user(make_server: MakeServer, tmp_path: P
         assert http.get("api/lock?id=orders%2F42").json()["lock"]["name"] == "orders/42"
 
         eventually(lambda: http.get("api/timeline?id=orders%2F42").json()["holds"], "the timeline")
-        assert (
-            eventually(
-                lambda: http.get("api/lock?id=orders%2F42").json()["history"]["events"],
-                "the events",
-            )[0]["event"]
-            == "acquired"
-        )
         assert http.get("api/contention").json()["locks"] == []
 
         def overview() -> Any:
@@ -642,7 +614,7 @@ def test_login_over_tls_applies_acl_of_user(make_server: MakeServer, tmp_path: P
             denied = [by_field(each)["reason"] for each in admin.call("ACL", "LOG")]
             assert set(denied) == {b"auth"}, "the user may do all that the console does"
         headers = {"X-Resplock-Token": token}
-        refused = http.post("api/break", json={"id": "orders%2F42"}, headers=headers)
+        refused = http.post("api/break", json={"id": "orders%2F42", "version": 1}, headers=headers)
         assert refused.status_code == 403
         assert "lock.break" in refused.json()["error"]
     ports.release()

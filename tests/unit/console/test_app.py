@@ -17,6 +17,7 @@ from resplock.console.web import BODY_BYTES_MAX
 from tests.unit.console.fakes import HERE, FakeCluster
 
 PASSWORDS = {"": "default's", "ann": "secret", "bob": "other"}
+LINK_TOKEN = "f00d"
 BREAK = {"id": "orders%2F42", "version": 7, "reason": "the host is gone"}
 VIEWS = ("/api/overview", "/api/locks", "/api/lock?id=a", "/api/timeline?id=a", "/api/contention")
 
@@ -33,9 +34,9 @@ class Browser:
     async def post(self, path: str, body: Any) -> httpx.Response:
         return await self.http.post(path, json=body)
 
-    async def begin(self) -> httpx.Response:
+    async def begin(self, token: str = "") -> httpx.Response:
         """Ask for a session, as the page does when it opens."""
-        return self._with_token(await self.get("/api/session"))
+        return self._with_token(await self.post("/api/session", {"token": token}))
 
     async def log_in(self, user: str, password: str) -> httpx.Response:
         form = {"user": user, "password": password}
@@ -51,7 +52,7 @@ Open = Callable[..., Any]
 
 
 @asynccontextmanager
-async def console(cluster: FakeCluster, *, requires_login: bool = False) -> AsyncIterator[Open]:
+async def console(cluster: FakeCluster, link_token: str = LINK_TOKEN) -> AsyncIterator[Open]:
     """Run a console for the cluster, and yield a function that opens a browser."""
     nodes = Nodes({HERE: {}})
 
@@ -59,21 +60,13 @@ async def console(cluster: FakeCluster, *, requires_login: bool = False) -> Asyn
         client = cluster.client(credentials)
         return UserContext(credentials, client, Observer(client, nodes))
 
-    app = make_app(SessionStore(make_user), 7400, requires_login=requires_login)
+    app = make_app(SessionStore(make_user), 7400, link_token)
     async with AsyncExitStack() as stack:
         await stack.enter_async_context(app.router.lifespan_context(app))
 
-        async def open_browser(
-            address: str = "127.0.0.1",
-            url: str = "http://localhost:7400",
-            headers: dict[str, str] | None = None,
-            http_version: str = "1.1",
-        ) -> Browser:
-            async def speak(scope: Any, receive: Any, send: Any) -> None:
-                await app({**scope, "http_version": http_version}, receive, send)
-
-            transport = httpx.ASGITransport(speak, client=(address, 5000))
-            http = httpx.AsyncClient(transport=transport, base_url=url, headers=headers)
+        async def open_browser() -> Browser:
+            transport = httpx.ASGITransport(app)
+            http = httpx.AsyncClient(transport=transport, base_url="http://localhost:7400")
             return Browser(await stack.enter_async_context(http))
 
         yield open_browser
@@ -153,13 +146,14 @@ class TestLogin:
         browser.http.cookies.update(cookies)
         assert (await browser.get("/api/locks")).status_code == 401
 
+    @pytest.mark.parametrize("path", VIEWS)
     async def test_password_change_invalidates_session(
-        self, open_browser: Open, cluster: FakeCluster
+        self, open_browser: Open, cluster: FakeCluster, path: str
     ) -> None:
         browser = await open_browser()
         await browser.log_in("ann", "secret")
         cluster.passwords = {"ann": "new"}
-        assert (await browser.get("/api/locks")).status_code == 401
+        assert (await browser.get(path)).status_code == 401
 
 
 class TestWithoutPassword:
@@ -167,44 +161,25 @@ class TestWithoutPassword:
     def cluster(self) -> FakeCluster:
         return FakeCluster()
 
-    async def test_local_browser_needs_no_login(self, open_browser: Open) -> None:
+    async def test_browser_with_link_needs_no_login(self, open_browser: Open) -> None:
         browser = await open_browser()
-        assert (await browser.begin()).json()["user"] == ""
+        assert (await browser.begin(LINK_TOKEN)).json()["user"] == ""
         assert (await browser.get("/api/locks")).json()["locks"][0]["name"] == "orders/42"
+        assert (await browser.log_in("ann", "secret")).json()["user"] == "ann"
 
-    @pytest.mark.parametrize(
-        "opened",
-        [
-            {"address": "10.0.0.7"},
-            {"url": "http://rebound.example:7400"},
-            # a local reverse proxy that forwards neither the host name nor the client's address
-            {"headers": {"Origin": "https://locks.example"}},
-            {"headers": {"Origin": "null"}},
-            {"headers": {"Via": "1.1 proxy"}},
-            {"http_version": "1.0"},
-        ],
-        ids=str,
-    )
-    async def test_remote_or_proxied_browser_is_rejected(
-        self, open_browser: Open, opened: dict[str, Any]
-    ) -> None:
-        browser = await open_browser(**opened)
+    @pytest.mark.parametrize("token", ["", "f00", "f00d\N{EM DASH}"])
+    async def test_browser_without_link_is_rejected(self, open_browser: Open, token: str) -> None:
+        browser = await open_browser()
         # A cluster without a password accepts any password.
-        for response in (await browser.begin(), await browser.log_in("default", "any")):
+        for response in (await browser.begin(token), await browser.log_in("default", "any")):
             assert response.status_code == 403
-            assert "no password" in response.json()["error"]
+            assert "open the link" in response.json()["error"]
             assert "set-cookie" not in response.headers
+        assert (await browser.get("/api/locks")).status_code == 401
 
-    async def test_local_browser_behind_forwarding_proxy_is_accepted(
-        self, open_browser: Open
-    ) -> None:
-        headers = {"X-Forwarded-For": "127.0.0.1", "Origin": "http://localhost:7400"}
-        browser = await open_browser(headers=headers, http_version="1.0")
-        assert (await browser.begin()).is_success
-
-    async def test_require_login_rejects_even_local_browser(self, cluster: FakeCluster) -> None:
-        async with console(cluster, requires_login=True) as opens:
-            response = await (await opens()).begin()
+    async def test_require_login_rejects_every_browser(self, cluster: FakeCluster) -> None:
+        async with console(cluster, link_token="") as opens:
+            response = await (await opens()).begin("")
         assert response.status_code == 403
         assert "--require-login" in response.json()["error"]
 
@@ -212,10 +187,10 @@ class TestWithoutPassword:
         self, open_browser: Open, cluster: FakeCluster
     ) -> None:
         browser = await open_browser()
-        await browser.begin()
+        await browser.begin(LINK_TOKEN)
         cluster.passwords = dict(PASSWORDS)
-        assert (await browser.get("/api/locks")).status_code == 401
-        assert (await browser.begin()).status_code == 401
+        assert (await browser.get("/api/overview")).status_code == 401
+        assert (await browser.begin(LINK_TOKEN)).status_code == 401
 
 
 class TestBreakLock:
@@ -241,6 +216,13 @@ class TestBreakLock:
         assert (await browser.post("/api/break", BREAK)).status_code == 403
         assert (await browser.post("/api/logout", {})).status_code == 403
         assert cluster.sent("LOCK.BREAK") == []
+
+    async def test_break_needs_fencing_token(self, open_browser: Open) -> None:
+        """Without one, a retry could break the next holder."""
+        browser = await open_browser()
+        await browser.log_in("ann", "secret")
+        for body in ({"id": "a"}, {"id": "a", "version": 0}):
+            assert (await browser.post("/api/break", body)).status_code == 400
 
     async def test_denied_break_returns_403(self, open_browser: Open, cluster: FakeCluster) -> None:
         browser = await open_browser()
@@ -270,7 +252,7 @@ class TestRequests:
 
     async def test_content_security_policy_allows_only_own_files(self, open_browser: Open) -> None:
         browser = await open_browser()
-        for path in ("/", "/static/main.js", "/api/session", "/nothing"):
+        for path in ("/", "/static/main.js", "/api/locks", "/nothing"):
             policy = (await browser.get(path)).headers["Content-Security-Policy"]
             assert "default-src 'none'; script-src 'self'; style-src 'self';" in policy
             assert "unsafe" not in policy

@@ -7,7 +7,7 @@ import pytest
 
 from resplock.client.protocol.history import Filter
 from resplock.console import history
-from resplock.console.client import Rejected, Unreachable
+from resplock.console.client import Rejected
 from resplock.console.history import RECORDS_MAX, TimeRange
 from tests.unit.console.fakes import FakeCluster, gap, history_page, hold, record, wait
 
@@ -21,10 +21,6 @@ def cluster() -> FakeCluster:
 
 async def timeline(cluster: FakeCluster) -> history.Timeline:
     return await history.timeline(cluster.client(None), b"a", PERIOD, lambda: 0.0)
-
-
-async def event_log(cluster: FakeCluster) -> history.EventLog:
-    return await history.event_log(cluster.client(None), b"a", lambda: 0.0)
 
 
 async def test_timeline_continues_after_empty_page_and_escapes_names(
@@ -97,9 +93,6 @@ async def test_unavailable_history_is_reported_with_reason(
     assert reason in (await timeline(cluster)).coverage.unavailable
     ranking = await history.ranking(cluster.client(None), "", PERIOD, lambda: 0.0)
     assert reason in ranking.coverage.unavailable
-    log = await event_log(cluster)
-    assert (log.events, log.since_ms) == ([], 0)
-    assert reason in log.refusal
 
 
 async def test_holds_are_shown_without_lock_waits_permission(cluster: FakeCluster) -> None:
@@ -108,7 +101,6 @@ async def test_holds_are_shown_without_lock_waits_permission(cluster: FakeCluste
     found = await timeline(cluster)
     assert len(found.holds) == 1
     assert "+lock.waits" in found.coverage.notes[0]
-    assert [each.event for each in (await event_log(cluster)).events] == ["released", "acquired"]
 
 
 def late(version: int, delay_ms: int = 6000, **more: Any) -> dict[bytes, Any]:
@@ -196,33 +188,3 @@ async def test_ranking_filters_by_name_and_links_binary_keys(cluster: FakeCluste
     assert (found.locks[0]["id"], found.locks[0]["key"]) == ("a%2F%FF", "a/\\xff")
     assert found.locks[0]["holders"] == [{"holder": "\\xfe", "user": None, "caused_ms": 4}]
     assert cluster.sent("LOCK.WAITS")[0][:5] == ("MATCH", b"*a/*", "FROM", 1, "COUNT")
-
-
-async def test_event_log_derives_events_from_history_in_log_order(
-    cluster: FakeCluster,
-) -> None:
-    holds = [
-        # Granted by a leader whose clock is behind
-        hold(9, acquired_at=8050, end=b"open", ended_at=None, end_version=None, renewed_at=9500),
-        hold(8, end=b"disconnected"),
-        hold(7, end=b"broken", reason=b"stuck"),
-    ]
-    cluster.replies["LOCK.HISTORY"] = history_page(holds=holds, gaps=[gap(b"start", 0, 500)])
-    cluster.replies["LOCK.WAITS"] = history_page(waits=[wait(5000, outcome=b"timeout")])
-    log = await event_log(cluster)
-    assert [(each.event, each.version, each.reason) for each in log.events] == [
-        ("renewed", 9, ""),
-        ("acquired", 9, ""),
-        ("released", 8, "disconnected"),
-        ("acquired", 8, ""),
-        ("broken", 7, "stuck"),
-        ("acquired", 7, ""),
-        ("cancelled", 0, "timeout"),
-        ("queued", 0, ""),
-    ]
-    assert (log.since_ms, log.refusal) == (500, "")
-
-
-async def test_event_log_reports_busy_history_instead_of_failing(cluster: FakeCluster) -> None:
-    cluster.replies["LOCK.HISTORY"] = Unreachable("BUSY retry later")
-    assert (await event_log(cluster)).refusal == "BUSY retry later"

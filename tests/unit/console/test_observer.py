@@ -9,7 +9,7 @@ from resplock.console.client import Credentials, Rejected, Unreachable
 from resplock.console.nodes import Nodes
 from resplock.console.observer import Observer
 from tests.framework.waiting import DEADLINE_S
-from tests.unit.console.fakes import HERE, STATUS, FakeCluster, eventually, lock
+from tests.unit.console.fakes import HERE, INFO, STATUS, FakeCluster, eventually, lock
 
 
 @pytest.fixture
@@ -42,7 +42,7 @@ async def test_contended_locks_are_polled_only_while_page_is_open(
     await eventually(lambda: not observer.overview.problem)
     assert cluster.sent("LOCK.LIST") == []
     observer.note_request()
-    await eventually(lambda: observer.overview.contended)
+    await eventually(lambda: observer.overview.queues)
 
 
 async def test_token_keys_are_not_shown_as_locks(cluster: FakeCluster, observer: Observer) -> None:
@@ -100,8 +100,23 @@ async def test_internal_error_is_logged_and_shown_and_polling_resumes(
         (record,) = caplog.records  # a repeated error is logged once
         assert record.exc_info is not None
         cluster.replies[command] = good_reply
-        await eventually(lambda: observer.overview.nodes and observer.overview.contended)
+        await eventually(lambda: observer.overview.nodes and observer.overview.queues)
         task.cancel()
+
+
+async def test_node_of_older_release_gets_message_instead_of_traceback(
+    observer: Observer, cluster: FakeCluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    cluster.replies["RAFT.STATUS"] = STATUS | {b"version": b"0.10.0"}
+    cluster.replies["INFO"] = {"active_locks": 1}
+    await eventually(lambda: "node n1 is older than 0.11" in observer.overview.problem)
+    assert caplog.records == []
+
+
+async def test_clock_is_the_leaders(observer: Observer, cluster: FakeCluster) -> None:
+    cluster.replies["INFO"] = INFO | {"server_time_usec": 5_000_000}
+    await eventually(lambda: not observer.overview.problem)
+    assert 5_000 <= observer.now_ms() < 5_000 + DEADLINE_S * 1000
 
 
 async def test_observer_exits_when_login_is_rejected(cluster: FakeCluster) -> None:

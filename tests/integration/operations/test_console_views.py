@@ -1,0 +1,178 @@
+"""What the console shows about a lock, and that its search finds what it shows."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Iterator
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from tests.framework.console import console
+from tests.framework.process import ServerProcess
+from tests.framework.waiting import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
+
+TTL = ("TTL", 600_000)
+
+
+@pytest.fixture(scope="module")
+def address(server: ServerProcess, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """The link of a console for the shared server."""
+    with console(f"redis://127.0.0.1:{server.port}", tmp_path_factory.mktemp("console")) as link:
+        yield link
+
+
+def test_search_finds_what_page_shows(server: ServerProcess, address: str, page: Page) -> None:
+    names = ["x6/api?ids[]=1", "two  spaces[*]", "n" * 1023 + "1"]
+    with server.wire() as wire:
+        wire.call("CLIENT", "SETNAME", "importer[1]@web-1")
+        for name in (*names, "n" * 1023 + "2"):
+            wire.call("LOCK.ACQUIRE", name, "former", *TTL)
+            wire.call("LOCK.BREAK", name)
+            server.call("LOCK.ACQUIRE", name, "other", *TTL)
+        metadata = ("args", '{"id":"42"}', "path", r"C:\jobs", "note", "a\nb  c")
+        wire.call("LOCK.ACQUIRE", "wanted", "f00d", *TTL, "META", 3, *metadata)
+    page.goto(address)
+    table = page.get_by_role("region", name="Matching locks")
+    row = table.get_by_role("row").filter(has_text="wanted")
+
+    def assert_finds(field: str, text: str, name: str) -> None:
+        page.get_by_label(field).fill(text)
+        expect(table.get_by_role("status")).to_have_text(re.compile("^1 lock($| as of)"))
+        expect(table.get_by_role("link")).to_have_text([name])
+        page.get_by_label(field).fill("")
+        expect(table.get_by_role("link")).not_to_have_count(1)
+
+    assert_finds("Owner", row.locator(".holder .name").inner_text(), "wanted")
+    for text in (row.locator(".metadata").inner_text(), 'args={"id":"42"}', r"path=C:\jobs"):
+        assert_finds("Metadata", text, "wanted")
+    for name in names:
+        assert_finds("Name", table.get_by_title(name, exact=True).inner_text(), name)
+        table.get_by_title(name, exact=True).click()
+        page.get_by_role("link", name="Related incidents").click()
+        expect(page.get_by_role("table", name="Other").get_by_role("link")).to_have_text([name])
+        page.get_by_role("link", name="Locks", exact=True).click()
+
+
+def test_once_marker_is_no_hold_and_no_incident(
+    server: ServerProcess, address: str, page: Page
+) -> None:
+    server.call("SET", "job:once:1", 0, "NX", "PX", 1)
+    server.call("SET", "job:once:lock", "worker", "NX", "PX", 1)
+    server.call("SET", "job:once:2", 0, "NX", "PX", 600_000)
+    eventually(lambda: not server.call("EXISTS", "job:once:1", "job:once:lock"))
+    page.goto(f"{address}#/incidents?name=job:once")
+    lost = page.get_by_role("table", name="Other").get_by_role("link")
+    expect(lost).to_have_text(["job:once:lock"])
+    page.goto(f"{address}#/lock/job:once:2")
+    expect(page.get_by_text("None recorded in this time range.")).to_have_count(2)
+
+
+def test_times_follow_clock_of_cluster(server: ServerProcess, address: str, page: Page) -> None:
+    server.call("LOCK.ACQUIRE", "clock", "me", *TTL)
+    page.clock.install(time=time.time() - 600)
+    page.goto(f"{address}#/locks?name=clock")
+    held = page.locator("td[data-label='Held for']")
+    expect(held).to_have_text(re.compile(r"^[1-9]\d* s$"))
+
+    def three_days_later(route) -> None:
+        answer = route.fetch().json()
+        route.fulfill(json=answer | {"now_ms": answer["now_ms"] + 3 * 86_400_000})
+
+    page.route("**/api/overview*", three_days_later)
+    expect(held).to_have_text("3 d 0 h")
+    page.get_by_role("link", name="clock").first.click()
+    expect(page.locator(".holders")).to_contain_text(re.compile(r"since \w{3} \d+ \d\d:"))
+    page.unroute_all(behavior="ignoreErrors")
+
+
+def test_timeline_follows_present_after_reload(
+    server: ServerProcess, address: str, page: Page
+) -> None:
+    server.call("LOCK.ACQUIRE", "live", "first", *TTL)
+    page.goto(f"{address}#/lock/live")
+    holds = page.get_by_role("table", name="Holds")
+    expect(holds).to_contain_text("first")
+    page.get_by_role("link", name="Skip to content").press("Enter")
+    expect(page.locator("main")).to_be_focused()
+    page.reload()
+    expect(page.get_by_label("Time range")).to_have_value("all")
+    server.call("LOCK.RELEASE", "live", "first")
+    server.call("LOCK.ACQUIRE", "live", "second", *TTL)
+    expect(holds).to_contain_text("second")
+
+
+def test_break_dialog_shows_lock_delay_and_checks_reason(
+    server: ServerProcess, address: str, page: Page
+) -> None:
+    server.call("LOCK.ACQUIRE", "delayed", "a", *TTL, "DELAY", 50_000)
+    server.call("LOCK.ENQUEUE", "delayed", "b", "WAIT", 600_000)
+    page.goto(f"{address}#/locks?name=delayed")
+    page.get_by_role("link", name="delayed").first.click()
+    dialog, button = page.locator("dialog"), page.get_by_role("button", name="Break the lock")
+    button.click()
+    page.go_back()
+    expect(dialog).to_have_count(0)
+    page.go_forward()
+
+    button.click()
+    expect(dialog).to_contain_text("keeps others out for 50 s")
+    page.get_by_label("Reason").fill("я" * 144)
+    expect(dialog).to_contain_text("The reason is 16 characters too long.")
+    page.get_by_label("Reason").fill("я" * 128)
+    page.keyboard.press("Enter")
+    expect(dialog).to_have_count(0)
+    state = re.compile(r"no holder, 1 waiting\. .*lock-delay .* ends in \d+ s")
+    expect(page.locator("main .state")).to_have_text(state)
+
+
+def test_every_holder_of_semaphore_can_be_broken_on_phone(
+    server: ServerProcess, address: str, page: Page
+) -> None:
+    with server.wire() as wire:
+        wire.pipeline(
+            *[("LOCK.ACQUIRE", "pool", f"worker-{n}", *TTL, "LIMIT", 120) for n in range(120)]
+        )
+    page.set_viewport_size({"width": 360, "height": 640})
+    page.goto(f"{address}#/lock/pool")
+    expect(page.locator(".holders li")).to_have_count(120)
+    assert page.locator(".holders .name").first.evaluate("name => name.offsetWidth") > 250
+    page.get_by_role("button", name="held by worker-119").click()
+    page.keyboard.press("Enter")
+    expect(page.locator("main .state")).to_contain_text("119 holders")
+
+
+def test_holders_that_do_not_fit_in_reply_are_counted(
+    server: ServerProcess, address: str, page: Page
+) -> None:
+    with server.wire() as wire:
+        for number in range(150):
+            wire.call("LOCK.ACQUIRE", "readers", f"{number:4096}", *TTL, "SHARED")
+    page.goto(f"{address}#/lock/readers")
+    expect(page.locator("main .state")).to_contain_text("150 holders")
+    expect(page.get_by_text("more, which are newer")).to_be_visible()
+
+
+def test_largest_values_are_shown_in_part(server: ServerProcess, address: str, page: Page) -> None:
+    for number in range(20):
+        value = f"<p>page {number}</p>\n".ljust(1_000_000, "x")
+        assert server.call("SET", f"cache/{number}", value, "EX", 600) == "OK"
+    server.call("RPUSH", "cache/list", value)
+    server.call("HSET", "cache/hash", "field", value)
+    with page.expect_response("**/api/locks*") as listed:
+        page.goto(f"{address}#/locks?name=cache/")
+    assert len(listed.value.body()) < 20_000
+    links = page.get_by_role("region", name="Matching locks").get_by_role("link")
+    expect(links).to_have_count(20)
+    page.get_by_label("Owner").fill(page.locator(".holder .name").first.inner_text())
+    expect(links).to_have_text(["cache/0"])
+    links.click()
+    expect(page.locator(".holders .name")).to_have_text(re.compile(r"^<p>page 0.{200,300}…$"))
+    expect(page.get_by_role("table", name="Holds")).to_contain_text("held")
+    assert len(page.content()) < 20_000
+    for key in ("list", "hash"):
+        page.goto(f"{address}#/lock/cache%2F{key}")
+        expect(page.locator("main .state")).to_contain_text("It holds data.")

@@ -1,0 +1,55 @@
+from __future__ import annotations
+
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+
+from resplock import glob, limits
+from resplock.console.search_text import matches_metadata, show, to_glob
+
+PIECES = st.sampled_from([*(bytes([each]) for each in b"*?[]\\ =\"'nx0\0\n\xff"), "я…".encode()])
+VALUES = st.lists(PIECES, min_size=1).map(b"".join)
+
+
+@given(VALUES)
+@example(rb"C:\jobs\new")
+@example(b"x6/api?ids[]=1")
+@example(b"[" * 1024)
+@example("я".encode() * 512)
+@example(b"a*" + b"v" * 1_000_000)
+def test_shown_text_finds_its_value(value: bytes) -> None:
+    pattern = to_glob(show(value))
+    assert len(pattern) <= limits.PATTERN_BYTES_MAX
+    assert glob.compile(pattern)(value)
+
+
+@pytest.mark.parametrize(
+    ("text", "other"),
+    [("jobs[01]", b"jobs0"), ("orders/*", b"old-orders/1"), ("n" * 1023 + "1", b"n" * 1023 + b"2")],
+    ids=["brackets", "anchored", "long"],
+)
+def test_text_does_not_find_similar_value(text: str, other: bytes) -> None:
+    assert not glob.compile(to_glob(text))(other)
+
+
+def test_large_value_is_cut_between_characters() -> None:
+    assert show("я".encode() * 500_000) == "я" * 128 + "…"
+
+
+METADATA = {"args": '{"id":"42"}', "path": r"C:\jobs", "note": "it's a=b", "team": "x y"}
+
+
+@pytest.mark.parametrize(
+    ("text", "is_match"),
+    [
+        *((f"{field}={value}", True) for field, value in METADATA.items()),
+        (r'args={"id":"42"} · path=C:\jobs', True),
+        (r'team=x y args={"id":"42"}', True),
+        (r"'path=C:\jobs' 'team=x y'", True),
+        ('args={"id":"4"}', False),
+        (r"path=C:\jobs team=z", False),
+        ("eam=x y", False),
+    ],
+)
+def test_metadata_filter(text: str, is_match: bool) -> None:
+    assert matches_metadata(text, METADATA) == is_match
