@@ -63,6 +63,10 @@ class Application(Client):
         ]
 
     @property
+    def first_grant_s(self) -> float:
+        return float(self._jobs[0].events["started"]["at"])
+
+    @property
     def lost(self) -> int:
         """The number of jobs that have lost their lock so far."""
         return sum(job.is_stopping or job.is_done for job in self._jobs)

@@ -285,10 +285,10 @@ def _reconnect_storm(site: Site) -> str:
     nodes = site.start(has_slow_disks=True, ttl_s=DEFAULT_TTL_S)
     with site.observed():
         leader, followers = nodes.leader(), nodes.followers()
-        # The worst time for the crash is just before the first renewals, when the locks have the least left.
-        crash_s = time.monotonic() + DEFAULT_TTL_S / 3 - 1
         plan = partial(lock_types.separate_clients, _STORM_CLIENTS)
         application = site.add_application("go", plan, leader)
+        # The worst time for the crash is just before the first renewals, when the locks have the least left.
+        crash_s = application.first_grant_s + DEFAULT_TTL_S / 3 - 1
         expiry_s = time.monotonic() + DEFAULT_TTL_S
         connections = _info(leader, "connected_clients")
         writers = [site.add_writer(node, _STORM_WRITES_PER_S) for node in followers]
