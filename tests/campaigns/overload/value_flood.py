@@ -33,7 +33,7 @@ _COMMANDS: tuple[Callable[[str, bytes], tuple[Any, ...]], ...] = (
     lambda key, _: ("HGET", f"hash:{key}", "field"),
     lambda *_: ("LPOP", "list"),
 )
-_PREDICTED = re.compile(r"reserved for locks|^BUSY .* bytes of values")
+_PREDICTED = re.compile(r"reserved for locks|^BUSY .*log entry")
 
 
 def _flood(client: redis.Redis, name: str, depth: int, value: bytes) -> None:
