@@ -96,7 +96,9 @@ class Runner:
             for name, value in os.environ.items()
             if not name.startswith(_SELECTING_VARIABLES)
         }
-        environment.update(TEST_REPORTS=str(output), PYTHONDONTWRITEBYTECODE="")
+        environment.update(
+            TEST_REPORTS=str(output), PYTHONDONTWRITEBYTECODE="", INSTALL_SYSTEM_PACKAGES="1"
+        )
         # With -i, tee outlives a Ctrl-C, so the command can still write while it cleans up.
         tee = subprocess.Popen(["tee", "-a", "-i", output / "log"], stdin=subprocess.PIPE)
         with (

@@ -17,7 +17,7 @@ _DEBIAN = Path("/usr/lib/postgresql")
 def install(site: Site) -> Path:
     """Make PostgreSQL available to all hosts, and return the directory of its programs.
 
-    Use the installed version if there is one. Otherwise, fetch it from Debian as root, or else from
+    Use the installed version if there is one. Otherwise, fetch it from Debian in a gate, or else from
     conda-forge.
     """
     if os.geteuid() == 0 and not _DEBIAN.exists() and shutil.which("pg_ctl") is None:

@@ -121,6 +121,18 @@ def test_unit_and_fast_tests_fetch_no_tools(arguments: str, fetches: bool) -> No
     assert bool(re.search("scripts/(fetch-|apt-install)", script)) == fetches
 
 
+def test_system_packages_are_not_installed_unasked(tmp_path: Path) -> None:
+    # PATH has no programs, so the script cannot change this machine even if its guard fails.
+    done = subprocess.run(
+        [ROOT / "scripts" / "apt-install", "strace", "spin"],
+        env={"PATH": str(tmp_path)},
+        capture_output=True,
+        text=True,
+    )
+    assert done.returncode == 1
+    assert done.stderr.endswith("apt-get install strace spin\n")
+
+
 def test_nightly_test_is_run_by_gate_and_target_named_after_its_folder() -> None:
     nightly = sorted(group for group in all_groups() if group[1] == "nightly")
     assert nightly
