@@ -34,6 +34,10 @@ class Library:
     notice: str = ""
     source: str = ""
     """The repository on GitHub."""
+    tag_prefix: str = ""
+    """What precedes the version in the repository's release tags."""
+    cpe: str = ""
+    """The vendor and product in the CPE dictionary, by which scanners find a C library's vulnerabilities."""
 
 
 def _rocksdb_version() -> str:
@@ -141,7 +145,9 @@ def _component(library: Library) -> dict[str, Any]:
     if library.source:
         component["purl"] = f"pkg:github/{library.source.lower()}"
         if "version" in component:
-            component["purl"] += f"@{component['version']}"
+            component["purl"] += f"@{library.tag_prefix}{component['version']}"
+    if library.cpe:
+        component["cpe"] = f"cpe:2.3:a:{library.cpe}:{component['version']}:*:*:*:*:*:*:*"
     return component
 
 

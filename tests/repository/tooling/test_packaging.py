@@ -90,8 +90,11 @@ def test_sbom_lists_embedded_libraries_with_versions() -> None:
     }
     third_party.complete_sbom(sbom)
     components = {each["name"]: each for each in sbom["components"]}
-    for name in ("RocksDB", "OpenSSL", "libuv", "uPlot"):
-        assert re.fullmatch(r"pkg:github/\S+@\d+\.\d+\.\d+", components[name]["purl"])
+    for name, tag in {"RocksDB": "v", "OpenSSL": "openssl-", "libuv": "v", "uPlot": ""}.items():
+        assert re.fullmatch(rf"pkg:github/\S+@{tag}\d+\.\d+\.\d+", components[name]["purl"])
+    for name in ("OpenSSL", "libuv"):
+        product, version = name.lower(), components[name]["version"]
+        assert components[name]["cpe"] == f"cpe:2.3:a:{product}:{product}:{version}" + ":*" * 7
     assert components["RocksDB"]["version"] == "9.8.4"  # review embedded.toml if this changes
     assert components["RocksDB"]["bom-ref"] in sbom["dependencies"][1]["dependsOn"]
     assert sbom["metadata"]["component"]["name"] == "resplock"
