@@ -24,7 +24,7 @@ def database_notes(
             return [
                 f"This covers only database {db}. There are keys in {_names(others)} too; {advice}."
             ]
-    elif report.is_empty and (others := _databases_with_answer(db, ask)):
+    elif report.is_empty and (others := _databases_with_answer(db, execute, ask)):
         return [f"This covers only database {db}. The key was found in {_names(others)}; {advice}."]
     return [f"This covers only database {db}."] if report.is_empty else []
 
@@ -52,11 +52,12 @@ def _databases_with_keys(execute: Execute) -> list[int]:
     return [db for db in range(limits.DATABASES) if f"db{db}" in section]
 
 
-def _databases_with_answer(db: int, ask: Callable[[int], Report]) -> list[int]:
+def _databases_with_answer(db: int, execute: Execute, ask: Callable[[int], Report]) -> list[int]:
     found: list[int] = []
     deadline = time.monotonic() + OPTIONAL_QUERIES_S
     with suppress(QueryError):
-        for other in range(limits.DATABASES):
+        # The likely ones come first, because a hung node can leave time for only one query.
+        for other in dict.fromkeys([*_databases_with_keys(execute), *range(limits.DATABASES)]):
             if time.monotonic() > deadline:
                 break
             if other != db and not ask(other).is_empty:
