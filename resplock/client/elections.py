@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import sys
 from collections.abc import AsyncIterator, Coroutine, Iterator
 from typing import Any, Generic, NamedTuple, TypeVar
@@ -180,6 +181,7 @@ class AsyncElection(_ElectionBase[Any], AsyncLockBase):
 def _with_candidate(options: LockOptions, candidate: str) -> LockOptions:
     metadata = {**options.get("metadata", {}), _CANDIDATE: candidate}
     defaults: LockOptions = {"thread_local": False, "raise_on_release_error": False}
+    defaults["blocking_timeout"] = math.inf  # a candidate waits, even with `at_least`
     return {**defaults, **options, "metadata": metadata}
 
 

@@ -46,6 +46,7 @@ class SyncLock(LockBase[Lost]):
 
         Raises:
             DeadlockError: Waiting would deadlock. This is a subclass of LockError.
+            LockTimeoutError: The lock is taken, and has the option `at_least` but no blocking timeout.
             LockError: An operator ended the wait with CLIENT UNBLOCK, or the caller already holds this
                 semaphore or read lock through this object.
             redis.RedisError: The server rejected the command, or no server replied.

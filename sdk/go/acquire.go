@@ -28,6 +28,9 @@ var (
 // [ErrHeld] after [Options.Wait], [ErrUnavailable] or [ErrClosed], or wraps a [*ServerError]. If no node was
 // reachable at the deadline of ctx, it matches both ctx.Err() and [ErrUnavailable].
 func (c *Client) Acquire(ctx context.Context, name string, options *Options) (*Lock, error) {
+	if options != nil && options.MinHold > 0 && options.Wait == 0 {
+		return c.TryAcquire(ctx, name, options)
+	}
 	return c.acquire(ctx, name, options, (*acquisition).wait)
 }
 

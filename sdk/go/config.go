@@ -48,7 +48,7 @@ type Config struct {
 type Options struct {
 	// TTL is how long the lock outlives its last renewal: 100 ms to 24 hours. Default: 30 seconds.
 	TTL time.Duration
-	// Wait limits the time in the queue, after which the error is [ErrHeld]. Default: no limit.
+	// Wait limits the time in the queue, after which the error is [ErrHeld]. Default: no limit, except with MinHold.
 	Wait time.Duration
 	// Priority orders the queue, highest first: -1000 to 1000.
 	Priority int
@@ -63,6 +63,7 @@ type Options struct {
 	// LockDelay is how long the lock stays unavailable if it ends without a release.
 	LockDelay time.Duration
 	// MinHold is the minimum hold time: the lock is not granted again until this long after the grant.
+	// A waiter would run the job again, so unless Wait is set, a lock that is taken fails with [ErrHeld].
 	MinHold time.Duration
 	// Metadata is stored with the lock, for LOCK.GET and LOCK.LIST.
 	Metadata map[string]string

@@ -215,8 +215,8 @@ def run(
         raise click.UsageError(
             f"--max-hold ({max_hold_s:g} s) cannot be less than --at-least ({at_least_s:g} s)."
         )
-    if at_least_s and wait_s is None and not once:
-        wait_s = 0  # a second host would wait out --at-least, and then run the job too
+    if wait_s is None:  # a second host would wait out --at-least, and then run the job too
+        wait_s = 0 if at_least_s and not once else math.inf
     import redis  # expensive import that other commands do not need
     from redis.backoff import NoBackoff
     from redis.retry import Retry

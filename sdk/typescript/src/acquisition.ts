@@ -67,7 +67,7 @@ export class Acquisition {
 
   constructor(nodes: Nodes, waits: Waits, cleanups: Cleanups, name: string, options: LockOptions) {
     if (typeof name !== "string") throw new TypeError(`a lock name must be a string, but is ${name}`);
-    const waitMs = checkDuration("waitMs", options.waitMs ?? Infinity, 0);
+    const waitMs = checkDuration("waitMs", options.waitMs ?? (options.atLeastMs ? 0 : Infinity), 0);
     this.#nodes = nodes;
     this.#waits = waits;
     this.#cleanups = cleanups;

@@ -35,7 +35,7 @@ export type Callbacks = Pick<ClientOptions, "credentials" | "logger">;
 export interface LockOptions {
   /** How long the lock outlives this process if it crashes. Default: 30,000. */
   ttlMs?: number | undefined;
-  /** How long to wait in the queue before throwing `LockHeldError`. Default: no limit. */
+  /** How long to wait in the queue before throwing `LockHeldError`. Default: no limit, or 0 with `atLeastMs`. */
   waitMs?: number | undefined;
   /** Cancels the attempt. In `withLock`, it also aborts `lock.signal`. */
   signal?: AbortSignal | undefined;

@@ -100,7 +100,8 @@ class Job:
                 expected = details.get(field, done[field])
                 assert done[field] == expected, f"the {field} is {done[field]!r}, not {expected!r}"
             else:
-                assert error == "held" and self.request.get("try"), f"{done} has no {field}"  # noqa: PT018
+                may_lack_holder = self.request.get("try") or self.request.get("at_least_ms")
+                assert error == "held" and may_lack_holder, f"{done} has no {field}"  # noqa: PT018
 
 
 class Driver:

@@ -115,8 +115,11 @@ def minimum_hold_time(trial: Trial) -> None:
     finish(hold(trial, driver, at_least_ms=DELAY_MS))
     expect_unavailable(trial)
     # The reply names no holder, which a client must not mistake for a malformed reply.
-    job = trial.start(driver, ttl_s=LONG_TTL_S, **{"try": True})
-    expect_failure(job, "held")
+    expect_failure(trial.start(driver, ttl_s=LONG_TTL_S, at_least_ms=DELAY_MS), "held")
+    waiter = start_waiter(trial, driver, at_least_ms=DELAY_MS, wait_ms=DELAY_MS)
+    trial.call("LOCK.BREAK")
+    waiter.wait_until_started()
+    finish(waiter)
 
 
 @scenario(Feature.METADATA)

@@ -97,6 +97,24 @@ class TestSemaphore:
             pass
         assert not await program.lock(r, name, blocking=False).acquire()
 
+    async def test_at_least_runs_job_once_unless_timeout_is_given(
+        self, program: Program, r: Any, name: str
+    ) -> None:
+        async with program.lock(r, name, at_least=2.0):
+            pass
+        second = program.lock(r, name, at_least=2.0)
+        with pytest.raises(resplock.LockTimeoutError, match="minimum hold time"):
+            await second.acquire()  # its caller may ignore the result
+        assert not await second.acquire(blocking=False)
+        assert await second.acquire(blocking_timeout=float("inf"))
+        await second.release()
+
+    def test_candidate_with_at_least_waits(self, server: ServerProcess, name: str) -> None:
+        with redis.Redis(port=server.port) as client:
+            for candidate in "ab":
+                with resplock.Election(client, name, candidate, at_least=0.5) as election:
+                    assert election.is_leader
+
     def test_invalid_permit_count_raises_value_error(self, r: Any, name: str) -> None:
         with pytest.raises(ValueError, match="permits must be between 1 and the limit of 2, got 3"):
             resplock.Semaphore(r, name, 2, 3)

@@ -209,7 +209,7 @@ public final class LockClient implements AutoCloseable {
    * run an hourly job on only one instance:
    *
    * <pre>{@code
-   * var once = LockOptions.builder().maxWait(Duration.ZERO).minHold(Duration.ofMinutes(5)).build();
+   * var once = LockOptions.builder().minHold(Duration.ofMinutes(5)).build();
    * try {
    *   client.runWithLock("report", once, lock -> writeReport(lock.fencingToken()));
    * } catch (LockHeldException e) {

@@ -62,7 +62,8 @@ public final class LockOptions {
   }
 
   long maxWaitNanos() {
-    return values.maxWaitNanos;
+    long byDefault = values.minHoldNanos == 0 ? NEVER : 0;
+    return values.maxWaitNanos < 0 ? byDefault : values.maxWaitNanos;
   }
 
   long maxHoldNanos() {
@@ -136,7 +137,7 @@ public final class LockOptions {
    */
   public static final class Builder {
     private long ttlNanos = 30 * SECOND;
-    private long maxWaitNanos = NEVER;
+    private long maxWaitNanos = -1; // the default, which depends on minHoldNanos
     private int priority;
     private boolean isShared;
     private int limit;
@@ -178,7 +179,7 @@ public final class LockOptions {
 
     /**
      * Limits the wait, after which the acquire fails with {@link LockHeldException}. Zero means no
-     * waiting, and the default is no limit.
+     * waiting. The default is no limit, or zero with {@link #minHold}.
      *
      * <p>If nodes are slow or hung, an acquire can take 3 seconds longer than a positive limit.
      * With zero, only the {@linkplain LockClient.Builder#retryTimeout retry timeout} applies.
@@ -249,8 +250,8 @@ public final class LockOptions {
      * Sets the minimum hold time: 0 (the default) to 24 hours. The lock is not granted again until
      * this long after the grant, although an earlier release returns immediately. This keeps a
      * short scheduled job from running twice on hosts with clock skew, even if it failed. Choose a
-     * value greater than the skew, and less than the job's interval. Also set {@link #maxWait} to
-     * zero, because a waiter gets the lock afterward, and would run the job again.
+     * value greater than the skew, and less than the job's interval. A waiter would run the job
+     * again, so {@link #maxWait} then defaults to zero.
      */
     public Builder minHold(Duration minHold) {
       minHoldNanos = nanosInRange("minHold", minHold, 0);

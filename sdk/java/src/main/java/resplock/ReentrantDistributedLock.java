@@ -90,7 +90,7 @@ public final class ReentrantDistributedLock implements Lock {
   /**
    * Waits for the lock. An interrupted thread keeps its queue position, and stays interrupted.
    *
-   * @throws LockHeldException if the options have a {@code maxWait}, and it has passed
+   * @throws LockHeldException if the options' {@link LockOptions.Builder#maxWait} has passed
    */
   @Override
   public void lock() {
