@@ -8,8 +8,11 @@ a query, the check asks the connection that the pool would hand out next. Holder
 | -------------------------- | -------------------------------------- | ----------------------------------- |
 | plain                      | each open connection once, and again   | passes: a new connection would have |
 |                            | after SELECT or AUTH                   | the configured settings             |
-| overrides `get_connection` | before each call, because the override | passes if an earlier check has, and |
-|                            | may treat each caller differently      | the pool has never sent SELECT      |
+| overrides `get_connection` | before each call, because the override | fails                               |
+|                            | may treat each caller differently      |                                     |
+
+With `discover_nodes`, the pool cannot follow the locks to another node. So that they can still fail over, an
+unreachable override then passes if an earlier check has, and the pool has never sent SELECT.
 
 A 0.11.0 server reports the database only to a user who may run CLIENT INFO. For other users, the check
 follows the grant, and tests whether the pooled connection sees the lock. So it does for a connection to
@@ -79,6 +82,10 @@ class CheckedEndpoint(Endpoint):
         self.is_verified = False
         """Whether a check has passed, and no change was seen since."""
         self.has_passed = self.has_selected = False
+
+    @property
+    def may_pass_unchecked(self) -> bool:
+        return self.members is not None and self.has_passed and not self.has_selected
 
     def checked_pool(self) -> Any:
         return cluster_pools.known_pool(self) if self.is_cluster else self.pool()
@@ -282,7 +289,7 @@ class CheckedSession(Session):
                 # After an error reply, the connection is still open, and may still differ.
                 if not isinstance(error, ResponseError) or endpoint.address is not None:
                     return None
-            elif is_node_error(error) and endpoint.has_passed and not endpoint.has_selected:
+            elif is_node_error(error) and endpoint.may_pass_unchecked:
                 self._unreachable.setdefault(endpoint, False)
                 return None
             if is_node_error(error):  # a list of clients may have a reachable pool

@@ -107,6 +107,27 @@ async def test_waiter_is_rejected_after_select(
         await program.lock(client, name).acquire()
 
 
+async def test_override_fails_closed_while_its_connections_are_silent(
+    server: ServerProcess, program: Program, name: str
+) -> None:
+    """The override could select another database for this caller, although it never has before."""
+    is_silent = False
+
+    def drop_checks(chunk: bytes) -> bytes | None:
+        return b"" if is_silent and chunk.endswith(b"HELLO\r\n") else None
+
+    with proxy(server.port, drop_checks) as port:
+        pool = wrapping_pool(program, port=port, socket_timeout=0.5)
+        lock = program.lock(
+            program.keep(program.module.Redis.from_pool(pool)), name, retry_timeout=0
+        )
+        await assert_locks_in(0, server, lock)
+        is_silent = True
+        with pytest.raises(redis.TimeoutError):
+            await lock.acquire(blocking=False)
+    assert server.call("LOCK.GET", name) is None
+
+
 def test_override_sees_thread_locals_of_caller(server: ServerProcess, name: str) -> None:
     tenant = threading.local()
     tenant.db = 3
