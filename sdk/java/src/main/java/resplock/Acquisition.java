@@ -185,9 +185,9 @@ final class Acquisition {
       onExpiredGrant();
       return;
     }
-    HeldLock lock = attempt.hold.start();
+    attempt.hold.start();
     end();
-    result.complete(lock);
+    result.complete(new HeldLock(attempt.hold));
   }
 
   private void onExpiredGrant() {

@@ -38,7 +38,6 @@ final class Engine {
   final Watches watches = new Watches(this);
   final Warning failedRenewals;
   final Warning losses;
-  final Warning leaks;
 
   private final WeakReference<LockClient> client;
   private final Set<Acquisition> acquisitions = new LinkedHashSet<>();
@@ -59,7 +58,6 @@ final class Engine {
     waits = new WaitRoute(settings, commands);
     failedRenewals = new Warning(settings.logger());
     losses = new Warning(settings.logger());
-    leaks = new Warning(settings.logger());
   }
 
   /** Ends all acquisitions. The future completes when their cleanup has ended. Thread-safe. */

@@ -2,14 +2,13 @@ package resplock;
 
 import static java.util.Objects.requireNonNull;
 
-import java.lang.ref.Reference;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 
 /**
  * One acquisition of a lock. It is renewed in the background until it is closed or lost. It does
  * not belong to a thread, so any thread may close it. If it is garbage collected instead, the lock
- * is still renewed, and the client logs a warning.
+ * is still renewed.
  *
  * <p>The lock is <em>lost</em> if it is force-released with {@code LOCK.BREAK}, if its {@linkplain
  * LockOptions.Builder#maxHold maximum hold time} passes, or if no renewal succeeds within 98% of
@@ -101,11 +100,10 @@ public final class HeldLock implements AutoCloseable {
    */
   public void onLost(Consumer<? super LockLostException> listener) {
     requireNonNull(listener, "listener");
-    String name = name(); // a reference to this handle would hide its leak
     hold.ended.thenAccept(
         reason -> {
           if (reason != null) {
-            Threads.runOnWorker(() -> listener.accept(new LockLostException(name, reason)));
+            Threads.runOnWorker(() -> listener.accept(new LockLostException(name(), reason)));
           }
         });
   }
@@ -122,20 +120,12 @@ public final class HeldLock implements AutoCloseable {
    */
   @Override
   public void close() {
-    Blocking.join(release()).check(name());
+    Blocking.join(hold.release()).check(name());
   }
 
   /** Like {@link #close}, but does not block. Canceling the future does not stop the release. */
   public CompletableFuture<Void> closeAsync() {
-    return release().thenAcceptAsync(result -> result.check(name()), Threads.COMPLETIONS);
-  }
-
-  private CompletableFuture<Hold.Release> release() {
-    try {
-      return hold.release();
-    } finally {
-      Reference.reachabilityFence(this); // or an optimized caller could appear to leak this handle
-    }
+    return hold.release().thenAcceptAsync(result -> result.check(name()), Threads.COMPLETIONS);
   }
 
   @Override

@@ -5,7 +5,6 @@ import static resplock.Time.NEVER;
 import static resplock.Time.SECOND;
 
 import java.io.IOException;
-import java.lang.ref.WeakReference;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeoutException;
@@ -63,9 +62,6 @@ final class Hold {
 
   /** Whether another renewal must follow the one in flight immediately. */
   private boolean needsRecheck;
-
-  /** The application's handle. Null once its leak has been reported. */
-  private WeakReference<HeldLock> handle;
 
   /** When the maximum hold time passes. */
   private volatile long maxHoldEnd = NEVER;
@@ -130,8 +126,8 @@ final class Hold {
     return released;
   }
 
-  /** Starts the renewals, and returns the application's handle. */
-  HeldLock start() {
+  /** Starts the renewals. */
+  void start() {
     engine.add(this);
     if (maxHold != NEVER) {
       maxHoldEnd = Time.now() + maxHold;
@@ -143,9 +139,6 @@ final class Hold {
           timer.set(untilRenewal(), this::renew);
           engine.watches.add(this);
         });
-    var lock = new HeldLock(this);
-    handle = new WeakReference<>(lock);
-    return lock;
   }
 
   /** Ends a hold that the application has never seen. */
@@ -203,19 +196,6 @@ final class Hold {
               "failed to renew " + Failures.quote(name) + ", retrying", failure);
         };
     renewal.start(this::onRenewed);
-    reportLeak();
-  }
-
-  /** Only warns, because an application may mean to hold a lock for as long as it runs. */
-  private void reportLeak() {
-    if (handle != null && handle.refersTo(null)) {
-      String message =
-          "the lock %s is still being renewed, but its HeldLock was garbage collected without"
-              + " close(); use withLock or withLockAsync, which always release";
-      if (engine.leaks.log(message.formatted(Failures.quote(name)))) {
-        handle = null;
-      }
-    }
   }
 
   private void onRenewed(Outcome outcome) {

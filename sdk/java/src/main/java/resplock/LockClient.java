@@ -6,7 +6,9 @@ import java.lang.ref.WeakReference;
 import java.net.InetAddress;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
@@ -49,8 +51,10 @@ public final class LockClient implements AutoCloseable {
   private static final int MAX_NAME_BYTES = 1024;
 
   private final Engine engine;
-  private final ReentrantDistributedLock.Entries reentrantHolds =
-      new ReentrantDistributedLock.Entries();
+
+  /** The current thread's reentrant locks, by name. */
+  final ThreadLocal<Map<String, ReentrantDistributedLock.Entry>> reentrantHolds =
+      ThreadLocal.withInitial(HashMap::new);
 
   LockClient(Settings settings) {
     engine = new Engine(settings, new WeakReference<>(this));
@@ -273,7 +277,7 @@ public final class LockClient implements AutoCloseable {
   public ReentrantDistributedLock reentrantLock(String name, LockOptions options) {
     checkName(name);
     return new ReentrantDistributedLock(
-        this, reentrantHolds, name, requireNonNull(options, "options"));
+        this, name, requireNonNull(options, "options"));
   }
 
   /**
@@ -461,8 +465,7 @@ public final class LockClient implements AutoCloseable {
     }
 
     /**
-     * Sets the logger for warnings about failovers, failed renewals, and locks that are lost,
-     * leaked or released too early: at most one of each per 10 seconds. The default is the system
+     * Sets the logger for warnings about failovers, failed renewals and lost locks: at most one of each per 10 seconds. The default is the system
      * logger {@code resplock}.
      */
     public Builder logger(System.Logger logger) {

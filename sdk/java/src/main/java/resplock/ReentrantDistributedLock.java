@@ -1,8 +1,6 @@
 package resplock;
 
 import java.time.Duration;
-import java.util.HashMap;
-import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.TimeUnit;
@@ -43,28 +41,8 @@ import java.util.concurrent.locks.Lock;
  * </table>
  */
 public final class ReentrantDistributedLock implements Lock {
-  /**
-   * One client's entries for the current thread, by name. A thread that exits drops its own, so
-   * that their leak is noticed.
-   */
-  static final class Entries {
-    private final ThreadLocal<Map<String, Entry>> byName = ThreadLocal.withInitial(HashMap::new);
-
-    private Entry get(String name) {
-      return byName.get().get(name);
-    }
-
-    private void put(String name, Entry entry) {
-      byName.get().put(name, entry);
-    }
-
-    private void remove(String name) {
-      byName.get().remove(name);
-    }
-  }
-
   /** One thread's hold. Only that thread uses it. */
-  private static final class Entry {
+  static final class Entry {
     private final HeldLock lock;
     private final LockOptions options;
     private int count = 1;
@@ -76,13 +54,11 @@ public final class ReentrantDistributedLock implements Lock {
   }
 
   private final LockClient client;
-  private final Entries entries;
   private final String name;
   private final LockOptions options;
 
-  ReentrantDistributedLock(LockClient client, Entries entries, String name, LockOptions options) {
+  ReentrantDistributedLock(LockClient client, String name, LockOptions options) {
     this.client = client;
-    this.entries = entries;
     this.name = name;
     this.options = options;
   }
@@ -143,7 +119,7 @@ public final class ReentrantDistributedLock implements Lock {
   public void unlock() {
     Entry entry = ownEntry();
     if (--entry.count == 0) {
-      entries.remove(name);
+      client.reentrantHolds.get().remove(name);
       entry.lock.close();
     }
   }
@@ -163,7 +139,7 @@ public final class ReentrantDistributedLock implements Lock {
    * count. To check for a loss, use {@code heldLock().isHeld()}.
    */
   public int getHoldCount() {
-    Entry entry = entries.get(name);
+    Entry entry = client.reentrantHolds.get().get(name);
     return entry == null ? 0 : entry.count;
   }
 
@@ -189,7 +165,7 @@ public final class ReentrantDistributedLock implements Lock {
   }
 
   private void enter(HeldLock lock) {
-    entries.put(name, new Entry(lock, options));
+    client.reentrantHolds.get().put(name, new Entry(lock, options));
   }
 
   private boolean reenterInterruptibly() throws InterruptedException {
@@ -200,7 +176,7 @@ public final class ReentrantDistributedLock implements Lock {
   }
 
   private boolean reenter() {
-    Entry entry = entries.get(name);
+    Entry entry = client.reentrantHolds.get().get(name);
     if (entry == null) {
       return false;
     }
@@ -215,7 +191,7 @@ public final class ReentrantDistributedLock implements Lock {
   }
 
   private Entry ownEntry() {
-    Entry entry = entries.get(name);
+    Entry entry = client.reentrantHolds.get().get(name);
     if (entry == null) {
       throw new IllegalMonitorStateException("this thread has not locked " + Failures.quote(name));
     }

@@ -23,25 +23,16 @@ final class Warning {
   }
 
   void log(String event, Exception failure) {
-    log(event + ": " + Failures.redact(failure));
-  }
-
-  /** Returns false if the message is suppressed. */
-  boolean log(String message) {
     if (Time.now() < quietUntil || !writing.isDone()) {
       suppressed++;
-      return false;
+      return;
     }
     String skipped = suppressed == 0 ? "" : " (" + suppressed + " similar warnings suppressed)";
     quietUntil = Time.now() + INTERVAL;
     suppressed = 0;
-    var task = new FutureTask<Void>(() -> write(message + skipped), null);
+    String message = event + ": " + Failures.redact(failure) + skipped;
+    var task = new FutureTask<Void>(() -> logger.log(System.Logger.Level.WARNING, message), null);
     writing = task;
     Threads.runOnWorker(task);
-    return true;
-  }
-
-  private void write(String message) {
-    logger.log(System.Logger.Level.WARNING, message);
   }
 }

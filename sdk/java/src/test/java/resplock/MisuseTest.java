@@ -3,8 +3,8 @@ package resplock;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.lang.ref.WeakReference;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
@@ -14,45 +14,24 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** A leaked lock is logged, and work that outlives its call keeps its lock or is rejected. */
+/** A leaked lock is renewed, and work that outlives its call keeps its lock or is rejected. */
 class MisuseTest extends Fixture {
   private static final LockOptions OPTIONS = ttl(3000);
 
-  private String awaitWarning(String text) {
-    eventually(text, () -> warnings.stream().anyMatch(each -> each.contains(text)));
-    return warnings.stream().filter(each -> each.contains(text)).findAny().orElseThrow();
-  }
-
-  @ParameterizedTest
-  @ValueSource(strings = {"future", "listener", "thread"})
-  void collectedHandleIsReportedAndStillRenewed(String leak) throws Exception {
+  @Test
+  void collectedHandleIsStillRenewed() throws Exception {
     FakeNode node = node();
-    LockClient client = client(node);
-    try (HeldLock kept = client.acquire("kept", OPTIONS)) {
-      var leaker =
-          new Task<>(
-              () -> {
-                switch (leak) {
-                  case "future" -> client.acquireAsync("leaked", OPTIONS).get();
-                  case "listener" -> client.acquire("leaked", OPTIONS).onLost(loss -> {});
-                  default -> client.reentrantLock("leaked", OPTIONS).lock();
-                }
-                return null;
-              });
-      leaker.thread.join();
-      eventually(
-          "a warning",
-          () -> {
-            System.gc();
-            letPass(200);
-            return warnings.toString().contains("garbage collected");
-          });
-      assertTrue(awaitWarning("garbage collected").contains("\"leaked\""), warnings.toString());
-      node.await("RENEW", node.received("RENEW").size() + 2);
-      assertEquals(List.of(), node.received("RELEASE"));
-    }
+    var handle = new WeakReference<>(client(node).acquire("leaked", OPTIONS));
+    eventually(
+        "the collection",
+        () -> {
+          System.gc();
+          return handle.refersTo(null);
+        });
+    node.await("RENEW", node.received("RENEW").size() + 2);
+    assertEquals(List.of(), node.received("RELEASE"));
     node.on("RENEW", "-NOTHELD x\r\n");
-    awaitWarning("lost the lock");
+    eventually("a warning", () -> warnings.toString().contains("lost the lock"));
   }
 
   @ParameterizedTest
