@@ -290,7 +290,7 @@ public final class LockClient implements AutoCloseable {
    */
   @Override
   public void close() {
-    Unfinished.releaseFinished();
+    Unfinished.releaseAllFinished();
     Blocking.join(engine.close());
   }
 
@@ -298,7 +298,7 @@ public final class LockClient implements AutoCloseable {
     checkName(name);
     var acquisition =
         new Acquisition(engine, name, requireNonNull(options, "options"), maxWaitNanos);
-    Unfinished.releaseFinished();
+    Unfinished.releaseFinished(name);
     EventLoop.execute(acquisition::start);
     return acquisition;
   }

@@ -1,6 +1,5 @@
 package resplock;
 
-import java.lang.ref.WeakReference;
 import java.util.Arrays;
 import java.util.Map;
 import java.util.concurrent.CancellationException;
@@ -29,8 +28,8 @@ final class Unfinished {
         }
       };
 
-  /** The work that keeps each hold. A strong reference would hide the leak of a dropped future. */
-  private static final Map<Hold, WeakReference<Object>> RUNNING = new ConcurrentHashMap<>();
+  /** The work that keeps each hold, by the lock's name. */
+  private static final Map<String, Map<Hold, Object>> RUNNING = new ConcurrentHashMap<>();
 
   private Unfinished() {}
 
@@ -40,22 +39,13 @@ final class Unfinished {
    *
    * @throws IllegalStateException if the result would start to run later
    */
-  static boolean takesOver(HeldLock lock, Object result) {
-    if (result == null || !lock.isHeld()) {
-      return false;
-    }
-    // A minimal CompletionStage is a Future without isDone.
-    Object work =
-        result instanceof CompletableFuture<?> stage ? stage.toCompletableFuture() : result;
-    if (work instanceof Future<?> future && future.isDone()) {
+  static boolean takesOver(HeldLock lock, Object work) {
+    if (work == null || work == Thread.currentThread() || !lock.isHeld() || hasEnded(work)) {
       return false;
     } else if (work instanceof CompletionStage<?> stage) {
-      stage.whenComplete((value, failure) -> lock.closeAsync());
-    } else if (work instanceof Future<?>
-        || (work instanceof Thread thread
-            && thread.isAlive()
-            && thread != Thread.currentThread())) {
-      Threads.runOnWorker(() -> releaseAfter(work, lock));
+      stage.whenComplete((value, failure) -> lock.hold.release());
+    } else if (work instanceof Future<?> || work instanceof Thread) {
+      Threads.runOnWorker(() -> releaseAfter(work, lock.hold));
     } else if (IS_LAZY.get(work.getClass())) {
       if (work instanceof BaseStream<?, ?> stream) {
         stream.close();
@@ -66,35 +56,56 @@ final class Unfinished {
     } else {
       return false;
     }
-    Hold hold = lock.hold;
-    RUNNING.put(hold, new WeakReference<>(work));
-    // Not at the start of the release, or another thread's acquire could still overtake it.
-    hold.released.thenRun(() -> RUNNING.remove(hold));
+    track(lock.hold, work);
     return true;
   }
 
   /**
-   * Starts the releases for work that has ended. The application can see that end before we do: a
-   * future runs its newest dependents first, and one that waits for the same lock would deadlock.
+   * Starts the releases of a lock whose work has ended. The application can see that end before we
+   * do: a future runs its newest dependents first, and one that waits for the same lock would
+   * deadlock.
    */
-  static void releaseFinished() {
-    if (RUNNING.isEmpty()) {
-      return; // the map never shrinks, so even an empty one can be slow to iterate
+  static void releaseFinished(String name) {
+    for (var each : RUNNING.getOrDefault(name, Map.of()).entrySet()) {
+      if (hasEnded(each.getValue())) {
+        each.getKey().release();
+      }
     }
-    RUNNING.forEach(
-        (hold, reference) -> {
-          Object work = reference.get();
-          if (work == null) {
-            RUNNING.remove(hold);
-          } else if (work instanceof Future<?> future
-              ? future.isDone()
-              : work instanceof Thread thread && !thread.isAlive()) {
-            hold.release();
-          }
-        });
   }
 
-  private static void releaseAfter(Object work, HeldLock lock) {
+  static void releaseAllFinished() {
+    RUNNING.keySet().forEach(Unfinished::releaseFinished);
+  }
+
+  private static void track(Hold hold, Object work) {
+    RUNNING.compute(
+        hold.name,
+        (name, known) -> {
+          Map<Hold, Object> all = known == null ? new ConcurrentHashMap<>() : known;
+          all.put(hold, work);
+          return all;
+        });
+    // Not at the start of the release, or another thread's acquire could still overtake it.
+    hold.ended
+        .thenCompose(loss -> loss == null ? hold.released : CompletableFuture.completedFuture(null))
+        .thenRun(() -> RUNNING.computeIfPresent(hold.name, (name, all) -> without(hold, all)));
+  }
+
+  private static Map<Hold, Object> without(Hold hold, Map<Hold, Object> all) {
+    all.remove(hold);
+    return all.isEmpty() ? null : all;
+  }
+
+  private static boolean hasEnded(Object work) {
+    if (work instanceof CompletableFuture<?> stage) {
+      // A minimal stage has no isDone, and an earlier copy is only one of its dependents.
+      return stage.toCompletableFuture().isDone();
+    }
+    return (work instanceof Future<?> future && future.isDone())
+        || (work instanceof Thread thread && !thread.isAlive());
+  }
+
+  private static void releaseAfter(Object work, Hold hold) {
     try {
       if (work instanceof Future<?> future) {
         future.get();
@@ -104,7 +115,7 @@ final class Unfinished {
     } catch (ExecutionException | CancellationException | InterruptedException e) {
       // The application gets the failure from its future, and nothing interrupts a worker.
     } finally {
-      lock.closeAsync();
+      hold.release();
     }
   }
 }

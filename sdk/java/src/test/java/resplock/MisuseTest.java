@@ -7,11 +7,14 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import java.lang.ref.WeakReference;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.SubmissionPublisher;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
 /** A leaked lock is renewed, and work that outlives its call keeps its lock or is rejected. */
@@ -67,14 +70,14 @@ class MisuseTest extends Fixture {
   }
 
   @ParameterizedTest
-  @ValueSource(strings = {"acquire", "close"})
-  void releasePrecedesCallFromDependentStage(String call) throws Exception {
+  @CsvSource({"acquire, false", "acquire, true", "close, false", "close, true"})
+  void releasePrecedesCallFromDependentStage(String call, boolean isMinimal) throws Exception {
     FakeNode node = node();
     LockClient client = client(node);
     var work = new CompletableFuture<Integer>();
-    CompletableFuture<Integer> releases =
+    CompletionStage<Integer> releases =
         client
-            .withLock("job", lock -> work)
+            .withLock("job", lock -> isMinimal ? work.minimalCompletionStage() : work)
             .thenApply(
                 value -> {
                   if (call.equals("acquire")) {
@@ -85,7 +88,26 @@ class MisuseTest extends Fixture {
                   return node.received("RELEASE").size();
                 });
     work.complete(0);
-    assertEquals(1, releases.get());
+    assertEquals(1, releases.toCompletableFuture().get());
+  }
+
+  @Test
+  void acquireDoesNotInspectWorkOfOtherLocks() throws Exception {
+    LockClient client = client(node());
+    var inspections = new AtomicInteger();
+    var work =
+        new CompletableFuture<Integer>() {
+          @Override
+          public boolean isDone() {
+            inspections.incrementAndGet();
+            return super.isDone();
+          }
+        };
+    assertSame(work, client.withLock("job", lock -> work));
+    inspections.set(0);
+    client.acquire("other").close();
+    assertEquals(0, inspections.get());
+    work.complete(0);
   }
 
   @Test
