@@ -44,7 +44,7 @@ def locked(
     A call raises LockTimeoutError if the lock is not granted in time, and LockNotOwnedError if it is lost.
     It raises TypeError if the key would differ between processes, or if the result is a generator, a
     coroutine or a generator-based context manager, whose code would run after the release. If the result is
-    an unfinished future or a running thread, the call returns it, and the lock is held until it ends.
+    an unfinished future, thread or child process, the call returns it, and the lock is held until it ends.
     Locks are not reentrant: a nested call with the same key waits for the outer call.
 
     Below another decorator, a template uses the arguments that that decorator passes on. Above one, it uses

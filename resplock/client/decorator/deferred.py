@@ -1,8 +1,9 @@
 """Find the work that a `locked` function leaves in its result.
 
-Work that has not started, such as a generator, is rejected. An error would not stop a future or a thread, so
-the lock is held until that ends. The call does not wait for it, because it may depend on the caller. An
-asyncio future from a sync function is rejected too, because the next call would block the loop that it needs.
+Work that has not started, such as a generator, is rejected. An error would not stop a future, a thread or a
+child process, so the lock is held until that ends. The call does not wait for it, because it may depend on
+the caller. An asyncio future from a sync function is rejected too, because the next call would block the loop
+that it needs.
 
 The check is on the result, not on the function: a decorator can hide a generator function behind a plain one,
 and a decorator that consumes the generator is safe. An `async def` may also return a task that it started, or
@@ -16,6 +17,7 @@ import concurrent.futures
 import contextlib
 import inspect
 import threading
+import time
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterator
 from functools import partial
 from types import (
@@ -39,6 +41,7 @@ _ADAPTERS = (map, filter, zip, enumerate, contextlib._GeneratorContextManagerBas
 _OBJECTS_MAX = 200
 _WIDTH_MAX = 50
 _LAYERS_MAX = 100
+_PROCESS_POLL_S = 0.02
 
 _GENERATOR_ADVICE = "use a with block inside the generator, or return a list"
 _COROUTINE_ADVICE = "apply locked directly to the async def, and await the result inside it"
@@ -61,8 +64,8 @@ class ResultCheck:
         """
         if is_a(result, concurrent.futures.Future):
             return not result.done()
-        if is_a(result, threading.Thread):
-            return result.is_alive() and result is not threading.current_thread()
+        if _is_alive(result):
+            return True
         deferred = self._find(result)
         if deferred is None:
             return False
@@ -113,16 +116,40 @@ class ResultCheck:
 
 
 def when_done(work: Any, callback: Callable[[], object]) -> None:
-    """Call `callback` when a future is done or a thread has ended, on any thread."""
+    """Call `callback` when a future is done, or a thread or a process has ended, on any thread."""
+    is_thread = is_a(work, threading.Thread)
 
     def join() -> None:
-        work.join()
+        if is_thread:
+            work.join()
+        while _is_alive(work):
+            time.sleep(_PROCESS_POLL_S)
         callback()
 
-    if is_a(work, threading.Thread):
-        threading.Thread(target=join, name="resplock-join", daemon=work.daemon).start()
-    else:
+    if is_a(work, concurrent.futures.Future):
         work.add_done_callback(lambda _: callback())
+    else:  # a child may be waiting for this process to exit, so it must not delay that
+        is_daemon = not is_thread or work.daemon
+        threading.Thread(target=join, name="resplock-join", daemon=is_daemon).start()
+
+
+def _is_alive(value: Any) -> bool:
+    """Return whether `value` is another thread, or a child process, that is still running."""
+    # By name, because an application's tests often replace these classes with mocks.
+    bases = {f"{each.__module__}.{each.__name__}" for each in type(value).__mro__}
+    if "threading.Thread" in bases:
+        return bool(value.is_alive()) and value is not threading.current_thread()
+    if bases & {"subprocess.Popen", "gevent.subprocess.Popen"}:
+        return value.poll() is None
+    if "asyncio.subprocess.Process" in bases:
+        return value.returncode is None
+    if "multiprocessing.process.BaseProcess" in bases:
+        from multiprocessing.connection import wait
+
+        # Not `is_alive`, which could take the exit status from a concurrent `join`.
+        with contextlib.suppress(ValueError, OSError):  # it is not a child, or has been closed
+            return not wait([value.sentinel], 0)
+    return False
 
 
 def _stop_pool_jobs(generator: Any) -> None:

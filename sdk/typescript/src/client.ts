@@ -1,5 +1,6 @@
 /** The public API. */
 
+import { ChildProcess } from "node:child_process";
 import { Socket } from "node:net";
 import { Readable } from "node:stream";
 import { types } from "node:util";
@@ -65,8 +66,9 @@ export class Client implements AsyncDisposable {
    * Acquire the lock, run `work`, release the lock, and return the result of `work`.
    *
    * Throws like `acquire`, and throws `LockLostError` if the lock was lost before `work` returned.
-   * After a cancellation, the lock is renewed until `work` returns. If `work` returns a running `Worker`, the
-   * lock is held until that exits. A generator or a stream would run after the release, so it causes a `TypeError`.
+   * After a cancellation, the lock is renewed until `work` returns. If `work` returns a running `Worker` or
+   * `ChildProcess`, the lock is held until that exits. A generator or a stream would run after the release, so it
+   * causes a `TypeError`.
    */
   withLock<T>(name: string, work: Work<T>): Promise<T>;
   withLock<T>(name: string, options: LockOptions, work: Work<T>): Promise<T>;
@@ -90,8 +92,8 @@ export class Client implements AsyncDisposable {
     } finally {
       stopListening?.();
     }
-    if (result instanceof Worker && result.threadId > 0 && lock.isHeld) {
-      // Waiting here would deadlock a caller that the worker depends on.
+    if (isRunning(result) && lock.isHeld) {
+      // Waiting here would deadlock a caller that the result depends on.
       this.#unscoped.add(lock);
       result.once("exit", () => lock.release().catch(() => {}));
     } else {
@@ -180,6 +182,12 @@ export class Client implements AsyncDisposable {
     this.#active.delete(finished);
     if (this.#active.size === 0) this.#onIdle?.();
   }
+}
+
+function isRunning(result: unknown): result is NodeJS.EventEmitter {
+  if (result instanceof Worker) return result.threadId > 0;
+  // A process that failed to start has no PID, and never emits "exit".
+  return result instanceof ChildProcess && !!result.pid && (result.exitCode ?? result.signalCode) === null;
 }
 
 /** End a result whose code would run only when it is consumed, and throw. */

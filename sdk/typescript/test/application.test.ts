@@ -1,6 +1,7 @@
 /** Application code that fails, fakes timers, or forgets to close its client. */
 
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { Readable } from "node:stream";
 import { test } from "node:test";
@@ -176,6 +177,18 @@ test("lock is held until a returned worker exits", async (t) => {
   assert.deepEqual(node.commands("LOCK.RELEASE"), []);
   worker.postMessage("exit");
   await node.received("LOCK.RELEASE");
+});
+
+test("lock is held until a returned child process exits", async (t) => {
+  const { node, client } = await setUp(t);
+  const child = await client.withLock("a", () => spawn("sleep", ["60"]));
+  t.after(() => child.kill());
+  assert.deepEqual(node.commands("LOCK.RELEASE"), []);
+  child.kill();
+  await node.received("LOCK.RELEASE");
+  await client.withLock("a", () => child);
+  await client.withLock("a", () => spawn("/missing").on("error", () => {}));
+  assert.equal(node.commands("LOCK.RELEASE").length, 3);
 });
 
 test("grant that arrives with the abort is canceled, and starts no work", async (t) => {

@@ -8,6 +8,9 @@ import contextvars
 import functools
 import inspect
 import itertools
+import multiprocessing
+import signal
+import subprocess
 import sys
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -15,6 +18,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from datetime import timedelta
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock, patch
 
 import pytest
 import redis
@@ -352,6 +356,44 @@ class TestResults:
             assert held
             assert kind == "promise" or seen.result(30) == held
         await asyncio.to_thread(eventually, lambda: token(name) is None)
+
+    @pytest.mark.parametrize("kind", ["subprocess", "multiprocessing", "asyncio"])
+    async def test_lock_is_held_until_returned_process_exits(
+        self, async_client: Any, name: str, token: Any, kind: str
+    ) -> None:
+        @resplock.locked(async_client, name)
+        async def start() -> Any:
+            if kind == "asyncio":
+                return await asyncio.create_subprocess_exec("sleep", "60")
+            if kind == "subprocess":
+                return await asyncio.to_thread(subprocess.Popen, ["sleep", "60"])
+            process = multiprocessing.get_context("spawn").Process(target=signal.pause)
+            process.start()
+            return process
+
+        child = await start()
+        held = token(name)
+        child.kill()
+        await maybe_await(child.join() if kind == "multiprocessing" else child.wait())
+        assert held
+        assert (
+            child.exitcode if kind == "multiprocessing" else child.returncode
+        ) == -signal.SIGKILL
+        await asyncio.to_thread(eventually, lambda: token(name) is None)
+
+    @pytest.mark.parametrize("mocked", ["threading.Thread", "subprocess.Popen"])
+    def test_mocked_class_is_not_running_work(self, client: Any, name: str, mocked: str) -> None:
+        def start() -> Any:
+            return stack.enter_context(patch(mocked)).return_value
+
+        with contextlib.ExitStack() as stack:
+            assert isinstance(resplock.locked(client, name)(start)(), Mock)
+
+    def test_exited_process_does_not_keep_lock(self, client: Any, name: str, token: Any) -> None:
+        with subprocess.Popen(["true"]) as child:
+            pass
+        assert resplock.locked(client, name)(lambda: child)() is child
+        assert token(name) is None
 
     async def test_sync_function_may_return_only_finished_event_loop_future(
         self, client: Any, name: str, token: Any

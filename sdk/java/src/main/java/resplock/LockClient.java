@@ -181,7 +181,7 @@ public final class LockClient implements AutoCloseable {
    * steps. An interrupt from elsewhere does not end the lock, which is renewed until the work
    * returns.
    *
-   * <p>If the work returns an unfinished future or a running thread, this method returns it
+   * <p>If the work returns an unfinished future, thread or process, this method returns it
    * immediately, and the lock is held until it is done or canceled. Only {@link #withLockAsync}
    * reports a loss during that time. Call this method outside a database transaction, so that the
    * commit precedes the release.

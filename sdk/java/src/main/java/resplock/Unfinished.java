@@ -44,7 +44,7 @@ final class Unfinished {
       return false;
     } else if (work instanceof CompletionStage<?> stage) {
       stage.whenComplete((value, failure) -> lock.hold.release());
-    } else if (work instanceof Future<?> || work instanceof Thread) {
+    } else if (work instanceof Future<?> || work instanceof Thread || work instanceof Process) {
       Threads.runOnWorker(() -> releaseAfter(work, lock.hold));
     } else if (IS_LAZY.get(work.getClass())) {
       if (work instanceof BaseStream<?, ?> stream) {
@@ -102,13 +102,16 @@ final class Unfinished {
       return stage.toCompletableFuture().isDone();
     }
     return (work instanceof Future<?> future && future.isDone())
-        || (work instanceof Thread thread && !thread.isAlive());
+        || (work instanceof Thread thread && !thread.isAlive())
+        || (work instanceof Process process && !process.isAlive());
   }
 
   private static void releaseAfter(Object work, Hold hold) {
     try {
       if (work instanceof Future<?> future) {
         future.get();
+      } else if (work instanceof Process process) {
+        process.waitFor();
       } else {
         ((Thread) work).join();
       }

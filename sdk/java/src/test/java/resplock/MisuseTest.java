@@ -111,6 +111,18 @@ class MisuseTest extends Fixture {
   }
 
   @Test
+  void lockIsHeldUntilReturnedProcessExits() throws Exception {
+    FakeNode node = node();
+    LockClient client = client(node);
+    Process child = client.withLock("job", lock -> new ProcessBuilder("cat").start());
+    assertEquals(List.of(), node.received("RELEASE"));
+    child.getOutputStream().close();
+    node.await("RELEASE", 1);
+    assertSame(child, client.withLock("job", lock -> child));
+    assertEquals(2, node.received("RELEASE").size());
+  }
+
+  @Test
   void finishedResultIsReleasedBeforeReturn() throws Exception {
     FakeNode node = node();
     client(node).withLock("job", lock -> CompletableFuture.completedStage(1));
