@@ -103,7 +103,7 @@ class Election(_ElectionBase[Any], SyncLock):
             **options: See LockOptions. `thread_local` defaults to False, so all threads share the
                 leadership. `raise_on_release_error` also defaults to False.
         """
-        super().__init__(redis, Target(name), ttl, _with_candidate(options, candidate))
+        super().__init__(redis, Target((name,)), ttl, _with_candidate(options, candidate))
         self.candidate = candidate
 
     def campaign(self, blocking_timeout: Duration | None = None) -> bool:
@@ -150,7 +150,7 @@ class AsyncElection(_ElectionBase[Any], AsyncLockBase):
         **options: Unpack[LockOptions],
     ) -> None:
         """Create a candidate with a redis.asyncio client. See Election for the arguments."""
-        super().__init__(redis, Target(name), ttl, _with_candidate(options, candidate))
+        super().__init__(redis, Target((name,)), ttl, _with_candidate(options, candidate))
         self.candidate = candidate
 
     def campaign(self, blocking_timeout: Duration | None = None) -> Coroutine[Any, Any, bool]:

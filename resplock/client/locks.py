@@ -9,7 +9,7 @@ from types import TracebackType
 from typing import Any, Generic, Literal, TypeVar
 
 from resplock.client.lock_base import LockBase
-from resplock.client.protocol.commands import AnyTarget, MultiTarget, Name, Target
+from resplock.client.protocol.commands import Name, Target
 from resplock.client.protocol.options import Duration, LockOptions, parse_options
 from resplock.client.runtime.async_runtime import AsyncLost, AsyncRuntime
 from resplock.client.runtime.sync_runtime import Lost, SyncRuntime
@@ -22,7 +22,7 @@ class SyncLock(LockBase[Lost]):
     """The base class of all sync locks. `RWLock.reader` and `RWLock.writer` return instances of it."""
 
     def __init__(
-        self, redis: Any, target: AnyTarget, ttl: Duration | None, options: LockOptions
+        self, redis: Any, target: Target, ttl: Duration | None, options: LockOptions
     ) -> None:
         """Initialize the lock. See Lock for the arguments."""
         self._sync = SyncRuntime(redis)
@@ -120,7 +120,7 @@ class AsyncLockBase(LockBase[AsyncLost]):
     """
 
     def __init__(
-        self, redis: Any, target: AnyTarget, ttl: Duration | None, options: LockOptions
+        self, redis: Any, target: Target, ttl: Duration | None, options: LockOptions
     ) -> None:
         """Initialize the lock with a redis.asyncio client. See Lock for the arguments."""
         self._async = AsyncRuntime(redis)
@@ -214,7 +214,7 @@ class Lock(SyncLock):
             TypeError: An option is unknown, or an argument has the wrong type.
             ValueError: `ttl` is not positive, a duration exceeds 24 hours, or the list of clients is empty.
         """
-        super().__init__(redis, Target(name), ttl, options)
+        super().__init__(redis, Target((name,)), ttl, options)
 
 
 class AsyncLock(AsyncLockBase):
@@ -227,7 +227,7 @@ class AsyncLock(AsyncLockBase):
         self, redis: Any, name: Name, ttl: Duration | None = 30.0, **options: Unpack[LockOptions]
     ) -> None:
         """Create the lock object with a redis.asyncio client. See Lock for the arguments."""
-        super().__init__(redis, Target(name), ttl, options)
+        super().__init__(redis, Target((name,)), ttl, options)
 
 
 AnyLock = TypeVar("AnyLock", SyncLock, AsyncLockBase)
@@ -311,7 +311,7 @@ class _RWLockBase(Generic[AnyLock]):
 
     def writer(self) -> AnyLock:
         """Return a new lock object for exclusive (write) access."""
-        return self._new_lock(Target(self._name))
+        return self._new_lock(Target((self._name,)))
 
 
 class RWLock(_RWLockBase[SyncLock]):
@@ -376,7 +376,7 @@ class AsyncMultiLock(AsyncLockBase):
 
 
 def _shared(name: Name) -> Target:
-    return Target(name, ("SHARED",), is_shared=True)
+    return Target((name,), ("SHARED",), is_shared=True)
 
 
 def _semaphore(name: Name, limit: int, permits: int, slot: bool) -> Target:
@@ -385,11 +385,11 @@ def _semaphore(name: Name, limit: int, permits: int, slot: bool) -> Target:
     if slot:
         if permits > 1:
             raise ValueError(f"permits must be 1 with slot=True, got {permits}")
-        return Target(name, ("LIMIT", limit, "SLOT"), is_shared=True)
-    return Target(name, ("LIMIT", limit, "PERMITS", permits), is_shared=True)
+        return Target((name,), ("LIMIT", limit, "SLOT"), is_shared=True)
+    return Target((name,), ("LIMIT", limit, "PERMITS", permits), is_shared=True)
 
 
-def _multi_target(names: Sequence[Name] | Name, options: LockOptions) -> MultiTarget:
+def _multi_target(names: Sequence[Name] | Name, options: LockOptions) -> Target:
     """Validate a MultiLock's arguments. A bare string is rejected: it would iterate as characters."""
     for option in ("delay", "at_least", "metadata"):
         if options.get(option):
@@ -398,4 +398,4 @@ def _multi_target(names: Sequence[Name] | Name, options: LockOptions) -> MultiTa
         raise ValueError(
             f"names must be a list of at least one name, without duplicates, got {names!r}"
         )
-    return MultiTarget(tuple(names))
+    return Target(tuple(names), is_multi=True)

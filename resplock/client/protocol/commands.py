@@ -13,37 +13,17 @@ Fields = dict[str, Any]
 
 
 class Target(NamedTuple):
-    """A single key to lock.
+    """The keys to lock atomically, with one fencing token.
 
-    options: additional LOCK.ACQUIRE arguments, such as SHARED or LIMIT.
+    options: additional arguments of the acquire, such as SHARED or LIMIT.
     is_shared: whether other owners may hold the lock concurrently.
+    is_multi: whether to use LOCK.MACQUIRE, as several keys require.
     """
-
-    name: Name
-    options: Args = ()
-    is_shared: bool = False
-
-    @property
-    def names(self) -> tuple[Name, ...]:
-        """The keys to lock."""
-        return (self.name,)
-
-    @property
-    def title(self) -> str:
-        """The key as text, for messages."""
-        return self.name if type(self.name) is str else text(self.name)
-
-    def acquire(self, arguments: Args) -> Args:
-        """Return the LOCK.ACQUIRE command."""
-        return ("LOCK.ACQUIRE", self.name, *arguments, *self.options)
-
-
-class MultiTarget(NamedTuple):
-    """Several keys to lock atomically, with one fencing token."""
 
     names: tuple[Name, ...]
     options: Args = ()
     is_shared: bool = False
+    is_multi: bool = False
 
     @property
     def title(self) -> str:
@@ -51,16 +31,9 @@ class MultiTarget(NamedTuple):
         return ", ".join(map(text, self.names))
 
     def acquire(self, arguments: Args) -> Args:
-        """Return the LOCK.MACQUIRE command."""
-        return ("LOCK.MACQUIRE", len(self.names), *self.names, *arguments, *self.options)
-
-
-AnyTarget = Union[Target, MultiTarget]
-
-
-def with_options(target: AnyTarget, args: Args) -> AnyTarget:
-    """Return a copy of the target with `args` appended to its options."""
-    return target._replace(options=(*target.options, *args))
+        """Return the LOCK.ACQUIRE or LOCK.MACQUIRE command."""
+        command = ("LOCK.MACQUIRE", len(self.names)) if self.is_multi else ("LOCK.ACQUIRE",)
+        return (*command, *self.names, *arguments, *self.options)
 
 
 def renew(name: Name, token: bytes, version: int, ttl_ms: int) -> Args:

@@ -21,7 +21,7 @@ from redis import exceptions
 
 from resplock.client.lock_base import LockBase
 from resplock.client.ownership import HoldRegistry
-from resplock.client.protocol.commands import AnyTarget, Target
+from resplock.client.protocol.commands import Target
 from resplock.client.protocol.effects import (
     Args,
     Dependencies,
@@ -353,12 +353,12 @@ class FakeLock(LockBase[LostBase]):
     def __init__(
         self,
         runtime: FakeRuntime,
-        target: AnyTarget | None = None,
+        target: Target | None = None,
         ttl: float | None = 30.0,
         **options: Any,
     ) -> None:
         parsed = parse_options(ttl, options)
-        super().__init__(runtime, target or Target("lock"), parsed, dependencies(runtime))
+        super().__init__(runtime, target or Target(("lock",)), parsed, dependencies(runtime))
         self.runtime = runtime
 
     def acquire(

@@ -11,7 +11,7 @@ import pytest
 import redis
 
 from resplock.client.protocol import background, named_owners
-from resplock.client.protocol.commands import MultiTarget
+from resplock.client.protocol.commands import Target
 from resplock.client.protocol.retries import Unsent
 from tests.clients.python.fakes import (
     DISCONNECTED,
@@ -74,7 +74,7 @@ def test_rejected_release_is_not_retried() -> None:
 
 
 def test_only_remaining_keys_of_multi_lock_are_retried() -> None:
-    lock = holding(NO_LEADER, target=MultiTarget(("a", "b", "c")))
+    lock = holding(NO_LEADER, target=Target(("a", "b", "c"), is_multi=True))
     lock.runtime.answers.append(RELEASED)
     runtime = fail_to_release(lock)
     runtime.otherwise = RELEASED
@@ -99,7 +99,7 @@ def test_best_effort_release_is_retried(cause: str) -> None:
 
 def test_queue_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(background, "PENDING_MAX", 2)
-    runtime = fail_to_release(holding(DISCONNECTED, target=MultiTarget(("a", "b", "c"))))
+    runtime = fail_to_release(holding(DISCONNECTED, target=Target(("a", "b", "c"), is_multi=True)))
     runtime.otherwise = RELEASED
     runtime.advance(100)
     assert len(runtime.sent) == 2

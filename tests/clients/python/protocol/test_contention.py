@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from redis.exceptions import NoPermissionError
 
-from resplock.client.protocol.commands import MultiTarget
+from resplock.client.protocol.commands import Target
 from tests.clients.python.fakes import DISCONNECTED, FakeLock, FakeRuntime, granted, renewed
 from tests.clients.python.programs import Program
 from tests.framework.process import ServerProcess
@@ -56,7 +56,7 @@ def test_each_period_of_contention_is_reported_once(ttl: float | None) -> None:
 
 
 def test_waiters_on_any_key_of_multi_lock_are_reported() -> None:
-    holder = Holder(0, 4, target=MultiTarget(("a", "b"))).start()
+    holder = Holder(0, 4, target=Target(("a", "b"), is_multi=True)).start()
     holder.runtime.advance(11.0)
     assert holder.calls == [4]
 

@@ -12,7 +12,7 @@ import redis
 
 import resplock
 from resplock.client.protocol import loss_listener
-from resplock.client.protocol.commands import MultiTarget
+from resplock.client.protocol.commands import Target
 from tests.clients.python.fakes import (
     DISCONNECTED,
     NO_LEADER,
@@ -92,7 +92,7 @@ class TestRules:
         assert not inner.lost
 
     def test_each_key_of_multi_lock_is_checked(self) -> None:
-        lock = listening_lock(target=MultiTarget(("a", "b")))
+        lock = listening_lock(target=Target(("a", "b"), is_multi=True))
         lock.runtime.pushes.deliver(1)
         lock.runtime.pushes.deliver(0)
         assert lock.runtime.pushes.calls[1:] == [f"LOCK.CHECK {name} {VERSION}" for name in "ab"]

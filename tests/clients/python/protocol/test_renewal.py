@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from redis import exceptions
 
-from resplock.client.protocol.commands import MultiTarget
+from resplock.client.protocol.commands import Target
 from resplock.client.protocol.hold import margin_s
 from resplock.client.protocol.retries import Unsent
 from resplock.limits import ACQUIRE_ALL_KEYS_MAX
@@ -424,7 +424,7 @@ class TestQueries:
 
 
 class TestMultiLock:
-    TARGET = MultiTarget(("a", "b"))
+    TARGET = Target(("a", "b"), is_multi=True)
 
     def test_multi_lock_acquires_atomically_and_releases_each_key(self) -> None:
         lock = FakeLock(FakeRuntime(granted(), RELEASED, RELEASED), self.TARGET)
@@ -475,7 +475,9 @@ class TestMultiLock:
     def test_largest_multi_lock_needs_one_round_trip_for_each_step(self) -> None:
         """A round trip takes 2 s on slow disks. The grant is old enough to need a confirmation."""
         runtime = FakeRuntime(After(4.0, granted()), otherwise=After(2.0, renewed()))
-        lock = FakeLock(runtime, MultiTarget(tuple(map(str, range(ACQUIRE_ALL_KEYS_MAX)))))
+        lock = FakeLock(
+            runtime, Target(tuple(map(str, range(ACQUIRE_ALL_KEYS_MAX))), is_multi=True)
+        )
         assert lock.acquire(blocking=False)
         assert runtime.now == 1006
         runtime.advance(95.0)
