@@ -395,7 +395,7 @@ def dependencies(runtime: FakeRuntime) -> Dependencies:
 
 
 def settings(ttl: float | None = 30.0, **options: Any) -> LockSettings:
-    return parse_options(ttl, options).settings
+    return parse_options(ttl, options)
 
 
 class NoJitter(random.Random):
