@@ -125,13 +125,6 @@ class HoldRecord(Generic[LostT]):
         except RuntimeError:  # a finished greenlet or C thread, since Python 3.13
             return True
 
-    @property
-    def may_be_orphaned(self) -> bool:
-        """Whether the hold depends on a thread that can exit before the process does."""
-        site = self.site
-        caller = None if self._caller is None else self._caller()
-        return caller is not threading.main_thread() and not (site and site.is_generator)
-
     def drop_site(self) -> None:
         """Drop the reference to the site's frames."""
         self._was_handed_off = self.is_handed_off

@@ -1,4 +1,4 @@
-"""The background work for a lock object's holds: timers, notifications, and a warning about exited threads.
+"""The background work for a lock object's holds: timers and notifications.
 
 Invariants:
 
@@ -9,9 +9,7 @@ Invariants:
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
-from functools import partial
 from typing import Any, Generic, TypeVar
 
 from resplock.client.ownership import HoldRecord
@@ -23,8 +21,6 @@ from resplock.client.protocol.hold import Hold
 from resplock.client.protocol.loss_listener import LossListener
 from resplock.client.protocol.renewal import HoldTimer
 from resplock.client.runtime_api import Runtime
-
-logger = logging.getLogger("resplock.client")
 
 LostT = TypeVar("LostT")
 
@@ -39,7 +35,6 @@ class Supervisor(Generic[LostT]):
         names: tuple[Name, ...],
         *,
         renew: Callable[[Hold], Steps[None]] | None,
-        is_thread_local: bool,
     ) -> None:
         """`renew` is None if automatic renewal is off."""
         self.lost_callbacks: list[Callable[[Any], object]] = []
@@ -48,12 +43,11 @@ class Supervisor(Generic[LostT]):
         self._dependencies = dependencies
         self._names = names
         self._renew = renew
-        self._is_thread_local = is_thread_local
         self._monitors: dict[Hold, ContentionMonitor] = {}
 
     def new_timer(self, lock: object, hold: Hold, record: HoldRecord[LostT]) -> HoldTimer:
         """Return the stopped timer of a new hold of `lock`, and set up its loss notification."""
-        watch = partial(self._watch, record) if self._runtime.may_poll() else None
+        watch = self._listen if self._runtime.may_poll() else None
         timer = HoldTimer(hold, self._runtime, self._renew, watch)
 
         def on_end(_kept_alive: object = lock) -> None:
@@ -73,23 +67,6 @@ class Supervisor(Generic[LostT]):
         self._monitors.setdefault(hold, monitor).start()
         if not hold.is_held:  # `on_end` may have run before the monitor was added
             self._monitors.pop(hold, None)
-
-    def _watch(self, record: HoldRecord[LostT], hold: Hold, is_first: bool) -> bool:
-        """Run the checks that are not worth their cost for a short hold. Return whether to repeat them."""
-        if is_first:
-            self._listen(hold)
-        if not (self._is_thread_local and record.may_be_orphaned):
-            return (
-                not hold.ttl_s
-            )  # without a TTL, no other timer keeps the hold and its object alive
-        if record.has_caller_exited:
-            logger.warning(
-                "the thread that acquired lock %r exited without releasing it; if another thread should "
-                "release it, create the lock with thread_local=False",
-                hold.title,
-            )
-            return False
-        return True
 
     def _listen(self, hold: Hold) -> None:
         """Add the hold to the client's loss listener, and start the listener if necessary."""

@@ -211,16 +211,11 @@ class TestThreads:
                 with pytest.raises(resplock.LockError, match="thread_local=False"):
                     in_new_thread(method)
 
-    @pytest.mark.parametrize("ttl", [6.0, None])
-    def test_lock_of_an_exited_thread_is_kept_with_a_warning(
-        self, client: Any, name: str, caplog: pytest.LogCaptureFixture, ttl: float | None
-    ) -> None:
-        lock = resplock.Lock(client, name, ttl)
+    def test_lock_of_an_exited_thread_is_renewed(self, client: Any, name: str) -> None:
+        lock = resplock.Lock(client, name, 6.0)
         in_new_thread(lock.acquire)
-        eventually(lambda: f"{name!r} exited without releasing it" in caplog.text)
-        if ttl:
-            expires_at = lock.info()["expires_at"]
-            eventually(lambda: lock.info()["expires_at"] > expires_at)
+        expires_at = lock.info()["expires_at"]
+        eventually(lambda: lock.info()["expires_at"] > expires_at)
         assert client.execute_command("LOCK.BREAK", name) == 1
 
     def test_any_pool_thread_may_release_a_shared_lock(
