@@ -10,7 +10,7 @@ from typing import Any, Generic, NamedTuple, TypeVar
 from resplock.client.lock_base import LockBase
 from resplock.client.locks import AsyncLockBase, SyncLock
 from resplock.client.protocol.commands import Fields, Name, Target, text
-from resplock.client.protocol.effects import Args, Disconnect, PushConnection, Receive, Sleep, Steps
+from resplock.client.protocol.effects import Args, PushConnection, Receive, Sleep, Steps
 from resplock.client.protocol.options import Duration, LockOptions
 from resplock.client.protocol.retries import BACKOFF_MAX_S, COMMAND_ERRORS
 
@@ -59,7 +59,7 @@ class _ElectionBase(LockBase[LostT], Generic[LostT]):
                 # Any event, or a timeout, only triggers the query below.
                 yield Receive(push_connection, (), _POLL_INTERVAL_S)
             except COMMAND_ERRORS as error:
-                yield Disconnect(push_connection, error)
+                push_connection.close(error)
                 yield Sleep(BACKOFF_MAX_S)
             leader = yield from self._leader()
             if leader != known:

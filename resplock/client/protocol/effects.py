@@ -70,9 +70,10 @@ class PushConnection(Protocol):
     def is_client_closed(self) -> bool:
         """Whether the application has closed its client, and made no call since."""
 
-    def receive(self, args: Args, timeout_s: float) -> Any: ...
+    async def receive(self, args: Args, timeout_s: float) -> Any: ...
 
-    def close(self, error: Exception | None) -> Any: ...
+    def close(self, error: Exception | None = None) -> None:
+        """Close without blocking. After an error, the next `receive` may connect to another node."""
 
 
 class Send(NamedTuple):
@@ -150,14 +151,7 @@ class Receive(NamedTuple):
     timeout_s: float
 
 
-class Disconnect(NamedTuple):
-    """Effect: close a push connection. After an error, it may reconnect to another node."""
-
-    connection: PushConnection
-    error: Exception | None = None
-
-
-Effect = Union[Send, SharedWait, Sleep, LockMutex, Receive, Disconnect]
+Effect = Union[Send, SharedWait, Sleep, LockMutex, Receive]
 Steps = Generator[Effect, Any, Result]
 """A rule: a generator that yields effects and returns a `Result`."""
 

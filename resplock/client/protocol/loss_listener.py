@@ -22,7 +22,6 @@ from resplock.client.protocol.effects import (
     Arg,
     Args,
     Dependencies,
-    Disconnect,
     PushConnection,
     Receive,
     Sleep,
@@ -75,13 +74,13 @@ class LossListener:
         """Listen until there have been no holds for a while, or the server rejects a command."""
         try:
             yield from self._listen(connection, dependencies)
-        except GeneratorExit:  # a closed generator cannot yield the cleanup
+        except GeneratorExit:  # closed in a forked child or by the garbage collector: no cleanup
             raise
         except BaseException:  # the task was canceled
             self._clear()
-            yield Disconnect(connection)
+            connection.close()
             raise
-        yield Disconnect(connection)
+        connection.close()
 
     def _listen(self, connection: PushConnection, dependencies: Dependencies) -> Steps[None]:
         backoff = RetryBackoff(dependencies.rng, max_s=HEALTH_CHECK_INTERVAL_S)
@@ -95,7 +94,7 @@ class LossListener:
                 if classify(error) is ErrorKind.FINAL:
                     self._clear()
                     return
-                yield Disconnect(connection, error)
+                connection.close(error)
                 yield Sleep(backoff.next_s(dependencies.clock()))
 
     def _has_holds(self) -> bool:

@@ -5,7 +5,7 @@ loss notifications. redis-py opens each connection, and a driver then reads and 
 
     sync_runtime.py    running rules in threads
     async_runtime.py   running rules in tasks
-    clients.py         finding a client's session, and closing it with the client
+    clients.py         the base of both runtimes: executing effects, and finding and closing a session
     pool_checks.py     rejecting calls after SELECT or AUTH on a pooled connection
 
 Shared by both runtimes, without I/O:

@@ -9,19 +9,14 @@ import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
+from inspect import GEN_CLOSED, getgeneratorstate
 from types import SimpleNamespace
 from typing import Any, TypeVar
 
 from resplock.client.ownership import HoldRegistry
-from resplock.client.process import ForkedError, process_key, stop_if_forked
+from resplock.client.process import ForkedError, process_key
 from resplock.client.protocol.effects import (
-    Disconnect,
-    LockMutex,
     Mutex,
-    Receive,
-    Send,
-    SharedWait,
-    Sleep,
     Steps,
     clock,
 )
@@ -96,54 +91,28 @@ class AsyncRuntime(RuntimeBase):
         If the task is canceled, the rule cleans up in a separate task, so that a second cancellation cannot
         interrupt the cleanup and timeouts still work (in Python 3.11, they fail in a task being canceled).
         """
-        return await self._drive(steps)
+        return await self._run(steps)
 
-    async def _drive(self, steps: Steps[Result], error: BaseException | None = None) -> Result:
-        """Run a rule from its start, or resume it by throwing `error` into it."""
+    async def _run(self, steps: Steps[Result], error: BaseException | None = None) -> Result:
         process = process_key()
-        outcome = None
         try:
-            while True:
-                # Outside the handler below; see `SyncRuntime._drive`.
-                effect = steps.send(outcome) if error is None else steps.throw(error)
-                outcome = error = None
-                try:
-                    if isinstance(effect, (Send, SharedWait)):
-                        outcome = await self.perform_io(effect)
-                    else:
-                        outcome = await self._perform(effect)
-                except asyncio.CancelledError as cancelled:
-                    if process != process_key():
-                        steps.close()  # the cleanup would cancel the parent's request
-                        raise
-                    await asyncio.shield(
-                        current_driver().start_task(self._clean_up(steps, cancelled))
-                    )
-                    raise
-                except BaseException as raised:  # noqa: BLE001 - the rule handles or re-raises it
-                    error = raised
-                stop_if_forked(steps, process)
-        except StopIteration as end:
-            result: Result = end.value
-            return result
+            return await self.drive(steps, error)
+        except asyncio.CancelledError as cancelled:
+            if process != process_key():
+                steps.close()  # the cleanup would cancel the parent's request
+            elif getgeneratorstate(steps) != GEN_CLOSED:
+                await asyncio.shield(current_driver().start_task(self._clean_up(steps, cancelled)))
+            raise
         finally:
             del error  # its traceback refers to this frame
 
     async def _clean_up(self, steps: Steps[Any], cancelled: asyncio.CancelledError) -> None:
         """Throw the cancellation into the rule, and run its cleanup until it re-raises the cancellation."""
         with suppress(asyncio.CancelledError):
-            await self._drive(steps, cancelled)
+            await self._run(steps, cancelled)
 
-    async def _perform(self, effect: Sleep | LockMutex | Receive | Disconnect) -> Any:
-        if isinstance(effect, Sleep):
-            await asyncio.sleep(effect.seconds)
-        elif isinstance(effect, LockMutex):
-            await effect.mutex.acquire()
-        elif isinstance(effect, Receive):
-            return await effect.connection.receive(effect.args, effect.timeout_s)
-        else:
-            effect.connection.close(effect.error)
-        return None
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
 
     # --- Runtime ---
 

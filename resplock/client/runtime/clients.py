@@ -11,22 +11,32 @@ locks use that one, and a held lock is lost if it leads to another cluster.
 
 from __future__ import annotations
 
+import asyncio
 import copy
 import os
 import sys
 import weakref
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import Any, ClassVar, TypeVar
 
 import redis
 import redis.asyncio
 
-from resplock.client.process import process_key
-from resplock.client.protocol.effects import Args, Send, SharedWait, clock
+from resplock.client.process import process_key, stop_if_forked
+from resplock.client.protocol.effects import (
+    Args,
+    Effect,
+    LockMutex,
+    Send,
+    SharedWait,
+    Sleep,
+    Steps,
+    clock,
+)
 from resplock.client.protocol.named_owners import NamedOwners
 from resplock.client.runtime.dialing import ONE_CLIENT_PER_URL
-from resplock.client.runtime.driver import Driver
+from resplock.client.runtime.driver import Driver, resolved
 from resplock.client.runtime.hooks import overrides, weak_method
 from resplock.client.runtime.nodes import pool_of
 from resplock.client.runtime.pool_checks import CheckedEndpoint, CheckedSession
@@ -102,12 +112,48 @@ class RuntimeBase:
             self._session = session
         return session
 
-    def perform_io(self, effect: Send | SharedWait) -> Coroutine[Any, Any, Any]:
-        """Return the coroutine that executes an effect."""
-        session = self.session()
-        if self._clients:  # unlike background work, a call of the application reopens its client
-            session.connections.is_closed = False
-        return session.send(effect) if isinstance(effect, Send) else session.wait(effect)
+    async def sleep(self, seconds: float) -> None:
+        raise NotImplementedError
+
+    async def drive(self, steps: Steps[Value], error: BaseException | None = None) -> Value:
+        """Run a rule from its start, or resume it by throwing `error` into it.
+
+        A cancellation leaves the rule suspended, and the caller must resume it.
+        """
+        process = process_key()
+        outcome = None
+        try:
+            while True:
+                # Outside the handler below, whose exception would replace the caller's as the `__context__`
+                # of any error that the rule raises later.
+                effect = steps.send(outcome) if error is None else steps.throw(error)
+                outcome = error = None
+                try:
+                    outcome = await self._perform(effect)
+                except asyncio.CancelledError:
+                    raise
+                except BaseException as raised:  # noqa: BLE001 - the rule handles or re-raises it
+                    error = raised
+                stop_if_forked(steps, process)
+        except StopIteration as end:
+            result: Value = end.value
+            return result
+        finally:
+            del error  # its traceback refers to this frame
+
+    def _perform(self, effect: Effect) -> Awaitable[Any]:
+        if isinstance(effect, (Send, SharedWait)):
+            session = self.session()
+            if (
+                self._clients
+            ):  # unlike background work, a call of the application reopens its client
+                session.connections.is_closed = False
+            return session.send(effect) if isinstance(effect, Send) else session.wait(effect)
+        if isinstance(effect, Sleep):
+            return self.sleep(effect.seconds)
+        if isinstance(effect, LockMutex):
+            return resolved(effect.mutex.acquire())
+        return effect.connection.receive(effect.args, effect.timeout_s)
 
     def new_session(self, driver: Driver, states: list[PoolState]) -> Session:
         """Create a session, and clean up those that the application has left behind."""

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
@@ -20,16 +20,10 @@ from typing import Any, TypeVar
 
 from resplock.client import uwsgi
 from resplock.client.ownership import HoldRegistry
-from resplock.client.process import ForkedError, process_key, stop_if_forked
+from resplock.client.process import ForkedError
 from resplock.client.protocol.background import start_when_possible
 from resplock.client.protocol.effects import (
-    Disconnect,
-    LockMutex,
     Mutex,
-    Receive,
-    Send,
-    SharedWait,
-    Sleep,
     Steps,
 )
 from resplock.client.protocol.hold import LostBase
@@ -82,51 +76,20 @@ class SyncRuntime(RuntimeBase):
 
     def run(self, steps: Steps[Result]) -> Result:
         """Run a rule in this thread, and return its result."""
+        drive: Callable[..., Coroutine[Any, Any, Result]] = self.drive
         try:
-            return self._drive(steps)
+            return run_blocking(drive, steps)
         except BaseException as error:
             if getgeneratorstate(steps) == GEN_CLOSED:  # the rule itself raised the error
                 raise
-            return self._drive(steps, error)  # a signal arrived between two steps
+            return run_blocking(drive, steps, error)  # a signal arrived between two steps
         finally:
             # uWSGI may fork as soon as this returns, and a thread that wants the GIL could hang the worker.
             if uwsgi.is_master():
                 current_driver().quiesce()
 
-    def _drive(self, steps: Steps[Result], error: BaseException | None = None) -> Result:
-        """Run a rule from its start, or resume it by throwing `error` into it."""
-        process = process_key()
-        outcome = None
-        try:
-            while True:
-                # Outside the handler below, whose exception would replace the caller's as the `__context__`
-                # of any error that the rule raises later.
-                effect = steps.send(outcome) if error is None else steps.throw(error)
-                outcome = error = None
-                try:
-                    if isinstance(effect, (Send, SharedWait)):
-                        outcome = run_blocking(self.perform_io, effect)
-                    else:
-                        outcome = self._perform(effect)
-                except BaseException as raised:  # noqa: BLE001 - the rule handles or re-raises it
-                    error = raised
-                stop_if_forked(steps, process)
-        except StopIteration as end:
-            result: Result = end.value
-            return result
-        finally:
-            del error  # its traceback refers to this frame
-
-    def _perform(self, effect: Sleep | LockMutex | Receive | Disconnect) -> Any:
-        if isinstance(effect, Sleep):
-            time.sleep(effect.seconds)
-        elif isinstance(effect, LockMutex):
-            effect.mutex.acquire()
-        elif isinstance(effect, Receive):
-            return run_blocking(effect.connection.receive, effect.args, effect.timeout_s)
-        else:
-            effect.connection.close(effect.error)
-        return None
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)  # noqa: ASYNC251 - the coroutines of this runtime block
 
     # --- Runtime ---
 

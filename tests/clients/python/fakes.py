@@ -25,7 +25,6 @@ from resplock.client.protocol.commands import Target
 from resplock.client.protocol.effects import (
     Args,
     Dependencies,
-    Disconnect,
     LockMutex,
     Receive,
     Send,
@@ -127,7 +126,7 @@ class FakePushConnection:
     def receive(self, args: Args, timeout_s: float) -> None:
         raise NotImplementedError("see FakeBackground")
 
-    def close(self, error: Exception | None) -> None:
+    def close(self, error: Exception | None = None) -> None:
         self.close_count += 1
 
     def deliver(self, message: Any) -> None:
@@ -338,8 +337,6 @@ class FakeBackground:
                 effect.connection.calls += [_format_command(effect.args)] if effect.args else []
                 effect.connection.listener = self._resume
                 return
-            elif isinstance(effect, Disconnect):
-                effect.connection.close(effect.error)
             elif isinstance(effect, Send):
                 try:
                     answer = runtime._answer(effect)
