@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Protocol, TypeVar
+from typing import Protocol, TypeVar
 
 from resplock.client.ownership import HoldRegistry
 from resplock.client.protocol.acquisition import Connections
@@ -44,6 +44,3 @@ class Runtime(Scheduler, Connections, Protocol[LostT]):
 
     def new_lost(self, hold: Hold | None) -> LostT:
         """Return the value of `lock.lost` for `hold`, which is None before the first acquisition."""
-
-    def notify(self, lost: LostT, callbacks: list[Callable[[Any], object]]) -> None:
-        """Wake all waiters on `lost`, and run the callbacks without blocking the caller."""

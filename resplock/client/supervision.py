@@ -10,9 +10,8 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Generic, TypeVar
+from typing import Any
 
-from resplock.client.ownership import HoldRecord
 from resplock.client.protocol.background import start_when_possible
 from resplock.client.protocol.commands import Name
 from resplock.client.protocol.contention import ContendedCallback, ContentionMonitor
@@ -22,15 +21,13 @@ from resplock.client.protocol.loss_listener import LossListener
 from resplock.client.protocol.renewal import HoldTimer
 from resplock.client.runtime_api import Runtime
 
-LostT = TypeVar("LostT")
 
-
-class Supervisor(Generic[LostT]):
+class Supervisor:
     """Runs the background work for the holds of one lock object."""
 
     def __init__(
         self,
-        runtime: Runtime[LostT],
+        runtime: Runtime[Any],
         dependencies: Dependencies,
         names: tuple[Name, ...],
         *,
@@ -45,7 +42,7 @@ class Supervisor(Generic[LostT]):
         self._renew = renew
         self._monitors: dict[Hold, ContentionMonitor] = {}
 
-    def new_timer(self, lock: object, hold: Hold, record: HoldRecord[LostT]) -> HoldTimer:
+    def new_timer(self, lock: object, hold: Hold, lost: Any) -> HoldTimer:
         """Return the stopped timer of a new hold of `lock`, and set up its loss notification."""
         watch = self._listen if self._runtime.may_poll() else None
         timer = HoldTimer(hold, self._runtime, self._renew, watch)
@@ -55,7 +52,8 @@ class Supervisor(Generic[LostT]):
             if (monitor := self._monitors.pop(hold, None)) is not None:
                 monitor.stop()
             if not hold.is_ended:  # it was lost, not released
-                self._runtime.notify(record.lost, list(self.lost_callbacks))
+                lost.set()
+                self._runtime.run_callbacks(list(self.lost_callbacks), lost)
 
         hold.on_end = self._runtime.from_any_thread(on_end)
         hold.on_shortened = timer.reset

@@ -164,11 +164,6 @@ class AsyncRuntime(RuntimeBase):
         """Return the value of `lock.lost` for a hold."""
         return AsyncLost(hold)
 
-    def notify(self, lost: AsyncLost, callbacks: list[Callable[[AsyncLost], object]]) -> None:
-        """Wake all waiters on `lost`, and run each callback in its own task."""
-        lost.set()
-        self.run_callbacks(callbacks, lost)
-
     def run_callbacks(self, callbacks: Sequence[Callable[[Any], object]], argument: Any) -> None:
         """Run each callback in its own task."""
         for callback in callbacks:

@@ -119,20 +119,12 @@ class SyncRuntime(RuntimeBase):
 
     new_lost = Lost
 
-    def notify(self, lost: Lost, callbacks: list[Callable[[Lost], object]]) -> None:
-        """Wake all waiters on `lost`, and run each callback in its own thread."""
-        lost.set()
-        self._start_each("resplock-lost", callbacks, lost)
-
     def run_callbacks(self, callbacks: Sequence[Callable[[Any], object]], argument: Any) -> None:
         """Run each callback in its own thread."""
-        self._start_each("resplock-callback", callbacks, argument)
-
-    def _start_each(
-        self, name: str, callbacks: Sequence[Callable[[Any], object]], argument: Any
-    ) -> None:
         for callback in callbacks:
-            start_when_possible(self, partial(start_daemon, name, partial(callback, argument)))
+            start_when_possible(
+                self, partial(start_daemon, "resplock-callback", partial(callback, argument))
+            )
 
 
 def _current_thread() -> threading.Thread:

@@ -137,6 +137,15 @@ class FakePushConnection:
         listener(*((None, message) if is_error else (message, None)))
 
 
+class FakeLost(LostBase):
+    def __init__(self, hold: Any, told: list[Any]) -> None:
+        super().__init__(hold)
+        self._told = told
+
+    def set(self) -> None:
+        self._told.append(self)
+
+
 class FakeRuntime:
     """Runs rules in virtual time. Commands get the scripted `answers` in order, and then `otherwise`.
 
@@ -294,11 +303,7 @@ class FakeRuntime:
         return HoldRegistry(threading.current_thread, is_shared=not thread_local)
 
     def new_lost(self, hold: Any) -> LostBase:
-        return LostBase(hold)
-
-    def notify(self, lost: Any, callbacks: list[Callable[[Any], object]]) -> None:
-        self.told.append(lost)
-        self.run_callbacks(callbacks, lost)
+        return FakeLost(hold, self.told)
 
     def run_callbacks(self, callbacks: Any, argument: Any) -> None:
         for callback in callbacks:

@@ -76,7 +76,7 @@ class TestThreadShortage:
                 patch.setattr(threading.Thread, "start", fail)
                 suspend(monkeypatch, 100)
                 assert lock.lost
-                eventually(lambda: failures.count("resplock-lost") > 2)
+                eventually(lambda: failures.count("resplock-callback") > 2)
             eventually(lambda: told == [lock.lost] * 2)
 
 

@@ -166,7 +166,7 @@ class TestLocks:
         assert lost.version == version
         assert lost.reason == "'threads/lost' was ended by the server"
         eventually(lambda: told)
-        assert told == [("threads/lost", "resplock-lost")]
+        assert told == [("threads/lost", "resplock-callback")]
         with pytest.raises(resplock.LockNotOwnedError):
             lock.release()
 
