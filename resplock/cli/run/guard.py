@@ -122,9 +122,7 @@ def _open_tripwire(pid: int) -> tuple[int, int]:
     ends = os.pipe()
     if sys.platform == "linux":
         for end in ends:
-            with suppress(
-                OSError
-            ):  # an emulated kernel may lack this, and the guard works without it
+            with suppress(OSError):  # an emulated kernel may lack this
                 fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
                 fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGTERM)
                 fcntl.fcntl(end, fcntl.F_SETOWN, pid)  # last, so that the setup cannot signal it

@@ -6,7 +6,6 @@ of the renewals. It uses the connection for watches while that is open, so that 
 
 from __future__ import annotations
 
-import logging
 import threading
 from collections.abc import Callable
 
@@ -14,9 +13,8 @@ from resplock.client.protocol.background import Cancellable, Scheduler
 from resplock.client.protocol.commands import Name, fields
 from resplock.client.protocol.effects import REPLY_TIMEOUT_S, Send, Steps
 from resplock.client.protocol.hold import Hold
+from resplock.client.protocol.logs import logger
 from resplock.client.protocol.retries import COMMAND_ERRORS, ErrorKind, classify, unwrap
-
-logger = logging.getLogger("resplock.client")
 
 ContendedCallback = Callable[[int], object]
 

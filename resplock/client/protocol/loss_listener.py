@@ -9,7 +9,6 @@ is missed. Errors here do not affect safety: renewals continue, and detect the l
 
 from __future__ import annotations
 
-import logging
 import threading
 from collections.abc import Callable
 from typing import Any
@@ -28,7 +27,7 @@ from resplock.client.protocol.effects import (
     Steps,
 )
 from resplock.client.protocol.hold import Hold
-from resplock.client.protocol.logs import describe
+from resplock.client.protocol.logs import describe, logger
 from resplock.client.protocol.retries import (
     ErrorKind,
     RetryBackoff,
@@ -36,8 +35,6 @@ from resplock.client.protocol.retries import (
     reply_timeout_error,
     unwrap,
 )
-
-logger = logging.getLogger("resplock.client")
 
 HEALTH_CHECK_INTERVAL_S = 15.0
 """The interval of the connection's health check. A check that finds no holds closes the connection."""
@@ -178,9 +175,6 @@ class LossListener:
             return
         kind, _, key, owner, version, reason = message[1:]
         why = f": {text(reason)}" if reason else ""
-        self._lose(owner, version, f"{text(key)!r} was {text(kind)}{why}")
-
-    def _lose(self, owner: bytes, version: int, reason: str) -> None:
         for hold in tuple(self._names):
             if (hold.token, hold.version) == (owner, version):
-                hold.lose(reason)
+                hold.lose(f"{text(key)!r} was {text(kind)}{why}")

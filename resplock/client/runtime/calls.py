@@ -53,18 +53,18 @@ class FairSemaphore:
     def is_taken(self) -> bool:
         return bool(self._queue)
 
-    async def enter(self, call: Call, *deadlines: float) -> None:
-        """Wait for the call's turn, or for a reply to it. Raises Unsent at the earliest deadline."""
-        self._queue[call.signal] = None
-        while not (call.signal in self._admitted() or call.has_reply()):
-            if (left_s := min(deadlines) - clock()) <= 0:
+    async def enter(self, signal: Signal, deadline: float) -> None:
+        """Wait for the caller's turn. Raises Unsent at the deadline."""
+        self._queue[signal] = None
+        while signal not in self._admitted():
+            if (left_s := deadline - clock()) <= 0:
                 raise Unsent(TimeoutError("timed out behind other calls that need a connection"))
-            await call.signal.wait(min(left_s, _WAKE_INTERVAL_S))
+            await signal.wait(min(left_s, _WAKE_INTERVAL_S))
 
-    def leave(self, call: Call) -> None:
-        self._queue.pop(call.signal, None)
-        for signal in self._admitted():
-            signal.set()
+    def leave(self, signal: Signal) -> None:
+        self._queue.pop(signal, None)
+        for each in self._admitted():
+            each.set()
 
     def _admitted(self) -> list[Signal]:
         return list(islice(self._queue.copy(), self._limit))

@@ -167,9 +167,9 @@ class CheckedSession(Session):
         is_behind_check = self._turns.is_taken and not endpoint.is_verified
         if not is_behind_check and (verdict := self._known_verdict(endpoint)) is not None:
             return verdict
-        call = Call(self.driver.signal())
+        signal = self.driver.signal()
         try:
-            await self._turns.enter(call, clock() + 2 * limits.timeout_s, limits.deadline)
+            await self._turns.enter(signal, min(clock() + 2 * limits.timeout_s, limits.deadline))
             if (verdict := self._known_verdict(endpoint)) is not None:
                 return verdict
             endpoint.is_verified = False
@@ -180,7 +180,7 @@ class CheckedSession(Session):
                 raise
             raise Unsent(unwrap(error)) from error
         finally:
-            self._turns.leave(call)
+            self._turns.leave(signal)
 
     def _known_verdict(self, endpoint: CheckedEndpoint) -> bool | None:
         """Return the result of `_check`, or None if that needs a checkout."""
