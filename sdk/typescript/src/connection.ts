@@ -24,9 +24,6 @@ export interface Request {
   onFailure(failure: Error): void;
 }
 
-/** A command of the handshake, and a function that returns the failure for its error reply. */
-type Step = [Command, (error: ServerError) => Error | undefined];
-
 export interface Channel {
   /** For how long a reply has been due, without any data from the node. */
   readonly silenceMs: number;
@@ -100,23 +97,18 @@ export class Connection implements Channel {
   #handshake(credentials: Endpoint["credentials"]): void {
     const { address, database, clientName } = this.endpoint;
     const lacksColon = this.endpoint.lacksColon && credentials === this.endpoint.credentials;
-    const steps: Step[] = [
-      [
-        ["HELLO", 3, ...(credentials ? ["AUTH", ...credentials] : []), "ASYNCWAIT"],
-        (error) => withVersionHint(lacksColon ? withColonHint(error) : error, address),
-      ],
-    ];
-    // The name is optional, and a user may not be allowed to set it.
-    if (clientName) steps.push([["CLIENT", "SETNAME", clientName], () => undefined]);
-    if (database) steps.push([["SELECT", database], (error) => error]);
-    steps.forEach(([command, failureOf], index) => {
+    // Unlike CLIENT SETNAME, this needs no permission.
+    const name = clientName ? ["SETNAME", clientName] : [];
+    const hello = ["HELLO", 3, ...(credentials ? ["AUTH", ...credentials] : []), ...name, "ASYNCWAIT"];
+    const commands = database ? [hello, ["SELECT", database]] : [hello];
+    for (const command of commands) {
       const onReply = (reply: unknown) => {
-        const failure = reply instanceof ServerError && failureOf(reply);
-        if (failure) this.close(failure);
-        else this.isReady = index === steps.length - 1;
+        if (!(reply instanceof ServerError)) this.isReady = command === commands.at(-1);
+        else if (command !== hello) this.close(reply);
+        else this.close(withVersionHint(lacksColon ? withColonHint(reply) : reply, address));
       };
       this.#write({ isUrgent: true, onSend: () => command, onReply, onFailure: () => {} });
-    });
+    }
   }
 
   /** A node that is still working through earlier commands is busy, not hung, so any data resets this. */

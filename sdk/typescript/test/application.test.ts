@@ -35,14 +35,7 @@ test("renewal continues after callbacks", { concurrency: true }, async (t) => {
       });
       node.script("LOCK.RENEW", hangUp, RENEWED);
       await client.withLock("a", { ttlMs: 6_000 }, () => node.received("LOCK.RENEW", 3));
-      assert.deepEqual(await node.received("HELLO", 2), [
-        "HELLO",
-        "3",
-        "AUTH",
-        "default",
-        "secret3",
-        "ASYNCWAIT",
-      ]);
+      assert.deepEqual((await node.received("HELLO", 2)).slice(2, 5), ["AUTH", "default", "secret3"]);
       assert.match(lines.sort().join(), /failed to renew the lock "a".*failing over from 127/);
     }),
   );

@@ -126,11 +126,10 @@ test("failed handshake sends no lock command", async (t) => {
   assert.deepEqual(node.commands("LOCK."), []);
 });
 
-test("rejected client name is tolerated", async (t) => {
+test("client name is set with HELLO, which needs no permission", async (t) => {
   const { node, client } = await setUp(t, { name: "billing" });
-  node.script("CLIENT", "-NOPERM x\r\n");
   await client.withLock("a", () => {});
-  assert.deepEqual(await node.received("CLIENT"), ["CLIENT", "SETNAME", "billing"]);
+  assert.deepEqual(await node.received("HELLO"), ["HELLO", "3", "SETNAME", "billing", "ASYNCWAIT"]);
 });
 
 test("unsupported server gets no acquire", async (t) => {

@@ -132,7 +132,7 @@ test("rejected login without a colon is explained, without quoting the user", as
   assert.equal(code, "WRONGPASS");
   assert.match(message, /redis:\/\/:PASSWORD@host/);
   assert.doesNotMatch(message, /S3cret/);
-  assert.deepEqual(await node.received("HELLO"), ["HELLO", "3", "AUTH", "S3cret", "", "ASYNCWAIT"]);
+  assert.deepEqual((await node.received("HELLO")).slice(2, 5), ["AUTH", "S3cret", ""]);
   const credentials = () => ({ password: "wrong" });
   for (const other of [failure("app:"), failure(":wrong"), failure("app", { credentials })]) {
     assert.doesNotMatch((await other).message, /colon/);
