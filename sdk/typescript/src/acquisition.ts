@@ -168,7 +168,7 @@ export class Acquisition {
     const command = () =>
       this.#command(Math.min(Math.max(Math.ceil(this.#deadline - now()), 1), WAIT_MAX_MS));
     try {
-      return (await this.#waits.send({ call, command, deadline: this.#deadline })) as Reply;
+      return (await this.#waits.send(call, command, this.#deadline)) as Reply;
     } catch (error) {
       if (hasCode(error, "QUEUEFULL")) return "queue full";
       throw error;
