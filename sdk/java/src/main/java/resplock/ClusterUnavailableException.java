@@ -10,11 +10,6 @@ public final class ClusterUnavailableException extends LockException {
   private static final long serialVersionUID = 1;
 
   ClusterUnavailableException(String name, Exception cause) {
-    super(name, "was not acquired, because " + reason(cause) + ": " + cause.getMessage(), cause);
-  }
-
-  private static String reason(Exception cause) {
-    String quota = Failures.quota(cause);
-    return quota == null ? "the cluster is unavailable" : "its user has reached the quota " + quota;
+    super(name, "was not acquired, because the cluster is unavailable: " + cause.getMessage(), cause);
   }
 }

@@ -1,18 +1,12 @@
 package resplock;
 
 import java.util.Arrays;
-import java.util.regex.Matcher;
-import java.util.regex.Pattern;
 
 /**
  * Classifies internal failures. One of them can end many calls, so each caller gets a {@link
  * LockException} of its own instead.
  */
 final class Failures {
-  private static final Pattern QUOTA =
-      Pattern.compile(
-          "^BUSY user .* is limited to \\d+ (commands|connections|locks|queue entries) ");
-
   private Failures() {}
 
   /** An error reply. */
@@ -63,12 +57,6 @@ final class Failures {
     return hasCode(failure, "BUSY")
         || (failure instanceof ErrorReply
             && failure.getMessage().startsWith("ERR max number of clients"));
-  }
-
-  /** Returns the ACL rule of the quota that has caused a failure, or null. */
-  static String quota(Exception failure) {
-    Matcher limit = QUOTA.matcher(failure instanceof ErrorReply ? failure.getMessage() : "");
-    return limit.find() ? "max-" + limit.group(1).replace("queue entries", "waiters") : null;
   }
 
   /** Returns whether this is a success (null), or a rejection that a retry would not change. */

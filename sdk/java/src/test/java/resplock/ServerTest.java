@@ -308,7 +308,7 @@ class ServerTest extends Fixture {
     LockClient limited = closing(builder().urls(url).retryTimeout(Duration.ofMillis(100)).build());
     try (HeldLock lock = limited.acquire(name)) {
       assertContains(
-          "reached the quota max-locks",
+          "is limited to 1 locks",
           assertThrows(ClusterUnavailableException.class, () -> limited.acquire(name + "/2")));
     }
   }
