@@ -92,7 +92,7 @@ final class Connection {
   private final Listener listener;
   private final EventLoop.Timer dialTimer = new EventLoop.Timer();
   private final Set<Command> queued = new LinkedHashSet<>();
-  private final OptionalCommands postponed = new OptionalCommands();
+  private final Set<Command> postponed = new LinkedHashSet<>();
   private final Queue<Command> unanswered = new ArrayDeque<>();
   private int pipelined;
   private boolean isFlushDue;
@@ -251,7 +251,8 @@ final class Connection {
   }
 
   private void sendPostponed() {
-    postponed.takeMerged().forEach(this::send);
+    OptionalCommands.merge(postponed).forEach(this::send);
+    postponed.clear();
   }
 
   private void send(Command command) {
@@ -327,7 +328,7 @@ final class Connection {
       sendPostponed();
     }
     if (pipelined < MAX_PIPELINED && !queued.isEmpty()) {
-      send(takeQueued());
+      send(takeFirst(queued));
     }
     listener.onReply(this); // first, so that the caller's next command uses the node that replied
     command.onOutcome(outcome);
@@ -340,19 +341,19 @@ final class Connection {
         && listener.canAfford(Time.since(command.sentAt));
   }
 
-  private Command takeQueued() {
-    Command first = queued.iterator().next();
-    queued.remove(first);
+  private static Command takeFirst(Set<Command> commands) {
+    Command first = commands.iterator().next();
+    commands.remove(first);
     return first;
   }
 
   private void reportFailure() {
     while (!unanswered.isEmpty() || !queued.isEmpty()) {
-      Command command = unanswered.isEmpty() ? takeQueued() : unanswered.remove();
+      Command command = unanswered.isEmpty() ? takeFirst(queued) : unanswered.remove();
       command.onOutcome(new Outcome(this, command.sentAt, failure));
     }
     while (!postponed.isEmpty()) {
-      postponed.takeFirst().onOutcome(new Outcome(this, 0, failure));
+      takeFirst(postponed).onOutcome(new Outcome(this, 0, failure));
     }
     listener.onClose(this);
   }

@@ -4,12 +4,13 @@ import static resplock.Time.MINUTE;
 import static resplock.Time.SECOND;
 
 import java.lang.ref.WeakReference;
+import java.util.Comparator;
 import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
-import java.util.SortedMap;
-import java.util.TreeMap;
+import java.util.SortedSet;
+import java.util.TreeSet;
 import java.util.concurrent.CompletableFuture;
 
 /**
@@ -42,8 +43,8 @@ final class Engine {
   private final WeakReference<LockClient> client;
   private final Set<Acquisition> acquisitions = new LinkedHashSet<>();
   private final Set<Cleanup> cleanups = new HashSet<>();
-  private final Set<Hold> holds = new HashSet<>();
-  private final SortedMap<Long, Integer> holdsByTtl = new TreeMap<>();
+  private final SortedSet<Hold> holdsByTtl =
+      new TreeSet<>(Comparator.<Hold>comparingLong(hold -> hold.ttl).thenComparing(hold -> hold.owner));
   private int releases;
 
   private final EventLoop.Timer housekeeping = new EventLoop.Timer();
@@ -88,8 +89,7 @@ final class Engine {
   }
 
   void add(Hold hold) {
-    holds.add(hold);
-    holdsByTtl.merge(hold.ttl, 1, Integer::sum);
+    holdsByTtl.add(hold);
   }
 
   void remove(Acquisition acquisition) {
@@ -103,9 +103,7 @@ final class Engine {
   }
 
   void remove(Hold hold) {
-    if (holds.remove(hold)) {
-      holdsByTtl.computeIfPresent(hold.ttl, (ttl, count) -> count == 1 ? null : count - 1);
-    }
+    holdsByTtl.remove(hold);
     onWorkChanged();
   }
 
@@ -115,7 +113,7 @@ final class Engine {
   }
 
   private boolean canAfford(long delay) {
-    return holdsByTtl.isEmpty() || delay <= holdsByTtl.firstKey() / TTL_PER_DELAY;
+    return holdsByTtl.isEmpty() || delay <= holdsByTtl.first().ttl / TTL_PER_DELAY;
   }
 
   private void onWorkChanged() {
@@ -127,7 +125,7 @@ final class Engine {
 
   private void closeUnusedConnections() {
     boolean isSettled = acquisitions.isEmpty() && cleanups.isEmpty() && releases == 0;
-    if (isSettled && holds.isEmpty() && isAbandoned()) {
+    if (isSettled && holdsByTtl.isEmpty() && isAbandoned()) {
       waits.disconnect();
       commands.disconnect();
     } else {

@@ -16,29 +16,10 @@ import java.util.TreeMap;
  * after a reply that was fast enough for every lock's TTL.
  */
 final class OptionalCommands {
-  private final Set<Connection.Command> postponed = new LinkedHashSet<>();
+  private OptionalCommands() {}
 
-  void add(Connection.Command command) {
-    postponed.add(command);
-  }
-
-  boolean remove(Connection.Command command) {
-    return postponed.remove(command);
-  }
-
-  boolean isEmpty() {
-    return postponed.isEmpty();
-  }
-
-  /** Removes a command that will never be sent. */
-  Connection.Command takeFirst() {
-    Connection.Command first = postponed.iterator().next();
-    postponed.remove(first);
-    return first;
-  }
-
-  /** Removes all commands, and returns one for each name. The caller must send them now. */
-  Iterable<? extends Connection.Command> takeMerged() {
+  /** Returns one command for each name. The caller must send them now. */
+  static Iterable<? extends Connection.Command> merge(Set<Connection.Command> postponed) {
     // In this order, LOCK.UNWATCH makes room for LOCK.WATCH, and cannot end a repeated watch.
     Map<String, Merged> byName = new TreeMap<>();
     for (Connection.Command command : postponed) {
@@ -47,7 +28,6 @@ final class OptionalCommands {
       merged.parts.add(command);
       merged.arguments.add(words.get(1));
     }
-    postponed.clear();
     return byName.values();
   }
 
