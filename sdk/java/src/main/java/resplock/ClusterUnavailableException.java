@@ -10,6 +10,7 @@ public final class ClusterUnavailableException extends LockException {
   private static final long serialVersionUID = 1;
 
   ClusterUnavailableException(String name, Exception cause) {
-    super(name, "was not acquired, because the cluster is unavailable: " + cause.getMessage(), cause);
+    super(
+        name, "was not acquired, because the cluster is unavailable: " + cause.getMessage(), cause);
   }
 }

@@ -44,7 +44,8 @@ final class Engine {
   private final Set<Acquisition> acquisitions = new LinkedHashSet<>();
   private final Set<Cleanup> cleanups = new HashSet<>();
   private final SortedSet<Hold> holdsByTtl =
-      new TreeSet<>(Comparator.<Hold>comparingLong(hold -> hold.ttl).thenComparing(hold -> hold.owner));
+      new TreeSet<>(
+          Comparator.<Hold>comparingLong(hold -> hold.ttl).thenComparing(hold -> hold.owner));
   private int releases;
 
   private final EventLoop.Timer housekeeping = new EventLoop.Timer();

@@ -276,8 +276,7 @@ public final class LockClient implements AutoCloseable {
   /** Returns a reentrant view of a lock, without acquiring it. */
   public ReentrantDistributedLock reentrantLock(String name, LockOptions options) {
     checkName(name);
-    return new ReentrantDistributedLock(
-        this, name, requireNonNull(options, "options"));
+    return new ReentrantDistributedLock(this, name, requireNonNull(options, "options"));
   }
 
   /**
@@ -465,8 +464,8 @@ public final class LockClient implements AutoCloseable {
     }
 
     /**
-     * Sets the logger for warnings about failovers, failed renewals and lost locks: at most one of each per 10 seconds. The default is the system
-     * logger {@code resplock}.
+     * Sets the logger for warnings about failovers, failed renewals and lost locks: at most one of
+     * each per 10 seconds. The default is the system logger {@code resplock}.
      */
     public Builder logger(System.Logger logger) {
       this.logger = requireNonNull(logger, "logger");
