@@ -106,6 +106,7 @@ COMMANDS = (
         - modules (array): Always empty.
         - db (integer): The connection's database. Specific to resplock.
         - user (bulk string): The connection's user. Specific to resplock.
+        - all_keys (integer): 1 if that user may read all keys. Specific to resplock.
     """),
     _command(flags=_NO_AUTH_FLAGS, errors=("WRONGPASS",), excess="syntax error")("""
         AUTH [username] password
