@@ -111,6 +111,7 @@ HOLDS = Reply(
             ),
             _integer("closed_at", "When that connection closed.", nullable=True),
         ),
+        *_COVERAGE,
         Field(
             "may_break",
             RespType.INTEGER,
@@ -135,7 +136,6 @@ HOLDS = Reply(
             ),
             optional=True,
         ),
-        *_COVERAGE,
     ),
 )
 RANKING = Reply(
