@@ -127,6 +127,8 @@ class Knobs:
     """The probability that a server starts without leases. If nonzero, election timeouts also vary."""
     leader_priorities: tuple[int, ...] = (1,)
     """The priorities of n1, n2 and so on, repeated as needed."""
+    flood_members_max: int = 100
+    """The members that the flood's largest commands add."""
     large_values: float = 0.0
     """The share of the flood's commands that write a long string. Some strings are over 64 KiB."""
     memory_limits: tuple[int, ...] = ()

@@ -110,7 +110,7 @@ def lasting_growth_uses_whole_reserve(patch: Patch) -> None:
     patch.setattr(oom, "_added_digits", lambda *_: limits.RELEASE_GROWTH_BYTES_MAX)
 
 
-@mutant_with(**MEMORY)
+@mutant_with(**MEMORY | {"flood_members_max": 220})
 def large_script_overshoots_memory_limit(patch: Patch) -> None:
     """I41: a script or transaction that starts below the limit uses up the reserve for releases."""
     patch.setattr(MemoryMeter, "has_overshot", lambda *_: False)

@@ -108,7 +108,8 @@ class FloodClient(UpgradeClient):
         if self._simulation.world.now // _PHASE % 3 == 2:
             return ops.Exec(tuple(map(ops.Del, rng.sample(_FILLERS, 3))))
         self._created += 1
-        prefix, count = b"%d." % self._created, 100 if rng.random() < 0.06 else rng.randint(1, 15)
+        most = self._simulation.knobs.flood_members_max
+        prefix, count = b"%d." % self._created, most if rng.random() < 0.06 else rng.randint(1, 15)
         add = ops.ZAdd(name, tuple((0.0, b"%b%d" % (prefix, each)) for each in range(count)))
         if self._burst_left:
             self._burst_left -= 1
